@@ -27,6 +27,7 @@ containers() {
   { command -v dockerd || docker info; } >/dev/null 2>&1 || want docker.io
   command -v docker-compose >/dev/null || want docker-compose
   command -v debootstrap >/dev/null || want debootstrap
+  [ -x /sbin/mkfs.ext4 ] || want e2fsprogs
 }
 
 registry() {

@@ -23,6 +23,8 @@ use crate::{groups, process, root};
 
 /// The annotation of `config.json` with the folders that the root consists of, the topmost first, one a line.
 const LAYERS: &str = "raftsman.io/layers";
+/// The annotation that says whether the container may end without a sync of the disk.
+const VOLATILE: &str = "raftsman.io/volatile";
 
 /// Makes it as a child of the shim, and gives its pid when it stands at the gate.
 pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, String> {
@@ -88,7 +90,7 @@ fn prepare(spec: &Spec) -> Result<(), String> {
 /// Mounts the root of the container.
 fn mount_root(dir: &Path, spec: &Spec) -> Result<PathBuf, String> {
     let layers: Vec<PathBuf> = annotation(spec, LAYERS).into_iter().flat_map(str::lines).map(PathBuf::from).collect();
-    root::mount(dir, &layers)
+    root::mount(dir, &layers, annotation(spec, VOLATILE) == Some("true"))
 }
 
 /// Returns only if it fails, and says why.

@@ -71,8 +71,8 @@ fn join_old(group: &Path, resources: &LinuxResources) -> io::Result<()> {
     for (tree, file, value) in limits(resources) {
         write(folder(tree).join(format!("{tree}.{file}")), &value)?;
     }
-    // The process that writes it.
-    OLD.iter().try_for_each(|tree| write(folder(tree).join("cgroup.procs"), "0"))
+    // Writing 0 to `tasks` moves this thread, our only one. `cgroup.procs` would block every fork on the node meanwhile.
+    OLD.iter().try_for_each(|tree| write(folder(tree).join("tasks"), "0"))
 }
 
 /// The tree, the file in it, and what is written there.

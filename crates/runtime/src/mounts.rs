@@ -38,7 +38,7 @@ pub struct Mounts {
     shown: Vec<LinuxNamespace>,
     /// The folder in which the container's program begins.
     working_dir: PathBuf,
-    /// No volume may cover these. When all is mounted, libcontainer goes to them by their paths, and makes devices there.
+    /// No volume may cover these folders. When all is mounted, libcontainer goes to them by their paths, and makes devices there.
     kept: BTreeSet<PathBuf>,
 }
 
@@ -82,9 +82,10 @@ impl Mounts {
         let (options, target) = (parse_mount(mount)?, mount.destination());
         let (new, place) = if is_bind(mount) {
             let found = part_of_node(source, &options.data)?;
-            let place = place(root, target, is_folder(&found)?)?;
+            let is_folder = is_folder(&found)?;
+            let place = place(root, target, is_folder)?;
             let is_place = |path: &&PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &place));
-            if let Some(kept) = self.kept.iter().find(is_place) {
+            if is_folder && let Some(kept) = self.kept.iter().find(is_place) {
                 return Err(format!("it would cover {}", kept.display()).into());
             }
             let below = mount.options().iter().flatten().any(|option| option == "rbind");

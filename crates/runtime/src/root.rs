@@ -12,7 +12,9 @@ use nix::sched::{CloneFlags, unshare};
 use crate::user;
 
 /// Mounts the root of the container in `dir` and gives its path. What the container writes lies in the folder below the mount.
-pub fn mount(dir: &Path, layers: &[PathBuf]) -> Result<PathBuf, String> {
+///
+/// When the container ends, the kernel syncs the whole disk, unless the root is volatile.
+pub fn mount(dir: &Path, layers: &[PathBuf], is_volatile: bool) -> Result<PathBuf, String> {
     let during = |what: &'static str| move |error: nix::Error| format!("{what}: {}", error.desc());
     unshare(CloneFlags::CLONE_NEWNS).map_err(during("a mount namespace of its own"))?;
     let (none, slave) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE);
@@ -33,7 +35,8 @@ pub fn mount(dir: &Path, layers: &[PathBuf]) -> Result<PathBuf, String> {
     // In a user namespace the kernel takes no other marks of what an upper layer hides.
     let marks = if user::is_in_user_namespace() { ",userxattr" } else { "" };
     let (lower_numbers, upper_number, work_number) = (numbers.join(":"), upper.as_raw_fd(), work.as_raw_fd());
-    let options = format!("lowerdir={lower_numbers},upperdir={upper_number},workdir={work_number}{marks}");
+    let volatile = if is_volatile { ",volatile" } else { "" };
+    let options = format!("lowerdir={lower_numbers},upperdir={upper_number},workdir={work_number}{volatile}{marks}");
     std::env::set_current_dir("/proc/self/fd").map_err(|error| format!("/proc/self/fd: {error}"))?;
     let mounted = mount_now(Some("overlay"), &root, Some("overlay"), MsFlags::MS_NODEV, Some(options.as_str()));
     std::env::set_current_dir("/").map_err(|error| format!("/: {error}"))?;

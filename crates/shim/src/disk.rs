@@ -19,6 +19,14 @@ pub fn write_durably(dir: &Path, name: &str, text: &str) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Brings a file's bytes to the disk, if there are any. If a container blocks the file (`F_SETLEASE`), this fails at once.
+pub fn sync(path: &Path) -> io::Result<()> {
+    if !fs::metadata(path).is_ok_and(|about| about.len() > 0) {
+        return Ok(());
+    }
+    OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?.sync_data()
+}
+
 /// Reads a file that a container may have made: a FIFO would let the reader wait for ever, a device give bytes without end.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;

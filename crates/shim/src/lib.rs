@@ -12,6 +12,7 @@
 //! | `stdin` | agent | a FIFO, where the container has a stdin: who attaches writes to it |
 //! | `start` | shim | durable before the container's program runs |
 //! | `output.N` | shim | what the container prints; N grows by one when a file is full |
+//! | `termination-log` | container | its last words; like its output, they are durable before `exit` |
 //! | `exit` | shim | durable, last of all, when no process of the container is left |
 //!
 //! Beside them `raftsman-runtime` keeps the container's root (`root`, `work`), and in `run` its own `state`.

@@ -104,6 +104,9 @@ impl Stream {
     }
 }
 
+/// The file that a container finds at its `terminationMessagePath`.
+pub const LAST_WORDS: &str = "termination-log";
+
 /// The files of one container start.
 pub struct Files {
     dir: PathBuf,
@@ -135,9 +138,12 @@ impl Files {
         }
     }
 
-    /// Before the exit is told: its output survives what its exit code survives.
+    /// Before the exit is told: its output and its last words survive what its exit code survives.
     pub fn sync(&self) -> io::Result<()> {
-        self.current.sync_data()
+        let kept = self.number.saturating_sub(self.files_max - 1)..=self.number;
+        kept.rev().try_for_each(|number| crate::disk::sync(&path(&self.dir, number)))?;
+        // This comes last, because the container can make it fail.
+        crate::disk::sync(&self.dir.join(LAST_WORDS))
     }
 
     fn rotate(&mut self) -> io::Result<()> {

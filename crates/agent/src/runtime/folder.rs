@@ -9,6 +9,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::stat::Mode;
 use nix::unistd::{geteuid, mkfifo};
 use serde_json::json;
+use shim::output::LAST_WORDS;
 
 use super::leftovers::RUN;
 use super::namespaces::Joined;
@@ -17,7 +18,6 @@ use super::{StartId, bundle, cgroup, devices, own_files};
 use crate::cdi;
 use crate::launch::sharing::Circle;
 use crate::launch::{Access, Launch};
-use crate::worker::last_words;
 
 /// Writes what the container is made from: its files, and `config.json`, which names them. `edits` are those of its devices.
 pub fn fill(
@@ -36,6 +36,8 @@ pub fn fill(
             _ => {}
         }
     }
+    // The root is thrown away at the end. Only what lies in a volume is worth a sync of the disk.
+    let is_volatile = launch.mounts.iter().all(|volume| volume.access != Access::ReadWrite);
     let is_mounted = |target: &str| launch.mounts.iter().any(|mount| mount.target == target);
     // A volume that the Pod mounts there wins.
     let files: Vec<_> = launch.files.iter().filter(|(target, _)| !is_mounted(target)).collect();
@@ -44,7 +46,7 @@ pub fn fill(
     make_working_dir(&launch)?;
     launch.mounts.extend(files);
     if !launch.termination_message_path.is_empty() {
-        let source = dir.join(last_words::FILE);
+        let source = dir.join(LAST_WORDS);
         File::create(&source)?.set_permissions(fs::Permissions::from_mode(0o666))?;
         launch.mounts.push(own_files::mount(source, &launch.termination_message_path));
     }
@@ -70,6 +72,7 @@ pub fn fill(
         devices: if launch.security.privileged { devices::all() } else { Vec::new() },
     };
     let mut config = bundle::config(&launch, &machine, joined);
+    config["annotations"]["raftsman.io/volatile"] = is_volatile.to_string().into();
     if let Some(filter) = programs.filter(&launch.security)? {
         config["annotations"]["raftsman.io/filter"] = filter.into();
     }

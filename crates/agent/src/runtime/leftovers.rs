@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use images::tree;
+use shim::output::LAST_WORDS;
 
 use super::{StartId, cgroup};
 use crate::memory::Memory;
@@ -16,7 +17,9 @@ use crate::worker::last_words;
 
 /// In the folder of a start: the link to what its container is made from.
 pub const RUN: &str = "run";
-const KEPT: [&str; 5] = ["lock", "start", "exit", RUN, last_words::FILE];
+const KEPT: [&str; 5] = ["lock", "start", "exit", RUN, LAST_WORDS];
+/// The kernel makes this file for an overlay that is never synced.
+const OVERLAY_MARK: &str = "work/work/incompat/volatile/dirty";
 
 /// Takes what containers leave.
 #[derive(Clone)]
@@ -82,8 +85,12 @@ pub fn remove_empty(dir: &Path) {
 
 fn clear_files(dir: &Path, id: &StartId, trash: &Trash) -> io::Result<()> {
     last_words::shorten(dir)?;
-    // The kernel's own for the overlay. It is empty nearly always, and then the folder that it is in is, too.
-    let _ = fs::remove_dir(dir.join("work/work"));
+    // Nearly always this is all that the overlay leaves. What we can't remove here goes into the trash.
+    let mark = dir.join(OVERLAY_MARK);
+    let _ = fs::remove_file(&mark);
+    for folder in mark.ancestors().skip(1).take_while(|folder| *folder != dir) {
+        let _ = fs::remove_dir(folder);
+    }
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();

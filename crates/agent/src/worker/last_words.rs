@@ -6,13 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use proto::core_v1::Container;
+use shim::output::LAST_WORDS;
 
 use super::life::Exit;
 use crate::output::read::{Reader, Request};
 use crate::runtime::{Runtime, StartId};
-
-/// That file, in the folder of the start.
-pub const FILE: &str = "termination-log";
 
 /// Of either, the end counts: so many bytes of the file, and so many bytes and lines of the output.
 const FILE_BYTES: i64 = 4096;
@@ -27,7 +25,7 @@ pub async fn add(exit: &mut Exit, runtime: &dyn Runtime, id: &StartId, container
 }
 
 async fn add_from(folder: &Path, exit: &mut Exit, container: &Container) {
-    let mut words = written(&folder.join(FILE));
+    let mut words = written(&folder.join(LAST_WORDS));
     if words.is_empty() && exit.code != 0 && container.termination_message_policy == "FallbackToLogsOnError" {
         words = printed(folder).await;
     }
@@ -39,15 +37,13 @@ async fn add_from(folder: &Path, exit: &mut Exit, container: &Container) {
 
 /// Cuts the file to what counts of it: it stays as long as the Pod's object does.
 pub fn shorten(folder: &Path) -> io::Result<()> {
-    let path = folder.join(FILE);
+    let path = folder.join(LAST_WORDS);
     if fs::symlink_metadata(&path).is_ok_and(|about| about.len() > FILE_BYTES.unsigned_abs()) {
         let words = written(&path);
-        File::options()
-            .write(true)
-            .truncate(true)
-            .custom_flags(libc::O_NONBLOCK)
-            .open(&path)?
-            .write_all(words.as_bytes())?;
+        // In place, for this file may have filled the disk.
+        let mut file = File::options().write(true).truncate(true).custom_flags(libc::O_NONBLOCK).open(&path)?;
+        file.write_all(words.as_bytes())?;
+        file.sync_data()?;
     }
     Ok(())
 }
@@ -103,9 +99,9 @@ mod tests {
         assert_eq!(message(folder, 0, "FallbackToLogsOnError", "").await, "");
         let printed = message(folder, 1, "FallbackToLogsOnError", "").await;
         assert!(printed.len() == OUTPUT_BYTES && printed.ends_with("x\nlast\n"), "{printed}");
-        fs::write(folder.join(FILE), "why").unwrap();
+        fs::write(folder.join(LAST_WORDS), "why").unwrap();
         assert_eq!(message(folder, 1, "FallbackToLogsOnError", "before").await, "before: why");
-        fs::write(folder.join(FILE), "a".repeat(5000) + "z").unwrap();
+        fs::write(folder.join(LAST_WORDS), "a".repeat(5000) + "z").unwrap();
         let long = message(folder, 0, "File", "").await;
         assert!(long.len() == 4096 && long.ends_with("az"));
     }

@@ -6,6 +6,7 @@
 mod commands;
 mod hostile;
 mod isolation;
+mod power;
 
 use std::fs;
 use std::path::{Path, PathBuf};

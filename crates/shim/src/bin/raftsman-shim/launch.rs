@@ -5,7 +5,6 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -46,14 +45,10 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting>
     let mut command = Command::new(&spec.runtime);
     command.arg("create").arg(dir).args(inherited.map(|descriptor| descriptor.to_string())).env_clear();
     command.stdin(stdin.map_or_else(Stdio::null, Stdio::from)).stdout(out_write).stderr(err_write);
-    // SAFETY: between fork and exec this makes two system calls, without pointers.
-    unsafe {
-        command.pre_exec(move || {
-            for descriptor in inherited {
-                check(libc::fcntl(descriptor, libc::F_SETFD, 0))?;
-            }
-            Ok(())
-        });
+    for descriptor in inherited {
+        // The shim starts no other program, so only this one inherits them.
+        // SAFETY: no pointers.
+        check(unsafe { libc::fcntl(descriptor, libc::F_SETFD, 0) })?;
     }
     let mut child = command.spawn()?;
     // With it go this process's ends of stdout and stderr, which would keep them open for ever.
