@@ -135,11 +135,16 @@ async fn groups_of_a_commit_stand_and_fall_alone() {
     pods.get(get(&namespace, "b")).await.expect_err("all or nothing");
     pods.get(get(&namespace, "c")).await.expect("a group of its own");
 
-    let fenced = pb::Group { fence: Some(pb::Fence { claim: "none".into(), epoch: 1 }), ..group(&["d"]) };
-    let answer = commits.commit(pb::CommitRequest { groups: vec![fenced], ..Default::default() }).await.expect("sent");
-    let answer = answer.into_inner();
-    assert_eq!(answer.groups[0].failed_index, -1);
-    assert_eq!(answer.groups[0].error.as_ref().expect("fenced off").code, 409);
+    // A stale fence stops each group that carries it, and no other.
+    let fenced = |name| pb::Group { fence: Some(pb::Fence { claim: "none".into(), epoch: 1 }), ..group(&[name]) };
+    let all = ["d", "e", "f"].map(fenced).to_vec();
+    for groups in [vec![fenced("d")], all.clone(), [all, vec![group(&["g"])]].concat()] {
+        let expected: Vec<_> = groups.iter().map(|group| group.fence.as_ref().map(|_| (409, -1))).collect();
+        let answer = commits.commit(pb::CommitRequest { groups, ..Default::default() }).await.expect("sent");
+        let refusal = |group: &pb::GroupResult| group.error.as_ref().map(|error| (error.code, group.failed_index));
+        assert_eq!(answer.get_ref().groups.iter().map(refusal).collect::<Vec<_>>(), expected);
+        pods.get(get(&namespace, "d")).await.expect_err("fenced off");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,8 +7,10 @@
 //!    group 3: delete pod d                            Txn{ If d==30                        Then Delete d             Else Range d   } ]
 //! ```
 //!
-//! Groups are independent: group 2 fails alone, its `Else` tells which key was found at which revision. This module knows
-//! keys and bytes only; what is written, and under which condition, the registry has decided before.
+//! Groups are independent: group 2 fails alone, its `Else` tells which key was found at which revision. What all groups
+//! depend on moves to the outer Txn, as far as that has room.
+//!
+//! This module knows keys and bytes only; what is written, and under which condition, the registry has decided before.
 
 mod txn;
 
@@ -162,10 +164,12 @@ impl Committer {
         self.turns.acquire().await.expect("the semaphore is never closed")
     }
 
-    /// Waits until all that wait for their turn now have begun. A Commit's answer gives the caller work, and what was read for it is
+    /// Waits until all that wait for their turn now are done. A Commit's answer gives the caller work, and what was read for it is
     /// cleared away. That would make the others late.
     pub(crate) async fn others_first(&self) {
-        let _late = tokio::time::timeout(ANSWER_WITHIN, self.turn()).await;
+        let _all_turns = tokio::time::timeout(ANSWER_WITHIN, self.turns.acquire_many(TURNS as u32)).await;
+        // Answers leave one by one. Between them, watchers are told what was written.
+        tokio::task::yield_now().await;
     }
 
     /// Groups and the widest group's compares or operations that go into one Txn together.
