@@ -44,6 +44,15 @@ pub(super) struct Taken {
     pub due: Instant,
 }
 
+/// Rounds `due` up to a whole millisecond after `origin`. No timer is finer.
+///
+/// So thousands of keys that wait for the same second get equal times, and come sorted. The store and the watch caches find sorted keys
+/// faster, for neighbours lie close together in their trees.
+pub(super) fn next_tick(origin: Instant, due: Instant) -> Instant {
+    let since = due - origin;
+    origin + Duration::new(since.as_secs(), since.subsec_nanos().next_multiple_of(1_000_000))
+}
+
 impl Agenda {
     pub(super) fn add(&mut self, key: String, due: Instant) {
         if let Some(running) = self.running.get_mut(&key) {
@@ -126,6 +135,16 @@ mod tests {
 
     fn seconds(n: u64) -> Duration {
         Duration::from_secs(n)
+    }
+
+    #[test]
+    fn keys_of_one_tick_come_sorted_and_never_early() {
+        let (mut agenda, now) = agenda();
+        let micros = |n| now + Duration::from_micros(n);
+        for (key, due) in [("d", 999_001), ("c", 999_700), ("b", 1_000_000), ("a", 1_000_001)] {
+            agenda.add(key.into(), next_tick(now, micros(due)));
+        }
+        assert_eq!(take(&mut agenda, micros(1_000_000), 9), ["b", "c", "d"]);
     }
 
     #[test]

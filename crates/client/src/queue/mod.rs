@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use agenda::Agenda;
+use agenda::{Agenda, next_tick};
 use metrics::Measured;
 pub use metrics::QueueMetrics;
 
@@ -47,6 +47,8 @@ struct Shared {
     // Told when the earliest due time may have moved forward, and at shutdown.
     changed: Notify,
     measured: Measured,
+    /// Ticks are counted from here.
+    created: Instant,
 }
 
 impl WorkQueue {
@@ -55,7 +57,12 @@ impl WorkQueue {
         let shared = Arc::new_cyclic(|queue: &Weak<Shared>| {
             let queue = queue.clone();
             let due = move || queue.upgrade().map(|queue| queue.agenda.lock().due(Instant::now()));
-            Shared { agenda: Mutex::default(), changed: Notify::new(), measured: metrics.of(name, Box::new(due)) }
+            Shared {
+                agenda: Mutex::default(),
+                changed: Notify::new(),
+                measured: metrics.of(name, Box::new(due)),
+                created: Instant::now(),
+            }
         });
         WorkQueue { shared }
     }
@@ -66,10 +73,10 @@ impl WorkQueue {
         self.change(|agenda, now| agenda.add(key.into(), now));
     }
 
-    /// Due after `delay` (and not later than [`DELAY_MAX`]), unless it is already due earlier.
+    /// Due after `delay`, unless it is already due earlier. The delay is cut to [`DELAY_MAX`], and its end is rounded up to a millisecond.
     pub fn add_after(&self, key: impl Into<String>, delay: Duration) {
         self.shared.measured.added();
-        self.change(|agenda, now| agenda.add(key.into(), now + delay.min(DELAY_MAX)));
+        self.change(|agenda, now| agenda.add(key.into(), next_tick(self.shared.created, now + delay.min(DELAY_MAX))));
     }
 
     /// Due now, but at least `interval` after it was last taken: what happens often (the Pods of a big Job) is looked at in
@@ -189,7 +196,8 @@ mod tests {
         let queue = queue();
         queue.add_after("never", Duration::MAX);
         let due = queue.shared.agenda.lock().next_due().unwrap();
-        assert!(due <= Instant::now() + DELAY_MAX);
+        assert!(due < Instant::now() + DELAY_MAX + Duration::from_millis(1));
+        assert_eq!(due, next_tick(queue.shared.created, due));
         queue.add("now");
         assert_eq!(queue.take_ready(2).await.unwrap(), ["now"]);
     }

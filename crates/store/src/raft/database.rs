@@ -30,9 +30,8 @@ pub fn options(write_buffer_bytes: usize) -> Options {
     // What is on disk of all families is of the same moment.
     options.set_atomic_flush(true);
     options.set_max_open_files(128);
+    // Objects are much alike, so a flush writes a fraction of their bytes. Then it delays the log's syncs less.
     options.set_compression_type(rocksdb::DBCompressionType::Lz4);
-    // Most of what is written is deleted or merged soon.
-    options.set_min_level_to_compress(2);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     options.set_log_level(LogLevel::Warn);

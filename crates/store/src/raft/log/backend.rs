@@ -76,6 +76,8 @@ impl RocksLog {
     /// was never synced says the mark beside the database.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
         let mut options = database::options(WRITE_BUFFER_BYTES);
+        // Most entries are deleted soon, and the large ones are compressed already.
+        options.set_min_level_to_compress(2);
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_track_and_verify_wals_in_manifest(true);
         let (synced, noted) = Mark::open(&path.join(SYNCED))?;

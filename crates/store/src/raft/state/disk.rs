@@ -26,6 +26,8 @@ use crate::raft::mark::Mark;
 
 /// Bytes of one memtable of the machine's state.
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
+/// RocksDB adds at most so many bytes to each write of a batch.
+const WRITE_HEAD_BYTES: usize = 24;
 
 /// The database; replaced as a whole when a snapshot is installed.
 pub struct RocksDisk {
@@ -149,7 +151,8 @@ impl RocksDisk {
     pub fn write(&self, batch: &Batch) -> Result<(), DiskError> {
         let db = self.db();
         let [records, others] = families(&db);
-        let mut writes = WriteBatch::default();
+        let sizes = batch.writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
+        let mut writes = WriteBatch::with_capacity_bytes(sizes.map(|bytes| bytes + WRITE_HEAD_BYTES).sum());
         for (key, value) in &batch.writes {
             let family = if keys::record_revision(key).is_some() { records } else { others };
             match value {
