@@ -1,7 +1,7 @@
 # make demo    the first Job, end to end            make verify  format, lints, tidy; writes nothing
 # make build   the release binaries                 make fix     what verify would complain of, where a machine can
 # make test    everything                           make peers   the real clients that tests use
-# make bench   Jobs, the store against etcd, and containers against Docker's
+# make bench   Jobs, CronJobs, the store against etcd, and containers against Docker's
 # make images  the image of deploy/docker-compose.yml
 
 SHELL := /bin/bash
@@ -64,7 +64,7 @@ fix: rocksdb
 
 bench: build peers
 	scripts/bench.sh "$(TARGET)/release/raftsman"
-	cargo bench --locked --workspace --bench store --bench containers
+	cargo bench --locked --workspace --bench store --bench containers --bench cron
 
 peers:
 	@scripts/peers.sh

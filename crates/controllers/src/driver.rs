@@ -158,6 +158,9 @@ impl Driver {
         tracing::info!(controller = self.component, epoch = fence.epoch, "leading");
         self.controller.took_over();
         loop {
+            // While keys are due, nothing else in this loop waits. The store may share our threads. It needs a turn to send its
+            // heartbeats, or the other members elect a new leader.
+            tokio::task::yield_now().await;
             // No key is taken yet. This may be dropped while it waits, and a key in hand would be lost.
             self.rush.give_way(self.client.now()).await;
             // The slot comes first: while all Commits are under way, keys gather and share the next one.
