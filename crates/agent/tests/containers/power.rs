@@ -41,7 +41,8 @@ async fn the_end_of_a_container_waits_for_its_own_words_and_not_for_other_files(
     // The kernel may write the other file of its own accord. It won't do so each time.
     for number in 0..20 {
         let [other, output, words] = ["other", "output", "words"].map(|what| format!("{what}-of-{number}."));
-        let script = format!("echo {output}; echo {words} > /dev/words");
+        // It appends. After `>`, ext4 would write the file at once, even without our sync.
+        let script = format!("echo {output}; echo {words} >> /dev/words");
         let launch = Launch {
             layers: shell_image(&scene),
             termination_message_path: "/dev/words".into(),
