@@ -7,7 +7,7 @@
 
 use tests::dice::rounds;
 use tests::members::{Members, Program, Setup};
-use tests::store_client::{StoreClient, block_on};
+use tests::store_client::block_on;
 
 fn main() {
     let minutes = rounds("MINUTES", 1).to_string();
@@ -23,7 +23,5 @@ fn main() {
 }
 
 fn term(members: &Members) -> u64 {
-    let (url, identity) = &members.stores()[0];
-    let status = block_on(async { StoreClient::new(url, identity).status().await });
-    status.expect("the member answers").raft_term
+    block_on(async { members.store(0).status().await }).expect("the member answers").raft_term
 }

@@ -140,8 +140,7 @@ impl Files {
 
     /// Before the exit is told: its output and its last words survive what its exit code survives.
     pub fn sync(&self) -> io::Result<()> {
-        let kept = self.number.saturating_sub(self.files_max - 1)..=self.number;
-        kept.rev().try_for_each(|number| crate::disk::sync(&path(&self.dir, number)))?;
+        numbers(&self.dir)?.into_iter().rev().try_for_each(|number| crate::disk::sync(&path(&self.dir, number)))?;
         // This comes last, because the container can make it fail.
         crate::disk::sync(&self.dir.join(LAST_WORDS))
     }

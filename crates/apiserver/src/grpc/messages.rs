@@ -90,12 +90,10 @@ fn put_revision(revision: i64, buffer: &mut Vec<u8>) {
 }
 
 fn put_events(events: &[WatchEvent], buffer: &mut Vec<u8>) {
-    let length =
-        |event: &WatchEvent| field_len(event.event_type.as_str().len()) + field_len(event.object.message_len());
-    buffer.reserve(events.iter().map(length).map(field_len).sum());
     for event in events {
         let word = event.event_type.as_str();
-        put_head(2, length(event), buffer);
+        let object = event.object.message_len();
+        put_head(2, field_len(word.len()) + field_len(object), buffer);
         put_head(1, word.len(), buffer);
         buffer.put_slice(word.as_bytes());
         put_object(2, &event.object, buffer);
