@@ -16,6 +16,7 @@ pub mod kind;
 pub mod kinds;
 pub mod meta;
 pub mod names;
+pub mod node_features;
 pub mod quantity;
 pub mod resources;
 pub mod schedule;

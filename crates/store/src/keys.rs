@@ -5,8 +5,17 @@
 
 use crate::machine::Revision;
 
-/// Version of both databases' layout; a store refuses a directory with another one. Since 0.1.
+/// Version of both databases' layout. Since 0.1.
 pub const FORMAT: u32 = 3;
+
+/// The formats of data directories and snapshots that this release opens without a migration.
+pub const FORMATS: std::ops::RangeInclusive<u32> = FORMAT..=format_at(2);
+
+/// The format that marks a data directory or snapshot of a cluster at this version. Format 4 has the layout of format 3,
+/// but its log may hold commands of cluster version 2, so releases that know only version 1 must refuse it.
+pub const fn format_at(cluster_version: u32) -> u32 {
+    if cluster_version < 2 { FORMAT } else { 4 }
+}
 
 /// The raft log's database (`log/`).
 pub mod log {

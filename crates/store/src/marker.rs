@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::error::Error;
-use crate::keys::FORMAT;
+use crate::keys::{FORMAT, FORMATS};
 use crate::raft::sync_dir;
 
 const FILE: &str = "member.json";
@@ -79,9 +79,9 @@ fn read(path: &Path, bytes: &[u8]) -> Result<Marker, Error> {
     // Of another format no other field is known.
     let format = fields.get("format").and_then(Value::as_u64).unwrap_or_default();
     match u32::try_from(format) {
-        Ok(format) if format != FORMAT => {
+        Ok(format) if !FORMATS.contains(&format) => {
             let path = path.parent().unwrap_or(path).to_owned();
-            Err(Error::OtherFormat { path, found: format, known: FORMAT })
+            Err(Error::OtherFormat { path, found: format, known: *FORMATS.end() })
         }
         _ => serde_json::from_value(Value::Object(fields)).map_err(invalid),
     }

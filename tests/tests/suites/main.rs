@@ -3,15 +3,19 @@
 //!
 //! `cargo test -p tests --test suites failover partitions` runs two of them.
 
+mod agent_recovery;
 mod apply;
 mod chains;
+mod chaos;
 mod checker;
 mod clients;
 mod command_line;
+mod compatibility;
 mod control_plane;
 mod cron;
 mod cron_kills;
 mod cron_once;
+mod disks;
 mod docker;
 mod etcdctl;
 mod exec;
@@ -40,8 +44,11 @@ mod placement;
 mod pod_faults;
 mod pod_fields;
 mod reboot;
+mod rejected_writes;
+mod restore;
 mod snapshot;
 mod store_kills;
 mod tour;
+mod versions;
 mod volumes;
 mod workload;

@@ -10,7 +10,7 @@ use prost::Message;
 use proto::raftsman_store_v1 as pb;
 use sha2::{Digest, Sha256};
 
-use crate::keys::FORMAT;
+use crate::keys::FORMATS;
 use crate::raft::codec;
 use crate::raft::database::sync_dir;
 use crate::raft::types::SnapshotMeta;
@@ -122,8 +122,9 @@ pub fn unseal(sealed: &[u8]) -> Option<pb::SnapshotManifest> {
 
 /// Refuses a manifest that this version can't follow, or whose names would lead out of the folder.
 pub fn check(manifest: pb::SnapshotManifest) -> io::Result<pb::SnapshotManifest> {
-    if manifest.format != FORMAT {
-        return Err(damaged(format!("format {} of another version, this one knows {FORMAT}", manifest.format)));
+    if !FORMATS.contains(&manifest.format) {
+        let known = FORMATS.end();
+        return Err(damaged(format!("format {} of another version, this one knows {known}", manifest.format)));
     }
     let mut names = HashSet::new();
     for file in &manifest.files {

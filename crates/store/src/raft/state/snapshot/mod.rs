@@ -29,7 +29,7 @@ use proto::raftsman_store_v1 as pb;
 use super::RocksDisk;
 use super::disk::read_meta;
 use crate::failpoint::failpoint;
-use crate::keys::FORMAT;
+use crate::keys::format_at;
 use crate::raft::database::sync_dir;
 use crate::raft::types::{SnapshotMeta, TypeConfig};
 
@@ -113,7 +113,7 @@ impl SnapshotDir {
         disk.checkpoint(folder.path())?;
         let (progress, membership) = read_meta(folder.path())?;
         let of = pb::SnapshotManifest {
-            format: FORMAT,
+            format: format_at(progress.cluster_version),
             applied: progress.applied,
             membership,
             revision: progress.revision,

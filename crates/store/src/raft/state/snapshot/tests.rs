@@ -8,6 +8,7 @@ use prost::Message;
 use proto::raftsman_store_v1::snapshot_piece::Piece;
 
 use super::*;
+use crate::keys::FORMAT;
 use crate::machine::Batch;
 use crate::raft::state::StateDir;
 
@@ -113,7 +114,7 @@ async fn a_piece_that_was_changed_is_refused() {
     assert!(refused(&dir, other).await.contains("not what it says"));
     let other = change(0, &|piece| {
         let Piece::Manifest(manifest) = piece else { panic!("the manifest") };
-        manifest.format = FORMAT + 1;
+        manifest.format = crate::keys::FORMATS.end() + 1;
     });
     assert!(refused(&dir, other).await.contains("another version"));
 }

@@ -1,0 +1,1 @@
+//! A whole cluster under random user actions and faults.

@@ -1,0 +1,1 @@
+//! The data and the interface of each released commit.

@@ -1,0 +1,1 @@
+//! Members whose disks fill up, and store alarms.

@@ -1,0 +1,1 @@
+//! One rejected write does not block other objects.
