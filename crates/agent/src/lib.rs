@@ -17,6 +17,7 @@
 pub mod cdi;
 mod complaint;
 mod containers;
+pub mod directory;
 mod folders;
 mod health;
 pub mod launch;
@@ -35,25 +36,24 @@ pub mod worker;
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::Utc;
 use client::{Client, Recorder};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use cdi::Devices;
-use complaint::Complaint;
 use containers::Containers;
 use images::Images;
 use node::capacity::Capacity;
+use node::heartbeat::Heartbeat;
+use node::holder::{Claimant, NameInUse};
 use node::residents::Residents;
 use node::shortage::Threshold;
 use node::watcher::{Machine, Watcher};
-use node::{Identity, LeaseKeeper, NodeFacts};
+use node::{Identity, NodeFacts};
 use report::Reporter;
 use runtime::process::ProcessRuntime;
 use runtime::simulated::SimulatedRuntime;
@@ -89,6 +89,8 @@ pub struct Config {
     pub version: String,
     /// Whether containers end with this process, as they do in `raftsman dev`.
     pub end_containers: bool,
+    /// Whether the cluster's store lives and moves with this agent's directory, as in `raftsman dev`.
+    pub is_embedded: bool,
     /// Told once the nodes are registered.
     pub ready: Option<oneshot::Sender<()>>,
 }
@@ -102,26 +104,19 @@ pub enum Error {
     Images(String),
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Directory(#[from] directory::Error),
+    #[error(transparent)]
+    NameInUse(#[from] NameInUse),
     #[error("{path}: {source}", path = path.display())]
     DataDir { path: PathBuf, source: std::io::Error },
 }
 
-const RETRY: Duration = Duration::from_secs(1);
-/// Node statuses carry little news; the lease is the sign of life.
-const REPORT_EVERY: Duration = Duration::from_secs(300);
-/// How long a report may hold up the next renewal, and how much longer for each node.
-const REPORT_WITHIN: Duration = Duration::from_secs(5);
-const REPORT_WITHIN_EACH: Duration = Duration::from_millis(20);
-/// After an outage this long the control plane may have marked the nodes as unknown.
-const OUTAGE: Duration = Duration::from_secs(30);
-
 /// Runs the nodes until `shutdown`.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
     let failed = |source| Error::DataDir { path: config.data_dir.clone(), source };
-    // What Pods have printed and written is nobody else's business.
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data_dir).map_err(failed)?;
-    let lease_file = config.data_dir.join("lease");
-    shim::renewal::drop_stale(&lease_file).map_err(failed)?;
+    let id = directory::open(&config.data_dir)?;
+    let lease_file = config.data_dir.join(directory::RENEWAL_FILE);
     let client = Client::connect(&config.client)?;
     let machine = machine(&config);
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
@@ -155,13 +150,29 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let volumes = Arc::new(Volumes::open(&config.data_dir, client.clone(), authority).map_err(failed)?);
     let token = CancellationToken::new();
     let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, volumes: volumes.clone() };
-    let work = work(&client, &identity, facts, containers, watcher, &lease_file, token.clone());
-    let ready = config.ready;
-    tokio::select! {
-        () = work_when_registered(work, &client, &identity, ready) => {}
-        () = shutdown => {}
-    }
+    let claimant =
+        Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
+    let mut heartbeat = Heartbeat::new(&client, &identity, claimant);
+    let serve = async {
+        // Nothing is run for a node that does not exist, or that is another agent's.
+        heartbeat.acquire().await?;
+        shim::renewal::drop_stale(&lease_file).map_err(failed)?;
+        // Whoever asked may have gone.
+        let _ = config.ready.map(|ready| ready.send(()));
+        let replaced = work(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
+        directory::disown(&config.data_dir);
+        Err(Error::from(replaced))
+    };
+    let served = tokio::select! {
+        served = serve => served,
+        () = shutdown => Ok(()),
+    };
     token.cancel();
+    if let Err(Error::NameInUse(_)) = served {
+        // Nobody would report or stop them, and the other agent lets their Pods be replaced.
+        runtime.kill_all().await?;
+    }
+    served?;
     if config.end_containers {
         end_all(&*runtime).await;
         volumes.empty_memory()?;
@@ -179,34 +190,16 @@ fn machine(config: &Config) -> Machine {
     Machine { devices, thresholds, data: config.data_dir.clone(), images: config.images.folder.clone() }
 }
 
-/// Nothing is run for a node that does not exist.
-async fn work_when_registered(
-    work: impl Future<Output = ()>,
-    client: &Client,
-    identity: &Identity,
-    ready: Option<oneshot::Sender<()>>,
-) {
-    while let Err(error) = node::register(client, identity, Utc::now()).await {
-        tracing::warn!(%error, "cannot register this node; trying again");
-        tokio::time::sleep(RETRY).await;
-    }
-    if let Some(ready) = ready {
-        // Whoever asked may have gone.
-        let _ = ready.send(());
-    }
-    work.await;
-}
-
-/// Everything that goes on side by side in a registered node.
+/// Everything that goes on side by side in a registered node, until another agent takes it over.
 async fn work(
     client: &Client,
     identity: &Identity,
     facts: NodeFacts,
     containers: Containers,
     watcher: Watcher,
-    lease_file: &Path,
-    token: CancellationToken,
-) {
+    (heartbeat, lease_file): (Heartbeat<'_>, &Path),
+    token: &CancellationToken,
+) -> NameInUse {
     let (runtime, images) = (containers.runtime.clone(), containers.images.clone());
     let host = identity.names.first().cloned().unwrap_or_default();
     let recorder =
@@ -222,87 +215,22 @@ async fn work(
         renewals: renewals.clone(),
         residents: Arc::new(Residents::default()),
         node: identity.state.clone(),
+        took_over_at: heartbeat.took_over_at(),
     });
-    let alive = Alive { client, identity, lease_file, renewals: &renewals };
-    tokio::join!(
-        alive.keep(),
-        reporter.run(client.clone()),
-        pods::Pods::new(client.clone(), shared.clone(), nodes).run(),
-        requests::serve(client, &identity.names, runtime),
-        images.keep_clean(),
-        watcher.run(&host, &shared),
-        node::quota::run(&shared),
-    );
-}
-
-/// What keeps the nodes alive in the eyes of the control plane and of the shims.
-struct Alive<'a> {
-    client: &'a Client,
-    identity: &'a Identity,
-    lease_file: &'a Path,
-    renewals: &'a Renewals,
-}
-
-impl Alive<'_> {
-    /// Renews the leases, and reports the nodes' statuses now and then and whenever the control plane needs to be told.
-    async fn keep(&self) {
-        let mut leases = LeaseKeeper::new(self.client.clone(), self.identity.names.clone());
-        let mut reported = tokio::time::Instant::now();
-        let mut renewed = tokio::time::Instant::now();
-        let mut state = self.identity.state.clone();
-        let mut told = state.borrow().clone();
-        let mut complaint = Complaint::default();
-        loop {
-            let result = leases.renew().await;
-            if let Some(error) = &result.error {
-                tracing::warn!(%error, "the node's lease was not renewed");
-            }
-            let is_alive = result.all_at.is_some_and(|sent| self.note(sent, &mut complaint));
-            let outage = renewed.elapsed();
-            if is_alive {
-                renewed = tokio::time::Instant::now();
-            }
-            let may_be_doubted = is_alive && outage >= OUTAGE;
-            let now = state.borrow().clone();
-            let report_is_due = is_alive && (result.doubted || reported.elapsed() >= REPORT_EVERY || now != told);
-            if (may_be_doubted || report_is_due || result.unregistered) && self.report().await {
-                reported = tokio::time::Instant::now();
-                told = now;
-            }
-            // Not sooner, for an API server that takes no report may take the next one.
-            tokio::time::sleep(RETRY).await;
-            let pause = if is_alive { self.renewals.renew_every().saturating_sub(RETRY) } else { Duration::ZERO };
-            // In time for the next renewal, or as soon as there is something to tell.
-            let _ = tokio::time::timeout(pause, state.wait_for(|now| *now != told)).await;
-        }
-    }
-
-    /// A renewal counts when the shims know of it.
-    fn note(&self, sent: u64, complaint: &mut Complaint) -> bool {
-        let noted = self.renewals.renewed(self.lease_file, sent);
-        match &noted {
-            Ok(()) => *complaint = Complaint::default(),
-            Err(error) if complaint.is_new(error) => {
-                tracing::error!(%error, "cannot tell the shims that the lease was renewed; they will end their containers");
-            }
-            Err(_) => {}
-        }
-        noted.is_ok()
-    }
-
-    /// False: it could not be reported. Renewals wait for it, so it must not take long.
-    async fn report(&self) -> bool {
-        let within = REPORT_WITHIN + REPORT_WITHIN_EACH * u32::try_from(self.identity.names.len()).unwrap_or(u32::MAX);
-        let server = self.client.server().clone();
-        match tokio::time::timeout(within, node::register(self.client, self.identity, Utc::now())).await {
-            Ok(Ok(())) => return true,
-            Ok(Err(error)) => tracing::warn!(%error, "cannot report this node's status"),
-            Err(_) => {
-                tracing::warn!(server = %server.url, "this node's status is not answered");
-                self.client.move_on(&server);
-            }
-        }
-        false
+    let duties = async {
+        tokio::join!(
+            reporter.run(client.clone()),
+            pods::Pods::new(client.clone(), shared.clone(), nodes).run(),
+            requests::serve(client, &identity.names, runtime),
+            images.keep_clean(),
+            watcher.run(&host, &shared),
+            node::quota::run(&shared),
+        );
+        std::future::pending().await
+    };
+    tokio::select! {
+        replaced = heartbeat.keep(lease_file, &renewals) => replaced,
+        never = duties => never,
     }
 }
 

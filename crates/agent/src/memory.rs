@@ -132,9 +132,7 @@ mod tests {
 
     #[test]
     fn it_is_mounted_while_something_is_in_it() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
+        assert!(nix::unistd::geteuid().is_root(), "this test mounts a tmpfs: run it as root");
         let scene = tempfile::tempdir().unwrap();
         let place = scene.path().join("memory");
         let memory = Memory::open(scene.path()).unwrap();

@@ -1,12 +1,15 @@
 //! The Pods of this process's nodes: one watch for all of them, one worker for each Pod.
 //!
 //! Finished Pods keep no worker and, where nothing is on disk for them, no memory either.
+//!
+//! A watch that ends is never resumed: the Pods are listed again. The store may have been restored in between, and a revision from
+//! before a restore can mean anything after it.
 
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::watch::{Batch, Event, WatchOptions};
 use client::{Client, Error};
@@ -14,7 +17,7 @@ use futures::FutureExt;
 use proto::core_v1::Pod;
 use tokio::task::JoinSet;
 
-use crate::complaint::Complaint;
+use crate::complaint::{Complaint, Throttle};
 use crate::node::NodeFacts;
 use crate::report::PodName;
 use crate::runtime;
@@ -31,6 +34,16 @@ enum Entry {
     Finished,
 }
 
+/// What a worker begins with.
+enum Origin {
+    Event(Box<Pod>),
+    /// An earlier worker has finished the Pod, so an event could be stale and run it again. The Pod is read from the API.
+    Read(Name),
+}
+
+/// Namespace and name.
+type Name = (String, String);
+
 /// Owns the workers.
 pub struct Pods {
     client: Client,
@@ -40,54 +53,60 @@ pub struct Pods {
     workers: JoinSet<(String, Finished)>,
     /// The uids of the list that is being received.
     listed: Option<HashSet<String>>,
+    /// Pods that a list showed while their worker ran. A restore may have undone what that worker finishes with, and no further
+    /// event would say so.
+    relisted: HashMap<String, (Arc<NodeFacts>, Name)>,
     /// The tenure in which the list was asked for that the watch goes on from.
     tenure: u64,
+    warnings: Throttle,
 }
 
 impl Pods {
     pub fn new(client: Client, shared: Arc<Shared>, nodes: HashMap<String, Arc<NodeFacts>>) -> Pods {
-        Pods { client, shared, nodes, entries: HashMap::new(), workers: JoinSet::new(), listed: None, tenure: 0 }
+        let (entries, relisted, warnings) = Default::default();
+        Pods { client, shared, nodes, entries, workers: JoinSet::new(), listed: None, relisted, tenure: 0, warnings }
     }
 
     /// Follows the API until it is cancelled.
     pub async fn run(mut self) {
         // What a node that is new, or was away for long, lists before the first renewal would have to be listed again.
         self.shared.renewals.another_tenure(0).await;
-        let mut revision = String::new();
         loop {
-            match self.follow(&mut revision).await {
+            match self.follow().await {
                 Ok(()) => {}
-                Err(error) if error.is_expired() => revision.clear(),
+                Err(error) if error.is_expired() => {}
                 Err(error) => {
-                    tracing::warn!(%error, "the watch of this node's Pods ended; it is opened again");
+                    if self.warnings.allows(Instant::now()) {
+                        tracing::warn!(%error, "cannot watch this node's Pods; retrying");
+                    }
                     tokio::time::sleep(RETRY).await;
                 }
             }
         }
     }
 
-    async fn follow(&mut self, revision: &mut String) -> Result<(), Error> {
+    async fn follow(&mut self) -> Result<(), Error> {
         let renewals = self.shared.renewals.clone();
         let tenure = renewals.standing().tenure();
-        if tenure != self.tenure {
-            // The control plane may have given Pods up in the pause between renewals, so everything is asked for anew.
-            revision.clear();
-            self.tenure = tenure;
-        }
-        self.listed = revision.is_empty().then(HashSet::new);
-        let options = WatchOptions {
-            field_selector: self.selector(),
-            resource_version: revision.clone(),
-            ..WatchOptions::default()
-        };
-        let mut watch = self.client.watch::<Pod>(options).await?;
+        self.tenure = tenure;
+        self.listed = Some(HashSet::new());
+        let options = WatchOptions { field_selector: self.selector(), ..WatchOptions::default() };
+        let client = self.client.clone();
+        let mut watch = client.watch::<Pod>(options).await?;
+        let mut needs_sweep = self.shared.containers.runtime.is_simulated();
+        let mut sweep = std::pin::pin!(finished_and_deleted(&client));
         loop {
             tokio::select! {
                 batch = watch.next() => match batch? {
-                    Some(batch) => self.take(batch, revision).await,
+                    Some(batch) => self.take(batch).await,
                     None => return Ok(()),
                 },
                 Some(finished) = self.workers.join_next(), if !self.workers.is_empty() => self.finished(finished),
+                pods = &mut sweep, if needs_sweep && self.listed.is_none() => {
+                    needs_sweep = false;
+                    pods?.iter().for_each(|pod| self.finish_unselected(pod));
+                }
+                // The control plane may have given Pods up in the pause between renewals.
                 () = renewals.another_tenure(tenure) => return Ok(()),
             }
         }
@@ -103,7 +122,7 @@ impl Pods {
         format!("spec.nodeName={name}")
     }
 
-    async fn take(&mut self, batch: Batch<Pod>, revision: &mut String) {
+    async fn take(&mut self, batch: Batch<Pod>) {
         for event in batch.events {
             match event {
                 Event::Added(pod) | Event::Modified(pod) => self.changed(*pod),
@@ -119,10 +138,6 @@ impl Pods {
                 }
             }
         }
-        // Within the initial list there is no revision to resume from.
-        if batch.revision > 0 && self.listed.is_none() {
-            *revision = batch.revision.to_string();
-        }
     }
 
     fn changed(&mut self, mut pod: Pod) {
@@ -136,36 +151,53 @@ impl Pods {
             // Nobody here reads them, and they are a third of a Pod.
             metadata.managed_fields = Vec::new();
         }
+        let is_listed = self.listed.is_some();
         match self.entries.get(&uid) {
+            Some(Entry::Working(mailbox)) if is_listed => {
+                self.relisted.insert(uid, (node, name(&pod)));
+                mailbox.put_relisted(pod);
+            }
             Some(Entry::Working(mailbox)) => mailbox.put(News::Changed(Box::new(pod))),
+            Some(Entry::Finished) if !has_ended(&pod) && (is_listed || may_be_removed(&pod)) => {
+                self.spawn(uid, node, Origin::Read(name(&pod)));
+            }
             Some(Entry::Finished) if !may_be_removed(&pod) => {}
-            Some(Entry::Finished) | None => self.spawn(uid, node, pod),
+            Some(Entry::Finished) | None => self.spawn(uid, node, Origin::Event(Box::new(pod))),
         }
     }
 
-    fn spawn(&mut self, uid: String, node: Arc<NodeFacts>, pod: Pod) {
-        if !self.shared.containers.runtime.is_simulated() && is_new(&pod) {
-            let fields = api::warnings::ignored(crate::worker::life::spec(&pod));
-            self.shared.teller.unsupported(&pod, &fields);
-        }
+    fn spawn(&mut self, uid: String, node: Arc<NodeFacts>, origin: Origin) {
         let mailbox = Mailbox::default();
         self.entries.insert(uid.clone(), Entry::Working(mailbox.clone()));
         let (shared, client) = (self.shared.clone(), self.client.clone());
-        let metadata = pod.metadata.as_ref();
-        let name = metadata.map(|metadata| (metadata.namespace.clone(), metadata.name.clone())).unwrap_or_default();
-        // At once, and not when the worker begins: when the list has been read, all Pods in it have their seats.
-        let seat = shared.seat(&uid, &pod);
+        let (name, first) = match origin {
+            Origin::Read(name) => (name, None),
+            Origin::Event(pod) => {
+                if !shared.containers.runtime.is_simulated() && is_new(&pod) {
+                    shared.teller.unsupported(&pod, &api::warnings::ignored(crate::worker::life::spec(&pod)));
+                }
+                // At once, and not when the worker begins: when the list has been read, all Pods in it have their seats.
+                let seat = shared.seat(&uid, &pod);
+                (name(&pod), Some((pod, seat)))
+            }
+        };
         self.workers.spawn(async move {
             // Boxed: the task's memory is that of its largest moment otherwise.
-            let run = |(pod, seat)| Box::pin(worker::run(shared.clone(), node.clone(), pod, mailbox.clone(), seat));
+            let run = |(pod, seat): (Box<Pod>, _)| {
+                Box::pin(worker::run(shared.clone(), node.clone(), *pod, mailbox.clone(), seat))
+            };
             let again = || {
                 Box::pin(async {
                     let pod = as_it_is(&client, &name, &uid).await?;
                     let seat = shared.seat(&uid, &pod);
-                    Some((pod, seat))
+                    Some((Box::new(pod), seat))
                 })
             };
-            let finished = unbroken((pod, seat), AFTER_PANIC, run, again).await.unwrap_or(Finished::Gone);
+            let first = if first.is_some() { first } else { again().await };
+            let finished = match first {
+                Some(first) => unbroken(first, AFTER_PANIC, run, again).await.unwrap_or(Finished::Gone),
+                None => Finished::Gone,
+            };
             if finished == Finished::Gone {
                 Box::pin(clear_away(&shared, &uid)).await;
             }
@@ -186,13 +218,9 @@ impl Pods {
     }
 
     async fn gone(&mut self, uid: &str) {
+        self.relisted.remove(uid);
         match self.entries.get(uid) {
-            Some(Entry::Working(mailbox)) if !self.shared.containers.runtime.is_simulated() => mailbox.put(News::Gone),
-            Some(Entry::Working(mailbox)) => {
-                // A simulated Pod leaves the selection when it ends: its worker knows that already.
-                mailbox.put(News::Gone);
-                self.entries.remove(uid);
-            }
+            Some(Entry::Working(mailbox)) => mailbox.put(News::Gone),
             Some(Entry::Finished) => {
                 self.entries.remove(uid);
                 if self.shared.containers.forget(uid).await.is_err() {
@@ -204,6 +232,11 @@ impl Pods {
     }
 
     fn finished(&mut self, finished: Result<(String, Finished), tokio::task::JoinError>) {
+        if let Ok((uid, _)) = &finished
+            && let Some((node, name)) = self.relisted.remove(uid)
+        {
+            return self.spawn(uid.clone(), node, Origin::Read(name));
+        }
         match finished {
             Ok((uid, Finished::Reported)) if !self.shared.containers.runtime.is_simulated() => {
                 // News that came while it ended are taken up now.
@@ -226,6 +259,11 @@ impl Pods {
     async fn drop_unlisted(&mut self, listed: &HashSet<String>) {
         let unlisted: Vec<String> = self.entries.keys().filter(|uid| !listed.contains(*uid)).cloned().collect();
         for uid in unlisted {
+            if matches!(self.entries.get(&uid), Some(Entry::Working(_)))
+                && !self.shared.containers.runtime.is_simulated()
+            {
+                tracing::warn!(%uid, "stopping a Pod that no longer exists: it was deleted, or is newer than a restored backup");
+            }
             self.gone(&uid).await;
         }
         let recorded = match self.shared.containers.recorded().await {
@@ -278,17 +316,38 @@ async fn unbroken<P, W: Future<Output = Finished>, A: Future<Output = Option<P>>
 }
 
 /// The Pod as the API has it now; `None`: it is no more.
-async fn as_it_is(client: &Client, (namespace, name): &(String, String), expected: &str) -> Option<Pod> {
+async fn as_it_is(client: &Client, (namespace, name): &Name, expected: &str) -> Option<Pod> {
     loop {
         match client.get::<Pod>(namespace, name).await {
             Ok(pod) => return Some(pod).filter(|pod| uid(pod) == expected),
-            Err(error) if error.is_not_found() => return None,
+            // An agent gets 403 for a Pod that does not exist, as for one of another node.
+            Err(error) if error.is_not_found() || error.reason() == "Forbidden" => return None,
             Err(error) => {
-                tracing::warn!(pod = name, %error, "cannot read a Pod; trying again");
+                tracing::debug!(pod = name, %error, "cannot read a Pod; trying again");
                 tokio::time::sleep(AFTER_PANIC).await;
             }
         }
     }
+}
+
+/// The finished Pods whose deletion waits for their node. The watch of simulated nodes does not select them, so it misses those
+/// that finished while it was down, or that a restore brought back.
+async fn finished_and_deleted(client: &Client) -> Result<Vec<Pod>, Error> {
+    let field_selector = "spec.nodeName!=,status.phase!=Pending,status.phase!=Running".to_owned();
+    // A watch, because it streams: there may be too many finished Pods for one response.
+    let mut watch = client.watch::<Pod>(WatchOptions { field_selector, ..WatchOptions::default() }).await?;
+    let waits = |pod: &Pod| pod.metadata.as_ref().is_some_and(|meta| meta.deletion_grace_period_seconds > Some(0));
+    let mut found = Vec::new();
+    while let Some(batch) = watch.next().await? {
+        for event in batch.events {
+            match event {
+                Event::Added(pod) if has_ended(&pod) && waits(&pod) => found.push(*pod),
+                Event::Bookmark { initial_end: true } => return Ok(found),
+                _ => {}
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Grace of containers whose Pod was removed while nobody looked.
@@ -315,6 +374,14 @@ async fn clear_away(shared: &Shared, uid: &str) {
 
 fn uid(pod: &Pod) -> String {
     pod.metadata.as_ref().map(|metadata| metadata.uid.clone()).unwrap_or_default()
+}
+
+fn name(pod: &Pod) -> Name {
+    pod.metadata.as_ref().map(|metadata| (metadata.namespace.clone(), metadata.name.clone())).unwrap_or_default()
+}
+
+fn has_ended(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase))
 }
 
 /// Deleted, and no one else has a hand on it.

@@ -29,6 +29,9 @@ const RENEW_EVERY: Duration = Duration::from_secs(10);
 const RENEW_OFTEN: Duration = Duration::from_secs(5);
 /// Pods that end so soon after a renewal make it more frequent.
 const SHORT: Duration = Duration::from_secs(40);
+/// How long after a renewal a Pod may start that the API does not show as started yet. Shorter than the Lease's duration: after
+/// that another agent may hold the node, and would start the same Pod.
+const EXCLUSIVE: Duration = Duration::from_secs(30);
 
 /// What is known of the renewals at a moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -67,6 +70,11 @@ impl Standing {
 
 fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// How long after a renewal a Pod's containers may start; `None`: at any time. `fenced_after` is when they get their stop signal.
+pub fn start_window(fenced_after: Option<Duration>, is_accepted: bool) -> Option<Duration> {
+    if is_accepted { fenced_after } else { Some(fenced_after.map_or(EXCLUSIVE, |after| after.min(EXCLUSIVE))) }
 }
 
 /// The renewals of this process's nodes, shared by who renews, who lists Pods and who starts containers.
@@ -166,6 +174,13 @@ mod tests {
         let listed = Standing { listed: renewed.tenure(), ..renewed };
         assert!(listed.may_begin(AFTER, 102 * S));
         assert!(listed.may_begin(AFTER, 399 * S) && !listed.may_begin(AFTER, 400 * S), "counted from the sending");
+    }
+
+    #[test]
+    fn a_new_pod_starts_only_while_no_other_agent_can_hold_the_node() {
+        assert_eq!((start_window(AFTER, true), start_window(None, true)), (AFTER, None));
+        assert_eq!((start_window(AFTER, false), start_window(None, false)), (Some(EXCLUSIVE), Some(EXCLUSIVE)));
+        assert!(EXCLUSIVE < crate::node::holder::DURATION);
     }
 
     #[test]

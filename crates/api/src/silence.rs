@@ -12,6 +12,8 @@
 //! How long both wait is up to the Pod: its toleration of the taint [`UNREACHABLE`]. The control plane always waits longer, by more
 //! than two clocks run apart; a test below proves it.
 //!
+//! The node sends SIGTERM [`fence_grace`] before that deadline and SIGKILL at it. From the SIGTERM on, the Pod has failed.
+//!
 //! One gap remains. A machine that is paused as a whole, such as a virtual machine that is moved, ends nothing in the meantime.
 //! When it wakes after the Pod was replaced, the old containers run on until their shims get their turn, a moment later.
 
@@ -76,6 +78,15 @@ pub fn ends_after(tolerations: &[Toleration]) -> Option<Duration> {
     }
 }
 
+/// How long before the end of [`ends_after`] the node sends the stop signal: the Pod's termination grace period, but at most a
+/// quarter of its toleration, so that a long grace period does not turn a short outage into a failure.
+pub fn fence_grace(tolerations: &[Toleration], termination_grace: Duration) -> Duration {
+    match stay(tolerations, UNREACHABLE, "") {
+        Stay::For(stay) => termination_grace.min(stay / 4),
+        Stay::ForEver => Duration::ZERO,
+    }
+}
+
 /// How long after it saw the last renewal the control plane gives the Pod up; `None`: never. `grace` is how long a node may be
 /// silent before it counts as unreachable.
 pub fn lost_after(tolerations: &[Toleration], grace: Duration) -> Option<Duration> {
@@ -136,6 +147,15 @@ mod tests {
     fn a_healthy_node_keeps_what_tolerates_nothing() {
         assert_eq!(ends_after(&[]), Some(ENDS_AFTER_MIN));
         assert_eq!(lost_after(&[], Duration::from_secs(50)), Some(Duration::from_secs(110)));
+    }
+
+    #[test]
+    fn the_stop_signal_comes_one_grace_period_early_but_at_most_a_quarter_of_the_toleration() {
+        for (tolerated, grace, early) in [(Some(300), 30, 30), (Some(300), 600, 75), (Some(8), 30, 2), (Some(0), 30, 0)]
+        {
+            let tolerations = [toleration(UNREACHABLE, "Exists", "NoExecute", tolerated)];
+            assert_eq!(fence_grace(&tolerations, Duration::from_secs(grace)), Duration::from_secs(early));
+        }
     }
 
     proptest! {

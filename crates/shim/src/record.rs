@@ -10,6 +10,9 @@ use crate::{clock, process};
 /// What is kept of a message; it goes into the Pod's status.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
+/// The reason of a container that was stopped because its node's Lease expired.
+pub const FENCED: &str = "NodeUnreachable";
+
 /// What the shim knows at its container's start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Start {
@@ -100,6 +103,8 @@ impl Exit {
         let Exit { code, signal, started_ns, finished_ns, reason, message } = self;
         let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
         let message = message.replace('\\', "\\\\").replace('\n', "\\n");
+        // Agents before 0.2.0 take `code=0` for success, and may read this record after a rollback.
+        let code = if *code == 0 && reason == FENCED { "143\nfenced_code=0".to_owned() } else { code.to_string() };
         let text = format!(
             "code={code}\nsignal={signal}\nstarted_ns={started_ns}\nfinished_ns={finished_ns}\nreason={reason}\nmessage={message}\n"
         );
@@ -110,7 +115,7 @@ impl Exit {
     pub fn read(dir: &Path) -> io::Result<Option<Exit>> {
         read(dir, "exit", |record| {
             Some(Exit {
-                code: record.number("code")?,
+                code: record.number("fenced_code").or_else(|| record.number("code"))?,
                 signal: record.number("signal")?,
                 started_ns: record.number("started_ns")?,
                 finished_ns: record.number("finished_ns")?,
@@ -192,6 +197,16 @@ mod tests {
         }
         exit(&"é".repeat(5000)).write(&dir).unwrap();
         assert_eq!(Exit::read(&dir).unwrap(), Some(exit(&"é".repeat(2048))), "a message is cut where a character ends");
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn an_older_agent_does_not_read_a_fenced_exit_as_success() {
+        let dir = folder("fenced");
+        let fenced = Exit { code: 0, signal: 0, reason: FENCED.to_owned(), ..exit("") };
+        fenced.write(&dir).unwrap();
+        assert_eq!(Exit::read(&dir).unwrap(), Some(fenced));
+        assert_eq!(Record(read_text(&dir.join("exit")).unwrap()).number("code"), Some(143));
         fs::remove_dir_all(&dir).unwrap();
     }
 

@@ -33,6 +33,8 @@ pub struct Silence {
     pub lease: PathBuf,
     /// Counted from that renewal.
     pub after_ms: u64,
+    /// How long before that deadline the container gets its stop signal. Zero: it only gets SIGKILL.
+    pub grace_ms: u64,
     /// The row of renewals in which the agent decided on this start: it begins in no other. None: in any.
     pub tenure: Option<u64>,
 }
@@ -85,6 +87,7 @@ impl Spec {
             ("grace_ms", Some(self.grace_ms)),
             ("stop_signal", self.stop_signal.and_then(|signal| u64::try_from(signal).ok())),
             ("fence_after_ms", silence.map(|silence| silence.after_ms)),
+            ("fence_grace_ms", silence.map(|silence| silence.grace_ms)),
             ("tenure", silence.and_then(|silence| silence.tenure)),
         ];
         for (key, number) in numbers {
@@ -100,6 +103,8 @@ impl Spec {
         let mut spec = Spec::new(PathBuf::new());
         let mut lease = None;
         let mut after_ms = None;
+        // An agent that does not send it would count an exit code of 0 after the stop signal as success.
+        let mut grace_ms = 0;
         let mut tenure = None;
         for field in bytes.split(|byte| *byte == 0).filter(|field| !field.is_empty()) {
             let equals = field
@@ -117,6 +122,7 @@ impl Spec {
                 b"memory_events" => spec.memory_events = Some(path(value)),
                 b"lease" => lease = Some(path(value)),
                 b"fence_after_ms" => after_ms = Some(number("fence_after_ms", value)?),
+                b"fence_grace_ms" => grace_ms = number("fence_grace_ms", value)?,
                 b"tenure" => tenure = Some(number("tenure", value)?),
                 _ => {
                     return Err(format!("spec: unknown field {:?}", String::from_utf8_lossy(key)));
@@ -126,7 +132,7 @@ impl Spec {
         if spec.runtime.as_os_str().is_empty() {
             return Err("spec: no runtime".to_owned());
         }
-        spec.silence = lease.zip(after_ms).map(|(lease, after_ms)| Silence { lease, after_ms, tenure });
+        spec.silence = lease.zip(after_ms).map(|(lease, after_ms)| Silence { lease, after_ms, grace_ms, tenure });
         Ok(spec)
     }
 }
@@ -147,7 +153,7 @@ mod tests {
     #[test]
     fn what_is_written_is_read() {
         let plain = Spec::new("/r".into());
-        let silence = Silence { lease: path(b"/l\xff\n="), after_ms: u64::MAX, tenure: Some(7) };
+        let silence = Silence { lease: path(b"/l\xff\n="), after_ms: u64::MAX, grace_ms: 5, tenure: Some(7) };
         let full = Spec {
             runtime: "/r".into(),
             output_bytes_max: 1,

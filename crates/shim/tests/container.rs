@@ -332,6 +332,30 @@ fn a_container_whose_node_is_cut_off_ends() {
 }
 
 #[test]
+fn a_renewal_after_the_stop_signal_does_not_save_a_fenced_container() {
+    let lease = std::env::temp_dir().join(format!("raftsman-shim-term-{}", std::process::id()));
+    let lease_field = format!("lease={}", lease.display());
+    let fields = [lease_field.as_str(), "fence_after_ms=6000", "fence_grace_ms=2000"];
+    fs::write(&lease, format!("{}\n", boot_ns())).unwrap();
+    let script = |on_term: &str| format!("trap 'echo TERM; {on_term}' TERM; while :; do sleep 0.1; done");
+    let mut polite = Container::start("term-polite", &script("exit 0"), &fields);
+    let mut stubborn = Container::start("term-stubborn", &script(":"), &fields);
+    for container in [&mut polite, &mut stubborn] {
+        assert_eq!(container.word(), "started");
+    }
+    for container in [&polite, &stubborn] {
+        eventually("it gets SIGTERM", || container.output() == ["stdout F TERM"]);
+    }
+    fs::write(&lease, format!("{}\n", boot_ns() + 3_600_000_000_000)).unwrap();
+    for (container, code) in [(&mut polite, 0), (&mut stubborn, 137)] {
+        container.shim.wait().unwrap();
+        let exit = shim::record::Exit::read(&container.dir).unwrap().unwrap();
+        assert_eq!((exit.code, exit.reason.as_str()), (code, "NodeUnreachable"));
+    }
+    fs::remove_file(&lease).unwrap();
+}
+
+#[test]
 fn a_container_does_not_begin_on_a_node_that_is_cut_off() {
     let lease = std::env::temp_dir().join(format!("raftsman-shim-closed-{}", std::process::id()));
     let lease_field = format!("lease={}", lease.display());

@@ -1,37 +1,49 @@
 //! The nodes' Leases in kube-node-lease, renewed many to a Commit; what the control plane and the shims take for a sign of life.
 //!
 //! A renewal is committed only while its Node exists, by uid: a Node that was deleted gives up its Pods as one that fell silent
-//! does, so its agent must not go on as if nothing had happened.
+//! does, so its agent must not go on as if nothing had happened. It is also committed only if the Lease is still as it was just
+//! read, so that two agents never both hold a node; see [`super::holder`].
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use api::kind::Kind;
-use api::time::to_micro_time;
-use chrono::Utc;
-use client::{Client, Group, GroupResult, Precondition, Write};
+use api::time::{from_micro_time, to_micro_time};
+use chrono::{DateTime, Utc};
+use client::{Client, Error, Group, GroupResult, ListOptions, Precondition, Write};
 use proto::coordination_v1::{Lease, LeaseSpec};
 use proto::core_v1::Node;
 use proto::meta_v1::{ObjectMeta, OwnerReference};
 use shim::clock::boot_ns;
 
+use super::holder::{Claimant, DURATION, History, NameInUse, Observation, Verdict, judge, renewed_at};
+
 pub const NAMESPACE: &str = "kube-node-lease";
 /// How long a renewal may take before another server is asked, and how much longer for each Lease.
 const RENEW_WITHIN: Duration = Duration::from_secs(5);
 const RENEW_WITHIN_EACH: Duration = Duration::from_millis(10);
-/// Told to the control plane in the Lease.
-const DURATION_S: i32 = 40;
 
 /// Keeps the leases of some nodes.
 pub struct LeaseKeeper {
     client: Client,
-    names: Vec<String>,
-    /// The Nodes, as references: a Lease goes with its Node.
-    owners: HashMap<String, OwnerReference>,
+    claimant: Claimant,
+    nodes: Vec<Kept>,
+}
+
+#[derive(Default)]
+struct Kept {
+    name: String,
+    /// The Node, as a reference: a Lease goes with its Node.
+    owner: Option<OwnerReference>,
+    is_unreachable: bool,
+    history: History,
+    /// When this data directory took the Lease from another agent. The Lease keeps it as `acquireTime` over restarts.
+    took_over_at: Option<DateTime<Utc>>,
+    transitions: i32,
 }
 
 /// What one round of renewals came to.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub struct Renewed {
     /// Every lease was renewed, by a request sent at this time of the boot clock.
     pub all_at: Option<u64>,
@@ -39,124 +51,160 @@ pub struct Renewed {
     pub error: Option<String>,
     /// A Node object is missing: it was deleted, and has to be registered anew.
     pub unregistered: bool,
-    /// The control plane doubts a Node: its status has to be reported.
+    /// A Node's status has to be reported: the control plane doubts it, or has lost writes in a restore.
     pub doubted: bool,
+    /// Another agent holds a node, and this one has to exit.
+    pub refused: Option<NameInUse>,
 }
 
 /// What renewing one Lease came to.
 enum Outcome {
-    Renewed,
-    /// The Lease doesn't exist.
-    Missing,
+    /// In this revision.
+    Renewed(i64),
     /// The Node doesn't exist, or is another of that name.
     Unregistered(String),
     Failed(String),
 }
 
 impl LeaseKeeper {
-    pub fn new(client: Client, names: Vec<String>) -> LeaseKeeper {
-        LeaseKeeper { client, names, owners: HashMap::new() }
+    pub fn new(client: Client, claimant: Claimant, names: &[String]) -> LeaseKeeper {
+        let nodes = names.iter().map(|name| Kept { name: name.clone(), ..Kept::default() }).collect();
+        LeaseKeeper { client, claimant, nodes }
+    }
+
+    /// When this data directory last took a node from another agent.
+    pub fn took_over_at(&self) -> Option<DateTime<Utc>> {
+        self.nodes.iter().filter_map(|node| node.took_over_at).max()
     }
 
     /// Renews all leases once; those that don't exist are made.
     pub async fn renew(&mut self) -> Renewed {
-        let within = RENEW_WITHIN + RENEW_WITHIN_EACH * u32::try_from(self.names.len()).unwrap_or(u32::MAX);
+        let within = RENEW_WITHIN + RENEW_WITHIN_EACH * u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
         let server = self.client.server().clone();
-        match tokio::time::timeout(within, self.renew_now()).await {
-            Ok(renewed) => renewed,
+        let (sent, mut renewed) = (boot_ns(), Renewed::default());
+        match tokio::time::timeout(within, self.renew_now(&mut renewed)).await {
+            Ok(Ok(())) => renewed.all_at = renewed.error.is_none().then_some(sent),
+            Ok(Err(error)) => renewed.error = Some(error.to_string()),
             Err(_) => {
-                let error = format!("{} did not answer within {} s", server.url, within.as_secs());
+                renewed.error = Some(format!("{} did not answer within {} s", server.url, within.as_secs()));
                 self.client.move_on(&server);
-                Renewed { all_at: None, error: Some(error), unregistered: false, doubted: false }
             }
         }
-    }
-
-    async fn renew_now(&mut self) -> Renewed {
-        let sent = boot_ns();
-        let mut renewed = Renewed { all_at: None, error: None, unregistered: false, doubted: false };
-        if let Err(error) = self.know_nodes(&mut renewed).await {
-            renewed.error = Some(error);
-            return renewed;
-        }
-        let mut missing = Vec::new();
-        for (name, outcome) in self.commit(&self.names, Write::update).await {
-            match outcome {
-                Outcome::Missing => missing.push(name),
-                outcome => self.settle(&name, outcome, &mut renewed),
-            }
-        }
-        for (name, outcome) in self.commit(&missing, Write::create).await {
-            self.settle(&name, outcome, &mut renewed);
-        }
-        renewed.all_at = renewed.error.is_none().then_some(sent);
         renewed
     }
 
-    /// Looks the Nodes up whose uid is not known. One that is alone is looked at each time, for what is thought of it.
-    async fn know_nodes(&mut self, renewed: &mut Renewed) -> Result<(), String> {
-        let alone = self.names.len() == 1;
-        let is_asked = |name: &&String| alone || !self.owners.contains_key(*name);
-        let asked: Vec<String> = self.names.iter().filter(is_asked).cloned().collect();
-        for name in asked {
-            match self.client.get::<Node>("", &name).await {
-                Ok(node) => {
-                    renewed.doubted |= is_doubted(&node);
-                    self.owners.insert(name, owner(&node));
+    async fn renew_now(&mut self, renewed: &mut Renewed) -> Result<(), Error> {
+        self.know_nodes(renewed).await?;
+        let stored = self.read().await?;
+        let (now, boot) = (Utc::now(), Duration::from_nanos(boot_ns()));
+        let mut groups = Vec::with_capacity(self.nodes.len());
+        for node in &mut self.nodes {
+            let lease = stored.get(&node.name);
+            let seen = Observation { lease, is_unreachable: node.is_unreachable, now, boot };
+            if node.may_write(judge(&self.claimant, node.history, seen), seen, renewed) {
+                groups.push(node.renewal(&self.claimant, lease, now));
+            }
+        }
+        if groups.len() < self.nodes.len() {
+            return Ok(());
+        }
+        for (node, result) in self.nodes.iter_mut().zip(self.client.commit(groups).await?) {
+            match outcome(result) {
+                Outcome::Renewed(revision) => {
+                    node.history = History::Held { renewed_at: from_micro_time(&to_micro_time(now)), revision };
                 }
-                Err(error) => {
-                    renewed.unregistered |= error.is_not_found();
-                    return Err(error.to_string());
+                Outcome::Unregistered(error) => {
+                    (node.owner, renewed.unregistered, renewed.error) = (None, true, Some(error));
                 }
+                Outcome::Failed(error) => renewed.error = Some(error),
             }
         }
         Ok(())
     }
 
-    fn settle(&mut self, name: &str, outcome: Outcome, renewed: &mut Renewed) {
-        match outcome {
-            Outcome::Renewed => {}
-            Outcome::Missing => renewed.error = Some(format!("the Lease of node {name} is gone again")),
-            Outcome::Unregistered(error) => {
-                self.owners.remove(name);
-                renewed.unregistered = true;
-                renewed.error = Some(error);
-            }
-            Outcome::Failed(error) => renewed.error = Some(error),
+    /// Looks the Nodes up whose uid is not known. One that is alone is looked at each time, for what is thought of it.
+    async fn know_nodes(&mut self, renewed: &mut Renewed) -> Result<(), Error> {
+        let alone = self.nodes.len() == 1;
+        for kept in self.nodes.iter_mut().filter(|kept| alone || kept.owner.is_none()) {
+            let node = self.client.get::<Node>("", &kept.name).await;
+            let node = node.inspect_err(|error| renewed.unregistered |= error.is_not_found())?;
+            renewed.doubted |= readiness(&node) != Some("True");
+            kept.is_unreachable = readiness(&node) == Some("Unknown");
+            kept.owner = Some(owner(&node));
         }
+        Ok(())
     }
 
-    async fn commit(&self, names: &[String], write: impl Fn(Lease) -> Write + Copy) -> Vec<(String, Outcome)> {
-        let group = |name: &String| Group {
-            writes: vec![write(self.lease(name))],
-            preconditions: self
-                .owners
-                .get(name)
-                .map(|node| Precondition::seen(Node::INFO, &seen(node)))
-                .into_iter()
-                .collect(),
-            fence: None,
+    /// The Leases that exist, by name.
+    async fn read(&self) -> Result<HashMap<String, Lease>, Error> {
+        let leases = match &self.nodes[..] {
+            [node] => match self.client.get::<Lease>(NAMESPACE, &node.name).await {
+                Err(error) if error.is_not_found() => Vec::new(),
+                lease => vec![lease?],
+            },
+            _ => self.client.list::<Lease>(ListOptions::namespace(NAMESPACE)).await?.items,
         };
-        match self.client.commit(names.iter().map(group).collect()).await {
-            Ok(results) => names.iter().cloned().zip(results.into_iter().map(outcome)).collect(),
-            Err(error) => names.iter().map(|name| (name.clone(), Outcome::Failed(error.to_string()))).collect(),
+        Ok(leases.into_iter().filter_map(|lease| Some((lease.metadata.as_ref()?.name.clone(), lease))).collect())
+    }
+}
+
+impl Kept {
+    /// Notes a verdict, and returns whether the Lease is to be written.
+    fn may_write(&mut self, verdict: Verdict, seen: Observation, renewed: &mut Renewed) -> bool {
+        let (stored, spec) = (seen.lease.and_then(renewed_at), seen.lease.and_then(|lease| lease.spec.as_ref()));
+        let transitions = spec.and_then(|spec| spec.lease_transitions).unwrap_or(0);
+        match (verdict, self.history) {
+            (Verdict::Renew, History::Held { renewed_at, .. }) => renewed.doubted |= stored != renewed_at,
+            (Verdict::Renew, _) => {
+                self.took_over_at = spec.and_then(|spec| from_micro_time(spec.acquire_time.as_ref()?));
+                self.transitions = transitions;
+            }
+            (Verdict::TakeOver, _) => {
+                tracing::warn!(node = self.name, "taking the node over: the Lease of its previous agent has expired");
+                (self.took_over_at, self.transitions) = (Some(seen.now), transitions.saturating_add(1));
+            }
+            (Verdict::Wait, history) => {
+                if history == History::Unseen {
+                    self.history = History::Foreign { renewed_at: stored, since: seen.boot };
+                }
+                let (name, seconds) = (&self.name, DURATION.as_secs());
+                let waiting =
+                    format!("another agent holds node {name}; waiting up to {seconds} s for its Lease to expire");
+                renewed.error = Some(waiting);
+            }
+            (Verdict::Refuse, _) => {
+                let refused = NameInUse::new(&self.name, seen.lease);
+                (renewed.error, renewed.refused) = (Some(refused.to_string()), Some(refused));
+            }
         }
+        matches!(verdict, Verdict::Renew | Verdict::TakeOver)
     }
 
-    fn lease(&self, name: &str) -> Lease {
-        Lease {
+    /// Replaces `stored`, or creates the Lease.
+    fn renewal(&self, claimant: &Claimant, stored: Option<&Lease>, now: DateTime<Utc>) -> Group {
+        let read = stored.and_then(|lease| lease.metadata.as_ref());
+        let lease = Lease {
             metadata: Some(ObjectMeta {
                 namespace: NAMESPACE.to_owned(),
-                name: name.to_owned(),
-                owner_references: self.owners.get(name).cloned().into_iter().collect(),
+                name: self.name.clone(),
+                resource_version: read.map(|read| read.resource_version.clone()).unwrap_or_default(),
+                annotations: claimant.annotations(),
+                owner_references: self.owner.iter().cloned().collect(),
                 ..ObjectMeta::default()
             }),
             spec: Some(LeaseSpec {
-                holder_identity: Some(name.to_owned()),
-                lease_duration_seconds: Some(DURATION_S),
-                renew_time: Some(to_micro_time(Utc::now())),
+                holder_identity: Some(self.name.clone()),
+                lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
+                renew_time: Some(to_micro_time(now)),
+                acquire_time: self.took_over_at.map(to_micro_time),
+                lease_transitions: (self.transitions > 0).then_some(self.transitions),
                 ..LeaseSpec::default()
             }),
+        };
+        Group {
+            writes: vec![if stored.is_some() { Write::update(lease) } else { Write::create(lease) }],
+            preconditions: self.owner.iter().map(|node| Precondition::seen(Node::INFO, &seen(node))).collect(),
+            fence: None,
         }
     }
 }
@@ -179,9 +227,8 @@ fn seen(node: &OwnerReference) -> ObjectMeta {
 /// The Lease is the group's first, the Node its second.
 fn outcome(result: GroupResult) -> Outcome {
     match result {
-        GroupResult::Committed { .. } => Outcome::Renewed,
+        GroupResult::Committed { revision } => Outcome::Renewed(revision),
         GroupResult::Unknown { error } => Outcome::Failed(error),
-        GroupResult::Refused { status, failed: Some(0) } if status.code == 404 => Outcome::Missing,
         GroupResult::Refused { status, failed: Some(1) } if matches!(status.code, 404 | 409) => {
             Outcome::Unregistered(status.message)
         }
@@ -189,10 +236,9 @@ fn outcome(result: GroupResult) -> Outcome {
     }
 }
 
-/// Not Ready, although its agent is here to say otherwise.
-fn is_doubted(node: &Node) -> bool {
-    let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    api::condition::find(conditions, "Ready").is_none_or(|ready| ready.status != "True")
+/// The status of the Node's condition Ready.
+fn readiness(node: &Node) -> Option<&str> {
+    Some(&api::condition::find(&node.status.as_ref()?.conditions, "Ready")?.status)
 }
 
 #[cfg(test)]
@@ -208,7 +254,7 @@ mod tests {
             let status = Status { code, message: "why".into(), ..Status::default() };
             outcome(GroupResult::Refused { status: Box::new(status), failed })
         };
-        assert!(matches!(refused(404, Some(0)), Outcome::Missing));
+        assert!(matches!(refused(404, Some(0)), Outcome::Failed(_)));
         assert!(matches!(refused(404, Some(1)), Outcome::Unregistered(_)));
         assert!(matches!(refused(409, Some(1)), Outcome::Unregistered(_)), "another uid");
         assert!(matches!(refused(409, Some(0)), Outcome::Failed(_)));
@@ -217,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_doubted_unless_it_is_ready() {
+    fn a_node_may_lack_the_condition_ready() {
         let node = |ready: &str| Node {
             status: Some(NodeStatus {
                 conditions: vec![NodeCondition { r#type: "Ready".into(), status: ready.into(), ..Default::default() }],
@@ -225,7 +271,7 @@ mod tests {
             }),
             ..Default::default()
         };
-        assert!(!is_doubted(&node("True")));
-        assert!(is_doubted(&node("Unknown")) && is_doubted(&Node::default()));
+        assert_eq!((readiness(&node("True")), readiness(&node("Unknown"))), (Some("True"), Some("Unknown")));
+        assert_eq!(readiness(&Node::default()), None);
     }
 }

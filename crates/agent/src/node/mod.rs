@@ -2,8 +2,11 @@
 
 pub mod capacity;
 pub mod eviction;
+pub(crate) mod heartbeat;
+pub mod holder;
 mod lease;
 pub mod quota;
+mod reclaim;
 pub mod residents;
 pub mod shortage;
 pub mod watcher;
@@ -22,7 +25,6 @@ use proto::resource::Quantity;
 use tokio::sync::watch;
 
 use capacity::Capacity;
-pub use lease::{LeaseKeeper, Renewed};
 use watcher::State;
 
 /// What a Pod meets on a node, and its status tells.
@@ -85,6 +87,7 @@ impl Identity {
             addresses: vec![address("InternalIP", &self.ip), address("Hostname", name)],
             conditions: conditions(&state, now),
             node_info: Some(self.info()),
+            declared_features: api::node_features::DECLARED.iter().map(ToString::to_string).collect(),
             ..NodeStatus::default()
         }
     }
@@ -149,10 +152,14 @@ pub fn own_address(server_url: &str) -> IpAddr {
 
 /// Makes the Node objects where they are missing, and reports their status. Errors may pass: try again.
 pub async fn register(client: &Client, identity: &Identity, now: DateTime<Utc>) -> Result<(), Error> {
-    let nodes = || identity.names.iter().map(|name| identity.node(name, now));
-    let exists = |status: &proto::meta_v1::Status| status.reason == "AlreadyExists";
-    commit_each(client, nodes().map(Write::create).collect(), exists).await?;
+    create(client, identity, now).await?;
     report(client, identity, now).await
+}
+
+/// Makes the Node objects where they are missing, and leaves the others as they are.
+async fn create(client: &Client, identity: &Identity, now: DateTime<Utc>) -> Result<(), Error> {
+    let nodes = identity.names.iter().map(|name| identity.node(name, now));
+    commit_each(client, nodes.map(Write::create).collect(), |status| status.reason == "AlreadyExists").await
 }
 
 /// Reports the status of all nodes.

@@ -3,11 +3,12 @@
 //!
 //! ```text
 //!  look ──▶ State ──▶ the Node's capacity and conditions ──▶ taints, so that no Pod comes
-//!   └─ short of something ──▶ unused images go ──▶ still short ──▶ one Pod goes ──▶ its worker
+//!   └─ short of something ──▶ unused images go ──▶ logs of exited containers go ──▶ still short ──▶ one Pod goes
 //! ```
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::eviction::{Candidate, first_to_go, message};
+use super::reclaim;
 use super::residents::Notice;
 use super::shortage::{Shortage, Signal, Threshold, observe, shortages};
 use crate::cdi::Devices;
@@ -96,7 +98,7 @@ impl Watcher {
         let state = watch::Sender::new(State::new(Utc::now()));
         let (short_at, problems, complaint) = (BTreeMap::new(), Vec::new(), Complaint::default());
         let mut watcher = Watcher { machine, state, short_at, problems, complaint, leaving: None };
-        watcher.look();
+        watcher.note(&watcher.shortages());
         watcher
     }
 
@@ -109,8 +111,11 @@ impl Watcher {
         let mut told = State::new(Utc::now()).pressures;
         // Who has to go is chosen among all Pods.
         shared.renewals.first_list().await;
+        // The first look could not reclaim anything yet, so its verdict on the disk must not last.
+        self.short_at.remove(Signal::Disk.condition());
         loop {
-            let short = self.look();
+            let short = self.reclaim(node, shared).await;
+            self.note(&short);
             let pressures = self.state.borrow().pressures;
             for (now, _) in pressures.iter().zip(told).filter(|(now, before)| now.holds != before.holds) {
                 let reason = format!("Node{}", now.fact().0);
@@ -127,20 +132,55 @@ impl Watcher {
         }
     }
 
-    /// Notes what has changed, and gives what is short.
-    fn look(&mut self) -> Vec<Shortage> {
-        let (devices, problems) = self.machine.devices.count();
-        if problems != self.problems {
-            problems.iter().for_each(|problem| tracing::warn!(problem, "a description of devices is left out"));
-            self.problems = problems;
-        }
-        let short = match observe(&self.machine.data, &self.machine.images) {
+    fn shortages(&self) -> Vec<Shortage> {
+        match observe(&self.machine.data, &self.machine.images) {
             Ok(observed) => shortages(&self.machine.thresholds, &observed),
             Err(error) => {
                 tracing::warn!(%error, "cannot tell whether the node is short of something");
                 Vec::new()
             }
+        }
+    }
+
+    /// Frees what can be freed without an eviction, and returns what is short after that. A shortage that ends here never
+    /// becomes a condition, so the node keeps taking Pods.
+    async fn reclaim(&self, node: &str, shared: &Shared) -> Vec<Shortage> {
+        let short = self.shortages();
+        if !short.iter().any(|shortage| shortage.signal.condition() == Signal::Disk.condition()) {
+            return short;
+        }
+        shared.containers.images.clean_up().await;
+        let device = |path: &Path| std::fs::metadata(path).map(|about| about.dev()).ok();
+        let is_one_disk = device(&self.machine.data) == device(&self.machine.images);
+        let logs_help = |shortage: &Shortage| match shortage.signal {
+            Signal::Disk | Signal::Inodes => true,
+            Signal::ImageDisk | Signal::ImageInodes => is_one_disk,
+            Signal::Memory | Signal::Pids => false,
         };
+        let (of_disk, others): (Vec<_>, Vec<_>) = self.shortages().into_iter().partition(logs_help);
+        if of_disk.is_empty() {
+            return others;
+        }
+        let (pods, needed, residents) =
+            (self.machine.data.join("pods"), reclaim::needed(&of_disk), shared.residents.clone());
+        let work = move || reclaim::reclaim(&pods, needed, |uid| residents.is_here(uid));
+        let freed = tokio::task::spawn_blocking(work).await.expect("removing files does not panic");
+        if freed.files > 0 {
+            let message =
+                format!("Freed {} bytes and {} inodes by removing logs of exited containers", freed.bytes, freed.files);
+            tracing::info!(message);
+            shared.teller.node(node, true, "LogsReclaimed", message);
+        }
+        if reclaim::covers(freed, needed) { others } else { self.shortages() }
+    }
+
+    /// Notes what has changed.
+    fn note(&mut self, short: &[Shortage]) {
+        let (devices, problems) = self.machine.devices.count();
+        if problems != self.problems {
+            problems.iter().for_each(|problem| tracing::warn!(problem, "a description of devices is left out"));
+            self.problems = problems;
+        }
         self.short_at.extend(short.iter().map(|shortage| (shortage.signal.condition(), Instant::now())));
         let short_at = &self.short_at;
         self.state.send_if_modified(|state| {
@@ -155,7 +195,6 @@ impl Watcher {
             *state = new;
             has_changed
         });
-        short
     }
 
     /// Makes room, at the cost of one Pod if need be.
@@ -167,12 +206,6 @@ impl Watcher {
         }
         let resource = shortage.signal.resource();
         shared.teller.node(node, true, "EvictionThresholdMet", format!("Attempting to reclaim {resource}"));
-        if shortage.signal.condition() == "DiskPressure" {
-            shared.containers.images.clean_up().await;
-            if !self.look().iter().any(|short| short.signal == shortage.signal) {
-                return;
-            }
-        }
         let candidates = candidates(shortage.signal, shared).await;
         match first_to_go(resource, &candidates) {
             Some(candidate) => {

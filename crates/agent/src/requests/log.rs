@@ -1,6 +1,10 @@
 //! `kubectl logs`: what a container printed.
 
+use std::path::Path;
+
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use client::Client;
+use proto::core_v1::Pod;
 use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Answer;
 use proto::raftsman_v1::{AgentOutputRequest, OutputRequest};
@@ -11,13 +15,20 @@ use crate::output::lines::Selection;
 use crate::output::read::{Reader, Request};
 use crate::runtime::{Runtime, StartId};
 
-pub async fn answer(request: AgentOutputRequest, runtime: &dyn Runtime, outlet: &Outlet) -> Result<(), Status> {
+pub async fn answer(
+    request: AgentOutputRequest,
+    runtime: &dyn Runtime,
+    client: &Client,
+    outlet: &Outlet,
+) -> Result<(), Status> {
     if runtime.is_simulated() {
         return Ok(());
     }
     let asked = request.request.unwrap_or_default();
     let (container, pod) = (&asked.container, &asked.pod);
-    let latest = runtime.latest(&request.pod_uid, container).ok_or_else(|| {
+    let recorded = runtime.latest(&request.pod_uid, container);
+    let latest = if recorded.is_some() { recorded } else { reported(client, &asked).await };
+    let latest = latest.ok_or_else(|| {
         bad_request(format!("container {container:?} in pod {pod:?} is waiting to start: ContainerCreating"))
     })?;
     let number = match asked.previous {
@@ -28,6 +39,13 @@ pub async fn answer(request: AgentOutputRequest, runtime: &dyn Runtime, outlet: 
     };
     let start = StartId { pod_uid: request.pod_uid, container: container.clone(), number };
     let dir = runtime.output(&start).ok_or_else(|| bad_request(format!("container {container:?} has no output")))?;
+    if is_reclaimed(&dir) {
+        // In place of the logs, as a kubelet does, so that every client shows it.
+        let id = format!("{}://{}/{container}/{number}", runtime.name(), start.pod_uid);
+        let text = format!("unable to retrieve container logs for {id}: the node has reclaimed them\n");
+        outlet.send(Answer::Output(text.into_bytes())).await;
+        return Ok(());
+    }
     let request = Request {
         selection: Selection {
             timestamps: asked.timestamps,
@@ -47,6 +65,20 @@ pub async fn answer(request: AgentOutputRequest, runtime: &dyn Runtime, outlet: 
         }
     }
     Ok(())
+}
+
+/// The number of the container's latest run according to the API, for a Pod whose directory is gone.
+async fn reported(client: &Client, asked: &OutputRequest) -> Option<u32> {
+    let status = client.get::<Pod>(&asked.namespace, &asked.pod).await.ok()?.status?;
+    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses);
+    let container = containers.find(|status| status.name == asked.container && !status.container_id.is_empty())?;
+    u32::try_from(container.restart_count).ok()
+}
+
+/// A shim creates its first log file before the record `start`, so a run that has the record and no log file has lost it.
+fn is_reclaimed(run: &Path) -> bool {
+    let has_no_logs = || shim::output::numbers(run).is_ok_and(|files| files.is_empty());
+    !run.exists() || (run.join("start").exists() && run.join("exit").exists() && has_no_logs())
 }
 
 /// The time before which lines are left out, as output files write it.

@@ -41,16 +41,15 @@ const MESSAGES: usize = 16;
 
 /// Serves every API server until it is cancelled.
 pub async fn serve(client: &Client, nodes: &[String], runtime: Arc<dyn Runtime>) {
-    let streams =
-        client.each_server().iter().map(|server| stay_connected(server.clone(), nodes.to_vec(), runtime.clone()));
+    let streams = client.each_server().iter().map(|server| stay_connected(client, server, nodes, &runtime));
     futures::future::join_all(streams).await;
 }
 
-async fn stay_connected(server: Server, nodes: Vec<String>, runtime: Arc<dyn Runtime>) {
+async fn stay_connected(client: &Client, server: &Server, nodes: &[String], runtime: &Arc<dyn Runtime>) {
     let mut delay = RETRY_FIRST;
     loop {
         let begun = tokio::time::Instant::now();
-        match connect(&server, &nodes, &runtime).await {
+        match connect(client, server, nodes, runtime).await {
             Ok(()) => tracing::debug!(server = %server.url, "the API server closed the agent's stream"),
             Err(status) => tracing::debug!(server = %server.url, %status, "no stream to the API server"),
         }
@@ -59,14 +58,19 @@ async fn stay_connected(server: Server, nodes: Vec<String>, runtime: Arc<dyn Run
     }
 }
 
-async fn connect(server: &Server, nodes: &[String], runtime: &Arc<dyn Runtime>) -> Result<(), tonic::Status> {
+async fn connect(
+    client: &Client,
+    server: &Server,
+    nodes: &[String],
+    runtime: &Arc<dyn Runtime>,
+) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
     let hello = Answer::Hello(Hello { nodes: nodes.to_vec() });
     let _ = sender.send(AgentMessage { id: 0, message: Some(hello) }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(receiver));
     server.authorize(&mut request);
     let mut asked = AgentServiceClient::new(server.line.clone()).connect(request).await?.into_inner();
-    let mut requests = Requests { runtime: runtime.clone(), sender, running: HashMap::new() };
+    let mut requests = Requests { client: client.clone(), runtime: runtime.clone(), sender, running: HashMap::new() };
     while let Some(message) = asked.message().await? {
         if let Some(asked) = message.message {
             requests.take(message.id, asked);
@@ -77,6 +81,7 @@ async fn connect(server: &Server, nodes: &[String], runtime: &Arc<dyn Runtime>) 
 
 /// The requests in progress on one stream; they end with it.
 struct Requests {
+    client: Client,
     runtime: Arc<dyn Runtime>,
     sender: mpsc::Sender<AgentMessage>,
     running: HashMap<u64, Running>,
@@ -93,7 +98,10 @@ impl Requests {
         let runtime = self.runtime.clone();
         match asked {
             Asked::ReadOutput(request) => {
-                self.begin(id, request.window, |outlet| async move { log::answer(request, &*runtime, &outlet).await });
+                let client = self.client.clone();
+                self.begin(id, request.window, |outlet| async move {
+                    log::answer(request, &*runtime, &client, &outlet).await
+                });
             }
             Asked::Exec(request) => self.session(id, request.window, |outlet, inlet| async move {
                 command::exec(request, &*runtime, &outlet, inlet).await

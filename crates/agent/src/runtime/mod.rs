@@ -40,6 +40,8 @@ pub struct StartId {
 pub struct Deadline {
     /// How long the container may live without a renewal of the node's lease.
     pub after: Duration,
+    /// How long before that it gets its stop signal.
+    pub grace: Duration,
     /// The row of renewals in which its start was decided: it begins in no other.
     pub tenure: u64,
 }
@@ -111,6 +113,16 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// The uids of all Pods on record.
     async fn recorded(&self) -> Result<Vec<String>, RuntimeError>;
+
+    /// Kills the containers that shims of this data directory hold, and changes no record.
+    async fn kill_all(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// The directory with a Pod's records. It exists from the first start on.
+    fn directory(&self, _pod_uid: &str) -> Option<PathBuf> {
+        None
+    }
 
     /// What each running container uses now.
     async fn usage(&self) -> Vec<Usage> {

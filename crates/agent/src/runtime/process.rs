@@ -144,6 +144,7 @@ impl ProcessRuntime {
             lease: self.lease.clone(),
             // Who tolerates more milliseconds than the field holds is not ended by it either way.
             after_ms: u64::try_from(deadline.after.as_millis()).unwrap_or(u64::MAX),
+            grace_ms: u64::try_from(deadline.grace.as_millis()).unwrap_or(u64::MAX),
             tenure: Some(deadline.tenure),
         });
         let spec = Spec {
@@ -261,6 +262,23 @@ impl Runtime for ProcessRuntime {
         names(&self.pods)
     }
 
+    async fn kill_all(&self) -> Result<(), RuntimeError> {
+        for uid in names(&self.pods)? {
+            for container in names(&self.pods.join(&uid))? {
+                let Some(dir) = self.running(&uid, &container) else { continue };
+                // Only through the shim: in a copy of the directory, the recorded pids belong to the original's containers.
+                if let Err(error) = control::send_stop(&dir, Duration::ZERO) {
+                    tracing::warn!(pod = uid, container, %error, "cannot stop a container");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn directory(&self, pod_uid: &str) -> Option<PathBuf> {
+        self.pod_dir(pod_uid).ok()
+    }
+
     async fn usage(&self) -> Vec<Usage> {
         let mut usage = tokio::task::spawn_blocking(cgroup::usage).await.expect("reading files does not panic");
         // Other agents of this machine have theirs in the same place.
@@ -315,7 +333,7 @@ fn is_plain(name: &str) -> bool {
 }
 
 /// The folders in a folder; none where it does not exist.
-fn names(dir: &Path) -> Result<Vec<String>, RuntimeError> {
+pub(crate) fn names(dir: &Path) -> Result<Vec<String>, RuntimeError> {
     let failed = RuntimeError::at(dir);
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,

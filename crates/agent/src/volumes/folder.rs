@@ -124,13 +124,8 @@ mod tests {
         fs::write(folder.join("kept"), "x").unwrap();
         make(&folder, Medium::Memory(Some(1 << 20)), None).unwrap();
         assert!(folder.join("kept").exists(), "it is made once");
-        if nix::unistd::geteuid().is_root() {
-            assert!(is_mounted(&folder).unwrap());
-            assert_eq!(
-                fs::write(folder.join("large"), vec![1; 2 << 20]).unwrap_err().kind(),
-                io::ErrorKind::StorageFull
-            );
-        }
+        assert!(is_mounted(&folder).unwrap(), "this test mounts a tmpfs: run it as root");
+        assert_eq!(fs::write(folder.join("large"), vec![1; 2 << 20]).unwrap_err().kind(), io::ErrorKind::StorageFull);
         // Where the tests' user can't mount, it is in shared memory.
         let data = tempfile::tempdir().unwrap();
         Memory::open(data.path()).unwrap().remove(last_part(pod.path())).unwrap();

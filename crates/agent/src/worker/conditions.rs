@@ -1,11 +1,10 @@
 //! The conditions of a Pod that its node answers for; those of others (PodScheduled, DisruptionTarget ...) are kept.
 
-use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{Pod, PodCondition, PodStatus};
 
-use super::life::{Life, Role, TURNED_OUT, is_terminal, members, spec};
+use super::life::{DISRUPTION, Life, Role, TURNED_OUT, is_terminal, members, spec};
 
 #[derive(Clone)]
 struct Verdict {
@@ -37,10 +36,10 @@ pub fn conditions(pod: &Pod, status: &PodStatus, lives: &[Life], over: bool, now
     let generation = status.observed_generation;
     let mut conditions: Vec<PodCondition> =
         own.iter().map(|(name, verdict)| condition(name, verdict, before, generation, now)).collect();
-    if over && lives.iter().any(was_cut_off) {
+    if over && lives.iter().any(Life::is_fenced) {
         // A Job's podFailurePolicy can tell it from a fault of the program.
         let reason = Verdict { holds: true, reason: TURNED_OUT, message: CUT_OFF.to_owned() };
-        conditions.push(condition("DisruptionTarget", &reason, before, generation, now));
+        conditions.push(condition(DISRUPTION, &reason, before, generation, now));
     }
     let foreign = before.iter().filter(|before| conditions.iter().all(|own| own.r#type != before.r#type));
     let foreign: Vec<PodCondition> = foreign.cloned().collect();
@@ -48,12 +47,7 @@ pub fn conditions(pod: &Pod, status: &PodStatus, lives: &[Life], over: bool, now
     conditions
 }
 
-const CUT_OFF: &str = "the node was cut off from the control plane for longer than the Pod tolerates";
-
-/// Its shim ended it, for the node's lease was not renewed.
-fn was_cut_off(life: &Life) -> bool {
-    life.exit().is_some_and(|exit| exit.reason == NODE_UNREACHABLE)
-}
+pub const CUT_OFF: &str = "the node was cut off from the control plane for longer than the Pod tolerates";
 
 fn condition(
     name: &str,

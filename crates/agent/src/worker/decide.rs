@@ -4,7 +4,7 @@
 //!  init 1 ──0──▶ init 2 ──0──▶ ... ──▶ all main containers ──▶ all ended for good ──▶ sidecars stop ──▶ over
 //!     │ code ≠ 0: again after its back-off (restartPolicy Never: the Pod has failed)
 //!
-//!  deleted, past its deadline, or made terminal by the control plane: nothing starts any more; main containers
+//!  deleted, fenced, past its deadline, or made terminal by the control plane: nothing starts any more; main containers
 //!  are stopped, then sidecars, then it is over.
 //! ```
 
@@ -147,6 +147,10 @@ fn ending(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Option<Tim
     if pod.status.as_ref().is_some_and(|status| status.reason == EVICTED) {
         return Some(EVICTION_GRACE);
     }
+    if lives.iter().any(Life::is_fenced) {
+        // The Lease may have been renewed before the other containers' shims got to their deadline.
+        return Some(grace_of(pod));
+    }
     overdue(pod, lives, circumstances).map(|_| grace_of(pod))
 }
 
@@ -173,7 +177,7 @@ fn deadlines(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> impl Iterator<I
     limits.into_iter().filter_map(move |(seconds, overdue)| Some((after(seconds?)?, overdue)))
 }
 
-fn grace_of(pod: &Pod) -> TimeDelta {
+pub fn grace_of(pod: &Pod) -> TimeDelta {
     seconds(spec(pod).termination_grace_period_seconds.unwrap_or(GRACE_S))
 }
 
@@ -262,7 +266,7 @@ fn all_main_are_done(pod: &Pod, lives: &[Life]) -> bool {
 /// What a restart of the machine does to a Pod. `is_older` tells the containers whose last start was before it. If one of the main
 /// containers is to go on, all that goes on begins anew, with the init containers: what they had made in memory is gone.
 pub fn after_reboot(pod: &Pod, lives: &mut [Life], is_older: impl Fn(usize) -> bool) {
-    if spec(pod).restart_policy == "Never" || all_main_are_done(pod, lives) {
+    if spec(pod).restart_policy == "Never" || all_main_are_done(pod, lives) || lives.iter().any(Life::is_fenced) {
         return;
     }
     for member in members(spec(pod)).filter(|member| is_older(member.index)) {

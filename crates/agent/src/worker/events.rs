@@ -80,6 +80,10 @@ impl Teller {
         self.of_pod(pod, "Evicted", message);
     }
 
+    pub fn awaits_fencing(&self, pod: &Pod, message: &str) {
+        self.of_pod(pod, "WaitingForFencing", message);
+    }
+
     /// What the Pod asks for and does not get.
     pub fn unsupported(&self, pod: &Pod, fields: &[String]) {
         if !fields.is_empty() {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{
     Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, ContainerStateTerminated, Pod, PodCondition,
@@ -42,8 +43,13 @@ impl Exit {
         Exit { code: 128, reason: CANNOT_RUN.to_owned(), message, started_at: now, finished_at: now }
     }
 
+    /// The node stopped it because its Lease expired. That is a failure of the whole Pod, whatever the exit code.
+    pub fn is_fenced(&self) -> bool {
+        self.reason == NODE_UNREACHABLE
+    }
+
     /// Of a container that is gone without a trace.
-    fn unknown(now: DateTime<Utc>) -> Exit {
+    pub fn unknown(now: DateTime<Utc>) -> Exit {
         Exit {
             code: 137,
             reason: "ContainerStatusUnknown".to_owned(),
@@ -130,7 +136,11 @@ impl Life {
     }
 
     pub fn succeeded(&self) -> bool {
-        self.exit().is_some_and(|exit| exit.code == 0)
+        self.exit().is_some_and(|exit| exit.code == 0 && !exit.is_fenced())
+    }
+
+    pub fn is_fenced(&self) -> bool {
+        self.exit().is_some_and(Exit::is_fenced)
     }
 
     /// The latest start, which has ended, is followed by another.
@@ -207,7 +217,7 @@ impl Member<'_> {
             let is_listed = |codes: &ContainerRestartRuleOnExitCodes| codes.values.contains(&exit.code);
             rule.exit_codes.as_ref().is_some_and(|codes| is_listed(codes) == (codes.operator == "In"))
         };
-        self.container.restart_policy_rules.iter().any(applies) || self.restart.after(exit)
+        !exit.is_fenced() && (self.container.restart_policy_rules.iter().any(applies) || self.restart.after(exit))
     }
 }
 
@@ -287,6 +297,9 @@ pub fn keep_own_status(own: Option<PodStatus>, heard: &mut Pod, has_reported: bo
 
 /// The reason of the condition `DisruptionTarget`, where the node ends a Pod for no fault of its program.
 pub const TURNED_OUT: &str = "TerminationByKubelet";
+
+/// The condition of a Pod that ends for no fault of its program.
+pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
 const OWN_CONDITIONS: [&str; 4] = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady"];

@@ -1,6 +1,7 @@
 //! How a worker hears of its Pod: one slot, in which a newer Pod replaces an older one that was not taken yet.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
@@ -23,6 +24,8 @@ pub struct Mailbox {
 #[derive(Default)]
 struct Slot {
     news: Mutex<Option<News>>,
+    /// Kept apart from the news, which a later event may replace.
+    is_relisted: AtomicBool,
     wake: Notify,
 }
 
@@ -30,6 +33,20 @@ impl Mailbox {
     pub fn put(&self, news: News) {
         *self.slot.news.lock() = Some(news);
         self.slot.wake.notify_one();
+    }
+
+    /// The Pod as a new list shows it. After a restore that may be older than what the worker has reported.
+    pub fn put_relisted(&self, pod: Pod) {
+        // Under the lock, so that the worker never takes this Pod without the flag.
+        let mut news = self.slot.news.lock();
+        self.slot.is_relisted.store(true, Ordering::SeqCst);
+        *news = Some(News::Changed(Box::new(pod)));
+        self.slot.wake.notify_one();
+    }
+
+    /// Whether the Pod was listed again since the last call.
+    pub fn take_relisted(&self) -> bool {
+        self.slot.is_relisted.swap(false, Ordering::SeqCst)
     }
 
     pub fn try_take(&self) -> Option<News> {

@@ -17,25 +17,24 @@ pub mod events;
 pub mod last_words;
 pub mod life;
 pub mod mailbox;
+mod recovery;
 mod start;
 pub mod status;
+mod sync;
 
 use std::future::Future;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::silence::{NODE_LOST, ends_after};
+use api::silence::{ends_after, fence_grace};
 use chrono::{DateTime, TimeDelta, Utc};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use prost::Message;
 use proto::core_v1::{Pod, PodCondition};
 use shim::clock::boot_ns;
 use tokio::sync::watch;
 
-use crate::complaint::Complaint;
 use crate::containers::Containers;
 use crate::health::{self, Check, Checks, Health};
 use crate::launch::downward::Facts;
@@ -44,20 +43,17 @@ use crate::node::eviction;
 use crate::node::residents::{Notice, Residents, Seat};
 use crate::node::watcher::State;
 use crate::peers::Peers;
-use crate::report::{Answer, PodName, Reporter};
+use crate::report::{PodName, Reporter};
 use crate::runtime::StartId;
-use crate::silence::{Renewals, Short, Standing};
+use crate::silence::{Renewals, Short, Standing, start_window};
 use crate::volumes::Upkeep;
-use decide::{Circumstances, Plan, Silence, Step, after_reboot, decide};
+use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
 pub use events::Teller;
-use life::{EVICTED, Exit, Life, Member, Run, TURNED_OUT, is_terminal, members, spec};
-use mailbox::{Mailbox, News};
+use life::{DISRUPTION, EVICTED, Exit, Life, Member, Run, TURNED_OUT, is_terminal, members, spec};
+use mailbox::Mailbox;
 
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
 const AFTER_SHIMS: TimeDelta = TimeDelta::seconds(2);
-
-/// The grace of a Pod whose object was removed while it ran: whoever removed it would not wait. As kubelet's.
-const REMOVED_GRACE_S: i64 = 2;
 
 /// What all workers of a process share.
 pub struct Shared {
@@ -67,6 +63,8 @@ pub struct Shared {
     pub renewals: Arc<Renewals>,
     pub residents: Arc<Residents>,
     pub node: watch::Receiver<State>,
+    /// When this data directory took the node over from another agent, if it ever did.
+    pub took_over_at: Option<DateTime<Utc>>,
 }
 
 impl Shared {
@@ -103,9 +101,15 @@ struct Worker {
     since: DateTime<Utc>,
     /// A hash of the status last reported: equal ones are not sent again.
     reported: Option<u64>,
+    /// The API lacks the current status, although it may have been reported before.
+    must_report: bool,
+    /// The API has shown the Pod as started on this node, so an agent that takes the node over would not start it again.
+    is_accepted: bool,
     gone: bool,
     /// How long its containers may live after a renewal of the node's lease; `None`: for ever.
     ends_after: Option<Duration>,
+    /// How long before that they get their stop signal.
+    fence_grace: Duration,
     _short: Option<Short>,
     /// `None`: the runtime is simulated.
     seat: Option<Seat>,
@@ -123,12 +127,10 @@ pub async fn run(
     let metadata = pod.metadata.clone().unwrap_or_default();
     let name = PodName { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid };
     let lives = vec![Life::default(); members(spec(&pod)).count()];
-    let since = pod.status.as_ref().and_then(|status| api::time::opt(&status.start_time)).unwrap_or_else(Utc::now);
-    let ends = FuturesUnordered::new();
+    let started = pod.status.as_ref().and_then(|status| api::time::opt(&status.start_time));
     let ends_after = ends_after(&spec(&pod).tolerations);
-    let _short = shared.renewals.take_in(ends_after);
-    let (volumes, peers, checks) = (Upkeep::default(), Peers::default(), Checks::default());
-    let (reported, gone) = (None, false);
+    let fence_grace = fence_grace(&spec(&pod).tolerations, grace_of(&pod).to_std().unwrap_or_default());
+    let _short = shared.renewals.take_in(ends_after.map(|after| after.saturating_sub(fence_grace)));
     let mut worker = Worker {
         shared,
         node,
@@ -136,14 +138,17 @@ pub async fn run(
         name,
         pod,
         lives,
-        volumes,
-        peers,
-        checks,
-        ends,
-        since,
-        reported,
-        gone,
+        volumes: Upkeep::default(),
+        peers: Peers::default(),
+        checks: Checks::default(),
+        ends: FuturesUnordered::new(),
+        since: started.unwrap_or_else(Utc::now),
+        reported: None,
+        must_report: false,
+        is_accepted: started.is_some(),
+        gone: false,
         ends_after,
+        fence_grace,
         _short,
         seat,
     };
@@ -188,59 +193,19 @@ impl Worker {
         let boot = Duration::from_nanos(boot_ns);
         let left = self.ends_after.and_then(|after| standing.left(after, boot_ns));
         let silence = Silence {
-            may_begin: standing.may_begin(self.ends_after, boot_ns),
+            may_begin: standing.may_begin(self.start_window(), boot_ns),
             ends_at: left
                 .and_then(|left| now.checked_add_signed(TimeDelta::from_std(left).ok()?.checked_add(&AFTER_SHIMS)?)),
         };
         Circumstances { now, boot, since: self.since, silence }
     }
 
-    /// Takes up what an agent before this one left.
-    async fn recover(&mut self) {
-        let mut complaint = Complaint::default();
-        let found = loop {
-            match self.shared.containers.runtime.recover(&self.pod).await {
-                Ok(found) => break found,
-                // Not knowing what ran, starting anything could run it twice.
-                Err(error) => {
-                    if complaint.is_new(&error) {
-                        tracing::error!(pod = %self.name.name, %error, "cannot read what ran; trying again");
-                    }
-                    tokio::time::sleep(Duration::from_secs(2)).await;
-                }
-            }
-        };
-        let names: Vec<String> = members(spec(&self.pod)).map(|member| member.container.name.clone()).collect();
-        for (id, mut run) in found {
-            let Some(index) = names.iter().position(|name| *name == id.container) else { continue };
-            if let Run::Exited(exit) = &mut run {
-                last_words::add(exit, &*self.shared.containers.runtime, &id, self.member(index).container).await;
-            }
-            let life = &mut self.lives[index];
-            life.starts = id.number;
-            life.started(run);
-            if life.is_running() {
-                let known = Health::reported(&self.pod, &id.container);
-                self.listen(index, id.clone());
-                self.look_after(index, id, known);
-            }
-        }
-        for reported in life::reported(&self.pod, self.shared.containers.runtime.name(), Utc::now()) {
-            let life = &mut self.lives[reported.index];
-            if let (0, Some((starts, exit))) = (life.starts, reported.ran) {
-                // It ran, and its records are gone: to run it again would be to run it twice.
-                life.starts = starts - 1;
-                life.started(Run::Exited(exit));
-            }
-            life.failures = life.failures.max(reported.failures);
-        }
-        let is_older = |life: &Life, index| life.starts > 0 && self.is_older_than_boot(index, life.starts - 1);
-        let older: Vec<bool> = self.lives.iter().enumerate().map(|(index, life)| is_older(life, index)).collect();
-        after_reboot(&self.pod, &mut self.lives, |index| older[index]);
+    fn start_window(&self) -> Option<Duration> {
+        start_window(self.ends_after.map(|after| after.saturating_sub(self.fence_grace)), self.is_accepted)
     }
 
-    fn is_older_than_boot(&self, index: usize, number: u32) -> bool {
-        self.shared.containers.runtime.is_older_than_boot(&self.start_id(index, number))
+    fn has_ended(&self) -> bool {
+        self.pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase))
     }
 
     /// Everything that has ended by now.
@@ -273,6 +238,7 @@ impl Worker {
                 None => std::future::pending().await,
             }
         };
+        let window = self.start_window();
         let containers = &self.shared.containers;
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
@@ -281,7 +247,7 @@ impl Worker {
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
             (id, health) = self.checks.next() => self.found_out(&id, health),
-            () = self.shared.renewals.permit(self.ends_after), if plan.held => {}
+            () = self.shared.renewals.permit(window), if plan.held => {}
             why = containers.volumes.keep(&facts, &mut self.volumes), if !is_evicted => self.evict(why),
             notice = notice(&mut self.seat), if !is_evicted => self.leave(notice),
             () = containers.keep_names(&facts, &mut self.peers) => {}
@@ -297,47 +263,31 @@ impl Worker {
 
     fn leave(&mut self, Notice { why, for_the_node }: Notice) {
         if for_the_node {
-            // A Job's podFailurePolicy can tell it from a fault of the program.
-            let status = self.pod.status.get_or_insert_default();
-            status.conditions.retain(|condition| condition.r#type != "DisruptionTarget");
-            status.conditions.push(PodCondition {
-                r#type: "DisruptionTarget".to_owned(),
-                status: "True".to_owned(),
-                reason: TURNED_OUT.to_owned(),
-                message: why.clone(),
-                last_transition_time: Some(api::time::to_time(Utc::now())),
-                ..PodCondition::default()
-            });
+            self.disrupt(&why);
         }
         self.evict(why);
     }
 
+    /// Sets the condition by which a Job's podFailurePolicy tells this end from a fault of the program.
+    fn disrupt(&mut self, why: &str) {
+        let status = self.pod.status.get_or_insert_default();
+        status.conditions.retain(|condition| condition.r#type != DISRUPTION);
+        status.conditions.push(PodCondition {
+            r#type: DISRUPTION.to_owned(),
+            status: "True".to_owned(),
+            reason: TURNED_OUT.to_owned(),
+            message: why.to_owned(),
+            last_transition_time: Some(api::time::to_time(Utc::now())),
+            ..PodCondition::default()
+        });
+    }
+
     /// A node that is short of something takes no Pod that is new to it. The scheduler may not have known.
     fn check_in(&mut self) {
-        let has_ended = self.pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase));
-        let is_new = !has_ended && self.seat.is_some() && self.lives.iter().all(|life| life.starts == 0);
+        let is_new = !self.has_ended() && self.seat.is_some() && self.lives.iter().all(|life| life.starts == 0);
         let refusal = is_new.then(|| eviction::refusal(&self.pod, &self.shared.node.borrow().pressures)).flatten();
         if let Some(why) = refusal {
             self.evict(why);
-        }
-    }
-
-    fn hear(&mut self, news: News) {
-        match news {
-            News::Changed(mut pod) => {
-                self.shared.containers.take_in(&mut pod);
-                life::keep_own_status(self.pod.status.take(), &mut pod, self.reported.is_some());
-                self.pod = *pod;
-            }
-            News::Gone => {
-                // Removed without a grace period: what still runs has to end all the same.
-                self.gone = true;
-                let metadata = self.pod.metadata.get_or_insert_default();
-                metadata.deletion_timestamp.get_or_insert_with(|| api::time::to_time(Utc::now()));
-                // Also when it had been given a longer grace before.
-                let grace = metadata.deletion_grace_period_seconds.unwrap_or(REMOVED_GRACE_S);
-                metadata.deletion_grace_period_seconds = Some(grace.min(REMOVED_GRACE_S));
-            }
         }
     }
 
@@ -425,65 +375,6 @@ impl Worker {
             (index, exit)
         }));
     }
-
-    /// A start that is over at once is told by the status that follows.
-    fn report_when_it_matters(&mut self) {
-        if self.lives.iter().any(|life| life.is_running() || life.blocked.is_some())
-            && self.ends.len() < self.lives.len()
-        {
-            self.report(false);
-        }
-    }
-
-    /// Hands the status over where it says something new; gives the answer's channel then.
-    fn report(&mut self, over: bool) -> Option<tokio::sync::oneshot::Receiver<Answer>> {
-        let circumstances = self.circumstances(self.shared.renewals.standing());
-        let status = status::status(&self.pod, &self.lives, circumstances, over, &self.node);
-        let mut hasher = DefaultHasher::new();
-        status.encode_to_vec().hash(&mut hasher);
-        let hash = hasher.finish();
-        if self.reported == Some(hash) || self.gone {
-            return None;
-        }
-        self.reported = Some(hash);
-        self.pod.status = Some(status.clone());
-        Some(self.shared.reporter.status(&self.name, status))
-    }
-
-    /// The last status, and the removal of a deleted Pod; `None`: something else came to be done first.
-    async fn finish(&mut self) -> Option<Finished> {
-        if self.gone {
-            return Some(Finished::Gone);
-        }
-        let ended = self.pod.status.as_ref().filter(|status| is_terminal(&status.phase));
-        // What was given up with this node takes no further status.
-        let silent = ended.is_some_and(|status| self.reported.is_none() || status.reason == NODE_LOST);
-        let answer = if silent { None } else { self.report(true) };
-        if let Some(answer) = answer
-            && answered(answer).await == Answer::Gone
-        {
-            self.gone = true;
-            return None;
-        }
-        if let Err(error) = self.shared.containers.release(&self.name.uid).await {
-            tracing::warn!(pod = %self.name.name, %error, "cannot remove the volumes of a Pod that has ended");
-        }
-        while let Some(news) = self.mailbox.try_take() {
-            self.hear(news);
-        }
-        if self.gone {
-            return None;
-        }
-        if self.is_ending() {
-            let answer = self.shared.reporter.delete(&self.name);
-            // A Pod with finalizers stays; whoever holds them removes it.
-            if answered(answer).await == Answer::Gone {
-                self.gone = true;
-                return None;
-            }
-        }
-        Some(Finished::Reported)
-    }
 }
 
 async fn notice(seat: &mut Option<Seat>) -> Notice {
@@ -491,9 +382,4 @@ async fn notice(seat: &mut Option<Seat>) -> Notice {
         Some(seat) => seat.notice().await,
         None => std::future::pending().await,
     }
-}
-
-async fn answered(answer: tokio::sync::oneshot::Receiver<Answer>) -> Answer {
-    // A reporter that is gone means that the process ends.
-    answer.await.unwrap_or(Answer::Stored)
 }

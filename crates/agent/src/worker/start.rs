@@ -67,7 +67,7 @@ impl Worker {
             id: &id,
             pod: &self.pod,
             launch: &launch,
-            deadline: self.ends_after.map(|after| Deadline { after, tenure }),
+            deadline: self.ends_after.map(|after| Deadline { after, grace: self.fence_grace, tenure }),
         };
         match self.shared.containers.runtime.start(start).await {
             Ok(run) => self.started(index, id, image, run),

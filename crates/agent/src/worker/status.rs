@@ -1,5 +1,6 @@
 //! A Pod's status as a kubelet writes it, from its containers' lives.
 
+use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{
@@ -8,7 +9,7 @@ use proto::core_v1::{
 };
 
 use super::backoff;
-use super::conditions::conditions;
+use super::conditions::{CUT_OFF, conditions};
 use super::decide::{Circumstances, Overdue, overdue};
 use super::life::{EVICTED, Exit, Life, Member, Role, Run, is_terminal, members, spec};
 use crate::node::NodeFacts;
@@ -24,9 +25,10 @@ pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: boo
             .collect::<Vec<_>>()
     };
     let overdue = overdue(pod, lives, circumstances).filter(|_| !is_terminal(&before.phase));
+    let is_fenced = over && !is_terminal(&before.phase) && lives.iter().any(Life::is_fenced);
     let phase = match before.phase.as_str() {
         phase if is_terminal(phase) => phase.to_owned(),
-        _ if over && (overdue.is_some() || before.reason == EVICTED) => "Failed".to_owned(),
+        _ if over && (overdue.is_some() || is_fenced || before.reason == EVICTED) => "Failed".to_owned(),
         _ => context.phase().to_owned(),
     };
     let has_address = !over && lives.iter().any(|life| life.current.is_some());
@@ -36,6 +38,7 @@ pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: boo
             ("DeadlineExceeded".to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
         }
         Some(Overdue::Start) => ("StartDeadlineExceeded".to_owned(), never_started(lives)),
+        None if is_fenced && before.reason.is_empty() => (NODE_UNREACHABLE.to_owned(), CUT_OFF.to_owned()),
         None => (before.reason.clone(), before.message.clone()),
     };
     let mut status = PodStatus {

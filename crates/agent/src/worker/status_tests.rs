@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use api::silence::NODE_UNREACHABLE;
 use proto::core_v1::{Container, PodCondition, PodReadinessGate, PodSpec};
 use proto::meta_v1::ObjectMeta;
 
@@ -171,14 +170,28 @@ fn a_condition_that_holds_on_keeps_its_time() {
 }
 
 #[test]
-fn an_end_by_silence_is_a_disruption() {
-    let cut_off = Exit { reason: NODE_UNREACHABLE.into(), ..exit(137) };
-    let life = Life { starts: 1, current: Some(Run::Exited(cut_off)), ..Life::default() };
-    let status = of(&pod("Never", &[], &["a"]), std::slice::from_ref(&life), true);
-    assert_eq!(verdict(&status, "DisruptionTarget").0, "True");
-    assert_eq!(status.phase, "Failed");
-    let restarts = of(&pod("OnFailure", &[], &["a"]), &[life], false);
-    assert!(restarts.conditions.iter().all(|condition| condition.r#type != "DisruptionTarget"), "it goes on");
+fn a_fenced_container_fails_its_pod_whatever_its_exit_code_and_role() {
+    for policy in ["Never", "OnFailure", "Always"] {
+        for code in [0, 137] {
+            let cut_off = Exit { reason: NODE_UNREACHABLE.into(), ..exit(code) };
+            let fenced = || Life { starts: 1, current: Some(Run::Exited(cut_off.clone())), ..Life::default() };
+            let mut with_sidecar = pod(policy, &["s"], &["a"]);
+            with_sidecar.spec.as_mut().unwrap().init_containers[0].restart_policy = Some("Always".into());
+            for (pod, lives) in [
+                (pod(policy, &[], &["a"]), vec![fenced()]),
+                (pod(policy, &["i"], &["a"]), vec![fenced(), Life::default()]),
+                (with_sidecar, vec![fenced(), exited(0)]),
+            ] {
+                let silence = Silence::TOLERATED;
+                let circumstances = Circumstances { now: at(99), boot: Duration::ZERO, since: at(0), silence };
+                let plan = super::super::decide::decide(&pod, &lives, circumstances);
+                assert!(plan.over && plan.steps.is_empty(), "{policy} {code}: {plan:?}");
+                let status = of(&pod, &lives, true);
+                assert_eq!((status.phase.as_str(), status.reason.as_str()), ("Failed", NODE_UNREACHABLE));
+                assert_eq!(verdict(&status, "DisruptionTarget").0, "True");
+            }
+        }
+    }
 }
 
 #[test]

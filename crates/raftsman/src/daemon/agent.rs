@@ -146,6 +146,7 @@ pub struct AgentArgs {
 
 pub async fn run(args: AgentArgs, components: &mut Components) -> Result<Ready, Failure> {
     args.node.check()?;
+    agent::directory::check_format(&args.data_dir.join("agent")).map_err(Failure::failed)?;
     components.hold(data_dir::lock(&args.data_dir)?);
     let ready = remote::ready(args.kubeconfig.as_deref());
     let node = Node {
@@ -199,6 +200,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         descriptions: node.args.cdi_spec_dir,
         shim: program("raftsman-shim")?,
         end_containers: node.end_containers,
+        is_embedded: node.inside.is_some(),
         version: git_version(),
         ready: None,
     };

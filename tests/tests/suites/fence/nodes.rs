@@ -122,7 +122,7 @@ fn a_node_that_comes_back_continues_its_pods_or_has_them_ended() {
     assert_eq!(again.lives().len(), 1, "nothing starts again on a node that is cut off");
     ground.members.network().heal();
 
-    // The one is told as failed by its own node, and replaced; the other goes on in its Pod; the third never stopped.
+    // Two are reported as failed by their own node and replaced, whatever their restartPolicy; the third never stopped.
     let successor = hasty.wait_for(1, seconds(100));
     expect_one_after_the_other("come back", cut_at, ended[0], &hasty.lives()[0], &successor);
     let failed = pod_named(&ground, "hasty", &lives[1].pod);
@@ -130,7 +130,7 @@ fn a_node_that_comes_back_continues_its_pods_or_has_them_ended() {
     let reason = &failed["status"]["containerStatuses"][0]["state"]["terminated"]["reason"];
     assert_eq!(reason, "NodeUnreachable", "{}", failed["status"]);
     let restarted = again.wait_for(1, seconds(100));
-    assert_eq!(restarted.pod, lives[2].pod);
+    assert_ne!(restarted.pod, lives[2].pod);
     ground.wait_ready("n1");
 
     // Its Node is deleted under it: it registers anew, and its Pods go on.

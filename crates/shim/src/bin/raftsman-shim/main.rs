@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use shim::output::Files;
-use shim::record::{Exit, Start};
+use shim::record::{Exit, FENCED, Start};
 use shim::spec::Spec;
 use shim::{clock, control, disk};
 
@@ -137,7 +137,7 @@ fn permit_start(deadline: &mut Option<Deadline>) -> Result<(), String> {
 fn open_gate(waiting: Waiting, deadline: &mut Option<Deadline>) -> io::Result<Result<(File, File), Exit>> {
     if let Err(why) = permit_start(deadline) {
         waiting.abandon();
-        return Ok(Err(never_ran(137, "NodeUnreachable", why)));
+        return Ok(Err(never_ran(137, FENCED, why)));
     }
     let begun = waiting.release()?;
     // As Kubernetes has it from containerd, whatever the reason.
@@ -152,15 +152,15 @@ fn never_ran(code: i32, reason: &str, message: String) -> Exit {
 fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64) -> Exit {
     let mut message = String::new();
     if let (true, Some(silence)) = (outcome.by_silence, &spec.silence) {
-        message =
-            format!("the node's lease was not renewed for {} s, so the container was ended", silence.after_ms / 1000);
+        let seconds = silence.after_ms.saturating_sub(silence.grace_ms) / 1000;
+        message = format!("the node's lease was not renewed for {seconds} s, so the container was ended");
     }
     if lost > 0 {
         let separator = if message.is_empty() { "" } else { "; " };
         message += &format!("{separator}{lost} bytes of output could not be stored");
     }
     let reason = match outcome.ended.code {
-        _ if outcome.by_silence => "NodeUnreachable",
+        _ if outcome.by_silence => FENCED,
         0 => "Completed",
         _ if spec.memory_events.as_deref().is_some_and(ran_out_of_memory) => "OOMKilled",
         _ => "Error",

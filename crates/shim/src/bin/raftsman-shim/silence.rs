@@ -26,12 +26,17 @@ impl<'a> Deadline<'a> {
         self.renewal.sent_ns.saturating_add(self.silence.after_ms.saturating_mul(NS_PER_MS))
     }
 
+    /// How long before [`Deadline::at`] the container gets its stop signal.
+    pub fn grace_ns(&self) -> u64 {
+        self.silence.grace_ms.saturating_mul(NS_PER_MS)
+    }
+
     /// Whether the container may begin now; the error says why not.
     pub fn permits_start(&mut self, now_ns: u64) -> Result<(), String> {
-        if now_ns >= self.at() {
+        if now_ns >= self.at().saturating_sub(self.grace_ns()) {
             return Err(format!(
                 "the node's lease was not renewed for {} s, so the container was not started",
-                self.silence.after_ms / 1000
+                self.silence.after_ms.saturating_sub(self.silence.grace_ms) / 1000
             ));
         }
         // Renewals have lapsed since the agent decided, and the control plane may have given the Pod up meanwhile.
@@ -53,7 +58,7 @@ mod tests {
     fn silence(name: &str, text: &str) -> Silence {
         let lease = std::env::temp_dir().join(format!("raftsman-shim-silence-{}-{name}", std::process::id()));
         fs::write(&lease, text).unwrap();
-        Silence { lease, after_ms: 20_000, tenure: Some(7) }
+        Silence { lease, after_ms: 20_000, grace_ms: 0, tenure: Some(7) }
     }
 
     #[test]
@@ -71,7 +76,7 @@ mod tests {
 
     #[test]
     fn what_was_never_renewed_never_begins() {
-        let silence = Silence { lease: "/no/such/lease".into(), after_ms: 20_000, tenure: None };
+        let silence = Silence { lease: "/no/such/lease".into(), after_ms: 20_000, grace_ms: 0, tenure: None };
         assert!(Deadline::new(&silence).permits_start(20 * S).is_err());
     }
 

@@ -1,10 +1,10 @@
 //! The shim's one loop, from the running program to its last word.
 //!
 //! ```text
-//!            stop line, SIGTERM              grace over
+//!            stop line, SIGTERM,
+//!            node lease about to expire      grace over
 //!  Running ────────────────────▶ Stopping ──────────────▶ Killing
-//!     │  │ node cut off for too long                        ▲
-//!     │  └──────────────────────────────────────────────────┤
+//!     │                                                     │
 //!     └── first process ended (from any state) ─────────────┘──▶ streams drained ──▶ exit
 //! ```
 
@@ -58,7 +58,7 @@ pub struct Outcome {
 
 struct Loop<'a> {
     rules: Rules<'a>,
-    /// The deadline as it was last read, on the boot clock.
+    /// When fencing begins unless the Lease is renewed, on the boot clock.
     silence_at: Option<u64>,
     files: &'a mut Files,
     streams: [(Option<File>, Stream); 2],
@@ -101,8 +101,9 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Resul
             Order::Stop(grace_ms) => state.stop(grace_ms),
             Order::EndInput => input = None,
         });
-        state.reap();
+        // Before reaping: a container that exits because its sidecar was just fenced counts as fenced too.
         state.pass_time(clock::boot_ns());
+        state.reap();
         if let Some(outcome) = state.outcome() {
             return Ok(outcome);
         }
@@ -159,8 +160,12 @@ impl Loop<'_> {
 
     /// The stop signal now, SIGKILL after the grace; a second stop can only shorten it.
     fn stop(&mut self, grace_ms: u64) {
-        let at = clock::boot_ns().saturating_add(grace_ms.saturating_mul(1_000_000));
-        if self.kill_at.is_none() && !self.killing && grace_ms > 0 {
+        let now_ns = clock::boot_ns();
+        self.stop_by(now_ns.saturating_add(grace_ms.saturating_mul(1_000_000)), now_ns);
+    }
+
+    fn stop_by(&mut self, at: u64, now_ns: u64) {
+        if self.kill_at.is_none() && !self.killing && at > now_ns {
             self.signal(self.rules.stop_signal);
             // A stopped process can't take the signal.
             self.signal(libc::SIGCONT);
@@ -181,12 +186,25 @@ impl Loop<'_> {
         }
     }
 
-    fn pass_time(&mut self, now_ns: u64) {
-        self.silence_at = self.rules.deadline.as_mut().map(Deadline::at);
-        if self.silence_at.is_some_and(|at| now_ns >= at) && !self.by_silence && self.ended.is_none() {
-            self.by_silence = true;
-            self.kill_at = Some(now_ns);
+    /// Stops the container when the node's Lease is about to expire. A renewal after the stop signal changes nothing, because
+    /// the program has already begun to abandon its work.
+    fn fence(&mut self, now_ns: u64) {
+        self.silence_at = None;
+        let is_open = !self.by_silence && self.ended.is_none();
+        let Some(deadline) = self.rules.deadline.as_mut().filter(|_| is_open) else { return };
+        let kill_at = deadline.at();
+        // A container that is already stopping has had its signal, and may finish until the deadline.
+        let due = if self.kill_at.is_some() { kill_at } else { kill_at.saturating_sub(deadline.grace_ns()) };
+        if now_ns < due {
+            self.silence_at = Some(due);
+            return;
         }
+        self.by_silence = true;
+        self.stop_by(kill_at, now_ns);
+    }
+
+    fn pass_time(&mut self, now_ns: u64) {
+        self.fence(now_ns);
         if !self.killing && self.kill_at.is_some_and(|at| now_ns >= at) {
             self.killing = true;
             self.signal(libc::SIGKILL);
@@ -233,8 +251,7 @@ impl Loop<'_> {
     fn timeout_ms(&self, now_ns: u64) -> i32 {
         const LONGEST_MS: u64 = 5_000;
         let kill_at = self.kill_at.filter(|_| !self.killing);
-        let silence_at = self.silence_at.filter(|_| !self.by_silence);
-        let due = [kill_at, silence_at, self.drained_by].into_iter().flatten().min();
+        let due = [kill_at, self.silence_at, self.drained_by].into_iter().flatten().min();
         match due {
             None => -1,
             Some(at) => {

@@ -1,0 +1,171 @@
+//! Frees disk space without evicting a Pod, by removing what exited containers have left.
+//!
+//! First go, oldest first, the directories of finished Pods and the logs of earlier runs of a restarted container. Then go the
+//! logs of the other exited containers of unfinished Pods, such as init containers. The records of an unfinished Pod always stay,
+//! because they keep its containers from running twice.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use images::tree::{self, Size};
+use shim::{output, record};
+
+use super::shortage::Shortage;
+use crate::runtime::process::names;
+
+/// A tenth of the threshold is freed beyond it, so that the next log does not start another round.
+const HEADROOM_PART: u64 = 10;
+
+/// What has to be freed to end these shortages of a disk.
+pub fn needed(shortages: &[Shortage]) -> Size {
+    let mut needed = Size::default();
+    for shortage in shortages {
+        let [least, available] = [shortage.least, shortage.available].map(|amount| amount.value().unsigned_abs());
+        let missing = least.saturating_add(least / HEADROOM_PART).saturating_sub(available);
+        let amount = if shortage.signal.resource() == "inodes" { &mut needed.files } else { &mut needed.bytes };
+        *amount = missing.max(*amount);
+    }
+    needed
+}
+
+pub fn covers(freed: Size, needed: Size) -> bool {
+    freed.bytes >= needed.bytes && freed.files >= needed.files
+}
+
+/// Ordered as it is removed.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Leftover {
+    /// The logs that `kubectl logs` shows for a container of an unfinished Pod.
+    is_current: bool,
+    finished_ns: i64,
+    what: What,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum What {
+    /// By uid.
+    Pod(String),
+    /// In the directory of one run.
+    Logs(PathBuf),
+}
+
+/// Removes leftovers below `pods` until `needed` is freed or none is left, and returns what was freed. Blocking.
+///
+/// It adds up sizes instead of asking the file system, because some free their blocks only later.
+pub fn reclaim(pods: &Path, needed: Size, is_unfinished: impl Fn(&str) -> bool) -> Size {
+    let uids = names(pods).unwrap_or_default();
+    let mut leftovers: Vec<Leftover> = uids.iter().flat_map(|uid| of_pod(pods, uid, is_unfinished(uid))).collect();
+    leftovers.sort_unstable();
+    let mut freed = Size::default();
+    for leftover in leftovers {
+        if covers(freed, needed) {
+            break;
+        }
+        let removed = match &leftover.what {
+            What::Pod(uid) if is_unfinished(uid) => continue,
+            What::Pod(uid) => remove_pod(&pods.join(uid)),
+            What::Logs(run) => remove_logs(run),
+        };
+        match removed {
+            Ok(size) => freed = Size { bytes: freed.bytes + size.bytes, files: freed.files + size.files },
+            // The Pod was deleted meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!(%error, "cannot reclaim the logs of an exited container"),
+        }
+    }
+    freed
+}
+
+fn of_pod(pods: &Path, uid: &str, is_unfinished: bool) -> Vec<Leftover> {
+    let (mut logs, mut all_exited) = (Vec::new(), true);
+    for container in names(&pods.join(uid)).unwrap_or_default() {
+        let container = pods.join(uid).join(container);
+        let runs: Vec<u32> = names(&container).unwrap_or_default().iter().filter_map(|run| run.parse().ok()).collect();
+        let latest = runs.iter().copied().max();
+        for number in runs {
+            let run = container.join(number.to_string());
+            match record::Exit::read(&run) {
+                Ok(Some(record::Exit { finished_ns, .. })) => {
+                    logs.push(Leftover { is_current: Some(number) == latest, finished_ns, what: What::Logs(run) });
+                }
+                _ => all_exited = false,
+            }
+        }
+    }
+    match logs.iter().map(|run| run.finished_ns).max() {
+        Some(finished_ns) if all_exited && !is_unfinished => {
+            vec![Leftover { is_current: false, finished_ns, what: What::Pod(uid.to_owned()) }]
+        }
+        _ => logs,
+    }
+}
+
+fn remove_pod(directory: &Path) -> io::Result<Size> {
+    let inside = tree::size(directory, u64::MAX);
+    tree::remove(directory)?;
+    Ok(Size { files: inside.files + 1, ..inside })
+}
+
+fn remove_logs(run: &Path) -> io::Result<Size> {
+    let mut freed = Size::default();
+    for number in output::numbers(run)? {
+        let path = output::path(run, number);
+        let bytes = fs::metadata(&path)?.blocks() * 512;
+        fs::remove_file(path)?;
+        freed = Size { bytes: freed.bytes + bytes, files: freed.files + 1 };
+    }
+    Ok(freed)
+}
+
+#[cfg(test)]
+mod tests {
+    use api::quantity::Quantity;
+
+    use super::*;
+    use crate::node::shortage::Signal;
+
+    fn run(pods: &Path, path: &str, finished_ns: Option<i64>) {
+        let run = pods.join(path);
+        fs::create_dir_all(&run).unwrap();
+        fs::write(output::path(&run, 0), [b'x'; 8192]).unwrap();
+        if let Some(finished_ns) = finished_ns {
+            let (reason, message) = Default::default();
+            record::Exit { code: 0, signal: 0, started_ns: 0, finished_ns, reason, message }.write(&run).unwrap();
+        }
+    }
+
+    #[test]
+    fn the_oldest_go_first_and_unfinished_pods_keep_their_records() {
+        for needed in [Size { bytes: 1, files: 0 }, Size { bytes: 0, files: 1 }] {
+            let pods = tempfile::tempdir().unwrap();
+            let pods = pods.path();
+            let order = [("old/c/0", 2), ("live/c/0", 3), ("new/c/0", 4), ("live/init/0", 1)];
+            order.iter().for_each(|(path, finished_ns)| run(pods, path, Some(*finished_ns)));
+            run(pods, "live/c/1", None);
+            run(pods, "orphan/c/0", None);
+            let has_logs = |path: &str| output::path(&pods.join(path), 0).exists();
+            for removed in 1..=order.len() {
+                assert!(covers(reclaim(pods, needed, |uid| uid == "live"), needed));
+                let left: Vec<bool> = order.iter().map(|(path, _)| has_logs(path)).collect();
+                assert_eq!(left, (0..order.len()).map(|index| index >= removed).collect::<Vec<_>>());
+            }
+            assert_eq!(reclaim(pods, needed, |uid| uid == "live"), Size::default());
+            assert!(has_logs("live/c/1") && has_logs("orphan/c/0"), "they are running");
+            assert!(pods.join("live/c/0/exit").exists() && pods.join("live/init/0/exit").exists());
+            assert!(!pods.join("old").exists());
+        }
+    }
+
+    #[test]
+    fn the_largest_shortage_of_each_resource_counts() {
+        let short = |signal, least, available| Shortage {
+            signal,
+            least: Quantity::bytes(least),
+            available: Quantity::bytes(available),
+        };
+        let all = [short(Signal::Disk, 100, 90), short(Signal::ImageDisk, 150, 90), short(Signal::Inodes, 50, 5)];
+        assert_eq!(needed(&all), Size { bytes: 75, files: 50 });
+    }
+}

@@ -1,0 +1,117 @@
+//! Keeps a worker and its Pod's API object in step: takes in changes, and reports the status.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use api::silence::NODE_LOST;
+use chrono::Utc;
+use prost::Message;
+use proto::core_v1::Pod;
+use tokio::sync::oneshot::Receiver;
+
+use super::mailbox::News;
+use super::{Finished, Worker, life, status};
+use crate::node::residents::Notice;
+use crate::report::Answer;
+
+/// The grace of a Pod whose object was removed while it ran: whoever removed it would not wait. As kubelet's.
+const REMOVED_GRACE_S: i64 = 2;
+
+impl Worker {
+    pub(super) fn hear(&mut self, news: News) {
+        match news {
+            // A restore has brought the Pod back. It gets a new worker when this one has cleaned up.
+            News::Changed(_) if self.gone => {}
+            News::Changed(pod) => self.update(*pod),
+            News::Gone => {
+                // Removed without a grace period: what still runs has to end all the same.
+                self.gone = true;
+                let metadata = self.pod.metadata.get_or_insert_default();
+                metadata.deletion_timestamp.get_or_insert_with(|| api::time::to_time(Utc::now()));
+                // Also when it had been given a longer grace before.
+                let grace = metadata.deletion_grace_period_seconds.unwrap_or(REMOVED_GRACE_S);
+                metadata.deletion_grace_period_seconds = Some(grace.min(REMOVED_GRACE_S));
+            }
+        }
+    }
+
+    fn update(&mut self, mut pod: Pod) {
+        self.shared.containers.take_in(&mut pod);
+        self.is_accepted |= pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
+        let stored = self.mailbox.take_relisted().then(|| pod.status.clone());
+        let is_ahead = self.reported.is_some() || self.has_ended();
+        life::keep_own_status(self.pod.status.take(), &mut pod, is_ahead);
+        self.must_report |= stored.is_some_and(|stored| stored != pod.status);
+        let was_stopping = self.is_ending() && self.lives.iter().any(|life| life.stop_by.is_some());
+        self.pod = pod;
+        if was_stopping && !self.is_ending() && !self.has_ended() {
+            // Its containers have had their stop signal, so an exit code of 0 no longer means that the work is done.
+            let why = "The Pod was terminating when a restore undid its deletion".to_owned();
+            self.leave(Notice { why, for_the_node: true });
+        }
+    }
+
+    /// A start that is over at once is told by the status that follows.
+    pub(super) fn report_when_it_matters(&mut self) {
+        if self.lives.iter().any(|life| life.is_running() || life.blocked.is_some())
+            && self.ends.len() < self.lives.len()
+        {
+            self.report(false);
+        }
+    }
+
+    /// Hands the status over where it says something new; gives the answer's channel then.
+    pub(super) fn report(&mut self, over: bool) -> Option<Receiver<Answer>> {
+        let circumstances = self.circumstances(self.shared.renewals.standing());
+        let status = status::status(&self.pod, &self.lives, circumstances, over, &self.node);
+        let mut hasher = DefaultHasher::new();
+        status.encode_to_vec().hash(&mut hasher);
+        let hash = hasher.finish();
+        if (self.reported == Some(hash) && !self.must_report) || self.gone {
+            return None;
+        }
+        (self.reported, self.must_report) = (Some(hash), false);
+        self.pod.status = Some(status.clone());
+        Some(self.shared.reporter.status(&self.name, status))
+    }
+
+    /// The last status, and the removal of a deleted Pod; `None`: something else came to be done first.
+    pub(super) async fn finish(&mut self) -> Option<Finished> {
+        if self.gone {
+            return Some(Finished::Gone);
+        }
+        // What was given up with this node takes no further status.
+        let is_lost = self.pod.status.as_ref().is_some_and(|status| status.reason == NODE_LOST);
+        let silent = self.has_ended() && !self.must_report && (self.reported.is_none() || is_lost);
+        let answer = if silent { None } else { self.report(true) };
+        self.save_outcome();
+        if let Some(answer) = answer
+            && answered(answer).await == Answer::Gone
+        {
+            self.gone = true;
+            return None;
+        }
+        if let Err(error) = self.shared.containers.release(&self.name.uid).await {
+            tracing::warn!(pod = %self.name.name, %error, "cannot remove the volumes of a Pod that has ended");
+        }
+        while let Some(news) = self.mailbox.try_take() {
+            self.hear(news);
+        }
+        if self.gone || self.must_report {
+            return None;
+        }
+        if self.is_ending() {
+            let answer = self.shared.reporter.delete(&self.name);
+            // A Pod with finalizers stays; whoever holds them removes it.
+            if answered(answer).await == Answer::Gone {
+                self.gone = true;
+                return None;
+            }
+        }
+        Some(Finished::Reported)
+    }
+}
+
+async fn answered(answer: Receiver<Answer>) -> Answer {
+    // A reporter that is gone means that the process ends.
+    answer.await.unwrap_or(Answer::Stored)
+}
