@@ -84,11 +84,30 @@ pub struct RemoveArgs {
 }
 
 impl Node {
-    fn open(self, registries: RegistryArgs) -> Result<Arc<Images>, Failure> {
+    /// The agent's part of the data directory.
+    fn agent(self) -> Result<PathBuf, Failure> {
         // That of the service comes first: where there is one, it runs the node.
         let usual = USUAL.map(PathBuf::from).into_iter().chain(dev::default_data_dir().ok()).collect();
         let agent = self.data_dir.map_or_else(|| with_agent(usual), Ok)?.join("agent");
-        Images::open(registries.settings(&agent, Vec::new())?).map(Arc::new).map_err(Failure::Failed)
+        agent::directory::check_format(&agent).map_err(Failure::failed)?;
+        Ok(agent)
+    }
+
+    /// Creates what is missing, so that images can be added before the agent's first start.
+    fn open(self, registries: RegistryArgs) -> Result<Arc<Images>, Failure> {
+        Images::open(registries.settings(&self.agent()?, Vec::new())?).map(Arc::new).map_err(Failure::Failed)
+    }
+
+    /// Creates nothing. `None`: the data directory has no images yet.
+    fn open_existing(self) -> Result<Option<Images>, Failure> {
+        if let Some(missing) = self.data_dir.as_ref().filter(|directory| !directory.is_dir()) {
+            return Err(Failure::Failed(format!("--data-dir {}: no such directory", missing.display())));
+        }
+        let settings = RegistryArgs::default().settings(&self.agent()?, Vec::new())?;
+        match std::fs::metadata(&settings.folder) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            _ => Images::open(settings).map(Some).map_err(Failure::Failed),
+        }
     }
 }
 
@@ -120,14 +139,16 @@ pub async fn run(command: ImageCommand) -> Result<(), Failure> {
             Ok(())
         }
         ImageCommand::Remove(args) => {
-            let images = args.node.open(RegistryArgs::default())?;
-            args.names.iter().try_for_each(|name| images.remove(name)).map_err(Failure::Failed)
+            let images = args.node.open_existing()?;
+            let remove = |name| images.as_ref().ok_or_else(|| format!("there is no image {name}"))?.remove(name);
+            args.names.iter().try_for_each(remove).map_err(Failure::Failed)
         }
     }
 }
 
 fn list(args: ListArgs) -> Result<(), Failure> {
-    let images = args.node.open(RegistryArgs::default())?.list().map_err(Failure::failed)?;
+    let images =
+        args.node.open_existing()?.map_or_else(|| Ok(Vec::new()), |images| images.list()).map_err(Failure::failed)?;
     match args.output.output {
         format @ (Format::Json | Format::Yaml) => {
             let images: Vec<_> = images.iter().map(as_json).collect();

@@ -34,6 +34,13 @@ fn name(node: &Node) -> &str {
     node.metadata.as_ref().map_or("", |meta| meta.name.as_str())
 }
 
+/// As kubectl shows it, followed by the pressure conditions that hold: they keep Pods away from a Ready node.
+fn status_of(node: &Node) -> String {
+    let conditions = node.status.iter().flat_map(|status| &status.conditions);
+    let pressures = conditions.filter(|condition| condition.r#type.ends_with("Pressure") && condition.status == "True");
+    pressures.fold(api::node_readiness(node), |text, condition| format!("{text},{}", condition.r#type))
+}
+
 fn table(nodes: &[Node], wide: bool) -> String {
     let now = Utc::now();
     let mut header = vec!["NAME", "STATUS", "AGE", "CPU", "MEMORY", "PODS"];
@@ -50,7 +57,7 @@ fn table(nodes: &[Node], wide: bool) -> String {
         };
         let mut row = vec![
             name(node).to_owned(),
-            api::node_readiness(node),
+            status_of(node),
             created.map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
             amount("cpu"),
             amount("memory"),
