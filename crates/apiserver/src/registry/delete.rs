@@ -131,6 +131,17 @@ fn propagate(object: &mut dyn Object, propagation: Option<Propagation>) {
     }
 }
 
+/// Ends the grace period of a deleted Pod that was lost with its node, because no agent will finish the deletion. Call it
+/// after validation, which forbids clients to change the grace period.
+pub(super) fn end_grace_if_lost(object: &mut dyn Object) {
+    let status = object.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref());
+    if status.is_some_and(|status| status.reason == api::silence::NODE_LOST && status.phase == "Failed")
+        && let Some(grace) = &mut object.metadata_mut().deletion_grace_period_seconds
+    {
+        *grace = 0;
+    }
+}
+
 /// Whether a deleting object has nothing left that holds it.
 pub(super) fn is_due(object: &dyn Object) -> bool {
     let meta = object.metadata();

@@ -223,6 +223,7 @@ impl Registry {
         if !errors.is_empty() {
             return Err(status::invalid(resource.info, target.name, &errors));
         }
+        delete::end_grace_if_lost(&mut *new);
         let warnings = if part == Part::Main { strategy.warnings(&*new, Some(&**old)) } else { Vec::new() };
         let key = keys::object(resource, target.namespace, target.name);
         let mut prepared = Prepared {

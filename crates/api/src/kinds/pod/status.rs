@@ -24,9 +24,6 @@ pub(super) fn prepare(new: &mut Pod, old: &Pod) {
     }
     if status.reason == NODE_LOST {
         *status = given_up(std::mem::take(status), before);
-        // Where it was being deleted, nobody is left to wait for.
-        let meta = new.metadata.get_or_insert_default();
-        meta.deletion_grace_period_seconds = meta.deletion_grace_period_seconds.map(|_| 0);
     }
 }
 
