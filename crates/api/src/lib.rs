@@ -19,6 +19,7 @@ pub mod names;
 pub mod node_features;
 pub mod quantity;
 pub mod resources;
+pub mod restore;
 pub mod schedule;
 pub mod selector;
 pub mod silence;

@@ -65,7 +65,7 @@ pub async fn change<K: Resource>(
     namespace: &str,
     name: &str,
     change: impl Fn(&mut K) -> bool,
-) -> Result<bool, Failure> {
+) -> Result<bool, client::Error> {
     let mut conflicts = 0;
     loop {
         let mut object: K = client.get(namespace, name).await?;
@@ -75,7 +75,7 @@ pub async fn change<K: Resource>(
         match client.update(object).await {
             Ok(_) => return Ok(true),
             Err(error) if error.is_conflict() && conflicts < CONFLICTS_MAX => conflicts += 1,
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
 }

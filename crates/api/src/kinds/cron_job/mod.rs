@@ -35,6 +35,7 @@ impl Kind for CronJob {
         let spec = self.spec.get_or_insert_default();
         text(&mut spec.concurrency_policy, "Allow");
         spec.suspend.get_or_insert(false);
+        crate::restore::clear_if_resumed(&mut self.metadata, spec.suspend);
         spec.successful_jobs_history_limit.get_or_insert(3);
         spec.failed_jobs_history_limit.get_or_insert(1);
         job::template_defaults(spec.job_template.get_or_insert_default().spec.get_or_insert_default());

@@ -54,6 +54,7 @@ impl Kind for Job {
         spec.backoff_limit.get_or_insert(limit);
         spec.completion_mode.get_or_insert_with(|| "NonIndexed".to_string());
         spec.suspend.get_or_insert(false);
+        crate::restore::clear_if_resumed(&mut self.metadata, spec.suspend);
         let replacement = if spec.pod_failure_policy.is_some() { "Failed" } else { "TerminatingOrFailed" };
         spec.pod_replacement_policy.get_or_insert_with(|| replacement.to_string());
         spec.manual_selector.get_or_insert(false);

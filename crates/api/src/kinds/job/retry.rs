@@ -160,6 +160,10 @@ fn retry(job: &Job, name: String) -> Job {
         ..Default::default()
     };
     let mut retry = Job { metadata: Some(metadata), spec: job.spec.clone(), status: Some(status) };
+    if let Some(spec) = retry.spec.as_mut().filter(|spec| crate::restore::is_paused(meta, spec.suspend)) {
+        // The user asks for this run, so the pause of a restore does not apply to it.
+        spec.suspend = Some(false);
+    }
     generated::clear(&mut retry);
     retry
 }

@@ -130,6 +130,12 @@ fn act(world: &mut World, verb: &str, rest: &str) -> String {
                 Err(_) => status.completed_indexes = first.trim_end_matches(',').into(),
             }
         }
+        // restored yes: the annotation of `snapshot restore --paused`.
+        "restored" => {
+            let annotations = &mut world.job.metadata.as_mut().unwrap().annotations;
+            annotations.insert(api::restore::PAUSED.into(), (rest == "yes").to_string());
+            world.touch_job();
+        }
         "awaited" => world.waited_for = rest == "yes",
         "refused" => world.create_refused = rest == "yes",
         "delete" => {

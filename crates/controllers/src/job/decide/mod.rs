@@ -126,16 +126,14 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     turn.counted.lose(&gate.lost);
     let mut all = turn.counted.clone();
     pods.ended.iter().for_each(|ended| all.add(ended));
-    let end = match decided_end(&turn.snapshot.job) {
-        Some(state) => Some(state),
-        None => verdict::judge(&Facts { spec, now, started: turn.started(), gate: &gate, pods: &pods, all: &all }).map(
-            |end| {
-                // Recorded before the last Pods are gone.
-                turn.set_condition(end.state.word(), true, end.reason, &end.message);
-                end.state
-            },
-        ),
-    };
+    let stops_pods = spec.suspend == Some(true) && !turn.is_paused_by_restore();
+    let facts = Facts { spec, now, started: turn.started(), stops_pods, gate: &gate, pods: &pods, all: &all };
+    let end = decided_end(&turn.snapshot.job).or_else(|| {
+        let end = verdict::judge(&facts)?;
+        // Recorded before the last Pods are gone.
+        turn.set_condition(end.state.word(), true, end.reason, &end.message);
+        Some(end.state)
+    });
     let state = match end {
         Some(end) => end,
         None if spec.suspend == Some(true) => JobState::Suspended,
@@ -150,6 +148,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     scale::delete_strays(&mut turn, &pods);
     let slots = match state {
         JobState::Running => slots::judge(spec, &pods, &all, &gate.shut, turn.room()),
+        JobState::Suspended if !stops_pods => slots::judge(spec, &pods, &all, &gate.shut, 0),
         JobState::Suspended | JobState::Succeeding => {
             Slots { surplus: slots::in_order(&pods.active), ..Slots::default() }
         }

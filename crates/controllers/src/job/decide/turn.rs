@@ -53,6 +53,11 @@ impl<'a> Turn<'a> {
         self.snapshot.parents.get(name).map(|parent| &**parent)
     }
 
+    /// The Job is suspended by a restore: it creates no Pods, but keeps those that run.
+    pub(super) fn is_paused_by_restore(&self) -> bool {
+        api::restore::is_paused(self.snapshot.job.meta(), self.spec.suspend)
+    }
+
     /// The Job was suspended and is no longer.
     fn resumes(&self) -> bool {
         self.spec.suspend != Some(true) && JobState::Suspended.condition(&self.status).is_some()
@@ -160,6 +165,13 @@ impl<'a> Turn<'a> {
     /// Starts, suspends or resumes the Job.
     pub(super) fn start(&mut self, state: JobState) {
         match state {
+            // It keeps its start time, because its Pods may still complete it.
+            JobState::Suspended if self.is_paused_by_restore() => {
+                let message = "Job paused by a snapshot restore; running Pods continue, and no new Pods are created";
+                if self.set_condition("Suspended", true, "PausedByRestore", message) {
+                    self.normal("Suspended", message);
+                }
+            }
             JobState::Suspended => {
                 if self.set_condition("Suspended", true, "JobSuspended", "Job suspended") {
                     self.normal("Suspended", "Job suspended");

@@ -20,6 +20,8 @@ pub(super) struct Facts<'a> {
     pub now: Instant,
     /// Since when it runs; `None`: it has not started, is suspended, or starts with this turn.
     pub started: Option<Instant>,
+    /// It is suspended in a way that ends its active Pods.
+    pub stops_pods: bool,
     pub gate: &'a Gate,
     pub pods: &'a Pods<'a>,
     /// With all Pods that have ended.
@@ -119,7 +121,7 @@ fn success_policy(facts: &Facts<'_>) -> Option<End> {
 /// Pods of a suspended Job are ended in any case, so it doesn't wait for them.
 fn completions_reached(facts: &Facts<'_>) -> Option<End> {
     let is_reached = facts.all.succeeded() >= facts.spec.completions.unwrap_or(1);
-    let is_busy = !facts.pods.active.is_empty() && facts.spec.suspend != Some(true);
+    let is_busy = !facts.pods.active.is_empty() && !facts.stops_pods;
     let waits = facts.gate.waits || is_busy;
     succeeds("CompletionsReached", "Reached expected number of succeeded pods").filter(|_| is_reached && !waits)
 }

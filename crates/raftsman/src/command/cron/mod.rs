@@ -31,8 +31,8 @@ pub enum CronCommand {
     #[command(after_help = "Example:\n  raftsman cron pause hello --note 'until the disk is replaced'")]
     Pause(pause::PauseArgs),
     /// Let a paused CronJob go on; the latest time that it missed is started at once
-    #[command(after_help = "Example:\n  raftsman cron resume hello")]
-    Resume(Target),
+    #[command(after_help = "Examples:\n  raftsman cron resume hello\n  raftsman cron resume --restored")]
+    Resume(pause::ResumeArgs),
 }
 
 /// One CronJob.
@@ -41,6 +41,7 @@ pub struct Target {
     #[command(flatten)]
     pub connection: Connection,
     /// The CronJob's name
+    #[arg(value_parser = super::name::cron_job)]
     pub name: String,
 }
 
@@ -51,6 +52,6 @@ pub async fn run(command: CronCommand) -> Result<(), Failure> {
         CronCommand::Run(args) => run::run(args).await,
         CronCommand::Backfill(args) => backfill::run(args).await,
         CronCommand::Pause(args) => pause::pause(args).await,
-        CronCommand::Resume(target) => pause::resume(target).await,
+        CronCommand::Resume(args) => pause::resume(args).await,
     }
 }

@@ -15,7 +15,7 @@ pub struct NextArgs {
     #[command(flatten)]
     connection: Connection,
     /// The CronJob's name
-    #[arg(required_unless_present = "schedule")]
+    #[arg(required_unless_present = "schedule", value_parser = crate::command::name::cron_job)]
     name: Option<String>,
     /// Another schedule than the CronJob has
     #[arg(long, value_name = "CRONTAB")]

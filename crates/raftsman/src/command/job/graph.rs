@@ -31,6 +31,7 @@ pub struct GraphArgs {
     #[command(flatten)]
     connection: Connection,
     /// Only the Jobs that are connected with this one
+    #[arg(value_parser = crate::command::name::job)]
     name: Option<String>,
     /// How to draw: `dot` is for Graphviz
     #[arg(short, long, value_enum, default_value = "text")]

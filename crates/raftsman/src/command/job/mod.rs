@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::connection::Connection;
+use super::name;
 use super::print::Output;
 use crate::failure::Failure;
 
@@ -36,8 +37,8 @@ pub enum JobCommand {
     #[command(after_help = "Example:\n  raftsman job suspend report")]
     Suspend(Target),
     /// Let a suspended Job go on
-    #[command(after_help = "Example:\n  raftsman job resume report")]
-    Resume(Target),
+    #[command(after_help = "Examples:\n  raftsman job resume report\n  raftsman job resume --restored")]
+    Resume(ResumeArgs),
     /// Run again what had not succeeded of a failed Job, and the Jobs that failed because of it
     #[command(
         after_help = "Example: makes extract-r1, which goes on where extract has ended\n  raftsman job retry extract"
@@ -54,7 +55,20 @@ pub struct Target {
     #[command(flatten)]
     pub connection: Connection,
     /// The Job's name
+    #[arg(value_parser = name::job)]
     pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct ResumeArgs {
+    #[command(flatten)]
+    pub connection: Connection,
+    /// The Job's name
+    #[arg(required_unless_present = "restored", value_parser = name::job)]
+    pub name: Option<String>,
+    /// Resume all Jobs that `snapshot restore --paused` has paused, in all namespaces
+    #[arg(long, conflicts_with = "name")]
+    pub restored: bool,
 }
 
 #[derive(Debug, Args)]
@@ -79,6 +93,7 @@ pub struct ListArgs {
     #[arg(short = 'l', long, default_value = "")]
     pub selector: String,
     /// Only the Job of this name
+    #[arg(value_parser = name::job)]
     pub name: Option<String>,
 }
 
@@ -90,7 +105,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Logs(args) => logs::run(args).await,
         JobCommand::Cancel(target) => steer::cancel(target).await,
         JobCommand::Suspend(target) => steer::suspend(target, true).await,
-        JobCommand::Resume(target) => steer::suspend(target, false).await,
+        JobCommand::Resume(args) => steer::resume(args).await,
         JobCommand::Retry(args) => steer::retry(args).await,
         JobCommand::Graph(args) => graph::run(args).await,
     }

@@ -1,11 +1,16 @@
 //! `raftsman job cancel|suspend|resume|retry`
 
+use std::sync::OnceLock;
+
+use api::job_state::JobState;
 use api::meta::Object;
+use api::restore;
 use proto::batch_v1::Job;
 use proto::meta_v1::DeleteOptions;
 
-use super::{RetryArgs, Target};
+use super::{ResumeArgs, RetryArgs, Target};
 use crate::command::connection::change;
+use crate::command::restored;
 use crate::failure::Failure;
 
 /// Deletes the Job; its Pods are ended and go with it.
@@ -18,19 +23,46 @@ pub async fn cancel(target: Target) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sets `spec.suspend`.
+pub async fn resume(args: ResumeArgs) -> Result<(), Failure> {
+    match args.name {
+        Some(name) => suspend(Target { connection: args.connection, name }, false).await,
+        None => restored::resume_all(&args.connection, resume_if_paused).await,
+    }
+}
+
+fn resume_if_paused(job: &mut Job) -> bool {
+    let suspend = job.spec.as_ref().and_then(|spec| spec.suspend);
+    restore::is_paused(job.meta(), suspend) && !JobState::of(job).is_finished() && set_suspend(job, false)
+}
+
+/// Sets `spec.suspend` of a Job that has not finished.
 pub async fn suspend(target: Target, suspend: bool) -> Result<(), Failure> {
     let session = target.connection.open()?;
-    let word = if suspend { "suspended" } else { "resumed" };
-    let set = |job: &mut Job| {
-        let before = job.spec.get_or_insert_default().suspend.replace(suspend);
-        before.unwrap_or(false) != suspend
+    let (name, word) = (&target.name, if suspend { "suspended" } else { "resumed" });
+    let finished = OnceLock::new();
+    let set = |job: &mut Job| match JobState::of(job) {
+        state if state.is_finished() => {
+            finished.get_or_init(|| state.word());
+            false
+        }
+        _ => set_suspend(job, suspend),
     };
-    match change(&session.client, &session.namespace, &target.name, set).await? {
-        true => println!("job.batch/{} {word}", target.name),
-        false => eprintln!("job.batch/{} was {word} already", target.name),
+    let changed = change(&session.client, &session.namespace, name, set).await?;
+    if let Some(state) = finished.get() {
+        return Err(Failure::Failed(format!("job.batch/{name} cannot be {word}: it has finished ({state})")));
+    }
+    match changed {
+        true => println!("job.batch/{name} {word}"),
+        false => eprintln!("job.batch/{name} was {word} already"),
     }
     Ok(())
+}
+
+/// Returns whether the Job changed. Suspending a Job that a restore has paused makes it an ordinary suspension.
+fn set_suspend(job: &mut Job, suspend: bool) -> bool {
+    let before = job.spec.get_or_insert_default().suspend.replace(suspend).unwrap_or(false);
+    let was_paused = job.metadata.get_or_insert_default().annotations.remove(restore::PAUSED).is_some();
+    before != suspend || was_paused
 }
 
 /// Makes the Jobs that go on where others have failed.

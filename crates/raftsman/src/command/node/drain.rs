@@ -22,6 +22,7 @@ pub struct DrainArgs {
     #[command(flatten)]
     connection: Connection,
     /// The node
+    #[arg(value_parser = crate::command::name::node)]
     name: String,
     /// Seconds to wait for the Pods to end, up to a year
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(..=31_536_000))]
