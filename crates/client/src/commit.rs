@@ -137,6 +137,18 @@ impl Write {
         self.kind
     }
 
+    /// The namespace and name of the object that is written.
+    pub fn target(&self) -> (&str, &str) {
+        match &self.op {
+            Op::Create(object) | Op::Update(object) | Op::UpdateStatus(object) | Op::UpdateAll(object) => {
+                crate::object::metadata(object).map_or(("", ""), |meta| (&meta.namespace, &meta.name))
+            }
+            Op::Bind(bind) => (&bind.namespace, &bind.name),
+            Op::Delete(delete) => (&delete.namespace, &delete.name),
+            Op::Metadata(write) => (&write.namespace, &write.name),
+        }
+    }
+
     /// Whether it makes a new object.
     pub fn is_create(&self) -> bool {
         matches!(self.op, Op::Create(_))
@@ -205,6 +217,15 @@ impl GroupResult {
     pub fn is_conflict(&self) -> bool {
         matches!(self, GroupResult::Refused { status, .. }
             if matches!(status.reason.as_str(), "Conflict" | "AlreadyExists" | "NotFound"))
+    }
+
+    /// The index of the write or precondition that the API rejected. `None` also if the group failed as a whole, for example
+    /// because it is too large or the store is full: the server then reports index 0.
+    pub fn culprit(&self) -> Option<usize> {
+        match self {
+            GroupResult::Refused { status, failed } if matches!(status.code, 400 | 403..=405 | 409 | 422) => *failed,
+            _ => None,
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 //!    |   done(key): only when the informer of every kind that the Plan wrote    |  committed: events
 //!    +-- has reached the Commit's revision, so nothing is decided twice <-------+
 //!        conflict, error: looked at again, a little later each time
+//!        rejected write: looked at again at once, without that write (see `rejected`)
 //! ```
 //!
 //! Sometimes that is not enough, and all informers must have reached the revision of the key's object: see [`crate::footing`]. If
@@ -22,7 +23,9 @@ use std::time::Duration;
 
 use api::proto::meta_v1::Status;
 use chrono::{DateTime, Utc};
+use client::commit::GROUP_OPS_MAX;
 use client::{Client, EventDraft, Fence, Group, GroupResult, Recorder, WorkQueue};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +33,8 @@ use tokio_util::sync::CancellationToken;
 use crate::footing::{Doubts, Footing};
 use crate::informers::Informers;
 use crate::metrics::Metrics;
-use crate::plan::{Plan, Write};
+use crate::plan::Plan;
+use crate::rejected::{Rejected, Rejections, Target, Verdict};
 use crate::rush::Rush;
 use crate::standby::Standby;
 
@@ -41,8 +45,9 @@ const COMMITS_MAX: usize = 6;
 
 /// One controller. What it watches puts keys into its queue.
 pub trait Controller: Send + Sync + 'static {
-    /// Observes the key's objects as they are known now, and decides. Quick, and without effects.
-    fn plan(&self, key: &str, now: DateTime<Utc>) -> Plan;
+    /// Observes the key's objects as they are known now, and decides. Quick, and without effects. The Plan leaves out the
+    /// `rejected` writes, unless it cannot do anything without them; the driver reconciles the key when their back-off ends.
+    fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan;
 
     /// What the informers must know for a Plan of this key to stand. `None`: what they know is enough, or the object is gone.
     fn footing(&self, _key: &str) -> Option<Footing> {
@@ -53,7 +58,8 @@ pub trait Controller: Send + Sync + 'static {
     /// anew.
     fn took_over(&self) {}
 
-    /// The API refused the Plan for another reason than a conflict: what to tell the user. `creating`: for a new object in it.
+    /// The API rejected the Plan: the event for the user. `creating`: because of a new object in it. Without an event from
+    /// here, the object whose write was rejected gets one.
     fn refused(&self, _key: &str, _status: &Status, _creating: bool) -> Option<EventDraft> {
         None
     }
@@ -73,6 +79,7 @@ pub struct Driver {
     /// Shared by all controllers of the process.
     pub rush: Arc<Rush>,
     pub(crate) doubts: Doubts,
+    pub(crate) rejections: Mutex<Rejections>,
 }
 
 /// A Plan that was sent, and what is known of its writes. They may be a megabyte, so they are not kept.
@@ -81,8 +88,8 @@ struct Sent {
     plan: Plan,
     /// The kinds that were written, by plural name.
     kinds: BTreeSet<&'static str>,
-    /// Of each write, whether it makes a new object.
-    creates: Vec<bool>,
+    /// What each write changes.
+    targets: Vec<Target>,
 }
 
 /// A key whose Plan is committed, with what must be known before it is looked at again.
@@ -118,14 +125,19 @@ fn by_time(decided: Vec<(String, Plan)>) -> BTreeMap<Option<DateTime<Utc>>, Vec<
 fn send((key, mut plan): (String, Plan), fence: &Fence) -> (Sent, Group) {
     let writes = std::mem::take(&mut plan.writes);
     let kinds = writes.iter().map(|write| write.kind().resource).collect();
-    let creates = writes.iter().map(Write::is_create).collect();
+    let targets = writes.iter().map(Target::of).collect();
     let preconditions = std::mem::take(&mut plan.preconditions);
-    (Sent { key, plan, kinds, creates }, Group { writes, preconditions, fence: Some(fence.clone()) })
+    (Sent { key, plan, kinds, targets }, Group { writes, preconditions, fence: Some(fence.clone()) })
 }
 
 /// Decides on one key. `None`: that panicked, and the key is to be tried again later.
-pub(crate) fn decide_on(controller: &dyn Controller, key: &str, now: DateTime<Utc>) -> Option<Plan> {
-    let decided = catch_unwind(AssertUnwindSafe(|| controller.plan(key, now)));
+pub(crate) fn decide_on(
+    controller: &dyn Controller,
+    key: &str,
+    now: DateTime<Utc>,
+    rejected: &Rejected,
+) -> Option<Plan> {
+    let decided = catch_unwind(AssertUnwindSafe(|| controller.plan(key, now, rejected)));
     // The cause has been printed where it was raised.
     decided.inspect_err(|_| tracing::error!(key, "deciding panicked; the key is tried again later")).ok()
 }
@@ -157,6 +169,7 @@ impl Driver {
         self.informers.reached(fence.epoch).await;
         tracing::info!(controller = self.component, epoch = fence.epoch, "leading");
         self.controller.took_over();
+        *self.rejections.lock() = Rejections::default();
         loop {
             // While keys are due, nothing else in this loop waits. The store may share our threads. It needs a turn to send its
             // heartbeats, or the other members elect a new leader.
@@ -167,7 +180,7 @@ impl Driver {
             let slot = slots.clone().acquire_owned().await.expect("the semaphore is never closed");
             let Some(keys) = self.queue.take_ready(BATCH_KEYS_MAX).await else { return };
             let taken = Instant::now();
-            let decided = self.decide(keys);
+            let decided = self.decide(keys, taken);
             if decided.is_empty() {
                 continue;
             }
@@ -192,29 +205,37 @@ impl Driver {
     }
 
     /// Decides about the keys, and answers the Plans that write something. The other keys are done, and their events recorded.
-    fn decide(self: &Arc<Self>, keys: Vec<String>) -> Vec<(String, Plan)> {
+    fn decide(self: &Arc<Self>, keys: Vec<String>, taken: Instant) -> Vec<(String, Plan)> {
         let mut decided = Vec::with_capacity(keys.len());
         // Before anything is looked at: what is seen is at least as new.
         let known = self.informers.known();
         for key in keys {
             let begun = Instant::now();
-            let Some(plan) = decide_on(self.controller.as_ref(), &key, self.client.now()) else {
+            let rejected = self.rejections.lock().of(&key, taken);
+            let Some(mut plan) = decide_on(self.controller.as_ref(), &key, self.client.now(), &rejected) else {
                 self.retry(&key, "panicked", begun);
                 continue;
             };
             // After deciding: the key's object is at least as new as the one that was looked at.
-            if let Some(revision) = self.doubts.lacking(&key, self.controller.footing(&key), known) {
+            let lacking = self.doubts.lacking(&key, self.controller.footing(&key), known);
+            let relisted = Some(self.informers.listed_at()).filter(|listed_at| *listed_at > known);
+            if let Some(revision) = lacking.max(relisted) {
                 self.postpone(key, revision);
                 continue;
             }
             tracing::trace!(controller = self.component, key, why = plan.why, writes = plan.writes.len(), "decided");
+            if plan.writes.len() + plan.preconditions.len() > GROUP_OPS_MAX {
+                // The client would fail the whole Commit, with the Plans of other keys.
+                tracing::error!(controller = self.component, key, why = plan.why, "a Plan has too many writes");
+                self.retry(&key, "refused", begun);
+                continue;
+            }
             if !plan.writes.is_empty() {
                 decided.push((key, plan));
                 continue;
             }
             self.metrics.ended(self.component, "nothing", begun.elapsed());
-            plan.events.into_iter().for_each(|event| self.recorder.record(event));
-            self.queue.forget(&key);
+            self.succeeded(&key, &mut plan, taken);
             self.give_back(&key, plan.requeue_after);
         }
         decided
@@ -238,13 +259,14 @@ impl Driver {
         taken: Instant,
     ) -> Vec<Committed> {
         let epoch = fence.epoch;
+        let planned = taken;
         // The time that a Plan waits for is no work.
         let taken = taken + at.and_then(|at| (at - self.client.now()).to_std().ok()).unwrap_or_default();
         let (sent, groups): (Vec<Sent>, Vec<Group>) = decided.into_iter().map(|one| send(one, &fence)).unzip();
         match self.client.commit_at(groups, at).await {
             Ok(results) => {
                 let settled = sent.into_iter().zip(results);
-                settled.filter_map(|(sent, result)| self.settle(sent, result, epoch, taken)).collect()
+                settled.filter_map(|(sent, result)| self.settle(sent, &result, epoch, planned, taken)).collect()
             }
             Err(error) => {
                 tracing::error!(controller = self.component, %error, "a Plan breaks a limit of Commit");
@@ -254,38 +276,81 @@ impl Driver {
         }
     }
 
-    /// What became of a Plan that was sent in `epoch`.
-    fn settle(&self, sent: Sent, result: GroupResult, epoch: i64, taken: Instant) -> Option<Committed> {
-        let Sent { key, plan, kinds, creates } = sent;
-        let (controller, why) = (self.component, &plan.why);
-        let ending = match result {
-            GroupResult::Committed { revision } => {
+    /// What became of a Plan that was made at `planned` and sent in `epoch`.
+    fn settle(
+        &self,
+        mut sent: Sent,
+        result: &GroupResult,
+        epoch: i64,
+        planned: Instant,
+        taken: Instant,
+    ) -> Option<Committed> {
+        let (controller, key, why) = (self.component, &sent.key, &sent.plan.why);
+        match result {
+            &GroupResult::Committed { revision } => {
                 tracing::debug!(controller, key, epoch, revision, why, "committed");
-                plan.events.into_iter().for_each(|event| self.recorder.record(event));
-                self.queue.forget(&key);
-                self.doubts.settle(&key);
+                self.succeeded(key, &mut sent.plan, planned);
+                self.doubts.settle(key);
                 self.metrics.ended(controller, "committed", taken.elapsed());
+                let Sent { key, plan, kinds, .. } = sent;
                 return Some(Committed { key, requeue_after: plan.requeue_after, revision, kinds });
             }
-            result if result.is_conflict() => {
-                tracing::debug!(controller, key, epoch, why, ?result, "conflict");
-                "conflict"
-            }
-            GroupResult::Refused { status, failed } => {
-                tracing::warn!(controller, key, why, message = status.message, "refused");
-                let creating = failed.and_then(|failed| creates.get(failed).copied()).unwrap_or_default();
-                let told = self.controller.refused(&key, &status, creating);
-                told.into_iter().for_each(|event| self.recorder.record(event));
-                "refused"
-            }
+            GroupResult::Refused { status, .. } => self.refused(&sent, result, status, planned, taken),
             GroupResult::Unknown { error } => {
                 tracing::warn!(controller, key, why, error, "not known whether it was committed");
-                self.doubts.add(&key);
-                "unknown"
+                self.doubts.add(key);
+                self.retry(key, "unknown", taken);
             }
-        };
-        self.retry(&key, ending, taken);
+        }
         None
+    }
+
+    /// The Plan was committed, or had no writes. Records its events, and schedules the retry of the writes that it left out.
+    fn succeeded(&self, key: &str, plan: &mut Plan, planned: Instant) {
+        plan.events.drain(..).for_each(|event| self.recorder.record(event));
+        self.queue.forget(key);
+        if let Some(due) = self.rejections.lock().succeeded(key, planned) {
+            plan.look_again(due.saturating_duration_since(Instant::now()));
+        }
+    }
+
+    /// Reports a Plan that the API did not accept, and reconciles its key again: at once if a write can be left out.
+    fn refused(&self, sent: &Sent, result: &GroupResult, status: &Status, planned: Instant, taken: Instant) {
+        let (controller, key, why) = (self.component, &sent.key, &sent.plan.why);
+        let (target, is_conflict) = (Target::at_fault(&sent.targets, result), result.is_conflict());
+        let failed = |target| self.rejections.lock().failed(key, target, is_conflict, planned, Instant::now());
+        let (code, error) = (status.code, &status.message);
+        match target.map(failed) {
+            Some(Verdict::LeftOut { attempts }) => {
+                tracing::warn!(controller, key, why, code, attempts, error, "a write was rejected and will be retried");
+                self.report(key, status, target);
+                self.metrics.ended(controller, "refused", taken.elapsed());
+                self.give_back(key, Some(Duration::ZERO));
+            }
+            _ if is_conflict => {
+                tracing::debug!(controller, key, why, ?result, "conflict");
+                self.retry(key, "conflict", taken);
+            }
+            // It is reported once per back-off, above.
+            Some(_) => self.retry(key, "refused", taken),
+            None => {
+                tracing::warn!(controller, key, why, code, error, "a Plan was rejected and will be retried");
+                self.report(key, status, None);
+                self.retry(key, "refused", taken);
+            }
+        }
+    }
+
+    /// Records a Warning event for a rejected write.
+    fn report(&self, key: &str, status: &Status, target: Option<&Target>) {
+        let of_target = || {
+            let Target::Object { resource, key } = target? else { return None };
+            let (namespace, name) = api::meta::split_key(key);
+            let object = self.informers.view(resource, namespace, name)?.reference();
+            Some(EventDraft::warning(object, "FailedUpdate", format!("Error updating: {}", status.message)))
+        };
+        let event = self.controller.refused(key, status, target.is_some_and(Target::is_create)).or_else(of_target);
+        event.into_iter().for_each(|event| self.recorder.record(event));
     }
 
     fn retry(&self, key: &str, ending: &'static str, since: Instant) {

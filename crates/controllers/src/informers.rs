@@ -26,6 +26,8 @@ pub const OWNER: &str = "owner";
 pub const NAMESPACE: &str = "namespace";
 /// Index: the Pods that are bound to this node.
 pub const NODE: &str = "node";
+/// Index: the Pods of this node that have ended and wait for its agent to finish their deletion.
+pub const UNFINISHED_DELETIONS: &str = "unfinished deletions";
 
 /// Where the Leases of nodes lie.
 pub const NODE_LEASES: &str = "kube-node-lease";
@@ -47,6 +49,8 @@ impl Informers {
     pub fn start(client: &Client, shutdown: &CancellationToken, turn: Turn) -> Self {
         let start = Start { client, shutdown, turn };
         let pods = Builder::<Pod, PodView>::of(PodView::of).index(NODE, |pod| vec![pod.node.clone()]);
+        let pods = pods
+            .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
         let pods = start.informer(job::indexed_pods(pods));
         let jobs = start.informer(job::indexed_jobs(Builder::<Job, Job>::whole()));
         let cron_jobs = start.informer(Builder::of_kind(CronJob::INFO, PackedCronJob::new));
@@ -93,6 +97,12 @@ impl Informers {
         self.all.iter().map(|(_, informer)| informer.progress().revision()).min().unwrap_or_default()
     }
 
+    /// The revision of the latest list of any kind. After a restore, an informer that has not reached it may hold objects
+    /// from a history that no longer exists.
+    pub fn listed_at(&self) -> i64 {
+        self.all.iter().map(|(_, informer)| informer.progress().listed_at()).max().unwrap_or_default()
+    }
+
     /// An object of the kind with this plural name.
     pub fn view(&self, resource: &str, namespace: &str, name: &str) -> Option<ObjectView> {
         let (_, informer) = self.all.iter().find(|(kind, _)| kind.resource == resource)?;
@@ -101,10 +111,21 @@ impl Informers {
 
     /// Up to `max` objects of any kind that the index [`OWNER`] or [`NAMESPACE`] has under `value`.
     pub fn views_by(&self, index: &str, value: &str, max: usize) -> Vec<ObjectView> {
+        self.views_where(index, value, max, |_| true)
+    }
+
+    /// The same for objects that are `wanted`, which runs under an informer's lock and must not read informers.
+    pub fn views_where(
+        &self,
+        index: &str,
+        value: &str,
+        max: usize,
+        wanted: impl Fn(&ObjectView) -> bool,
+    ) -> Vec<ObjectView> {
         let mut found = Vec::new();
         for (_, informer) in &self.all {
             informer.visit(index, value, &mut |object| {
-                if found.len() < max {
+                if found.len() < max && wanted(object) {
                     found.push(object.clone());
                 }
             });

@@ -23,6 +23,7 @@ pub mod object_view;
 pub mod packed;
 pub mod plan;
 pub mod pod_view;
+pub mod rejected;
 pub mod rush;
 mod standby;
 pub mod ttl;
@@ -100,6 +101,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
             metrics: metrics.clone(),
             rush: rush.clone(),
             doubts: Default::default(),
+            rejections: Default::default(),
         };
         drivers.spawn(driver::run(driver, stop.clone()));
     };

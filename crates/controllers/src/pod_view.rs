@@ -58,6 +58,8 @@ impl Phase {
 pub struct PodView {
     pub object: ObjectView,
     pub created: Option<Instant>,
+    /// It is being deleted with a grace period, which only another delete ends.
+    pub in_grace: bool,
     /// The node it is bound to; empty: none yet.
     pub node: String,
     /// How long it stays on a node that wants its Pods gone.
@@ -137,6 +139,7 @@ impl PodView {
         };
         PodView {
             created: time::opt(&meta.creation_timestamp),
+            in_grace: meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0),
             node: spec.node_name,
             tolerations: tolerations(spec.tolerations),
             index: number(indexes::INDEX),
@@ -169,6 +172,11 @@ impl PodView {
     /// Succeeded or Failed.
     pub fn is_terminal(&self) -> bool {
         matches!(self.phase, Phase::Succeeded | Phase::Failed)
+    }
+
+    /// It has ended while it was being deleted, and its agent has not removed it yet.
+    pub fn awaits_removal(&self) -> bool {
+        self.in_grace && self.is_terminal()
     }
 
     /// Not counted by its Job yet.

@@ -10,6 +10,7 @@ use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
 use crate::driver::{self, Controller};
+use crate::rejected::Rejected;
 
 /// Fewer keys than this are just remembered.
 const KEYS_MIN: usize = 10_000;
@@ -52,7 +53,7 @@ impl Standby {
     fn review(&mut self, controller: &dyn Controller, now: DateTime<Utc>) {
         self.keys.retain(|key| {
             // One that can't be decided on is kept.
-            let plan = driver::decide_on(controller, key, now);
+            let plan = driver::decide_on(controller, key, now, &Rejected::default());
             plan.is_none_or(|plan| !plan.writes.is_empty() || plan.requeue_after.is_some())
         });
         self.review_at = (self.keys.len() * 2).max(KEYS_MIN);
@@ -70,7 +71,7 @@ mod tests {
     struct Later;
 
     impl Controller for Later {
-        fn plan(&self, key: &str, _now: DateTime<Utc>) -> Plan {
+        fn plan(&self, key: &str, _now: DateTime<Utc>, _rejected: &Rejected) -> Plan {
             let requeue_after = key.starts_with("later").then_some(Duration::from_secs(60));
             Plan { requeue_after, ..Plan::nothing("a test") }
         }

@@ -22,6 +22,8 @@ const GROUP_BINDS: usize = 32;
 pub struct Outcome {
     /// Pods that did not get the node after all.
     pub failed: Vec<Placement>,
+    /// Pods whose bind the API rejected. Unlike those in `failed`, they are certainly not bound.
+    pub rejected: Vec<Placement>,
     /// The uids of Pods that could not be told why they wait.
     pub untold: Vec<String>,
 }
@@ -36,14 +38,14 @@ async fn unbroken(pass: &Pass, attempt: impl Future<Output = Outcome>) -> Outcom
     AssertUnwindSafe(attempt).catch_unwind().await.unwrap_or_else(|_| {
         tracing::error!(pods = pass.placements.len(), "carrying out a pass broke; its Pods are looked at again");
         let untold = pass.refusals.iter().map(|refusal| refusal.pod.uid.clone()).collect();
-        Outcome { failed: pass.placements.clone(), untold }
+        Outcome { failed: pass.placements.clone(), rejected: Vec::new(), untold }
     })
 }
 
 async fn attempt(client: &Client, fence: &Fence, recorder: &Recorder, pass: &Pass, now: DateTime<Utc>) -> Outcome {
     let groups = pass.placements.chunks(GROUP_BINDS).map(<[Placement]>::to_vec).collect();
     let (bound, refused) = commit(client, fence, groups, |group| group.iter().map(bind).collect()).await;
-    let alone = refused.into_iter().flatten().collect();
+    let alone = refused.into_iter().flat_map(|(group, _)| group).collect();
     let (bound_alone, failed) = commit(client, fence, alone, |placement| vec![bind(placement)]).await;
     for placement in bound.into_iter().flatten().chain(bound_alone) {
         recorder.record(scheduled(&placement));
@@ -55,31 +57,52 @@ async fn attempt(client: &Client, fence: &Fence, recorder: &Recorder, pass: &Pas
         let pod = object_reference(&*refusal.pod.pod);
         recorder.record(EventDraft::warning(pod, "FailedScheduling", refusal.message.as_ref()));
     }
-    Outcome { failed, untold: untold.into_iter().map(|refusal| refusal.pod.uid.clone()).collect() }
+    let mut outcome = Outcome::default();
+    for (placement, rejection) in failed {
+        let Some(error) = rejection else {
+            outcome.failed.push(placement);
+            continue;
+        };
+        tracing::warn!(pod = placement.pod.pod.key(), error, "a bind was rejected and will be retried");
+        let pod = object_reference(&*placement.pod.pod);
+        recorder.record(EventDraft::warning(pod, "FailedScheduling", format!("Binding rejected: {error}")));
+        outcome.rejected.push(placement);
+    }
+    for (refusal, rejection) in untold {
+        if let Some(error) = rejection {
+            tracing::warn!(pod = refusal.pod.pod.key(), error, "a status write was rejected and will be retried");
+        }
+        outcome.untold.push(refusal.pod.uid.clone());
+    }
+    outcome
 }
 
-/// Commits a group of writes for each item. Answers the items whose group is stored, and those whose group isn't.
+/// Commits a group of writes for each item. Answers the items whose group is stored, and those whose group isn't, each
+/// with the API's message if it rejected the group for another reason than a conflict.
 async fn commit<T>(
     client: &Client,
     fence: &Fence,
     items: Vec<T>,
     writes: impl Fn(&T) -> Vec<Write>,
-) -> (Vec<T>, Vec<T>) {
+) -> (Vec<T>, Vec<(T, Option<String>)>) {
     let group = |item| Group { writes: writes(item), fence: Some(fence.clone()), ..Default::default() };
     let results = match client.commit(items.iter().map(group).collect()).await {
         Ok(results) => results,
         Err(error) => {
             tracing::warn!(%error, "a pass breaks a limit of Commit");
-            return (Vec::new(), items);
+            return (Vec::new(), items.into_iter().map(|item| (item, None)).collect());
         }
     };
     let (mut stored, mut refused) = (Vec::new(), Vec::new());
     for (item, result) in items.into_iter().zip(results) {
-        if matches!(result, GroupResult::Committed { .. }) {
-            stored.push(item);
-        } else {
-            tracing::debug!(?result, "not written");
-            refused.push(item);
+        let is_conflict = result.is_conflict();
+        match result {
+            GroupResult::Committed { .. } => stored.push(item),
+            GroupResult::Refused { status, .. } if !is_conflict => refused.push((item, Some(status.message))),
+            result => {
+                tracing::debug!(?result, "not written");
+                refused.push((item, None));
+            }
         }
     }
     (stored, refused)

@@ -1,5 +1,6 @@
 //! The loop: owns the state, hears changes, decides, hands passes to `act`.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,8 @@ use crate::{CLAIM, Config};
 const IN_FLIGHT_MAX: usize = 6;
 /// How long after a failed bind the Pod is looked at again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The delay doubles with each rejection of a Pod's bind, up to this.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// How long the claim outlives a scheduler that vanished.
 const LEASE_SECONDS: i32 = 10;
 
@@ -38,6 +41,8 @@ enum Heard {
     Namespace(Delta<Labels>),
     /// The bind of this Pod failed: look at it again.
     Unbound(Arc<Pod>),
+    /// The back-off of a Pod whose bind was rejected has ended.
+    Retry(Arc<Pod>),
 }
 
 pub(crate) struct Service {
@@ -54,6 +59,8 @@ pub(crate) struct Service {
     shutdown: CancellationToken,
     cluster: Cluster,
     pending: Pending,
+    /// How often the bind of a waiting Pod was rejected, by uid.
+    rejections: HashMap<String, u32>,
     passes: JoinSet<Outcome>,
     metrics: Metrics,
 }
@@ -94,6 +101,7 @@ impl Service {
             shutdown,
             cluster: Cluster::default(),
             pending: Pending::default(),
+            rejections: HashMap::new(),
             passes: JoinSet::new(),
             metrics,
         }
@@ -154,10 +162,16 @@ impl Service {
             self.nodes.reached(fence.epoch).await;
             self.namespaces.reached(fence.epoch).await;
         };
-        tokio::select! {
-            () = reached => Some(fence),
-            () = self.shutdown.cancelled() => None,
+        self.shutdown.run_until_cancelled(reached).await?;
+        // A restore may have undone binds of an earlier epoch. Those that are still in flight are settled as usual.
+        self.hear_all();
+        for pod in self.pods.list() {
+            if self.passes.is_empty() && matches!(pod.stage, Stage::Waiting(_)) && self.cluster.is_placed(&pod.uid) {
+                self.cluster.forget(&pod.uid);
+                self.seen(&pod);
+            }
         }
+        Some(fence)
     }
 
     fn hear_all(&mut self) {
@@ -172,7 +186,11 @@ impl Service {
     fn hear(&mut self, heard: Heard) {
         match heard {
             Heard::Pod(Delta { old, new, .. }) => {
-                if let Some(old) = old.filter(|old| new.as_ref().is_none_or(|new| new.uid != old.uid)) {
+                // A Pod loses its node only when a snapshot is restored.
+                let is_replaced = |old: &SeenPod, new: &SeenPod| {
+                    new.uid != old.uid || matches!((&old.stage, &new.stage), (Stage::Placed(_), Stage::Waiting(_)))
+                };
+                if let Some(old) = old.filter(|old| new.as_ref().is_none_or(|new| is_replaced(old, new))) {
                     self.gone(&old.uid);
                 }
                 if let Some(new) = new {
@@ -192,6 +210,10 @@ impl Service {
                     self.seen(&pod);
                 }
             }
+            Heard::Retry(pod) => match self.pods.get(pod.namespace(), pod.name()) {
+                Some(known) if known.uid == pod.uid() => self.seen(&known),
+                _ => self.gone(pod.uid()),
+            },
         }
     }
 
@@ -199,6 +221,7 @@ impl Service {
         match &seen.stage {
             Stage::Placed(node) => {
                 self.pending.remove(&seen.uid);
+                self.rejections.remove(&seen.uid);
                 self.cluster.place(&seen.uid, node, &seen.class, &seen.marks);
             }
             // We have just placed it, and the watch doesn't know that yet.
@@ -213,20 +236,37 @@ impl Service {
 
     fn gone(&mut self, uid: &str) {
         self.pending.remove(uid);
+        self.rejections.remove(uid);
         self.cluster.forget(uid);
+    }
+
+    fn hear_later(&self, heard: Heard, delay: Duration) {
+        let speak = self.speak.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            speak.send(heard).unwrap_or_default();
+        });
     }
 
     /// A pass has been carried out; what failed is looked at again.
     fn settle(&mut self, done: Result<Outcome, JoinError>) {
         // `carry_out` answers also when it breaks.
         let Ok(outcome) = done else { return };
-        self.metrics.failed(outcome.failed.len());
+        self.metrics.failed(outcome.failed.len() + outcome.rejected.len());
         for failed in outcome.failed {
-            let speak = self.speak.clone();
-            tokio::spawn(async move {
-                tokio::time::sleep(RETRY_AFTER).await;
-                speak.send(Heard::Unbound(failed.pod.pod)).unwrap_or_default();
-            });
+            self.hear_later(Heard::Unbound(failed.pod.pod), RETRY_AFTER);
+        }
+        for rejected in outcome.rejected {
+            let pod = rejected.pod.pod;
+            // Other Pods may have its room during the back-off. If an earlier bind with an unknown outcome was committed, the
+            // API reports a conflict and not a rejection, or the informer places the Pod again.
+            if self.pods.get(pod.namespace(), pod.name()).is_none_or(|known| !matches!(known.stage, Stage::Placed(_))) {
+                self.cluster.forget(pod.uid());
+            }
+            let count = self.rejections.entry(pod.uid().to_owned()).or_default();
+            let delay = RETRY_AFTER.saturating_mul(1 << (*count).min(16)).min(RETRY_AFTER_MAX);
+            *count = count.saturating_add(1);
+            self.hear_later(Heard::Retry(pod), delay);
         }
         let now = Utc::now();
         for uid in outcome.untold {

@@ -158,6 +158,7 @@ fn take<K: Watched, V: Send + Sync + 'static>(
     if complete {
         let list = std::mem::take(buffer);
         let handlers = shared.handlers.lock();
+        shared.progress.replacing(batch.revision);
         let deltas = shared.store.write().replace(list);
         tell(&handlers, &deltas);
         shared.progress.listed(batch.revision);

@@ -4,6 +4,7 @@
 //! asks the server for the present one. The answer moves all watches of the connection; so of those who wait at the same time
 //! one asks.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,13 +21,20 @@ pub struct Progress {
     client: Client,
     // 0 until the first list is complete.
     revision: watch::Sender<i64>,
+    // The revision of the latest list.
+    listed_at: AtomicI64,
     // The server of the watch: only that one can tell how far it is.
     server: Mutex<Option<Server>>,
 }
 
 impl Progress {
     pub(super) fn new(client: &Client) -> Self {
-        Progress { client: client.clone(), revision: watch::Sender::new(0), server: Mutex::new(None) }
+        Progress {
+            client: client.clone(),
+            revision: watch::Sender::new(0),
+            listed_at: AtomicI64::new(0),
+            server: Mutex::new(None),
+        }
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -35,6 +43,16 @@ impl Progress {
 
     pub(super) fn served_by(&self, server: &Server) {
         *self.server.lock() = Some(server.clone());
+    }
+
+    /// The objects are about to be replaced by a list of this revision.
+    pub(super) fn replacing(&self, revision: i64) {
+        self.listed_at.store(revision, Ordering::SeqCst);
+    }
+
+    /// The revision of the latest list. It is set before readers can see the objects of that list.
+    pub fn listed_at(&self) -> i64 {
+        self.listed_at.load(Ordering::SeqCst)
     }
 
     /// A list is complete: what is known is that of this revision.

@@ -19,6 +19,8 @@ const BURST: f64 = 25.0;
 const REFILL_SECONDS: f64 = 300.0;
 /// Beyond so many remembered events or objects, the old ones are dropped.
 const REMEMBERED_MAX: usize = 4096;
+/// Bytes of an object's name in the name of an event, which has at most 253 and ends with a dot and 16 digits.
+const NAME_PREFIX_MAX: usize = 236;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Verdict {
@@ -85,7 +87,8 @@ impl Correlator {
         self.sequence += 1;
         // As Kubernetes names them: the object's name and a time in hexadecimal, here with room for the sequence.
         let stamp = (now.timestamp_micros() as u64).wrapping_mul(1024) + self.sequence % 1024;
-        let name: Arc<str> = format!("{}.{stamp:x}", draft.object.name).into();
+        let prefix = api::meta::cut(&draft.object.name, NAME_PREFIX_MAX).trim_end_matches(['.', '-']);
+        let name: Arc<str> = format!("{prefix}.{stamp:x}").into();
         self.written.insert(sameness, Written { name: name.clone(), count: 1, first: now, last: now });
         Verdict::New(name)
     }
@@ -142,6 +145,14 @@ mod tests {
     fn draft(uid: &str, message: &str) -> EventDraft {
         let object = ObjectReference { name: "pi".into(), uid: uid.into(), ..Default::default() };
         EventDraft::normal(object, "SuccessfulCreate", message)
+    }
+
+    #[test]
+    fn an_object_with_the_longest_name_gets_a_valid_event_name() {
+        let mut draft = draft("u", "x");
+        draft.object.name = format!("{}.{}", "a".repeat(NAME_PREFIX_MAX - 1), "b".repeat(17));
+        let Verdict::New(name) = Correlator::default().judge(&draft, Utc::now()) else { panic!("it is new") };
+        assert_eq!(api::names::dns_subdomain(&name), [""; 0]);
     }
 
     #[test]

@@ -155,19 +155,39 @@ impl Writer {
         self.commit(groups).await;
     }
 
-    async fn commit(&mut self, groups: Vec<(Vec<Arc<str>>, Group)>) {
-        let (names, groups): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        match self.client.commit(groups).await {
-            Ok(results) => {
-                for (names, result) in names.iter().zip(results) {
+    /// Writes the groups. A group with a rejected event is sent again, one event per group, so that only that event is lost.
+    async fn commit(&mut self, mut groups: Vec<Group>) {
+        while !groups.is_empty() {
+            let results = match self.client.commit(groups.clone()).await {
+                Ok(results) => results,
+                Err(error) => return tracing::warn!(%error, "writing events"),
+            };
+            let mut lost = Vec::new();
+            for (group, result) in std::mem::take(&mut groups).into_iter().zip(results) {
+                let GroupResult::Refused { status, .. } = &result else {
                     if !matches!(result, GroupResult::Committed { .. }) {
-                        tracing::debug!(?result, "events are not written");
-                        // An event that has expired meanwhile begins anew next time.
-                        self.correlator.forget(names);
+                        lost.extend(group.writes);
                     }
+                    continue;
+                };
+                // A namespace that is being deleted rejects all of its events (403, 404): splitting would not help.
+                let is_invalid = matches!(status.code, 400 | 413 | 422);
+                if group.writes.len() > 1 && (is_invalid || status.reason == "AlreadyExists") {
+                    let alone = |write| Group { writes: vec![write], fence: group.fence.clone(), ..Default::default() };
+                    groups.extend(group.writes.into_iter().map(alone));
+                    continue;
                 }
+                match is_invalid {
+                    true => tracing::warn!(error = status.message, "an event was rejected"),
+                    false => tracing::debug!(error = status.message, "events are not written"),
+                }
+                lost.extend(group.writes);
             }
-            Err(error) => tracing::warn!(%error, "writing events"),
+            if !lost.is_empty() {
+                // An event that has expired meanwhile begins anew next time.
+                let names: Vec<Arc<str>> = lost.iter().map(|write| write.target().1.into()).collect();
+                self.correlator.forget(&names);
+            }
         }
     }
 
@@ -223,7 +243,7 @@ fn meta(event: &Event) -> &ObjectMeta {
 
 /// New events go together, but each namespace by itself: one that is being deleted refuses its events, and its alone. A repeated
 /// event has a group of its own, for it may have expired, and then only its write fails.
-fn groups(new: Vec<Event>, repeated: Vec<Event>, fence: &Option<Fence>) -> Vec<(Vec<Arc<str>>, Group)> {
+fn groups(new: Vec<Event>, repeated: Vec<Event>, fence: &Option<Fence>) -> Vec<Group> {
     let mut by_namespace: std::collections::BTreeMap<String, Vec<Event>> = std::collections::BTreeMap::new();
     for event in new {
         by_namespace.entry(meta(&event).namespace.clone()).or_default().push(event);
@@ -232,15 +252,12 @@ fn groups(new: Vec<Event>, repeated: Vec<Event>, fence: &Option<Fence>) -> Vec<(
     for events in by_namespace.into_values() {
         let mut events = events.into_iter().peekable();
         while events.peek().is_some() {
-            let chunk: Vec<Event> = events.by_ref().take(GROUP_EVENTS_MAX).collect();
-            let names = chunk.iter().map(|event| Arc::from(meta(event).name.as_str())).collect();
-            let writes = chunk.into_iter().map(Write::create).collect();
-            groups.push((names, Group { writes, fence: fence.clone(), ..Default::default() }));
+            let writes = events.by_ref().take(GROUP_EVENTS_MAX).map(Write::create).collect();
+            groups.push(Group { writes, fence: fence.clone(), ..Default::default() });
         }
     }
     for event in repeated {
-        let names = vec![Arc::from(meta(&event).name.as_str())];
-        groups.push((names, Group { writes: vec![Write::update(event)], fence: fence.clone(), ..Default::default() }));
+        groups.push(Group { writes: vec![Write::update(event)], fence: fence.clone(), ..Default::default() });
     }
     groups
 }

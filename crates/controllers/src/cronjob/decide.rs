@@ -17,6 +17,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use super::due::{self, Due};
 use super::history;
 use crate::plan::{EventDraft, Plan, Write};
+use crate::rejected::Rejected;
 
 /// Jobs that go in one group; what is left goes in the next.
 const DELETES_MAX: usize = 60;
@@ -33,8 +34,7 @@ pub struct Snapshot {
     pub now: DateTime<Utc>,
     /// A new uid, for a Job that may be started.
     pub uid: String,
-    /// The last group was refused because of the new Job in it. So what has happened is noted first, in a group without one.
-    pub create_refused: bool,
+    pub rejected: Rejected,
 }
 
 /// First notes which Jobs run, have ended or are gone, then deletes old ones, then starts the Job that is due.
@@ -239,9 +239,8 @@ impl Decision<'_> {
             }
             return "it was started already";
         }
-        if self.snapshot.create_refused && self.has_news() {
-            self.plan.requeue_after = Some(Duration::ZERO);
-            return "the new Job was refused; notes the rest without it first";
+        if !self.snapshot.rejected.allows_create(Job::INFO) {
+            return "waits to retry the rejected Job";
         }
         while self.status.active.len() >= self.runs_max() {
             let replaced = self.status.active[0].clone();
@@ -265,9 +264,10 @@ impl Decision<'_> {
         "starts"
     }
 
-    /// False: the group is full; the rest goes in the next one, at once.
+    /// False: the delete is left to a later group, because this one is full or the API has rejected it.
     fn delete(&mut self, name: &str, uid: &str) -> bool {
-        if self.deletes == DELETES_MAX {
+        let Snapshot { rejected, cron_job, .. } = self.snapshot;
+        if self.deletes == DELETES_MAX || !rejected.allows_named(Job::INFO, cron_job.namespace(), name) {
             return false;
         }
         self.deletes += 1;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::condition;
 use api::job_state::JobState;
+use api::kind::Kind;
 use api::proto::batch_v1::{CronJob, CronJobRun, CronJobSpec, CronJobStatus, Job, JobSpec, JobStatus, JobTemplateSpec};
 use api::proto::meta_v1::ObjectMeta;
 use api::proto::raftsman_v1::{object, write::Op};
@@ -13,6 +14,7 @@ use proptest::prelude::*;
 
 use super::{Snapshot, decide};
 use crate::plan::Plan;
+use crate::rejected::Target;
 
 /// 2027-01-15 08:00:00 UTC and so many seconds.
 fn at(seconds: i64) -> DateTime<Utc> {
@@ -82,7 +84,7 @@ fn snapshot(cron_job: &CronJob, jobs: &[Job], now: i64) -> Snapshot {
         jobs: jobs.iter().cloned().map(Arc::new).collect(),
         now: at(now),
         uid: "fresh".into(),
-        create_refused: false,
+        rejected: Default::default(),
     }
 }
 
@@ -358,17 +360,26 @@ fn what_a_backfill_has_run_is_not_run_again() {
 fn where_the_new_job_is_refused_the_rest_is_noted_without_it() {
     let cron_job = every_minute();
     let ended = [job(&cron_job, "hello-30000001", 60, Some("Complete"))];
-    let refused = |cron_job: &CronJob| decide(&Snapshot { create_refused: true, ..snapshot(cron_job, &ended, 120) });
+    let rejected = [Target::create(Job::INFO)].into_iter().collect();
     let cron_job = running(cron_job, 60, &ended);
-    let first = refused(&cron_job);
+    let first = decide(&Snapshot { rejected, ..snapshot(&cron_job, &ended, 120) });
     let lines = [
         "status active=[] last=Some(60)",
         "Normal SawCompletedJob: Saw completed job: hello-30000001, condition: Complete",
-        "again in 0 s",
+        "again in 60 s",
     ];
     assert_eq!(written(&first), lines);
-    let again = refused(&noted(&cron_job, &first));
-    assert_eq!(written(&again)[1], "create hello-30000002", "tried again when nothing else is to be noted");
+    let again = plan(&noted(&cron_job, &first), &ended, 121);
+    assert_eq!(written(&again)[1], "create hello-30000002", "after the back-off");
+}
+
+#[test]
+fn a_rejected_delete_of_an_old_job_does_not_block_the_next_run() {
+    let cron_job = running(every_minute(), 60, &[]);
+    let jobs: Vec<Job> = (1..=3).map(|number| job(&cron_job, &format!("f{number}"), number, Some("Failed"))).collect();
+    let rejected = [Target::object(Job::INFO, "default", "f1")].into_iter().collect();
+    let lines = written(&decide(&Snapshot { rejected, ..snapshot(&cron_job, &jobs, 120) }));
+    assert_eq!(lines[1..3], ["delete f2", "create hello-30000002"]);
 }
 
 #[test]

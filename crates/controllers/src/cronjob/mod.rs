@@ -17,7 +17,6 @@ mod decide;
 mod due;
 mod history;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,12 +26,12 @@ use api::proto::batch_v1::Job;
 use api::proto::meta_v1::Status;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
-use parking_lot::Mutex;
 
 use crate::driver::Controller;
 use crate::footing::Footing;
 use crate::informers::{Informers, OWNER};
 use crate::plan::{EventDraft, Plan};
+use crate::rejected::Rejected;
 
 pub use decide::{Snapshot, decide};
 
@@ -41,8 +40,6 @@ const AHEAD: Duration = Duration::from_secs(5);
 
 pub struct CronJobs {
     informers: Arc<Informers>,
-    /// The keys whose last group was refused because of the new Job in it, until they are looked at again.
-    create_refused: Mutex<HashSet<String>>,
 }
 
 impl CronJobs {
@@ -58,20 +55,19 @@ impl CronJobs {
                 keys.for_each(|key| queue.add(key));
             }
         });
-        Self { informers: Arc::clone(informers), create_refused: Mutex::default() }
+        Self { informers: Arc::clone(informers) }
     }
 }
 
 impl Controller for CronJobs {
-    fn plan(&self, key: &str, now: DateTime<Utc>) -> Plan {
-        let create_refused = self.create_refused.lock().remove(key);
+    fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(cron_job) = self.informers.cron_jobs.get_key(key) else { return Plan::nothing("it is gone") };
         let cron_job = Arc::new(cron_job.read());
         let mut jobs = self.informers.jobs.by_index(OWNER, cron_job.uid());
         // It may be an owner among others, which doesn't manage the Job.
         jobs.retain(|job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid()));
         let uid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
-        ahead(Snapshot { cron_job, jobs, now, uid, create_refused })
+        ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone() })
     }
 
     fn footing(&self, key: &str) -> Option<Footing> {
@@ -83,7 +79,6 @@ impl Controller for CronJobs {
             return None;
         }
         let cron_job = self.informers.cron_jobs.get_key(key)?.view.reference();
-        self.create_refused.lock().insert(key.to_owned());
         Some(EventDraft::warning(cron_job, "FailedCreate", format!("Error creating job: {}", status.message)))
     }
 }

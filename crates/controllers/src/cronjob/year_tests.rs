@@ -57,7 +57,7 @@ impl World {
                 jobs: self.jobs.iter().cloned().map(Arc::new).collect(),
                 now: self.now,
                 uid: "fresh".into(),
-                create_refused: false,
+                rejected: Default::default(),
             });
             if plan.writes.is_empty() {
                 return plan.requeue_after.map(|after| self.now + TimeDelta::from_std(after).unwrap());

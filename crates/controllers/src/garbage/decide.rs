@@ -7,6 +7,9 @@ use api::proto::meta_v1::OwnerReference;
 use crate::object_view::ObjectView;
 use crate::plan::{Plan, Precondition, Write};
 
+/// Lost owners that one Plan removes. Each needs a precondition, and a group has a limit.
+const LOST_OWNERS_MAX: usize = 80;
+
 /// The state of the object that an owner reference names.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Owner {
@@ -35,6 +38,8 @@ pub struct Snapshot {
     /// Some of its dependents, where it waits for them.
     pub dependents: Vec<Dependent>,
     pub has_dependents: bool,
+    /// It waits for a dependent, which may be missing from `dependents`.
+    pub is_held: bool,
 }
 
 pub fn decide(snapshot: &Snapshot) -> Plan {
@@ -50,6 +55,9 @@ pub fn decide(snapshot: &Snapshot) -> Plan {
 /// Takes the reference to the owner out of its dependents, then lets the owner go.
 fn orphan(snapshot: &Snapshot) -> Plan {
     let uid = &snapshot.object.uid;
+    if snapshot.dependents.is_empty() && snapshot.is_held {
+        return Plan::nothing("waits to retry its last dependents");
+    }
     if snapshot.dependents.is_empty() {
         return release(&snapshot.object, FINALIZER_ORPHAN);
     }
@@ -60,7 +68,7 @@ fn orphan(snapshot: &Snapshot) -> Plan {
 /// Deletes the dependents, and lets the owner go when none that blocks it is left.
 fn foreground(snapshot: &Snapshot) -> Plan {
     let uid = &snapshot.object.uid;
-    let blocking = snapshot.dependents.iter().any(|dependent| blocks(dependent, uid));
+    let blocking = snapshot.is_held || snapshot.dependents.iter().any(|dependent| blocks(&dependent.object, uid));
     if !blocking {
         return release(&snapshot.object, FINALIZER_FOREGROUND);
     }
@@ -81,16 +89,18 @@ fn foreground(snapshot: &Snapshot) -> Plan {
     Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("deletes its dependents") }
 }
 
-fn blocks(dependent: &Dependent, owner_uid: &str) -> bool {
-    let references = &dependent.object.owners;
-    references.iter().any(|owner| owner.uid == owner_uid && owner.block_owner_deletion == Some(true))
+pub(super) fn blocks(dependent: &ObjectView, owner_uid: &str) -> bool {
+    dependent.owners.iter().any(|owner| owner.uid == owner_uid && owner.block_owner_deletion == Some(true))
 }
 
 /// Deletes an object if all its owners are gone. If one is left, takes out the references to the others.
 fn collect(snapshot: &Snapshot) -> Plan {
     let Snapshot { object, owners, has_dependents, .. } = snapshot;
-    let lost: Vec<&(OwnerReference, Owner)> =
-        owners.iter().filter(|(_, owner)| matches!(owner, Owner::Absent { .. } | Owner::Waiting)).collect();
+    let lost: Vec<&(OwnerReference, Owner)> = owners
+        .iter()
+        .filter(|(_, owner)| matches!(owner, Owner::Absent { .. } | Owner::Waiting))
+        .take(LOST_OWNERS_MAX)
+        .collect();
     if lost.is_empty() {
         return Plan::nothing("its owners are there");
     }

@@ -79,6 +79,7 @@ impl World {
             dependents: dependents.collect(),
             has_dependents: !self.dependents(&object.uid).is_empty(),
             object: object.clone(),
+            is_held: false,
         }
     }
 

@@ -34,7 +34,7 @@ fn ending(mut object: ObjectView, finalizer: &str) -> ObjectView {
 
 fn snapshot(object: ObjectView, owners: &[Owner], dependents: Vec<Dependent>) -> Snapshot {
     let owners = object.owners.iter().cloned().zip(owners.iter().cloned()).collect();
-    Snapshot { object, owners, dependents, has_dependents: false }
+    Snapshot { object, owners, dependents, has_dependents: false, is_held: false }
 }
 
 fn absent() -> Owner {

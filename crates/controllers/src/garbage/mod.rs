@@ -26,6 +26,7 @@ use crate::footing::Footing;
 use crate::informers::{Informers, OWNER};
 use crate::object_view::ObjectView;
 use crate::plan::Plan;
+use crate::rejected::Rejected;
 
 pub use decide::{Dependent, Owner, Snapshot, decide};
 
@@ -68,6 +69,19 @@ impl Garbage {
         }
     }
 
+    /// The dependents that need a write now, and whether any dependent holds the owner. Those whose write was rejected or whose
+    /// deletion hangs are passed over, so that they do not take the places of the others.
+    fn dependents(&self, owner: &ObjectView, rejected: &Rejected) -> (Vec<Dependent>, bool) {
+        let orphans = owner.has_finalizer(FINALIZER_ORPHAN);
+        let needs_write = |dependent: &ObjectView| {
+            rejected.allows(dependent) && (orphans || dependent.deletion.is_none() || dependent.owners.len() > 1)
+        };
+        let holds = |dependent: &ObjectView| orphans || decide::blocks(dependent, &owner.uid);
+        let found = self.informers.views_where(OWNER, &owner.uid, DEPENDENTS_MAX, needs_write);
+        let is_held = !self.informers.views_where(OWNER, &owner.uid, 1, holds).is_empty();
+        (found.into_iter().map(|dependent| self.dependent(dependent, &owner.uid)).collect(), is_held)
+    }
+
     fn dependent(&self, object: ObjectView, of: &str) -> Dependent {
         let others = object.owners.iter().filter(|owner| owner.uid != of);
         let owned_otherwise = others.into_iter().any(|owner| matches!(self.owner(&object, owner), Owner::Solid));
@@ -77,17 +91,13 @@ impl Garbage {
 }
 
 impl Controller for Garbage {
-    fn plan(&self, key: &str, _now: DateTime<Utc>) -> Plan {
+    fn plan(&self, key: &str, _now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(object) = self.object(key) else { return Plan::nothing("it is gone") };
-        let dependents = if waits_for_dependents(&object) {
-            let found = self.informers.views_by(OWNER, &object.uid, DEPENDENTS_MAX);
-            found.into_iter().map(|dependent| self.dependent(dependent, &object.uid)).collect()
-        } else {
-            Vec::new()
-        };
+        let (dependents, is_held) =
+            if waits_for_dependents(&object) { self.dependents(&object, rejected) } else { (Vec::new(), false) };
         let owners = object.owners.iter().map(|owner| (owner.clone(), self.owner(&object, owner))).collect();
         let has_dependents = !self.informers.views_by(OWNER, &object.uid, 1).is_empty();
-        decide(&Snapshot { object, owners, dependents, has_dependents })
+        decide(&Snapshot { object, owners, dependents, has_dependents, is_held })
     }
 
     /// It goes when it has no dependents any more. So all that were made before its deletion must be known here.
@@ -113,12 +123,15 @@ fn changed(informers: &Informers, queue: &WorkQueue, old: Option<&ObjectView>, n
         queue.add(key(new));
     }
     if let Some(gone) = old.filter(|old| new.is_none_or(|new| new.uid != old.uid)) {
-        // Its dependents have lost an owner; an owner that waits for it may go now.
+        // Its dependents have lost an owner.
         let dependents = informers.views_by(OWNER, &gone.uid, usize::MAX);
         dependents.iter().for_each(|dependent| queue.add(key(dependent)));
-        for owner in &gone.owners {
+    }
+    if let Some(old) = old.filter(|old| new.is_none_or(|new| new.uid != old.uid || new.owners != old.owners)) {
+        // An owner that waits for it may go now.
+        for owner in &old.owners {
             if let Some(kind) = informers.kind(&owner.api_version, &owner.kind) {
-                let namespace = if kind.namespaced { gone.namespace.as_str() } else { "" };
+                let namespace = if kind.namespaced { old.namespace.as_str() } else { "" };
                 queue.add(format!("{}/{namespace}/{}", kind.resource, owner.name));
             }
         }

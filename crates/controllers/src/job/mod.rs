@@ -9,7 +9,7 @@ mod observe;
 mod outputs;
 mod template;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -20,7 +20,6 @@ use api::proto::meta_v1::Status;
 use api::time::Instant;
 use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
 use client::{EventDraft, WorkQueue};
-use parking_lot::Mutex;
 
 pub use decide::{Snapshot, decide};
 pub use observe::{indexed_jobs, indexed_pods};
@@ -29,12 +28,11 @@ use crate::driver::Controller;
 use crate::footing::Footing;
 use crate::informers::Informers;
 use crate::plan::Plan;
+use crate::rejected::Rejected;
 
 /// Runs Jobs to their end.
 pub struct JobController {
     informers: Arc<Informers>,
-    /// The keys whose last group was refused because of a new Pod in it, until they are looked at again.
-    create_refused: Mutex<HashSet<String>>,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
 }
@@ -43,21 +41,17 @@ impl JobController {
     /// Puts into `queue` the Jobs that there are, and from now on those that change or whose Pods do.
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
         observe::enqueue_changes(informers, &queue);
-        JobController {
-            informers: informers.clone(),
-            create_refused: Mutex::default(),
-            group_max: GROUP_OPS_MAX.into(),
-        }
+        JobController { informers: informers.clone(), group_max: GROUP_OPS_MAX.into() }
     }
 }
 
 impl Controller for JobController {
-    fn plan(&self, key: &str, now: Instant) -> Plan {
+    fn plan(&self, key: &str, now: Instant, rejected: &Rejected) -> Plan {
         let (jobs, all_pods) = (&self.informers.jobs, &self.informers.pods);
-        let create_refused = self.create_refused.lock().remove(key);
         let group_max = self.group_max.load(Ordering::Relaxed);
         let job = jobs.get_key(key);
-        let (pods, orphans) = observe::pods(all_pods, key, job.as_deref());
+        let (pods, mut orphans) = observe::pods(all_pods, key, job.as_deref());
+        orphans.retain(|pod| rejected.allows(pod));
         if !orphans.is_empty() {
             return observe::release_orphans(&orphans, group_max);
         }
@@ -68,9 +62,8 @@ impl Controller for JobController {
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));
         let namespace = job.namespace().to_owned();
         let is_taken = |name: &str| all_pods.get(&namespace, name).is_some();
-        let seed = rand::random();
-        let snapshot =
-            Snapshot { now, seed, group_max, job, pods, unowned, failed, parents, waited_for, create_refused };
+        let (seed, rejected) = (rand::random(), rejected.clone());
+        let snapshot = Snapshot { now, seed, group_max, job, pods, unowned, failed, parents, waited_for, rejected };
         decide(&snapshot, &is_taken)
     }
 
@@ -87,9 +80,6 @@ impl Controller for JobController {
             return None;
         }
         let job = self.informers.jobs.get_key(key)?;
-        if creating {
-            self.create_refused.lock().insert(key.to_owned());
-        }
         let (reason, doing) = if creating { ("FailedCreate", "creating") } else { ("FailedUpdate", "updating") };
         let message = format!("Error {doing}: {}", status.message);
         Some(EventDraft::warning(meta::object_reference(&*job), reason, message))

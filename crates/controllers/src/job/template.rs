@@ -14,7 +14,8 @@ const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 /// What the names of its Pods begin with: `pi-`, or `pi-3-` for those of an index. A long name is cut before the index.
 pub(super) fn name_base(job: &Job, index: Option<i32>) -> String {
     let end = index.map_or("-".to_owned(), |index| format!("-{index}-"));
-    format!("{}{end}", meta::cut(job.name(), meta::MAX_GENERATED_BASE - end.len()))
+    // A dash after a dot would make the name invalid.
+    format!("{}{end}", meta::cut(job.name(), meta::MAX_GENERATED_BASE - end.len()).trim_end_matches('.'))
 }
 
 /// A new Pod of the Job: the template's labels, annotations and spec, owned by the Job and held until it is counted. `failures`:

@@ -20,6 +20,7 @@ use crate::footing::Footing;
 use crate::informers::{Informers, NAMESPACE};
 use crate::object_view::ObjectView;
 use crate::plan::{Plan, Write};
+use crate::rejected::Rejected;
 
 const SERVICE_ACCOUNT: &str = "default";
 const ROOT_CA: &str = "kube-root-ca.crt";
@@ -50,16 +51,18 @@ impl Namespaces {
 }
 
 impl Controller for Namespaces {
-    fn plan(&self, key: &str, _now: DateTime<Utc>) -> Plan {
+    fn plan(&self, key: &str, _now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(namespace) = self.informers.namespaces.get("", key) else { return Plan::nothing("it is gone") };
         if namespace.is_deleting() {
-            return empty(&namespace, &self.informers.views_by(NAMESPACE, key, usize::MAX));
+            return empty(&namespace, &self.informers.views_by(NAMESPACE, key, usize::MAX), rejected);
         }
         let has = Has {
             service_account: self.informers.view(ServiceAccount::INFO.resource, key, SERVICE_ACCOUNT).is_some(),
             root_ca: self.informers.view(ConfigMap::INFO.resource, key, ROOT_CA).is_some(),
         };
-        furnish(key, has, &self.root_ca)
+        let mut plan = furnish(key, has, &self.root_ca);
+        plan.writes.retain(|write| rejected.allows_create(write.kind()));
+        plan
     }
 
     /// It ends when nothing is left in it. Since its deletion the store lets nothing more into it, but all that came before
@@ -102,13 +105,14 @@ pub fn furnish(namespace: &str, has: Has, root_ca: &str) -> Plan {
 }
 
 /// Deletes what is left in a namespace that ends; when nothing is, takes its finalizer off.
-pub fn empty(namespace: &Namespace, content: &[ObjectView]) -> Plan {
+pub fn empty(namespace: &Namespace, content: &[ObjectView], rejected: &Rejected) -> Plan {
     if content.is_empty() {
         let mut finalized = namespace.clone();
         finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != CONTENT);
         return Plan { writes: vec![Write::update(finalized)], ..Plan::nothing("nothing is left in it") };
     }
-    let standing: Vec<&ObjectView> = content.iter().filter(|object| object.deletion.is_none()).collect();
+    let standing: Vec<&ObjectView> =
+        content.iter().filter(|object| object.deletion.is_none() && rejected.allows(object)).collect();
     if standing.is_empty() {
         return Plan::nothing("waits for the last objects in it to go");
     }
@@ -142,9 +146,18 @@ mod tests {
     fn a_namespace_ends_when_nothing_is_left() {
         let namespace = Namespace::default();
         let content: Vec<ObjectView> = (0..100).map(|index| object(&index.to_string(), index == 0)).collect();
-        let first = empty(&namespace, &content);
+        let first = empty(&namespace, &content, &Rejected::default());
         assert_eq!((first.writes.len(), first.requeue_after), (80, Some(std::time::Duration::ZERO)));
-        assert!(empty(&namespace, &[object("going", true)]).writes.is_empty());
-        assert_eq!(kinds(&empty(&namespace, &[])), ["Namespace"]);
+        assert!(empty(&namespace, &[object("going", true)], &Rejected::default()).writes.is_empty());
+        assert_eq!(kinds(&empty(&namespace, &[], &Rejected::default())), ["Namespace"]);
+    }
+
+    #[test]
+    fn rejected_deletes_block_the_namespace_but_not_its_other_objects() {
+        let content: Vec<ObjectView> = (0..100).map(|index| object(&index.to_string(), false)).collect();
+        let target = |object: &ObjectView| crate::rejected::Target::object(object.kind, "n", &object.name);
+        let rejected: Rejected = content[..90].iter().map(target).collect();
+        assert_eq!(empty(&Namespace::default(), &content, &rejected).writes.len(), 10);
+        assert!(empty(&Namespace::default(), &content[..90], &rejected).writes.is_empty());
     }
 }

@@ -36,7 +36,7 @@ pub struct Snapshot {
     pub name: String,
     /// `None`: Pods name it, but it isn't registered.
     pub node: Option<Arc<Node>>,
-    /// The Pods on it; empty where none has to go.
+    /// The Pods on it; where none has to go, only those whose deletion is unfinished.
     pub pods: Vec<Arc<PodView>>,
     /// Its Lease (namespace, name, uid, resourceVersion) as it was when `silent_for` was last set back.
     pub lease: Option<ObjectMeta>,
@@ -60,7 +60,9 @@ impl Snapshot {
 }
 
 pub fn decide(snapshot: &Snapshot) -> Plan {
-    let Some(node) = &snapshot.node else { return eviction::of_absent_node(snapshot) };
+    let Some(node) = &snapshot.node else {
+        return eviction::finish_deletions(eviction::of_absent_node(snapshot), snapshot);
+    };
     if snapshot.is_silent()
         && let Some(plan) = doubt(node, snapshot.now)
     {
@@ -69,7 +71,7 @@ pub fn decide(snapshot: &Snapshot) -> Plan {
     if let Some(plan) = taint(node, snapshot.now) {
         return plan;
     }
-    let mut plan = eviction::of_node(node, snapshot);
+    let mut plan = eviction::finish_deletions(eviction::of_node(node, snapshot), snapshot);
     if !snapshot.is_silent() {
         plan.look_again(snapshot.grace - snapshot.silent_for);
     }

@@ -215,6 +215,17 @@ fn a_pod_that_was_being_deleted_there_fails_too_so_that_its_job_can_count_it() {
 }
 
 #[test]
+fn a_deletion_that_the_agent_did_not_finish_is_finished() {
+    let mut ended = pod("ended", None);
+    (ended.phase, ended.in_grace, ended.object.deletion) = (crate::pod_view::Phase::Failed, true, Some(at(20)));
+    assert_eq!(written(&decide(&lost(60, vec![ended.clone()]))), ["delete ended"]);
+    assert_eq!(written(&decide(&snapshot(None, 0, vec![ended.clone()]))), ["delete ended"]);
+    let healthy = |now| Snapshot { now: at(now), ..snapshot(Some(node("True", &[])), 10, vec![ended.clone()]) };
+    assert_eq!(written(&decide(&healthy(0))), ["again in 20 s"]);
+    assert_eq!(written(&decide(&healthy(20))), ["delete ended", "again in 40 s"]);
+}
+
+#[test]
 fn other_taints_wait_for_a_node_that_cannot_be_asked() {
     let mut taints = UNREACHABLE.to_vec();
     taints.push(("maintenance", "NoExecute", -100_000));

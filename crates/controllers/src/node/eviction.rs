@@ -77,8 +77,29 @@ pub fn of_absent_node(snapshot: &Snapshot) -> Plan {
     let ended = snapshot.pods.iter().filter(|pod| pod.is_terminal() && pod.deletion.is_none());
     let room = EVICTIONS_MAX.saturating_sub(plan.writes.len());
     plan.writes.extend(ended.take(room).map(|pod| pod.delete(DeleteOptions::default())));
+    if plan.writes.len() == EVICTIONS_MAX {
+        plan.look_again(Duration::ZERO);
+    }
     if !plan.writes.is_empty() {
         plan.preconditions.push(Precondition::absent(Node::INFO, "", &snapshot.name));
+    }
+    plan
+}
+
+/// Removes deleted Pods that have ended. Their agent does that in a second request, but it may die before it sends that one.
+/// A node that answers gets until the end of the grace period.
+pub fn finish_deletions(mut plan: Plan, snapshot: &Snapshot) -> Plan {
+    let is_away = snapshot.node.is_none() || snapshot.is_silent();
+    for pod in snapshot.pods.iter().filter(|pod| pod.awaits_removal()) {
+        let left = pod.deletion.and_then(|end| (end - snapshot.now).to_std().ok());
+        if let Some(left) = left.filter(|left| !is_away && !left.is_zero()) {
+            plan.look_again(left);
+        } else if plan.writes.len() >= EVICTIONS_MAX {
+            plan.look_again(Duration::ZERO);
+        } else {
+            plan.writes.push(pod.delete(DeleteOptions { grace_period_seconds: Some(0), ..Default::default() }));
+            "finishes the deletion of its Pods".clone_into(&mut plan.why);
+        }
     }
     plan
 }

@@ -30,8 +30,9 @@ use client::WorkQueue;
 use parking_lot::Mutex;
 
 use crate::driver::Controller;
-use crate::informers::{Informers, NODE, NODE_LEASES};
+use crate::informers::{Informers, NODE, NODE_LEASES, UNFINISHED_DELETIONS};
 use crate::plan::Plan;
+use crate::rejected::Rejected;
 
 use clocks::{Clocks, Moment};
 pub use decide::{Snapshot, decide};
@@ -105,10 +106,10 @@ impl Nodes {
 }
 
 impl Controller for Nodes {
-    fn plan(&self, key: &str, now: DateTime<Utc>) -> Plan {
+    fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let node = self.informers.nodes.get("", key);
         let evicts = node.as_ref().is_none_or(|node| eviction::evicts(node));
-        let pods = if evicts { self.informers.pods.by_index(NODE, key) } else { Vec::new() };
+        let mut pods = self.informers.pods.by_index(if evicts { NODE } else { UNFINISHED_DELETIONS }, key);
         let at = moment();
         let mut clocks = self.clocks.lock();
         clocks.wake(at);
@@ -127,6 +128,7 @@ impl Controller for Nodes {
         // Not the informer's Lease: that may be newer than the renewal from which the silence is counted.
         let (lease, trusted_for) = (clocks.lease_of(key), clocks.trusted_for(at));
         drop(clocks);
+        pods.retain(|pod| rejected.allows(pod));
         let (name, grace) = (key.to_owned(), self.grace);
         decide(&Snapshot { name, node, pods, lease, silent_for, grace, frozen, trusted_for, now })
     }

@@ -13,6 +13,7 @@ use client::WorkQueue;
 use crate::driver::Controller;
 use crate::informers::{Informers, OWNER};
 use crate::plan::{Plan, Write};
+use crate::rejected::Rejected;
 
 pub struct Ttl {
     informers: Arc<Informers>,
@@ -37,7 +38,8 @@ impl Ttl {
 }
 
 impl Controller for Ttl {
-    fn plan(&self, key: &str, now: DateTime<Utc>) -> Plan {
+    /// A Plan has one write, so there is nothing to leave out.
+    fn plan(&self, key: &str, now: DateTime<Utc>, _rejected: &Rejected) -> Plan {
         let Some(job) = self.informers.jobs.get_key(key) else { return Plan::nothing("it is gone") };
         let owner = job.controller().and_then(|owner| self.informers.cron_jobs.get(job.namespace(), &owner.name));
         match owner.is_some_and(|cron_job| lists(&cron_job.read(), &job)) {

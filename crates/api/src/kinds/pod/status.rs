@@ -54,7 +54,7 @@ fn is_given_up(pod: &Pod) -> bool {
 
 /// The status of a Pod that is given up: who does so knows nothing of its containers, so what its node reported of them stays.
 fn given_up(verdict: PodStatus, before: &PodStatus) -> PodStatus {
-    if before.reason == NODE_LOST {
+    if before.reason == NODE_LOST && terminal(&before.phase) {
         return before.clone();
     }
     let mut conditions = before.conditions.clone();

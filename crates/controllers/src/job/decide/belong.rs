@@ -24,9 +24,9 @@ pub(super) fn settle(turn: &mut Turn<'_>) -> bool {
     // One that has ended and is held by nobody was counted before.
     let counts = |pod: &PodView| pod.is_tracked() || !pod.is_terminal();
     let comes = |pod: &&PodView| pod.deletion.is_none() && counts(pod) && selector.matches(&pod.labels);
-    let come = snapshot.unowned.iter().map(|pod| &**pod).filter(comes);
+    let come = snapshot.unowned.iter().map(|pod| &**pod).filter(comes).filter(|pod| snapshot.rejected.allows(pod));
     let adopt = come.map(|pod| Write::adopt(Pod::INFO, &pod.seen(), owner.clone(), JOB_TRACKING));
-    let go = snapshot.pods.iter().filter(|pod| !selector.matches(&pod.labels));
+    let go = snapshot.pods.iter().filter(|pod| !selector.matches(&pod.labels) && snapshot.rejected.allows(pod));
     let let_go = go.map(|pod| Write::let_go(Pod::INFO, &pod.seen(), &owner.uid, JOB_TRACKING));
     for write in adopt.chain(let_go) {
         if turn.room() == 0 {

@@ -7,13 +7,14 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use api::kind::Kind;
 use api::meta::Object;
 use api::proto::batch_v1::{
     JobDependency, JobDependencyStatus, JobOutput, JobSpec, JobStatus, PodFailurePolicy,
     PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern, PodFailurePolicyRule,
     SuccessPolicy, SuccessPolicyRule,
 };
-use api::proto::core_v1::{Container, EnvVar, PodSpec, PodTemplateSpec};
+use api::proto::core_v1::{Container, EnvVar, Pod, PodSpec, PodTemplateSpec};
 use api::proto::raftsman_v1::write::Op;
 use api::time::{self, to_time};
 use api::{dependency, indexes};
@@ -22,6 +23,7 @@ use chrono::{DateTime, TimeDelta};
 use super::world::World;
 use crate::plan::Plan;
 use crate::pod_view::{Failures, Phase, PodView};
+use crate::rejected::Target;
 
 #[test]
 fn scenarios_end_as_written() {
@@ -137,7 +139,14 @@ fn act(world: &mut World, verb: &str, rest: &str) -> String {
             world.touch_job();
         }
         "awaited" => world.waited_for = rest == "yes",
-        "refused" => world.create_refused = rest == "yes",
+        // rejected create,p2: the API has rejected new Pods and a write of p2.
+        "rejected" => {
+            let target = |word: &str| match word.strip_prefix('p') {
+                Some(n) => Target::object(Pod::INFO, "default", &world.created[n.parse::<usize>().unwrap() - 1]),
+                None => Target::create(Pod::INFO),
+            };
+            world.rejected = rest.split(',').filter(|word| *word != "none").map(target).collect();
+        }
         "delete" => {
             world.touch_job();
             world.job.metadata.as_mut().unwrap().deletion_timestamp = Some(to_time(world.now));
@@ -371,4 +380,7 @@ fn a_pod_of_an_index_knows_it() {
     world.job.metadata.as_mut().unwrap().name = "x".repeat(60);
     let base = crate::job::template::name_base(&world.job, Some(1234));
     assert_eq!((base.len(), base.ends_with("x-1234-")), (58, true));
+    world.job.metadata.as_mut().unwrap().name = format!("{}.daily", "x".repeat(56));
+    let name = format!("{}abcde", crate::job::template::name_base(&world.job, None));
+    assert_eq!(api::names::dns_subdomain(&name), [""; 0], "it is cut after a dot");
 }

@@ -60,6 +60,7 @@ use api::time::{self, Instant};
 
 use crate::plan::{EventDraft, Plan};
 use crate::pod_view::PodView;
+use crate::rejected::Rejected;
 
 use fate::Pods;
 use scale::Predecessors;
@@ -86,8 +87,8 @@ pub struct Snapshot {
     pub parents: BTreeMap<String, Arc<Job>>,
     /// Another Job waits for this one and has not recorded its end.
     pub waited_for: bool,
-    /// The last group was refused because of a new Pod in it. So ended Pods are counted first, in a group without new ones.
-    pub create_refused: bool,
+    /// A Pod whose write was rejected is not released, so it is not counted either, and the Job does not finish without it.
+    pub rejected: Rejected,
 }
 
 /// Decides. Never fails: what can't be done is told in the Plan. `is_taken` tells whether a Pod of the Job's namespace has a name.

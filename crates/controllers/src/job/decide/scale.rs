@@ -25,7 +25,7 @@ pub(super) type Predecessors<'a> = BTreeMap<i32, Ended<'a>>;
 
 /// Deletes the Pods that were released while they ran.
 pub(super) fn delete_strays(turn: &mut Turn<'_>, pods: &Pods<'_>) {
-    for stray in &pods.strays {
+    for stray in writable(turn, pods.strays.iter().copied()) {
         if turn.room() == 0 {
             return turn.more();
         }
@@ -35,13 +35,15 @@ pub(super) fn delete_strays(turn: &mut Turn<'_>, pods: &Pods<'_>) {
 
 /// Counts ended Pods: each is released in the same group in which it enters the ledger. `reserved` writes are left for others.
 pub(super) fn count(turn: &mut Turn<'_>, pods: &mut Pods<'_>, reserved: usize) {
-    let room = turn.room().saturating_sub(reserved).min(pods.ended.len());
-    for ended in pods.ended.drain(..room) {
+    let (mut due, rejected): (Vec<_>, Vec<_>) = pods.ended.drain(..).partition(|ended| turn.may_write(ended.pod));
+    let room = turn.room().saturating_sub(reserved).min(due.len());
+    for ended in due.drain(..room) {
         turn.count(&ended);
     }
-    if !pods.ended.is_empty() {
+    if !due.is_empty() {
         turn.more();
     }
+    pods.ended.extend(rejected.into_iter().chain(due));
 }
 
 /// With a limit by index the last failed Pod of an index is held until the next one is made, which goes on with its numbers.
@@ -92,14 +94,16 @@ pub(super) fn create(
     if due.is_empty() {
         return;
     }
-    if turn.snapshot.create_refused && turn.has_writes() {
-        turn.why("new Pods were refused; counts without them first");
-        return turn.more();
+    if !turn.snapshot.rejected.allows_create(Pod::INFO) {
+        return turn.why("waits to retry the rejected Pods");
     }
     let dependencies = dependency::of(&turn.snapshot.job);
     let (mut random, mut bytes, mut names) = (turn.snapshot.seed, 0, HashSet::new());
     for (created, (index, _)) in due.iter().enumerate() {
         let before = index.and_then(|index| predecessors.remove(&index));
+        if before.as_ref().is_some_and(|before| !turn.may_write(before.pod)) {
+            continue;
+        }
         if turn.room() < 1 + usize::from(before.is_some()) || bytes > CREATED_BYTES_MAX {
             turn.why(format!("created {created} of {}", due.len()));
             return turn.more();
@@ -158,6 +162,7 @@ fn next_random(state: u64) -> u64 {
 
 /// Releases Pods without counting them. Then they are strays, to be deleted by the next look.
 pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
+    let surplus = writable(turn, surplus.iter().copied());
     for (released, pod) in surplus.iter().enumerate() {
         if turn.room() == 0 {
             turn.why(format!("released {released} of {}", surplus.len()));
@@ -173,7 +178,7 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
 
 /// Takes the finalizer from whatever still has it.
 pub(super) fn release_all(turn: &mut Turn<'_>, pods: &Pods<'_>) {
-    for pod in pods.ended.iter().map(|ended| ended.pod).chain(pods.active.iter().copied()) {
+    for pod in writable(turn, pods.ended.iter().map(|ended| ended.pod).chain(pods.active.iter().copied())) {
         if turn.room() == 0 {
             return turn.more();
         }
@@ -184,7 +189,7 @@ pub(super) fn release_all(turn: &mut Turn<'_>, pods: &Pods<'_>) {
 
 /// Releases the Pods that are being deleted and have not ended. So they never count, however they end.
 pub(super) fn release_leaving(turn: &mut Turn<'_>, pods: &Pods<'_>) {
-    for pod in pods.leaving.iter().filter(|pod| pod.is_tracked()) {
+    for pod in writable(turn, pods.leaving.iter().copied().filter(|pod| pod.is_tracked())) {
         if turn.room() == 0 {
             return turn.more();
         }
@@ -198,12 +203,17 @@ pub(super) fn prune(turn: &mut Turn<'_>) {
     let mut failed: Vec<&PodView> = turn.snapshot.failed.iter().map(|pod| &**pod).collect();
     failed.sort_by_key(|pod| (pod.finished, pod.created));
     let beyond = failed.len().saturating_sub(usize::try_from(keep).unwrap_or_default());
-    for pod in failed.into_iter().take(beyond) {
+    for pod in writable(turn, failed.into_iter().take(beyond)) {
         if turn.room() == 0 {
             return turn.more();
         }
         delete(turn, pod);
     }
+}
+
+/// Leaves out the Pods whose write was rejected.
+fn writable<'a>(turn: &Turn<'_>, pods: impl Iterator<Item = &'a PodView>) -> Vec<&'a PodView> {
+    pods.filter(|pod| turn.may_write(pod)).collect()
 }
 
 pub(super) fn release(turn: &mut Turn<'_>, pod: &PodView) {

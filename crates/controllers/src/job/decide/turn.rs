@@ -16,6 +16,7 @@ use super::ledger::Ledger;
 use super::scale;
 use crate::job::outputs;
 use crate::plan::{EventDraft, Plan, Write};
+use crate::pod_view::PodView;
 
 pub(super) struct Turn<'a> {
     pub snapshot: &'a Snapshot,
@@ -74,6 +75,11 @@ impl<'a> Turn<'a> {
     pub(super) fn room(&self) -> usize {
         // The Job's own write comes on top.
         self.snapshot.group_max - 1 - self.plan.writes.len()
+    }
+
+    /// Whether this group may write the Pod.
+    pub(super) fn may_write(&self, pod: &PodView) -> bool {
+        self.snapshot.rejected.allows(pod)
     }
 
     /// Some Pod is written already.
@@ -244,7 +250,10 @@ impl<'a> Turn<'a> {
         let why = state.condition(&self.status).cloned().unwrap_or_default();
         if state == JobState::Succeeding {
             self.set_condition(JobState::Complete.word(), true, &why.reason, &why.message);
-            self.status.completion_time = Some(to_time(self.snapshot.now));
+            // The API rejects a completion before the start, which a clock that was ahead may have written.
+            let now = self.snapshot.now;
+            self.status.completion_time =
+                Some(to_time(time::opt(&self.status.start_time).map_or(now, |at| at.max(now))));
             if self.spec.completions.is_some_and(|completions| self.status.succeeded > completions) {
                 let message = "Too many succeeded pods running after completion count reached";
                 self.warning("TooManySucceededPods", message);

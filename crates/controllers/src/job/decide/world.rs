@@ -18,6 +18,7 @@ use crate::job::decide::{Snapshot, decide};
 use crate::job::observe::{failed_by_job, pods_by_job};
 use crate::plan::Plan;
 use crate::pod_view::{Phase, PodView};
+use crate::rejected::Rejected;
 
 #[derive(Clone)]
 pub(super) struct World {
@@ -26,7 +27,7 @@ pub(super) struct World {
     pub pods: BTreeMap<String, PodView>,
     pub parents: BTreeMap<String, Arc<Job>>,
     pub waited_for: bool,
-    pub create_refused: bool,
+    pub rejected: Rejected,
     /// The names of all Pods that were ever created, in order.
     pub created: Vec<String>,
     revision: u64,
@@ -60,7 +61,7 @@ impl World {
             pods,
             parents,
             waited_for: false,
-            create_refused: false,
+            rejected: Rejected::default(),
             created: Vec::new(),
             revision: 1,
             seed: 0,
@@ -81,7 +82,7 @@ impl World {
             failed: pods(&|pod| !failed_by_job(pod).is_empty()),
             parents: self.parents.clone(),
             waited_for: self.waited_for,
-            create_refused: self.create_refused,
+            rejected: self.rejected.clone(),
         }
     }
 
