@@ -171,6 +171,18 @@ fn the_pods_of_a_lost_node_fail_after_grace_toleration_and_margin() {
 }
 
 #[test]
+fn only_a_simulated_node_can_shorten_the_wait() {
+    for (runtime, scale, wait) in [("simulated://1", "60", 6), ("process://1", "60", 360), ("simulated://1", "0", 360)]
+    {
+        let mut node = unknown(&UNREACHABLE);
+        node.metadata.as_mut().unwrap().annotations.insert("raftsman.io/simulate-time-scale".into(), scale.into());
+        node.status.as_mut().unwrap().node_info.get_or_insert_default().container_runtime_version = runtime.into();
+        let plan = decide(&snapshot(Some(node), 50, vec![pod("p", Some(300))]));
+        assert_eq!(written(&plan), [format!("again in {wait} s")], "{runtime} {scale}");
+    }
+}
+
+#[test]
 fn a_pod_is_given_up_only_if_the_store_knows_of_no_later_renewal() {
     let plan = decide(&lost(110, vec![pod("hasty", Some(0))]));
     let seen = ObjectMeta { name: "n1".into(), resource_version: "7".into(), ..Default::default() };

@@ -19,6 +19,8 @@ use super::decide::Snapshot;
 use crate::plan::{EventDraft, Plan, Precondition, Write};
 use crate::pod_view::PodView;
 
+/// An annotation of simulated nodes, for tests: a positive integer that divides the toleration and the safety margin.
+const TIME_SCALE: &str = "raftsman.io/simulate-time-scale";
 /// Pods that are dealt with in one group.
 const EVICTIONS_MAX: usize = 60;
 /// While most nodes are silent no Pod is given up; so soon we look again.
@@ -49,12 +51,23 @@ pub fn of_node(node: &Node, snapshot: &Snapshot) -> Plan {
     let why = format!("Node {} is unreachable", node.name());
     let lost_for = snapshot.silent_for.min(snapshot.trusted_for);
     let disruption = Disruption { reason: "DeletionByTaintManager".into(), message: why };
-    let mut plan =
-        give_up(snapshot, &disruption, lost_for, |pod| silence::lost_after(&pod.tolerations, snapshot.grace));
+    let (grace, scale) = (snapshot.grace, time_scale(node));
+    let mut plan = give_up(snapshot, &disruption, lost_for, |pod| {
+        silence::lost_after(&pod.tolerations, grace).map(|after| grace + (after - grace) / scale)
+    });
     if !plan.writes.is_empty() {
         plan.preconditions.push(unrenewed(snapshot));
     }
     plan
+}
+
+/// By how much the wait after the node's grace period is shortened. That wait lets a node kill its containers first, so only a
+/// simulated node, which has none, may shorten it.
+fn time_scale(node: &Node) -> u32 {
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    let is_simulated = info.is_some_and(|info| info.container_runtime_version.starts_with("simulated://"));
+    let scale = node.annotation(TIME_SCALE).filter(|_| is_simulated).and_then(|text| text.parse().ok());
+    scale.filter(|scale| *scale > 0).unwrap_or(1)
 }
 
 /// That the node's Lease is still the one from which the silence was counted. If the node has renewed it since, the store knows
