@@ -79,6 +79,8 @@ impl Decision<'_> {
                 None if !state.is_finished() && !job.is_deleting() && retry::known_as(job) != job.name() => {
                     self.status.active.push(object_reference(&**job));
                 }
+                // `cron run`, `cron backfill` and `kubectl create job --from` start Jobs that the CronJob does not list.
+                None if job.annotation(cron_run::INSTANTIATE).is_some() => {}
                 None if !state.is_finished() && !job.is_deleting() => {
                     let message = format!("Saw a job that the controller did not create or forgot: {}", job.name());
                     self.warn("UnexpectedJob", message);

@@ -38,6 +38,13 @@ pub fn by_hand(cron_job: &CronJob, name: String) -> Job {
     job(cron_job, name, (INSTANTIATE, "manual".to_owned()))
 }
 
+/// The Job for `at`, when somebody starts it after that time.
+pub fn backfilled(cron_job: &CronJob, schedule: &Schedule, at: Instant) -> Job {
+    let mut job = scheduled(cron_job, schedule, at);
+    job.metadata.get_or_insert_default().annotations.insert(INSTANTIATE.to_owned(), "manual".to_owned());
+    job
+}
+
 /// For which time of a schedule a Job was started.
 pub fn scheduled_time(job: &Job) -> Option<Instant> {
     job.annotation(SCHEDULED_TIMESTAMP).and_then(time::parse_rfc3339)

@@ -78,7 +78,7 @@ fn jobs(
             "these are more than {RUNS_MAX} runs; end before {beyond}, and go on from there with another backfill"
         )));
     }
-    let mut jobs: Vec<Job> = times.iter().map(|at| cron_run::scheduled(cron_job, schedule, *at)).collect();
+    let mut jobs: Vec<Job> = times.iter().map(|at| cron_run::backfilled(cron_job, schedule, *at)).collect();
     for later in (parallel..jobs.len()).rev() {
         let name = jobs[later - parallel].name().to_owned();
         let before = JobDependency { name, condition: "Finished".to_owned(), ..Default::default() };
