@@ -1,12 +1,14 @@
-//! Bearer tokens: a file of their hashes, read again when it has changed.
+//! Bearer tokens: a file of their hashes, read again when it has changed. While it cannot be read, none of its tokens is
+//! valid, because the change may have revoked one. Certificates and service account tokens still work.
 //!
 //! ```json
 //! {"tokens": [{"sha256": "9f86...", "user": "admin", "groups": ["system:masters"], "expires": "2027-01-01T00:00:00Z"}]}
 //! ```
 
 use std::collections::HashMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use parking_lot::Mutex;
@@ -18,12 +20,16 @@ use crate::context::Identity;
 
 /// The file's time is looked at no more often than this.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// A file that cannot be read is logged no more often than this.
+const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A tokens file that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenFileError {
     /// Missing or unreadable.
-    #[error("cannot read the tokens file {path}: {source}; `raftsman pki create` writes one")]
+    #[error(
+        "cannot read the tokens file {path}: {source}; it must exist and be readable by the user that runs the server"
+    )]
     Read {
         /// The file.
         path: PathBuf,
@@ -31,7 +37,7 @@ pub enum TokenFileError {
         source: std::io::Error,
     },
     /// Not of its form.
-    #[error("the tokens file {path} is damaged: {source}; write it anew by `raftsman token create`")]
+    #[error("the tokens file {path} is damaged: {source}; restore it, or remove it and run `raftsman token create`")]
     Parse {
         /// The file.
         path: PathBuf,
@@ -67,8 +73,10 @@ pub struct TokenFile {
 #[derive(Default)]
 struct State {
     entries: HashMap<String, Entry>,
-    modified: Option<SystemTime>,
+    /// The version that `entries` was read from; `None`: it could not be read.
+    version: Option<Version>,
     looked: Option<Instant>,
+    complained: Option<Instant>,
 }
 
 impl TokenFile {
@@ -78,7 +86,9 @@ impl TokenFile {
     /// [`TokenFileError`], which names the file.
     pub fn open(path: Option<&Path>) -> Result<Self, TokenFileError> {
         let state = match path {
-            Some(path) => State { entries: read(path)?, modified: modified(path), looked: Some(Instant::now()) },
+            Some(path) => {
+                State { version: version(path), entries: read(path)?, looked: Some(Instant::now()), complained: None }
+            }
             None => State::default(),
         };
         Ok(TokenFile { path: path.map(Path::to_path_buf), state: Mutex::new(state) })
@@ -97,26 +107,40 @@ impl TokenFile {
         Some(authenticated(entry.user.clone(), entry.uid.clone(), entry.groups.clone()))
     }
 
-    /// A damaged new version keeps the old one in force, with a line in the log.
     fn refresh(&self, state: &mut State) {
         let Some(path) = &self.path else { return };
         if state.looked.is_some_and(|looked| looked.elapsed() < LOOK_INTERVAL) {
             return;
         }
         state.looked = Some(Instant::now());
-        let modified = modified(path);
-        if modified == state.modified {
+        let version = version(path);
+        if version.is_some() && version == state.version {
             return;
         }
         match read(path) {
-            Ok(entries) => (state.entries, state.modified) = (entries, modified),
-            Err(error) => tracing::error!(%error, "the tokens in force stay those of before"),
+            Ok(entries) => {
+                (state.entries, state.version) = (entries, version);
+                if state.complained.take().is_some() {
+                    tracing::info!(path = %path.display(), "the tokens file can be read again");
+                }
+            }
+            Err(error) => {
+                (state.entries, state.version) = (HashMap::new(), None);
+                if state.complained.is_none_or(|at| at.elapsed() >= COMPLAINT_INTERVAL) {
+                    tracing::error!(%error, "all tokens of this file are rejected until it can be read");
+                    state.complained = state.looked;
+                }
+            }
         }
     }
 }
 
-fn modified(path: &Path) -> Option<SystemTime> {
-    std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok()
+/// Inode, size and ctime. Unlike the modification time, these also change with the owner and when the file is replaced.
+type Version = (u64, u64, i64, i64);
+
+fn version(path: &Path) -> Option<Version> {
+    let file = std::fs::metadata(path).ok()?;
+    Some((file.ino(), file.size(), file.ctime(), file.ctime_nsec()))
 }
 
 fn read(path: &Path) -> Result<HashMap<String, Entry>, TokenFileError> {

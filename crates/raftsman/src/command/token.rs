@@ -1,5 +1,6 @@
 //! `raftsman token`: bearer tokens of one member's folder. The API server sees a change within seconds.
 
+use std::fs::File;
 use std::path::PathBuf;
 
 use chrono::{TimeDelta, Utc};
@@ -62,6 +63,7 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
         TokenCommand::Create(args) => create(args),
         TokenCommand::List(member) => list(&member),
         TokenCommand::Revoke(args) => {
+            let _lock = lock(&args.member)?;
             if open(&args.member)?.revoke(&args.id)? {
                 return Ok(());
             }
@@ -73,6 +75,7 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
 fn create(args: CreateArgs) -> Result<(), Failure> {
     let expires = Utc::now() + TimeDelta::hours(args.hours.into());
     let token = token::draw(&args.user, &args.group, Some(expires), &args.note, &mut rand::rng());
+    let _lock = lock(&args.member)?;
     open(&args.member)?.add(&[token.entry])?;
     println!("{}", token.secret);
     Ok(())
@@ -93,7 +96,18 @@ fn list(member: &TokensOf) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Excludes other commands that change the file: a concurrent `create` would write a revoked token back.
+fn lock(member: &TokensOf) -> Result<File, Failure> {
+    let directory = directory(member)?;
+    let locked = File::open(&directory).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(|error| Failure::Failed(format!("cannot lock {}: {error}", directory.display())))
+}
+
 fn open(member: &TokensOf) -> Result<TokenFile, Failure> {
+    Ok(TokenFile::open(&directory(member)?.join("tokens.json"))?)
+}
+
+fn directory(member: &TokensOf) -> Result<PathBuf, Failure> {
     let folder = match &member.pki_dir {
         Some(folder) => folder.clone(),
         None => dev::default_data_dir()?.join("pki"),
@@ -104,5 +118,5 @@ fn open(member: &TokensOf) -> Result<TokenFile, Failure> {
             folder.display()
         )));
     }
-    Ok(TokenFile::open(&folder.join("tokens.json"))?)
+    Ok(folder)
 }

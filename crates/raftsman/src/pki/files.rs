@@ -1,13 +1,16 @@
 //! Writing credentials so that a crash leaves either the whole file or none.
 
-use std::fs;
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
+
+use nix::fcntl::OFlag;
+use nix::unistd::geteuid;
 
 use super::Error;
 
-/// Who may read a file.
+/// Who may read a new file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     /// Mode 0644: certificates.
@@ -16,27 +19,71 @@ pub enum Access {
     Owner,
 }
 
-/// Writes `contents` beside `path` and renames it there, so that no reader sees half of it.
+/// Replaces `path` atomically. An existing file keeps its owner and mode, and a new one gets the owner of its directory, so
+/// that a server that runs as its own user can still read what root has written.
 pub fn write(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
-    let failed = |source| Error::File { verb: "write", path: path.display().to_string(), source };
-    let mode = match access {
-        Access::Public => 0o644,
-        Access::Owner => 0o600,
-    };
+    let failed = |verb| move |source| Error::File { verb, path: path.display().to_string(), source };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let draft = path.with_file_name(format!(".{name}.new"));
     // A draft of an earlier crash may have another mode: it goes first.
     let _gone = fs::remove_file(&draft);
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&draft).map_err(failed)?;
-    file.write_all(contents.as_bytes()).map_err(failed)?;
-    file.sync_all().map_err(failed)?;
-    fs::rename(&draft, path).map_err(failed)
+    let mode = match access {
+        Access::Public if !path.exists() => 0o644,
+        _ => 0o600,
+    };
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft).map_err(failed("write"))?;
+    let owned = match fs::metadata(path) {
+        Ok(old) => set_owner(&file, &old).and_then(|()| file.set_permissions(old.permissions())),
+        Err(_) => inherit_owner(&file, path),
+    };
+    let written = owned.map_err(failed("keep the owner and mode of")).and_then(|()| {
+        let replaced = file.write_all(contents.as_bytes()).and_then(|()| file.sync_all());
+        replaced.and_then(|()| fs::rename(&draft, path)).map_err(failed("write"))
+    });
+    if written.is_err() {
+        let _gone = fs::remove_file(&draft);
+    }
+    written?;
+    // Otherwise a loss of power could bring a revoked token back.
+    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(failed("write"))
+}
+
+/// Creates a private directory within a PKI directory, with the owner of its parent.
+pub fn make_directory(path: &Path) -> Result<(), Error> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    make_private_folder(path)?;
+    // The parent's owner could have replaced it with a link by now.
+    let opened = File::options().read(true).custom_flags((OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits()).open(path);
+    let owned = opened.and_then(|directory| inherit_owner(&directory, path));
+    owned.map_err(|source| Error::File { verb: "create", path: path.display().to_string(), source })
+}
+
+/// Gives `file`, which is new at `path`, the owner of its directory. Only root can.
+fn inherit_owner(file: &File, path: &Path) -> io::Result<()> {
+    match geteuid().is_root() {
+        true => set_owner(file, &fs::metadata(parent(path))?),
+        false => Ok(()),
+    }
+}
+
+fn set_owner(file: &File, like: &fs::Metadata) -> io::Result<()> {
+    let own = file.metadata()?;
+    match (own.uid(), own.gid()) == (like.uid(), like.gid()) {
+        true => Ok(()),
+        false => fchown(file, Some(like.uid()), Some(like.gid())),
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Reads a text file; an absent one is told with what makes it.
 pub fn read(path: &Path) -> Result<String, Error> {
     fs::read_to_string(path).map_err(|source| match source.kind() {
-        std::io::ErrorKind::NotFound => Error::Missing { path: path.display().to_string() },
+        io::ErrorKind::NotFound => Error::Missing { path: path.display().to_string() },
         _ => Error::File { verb: "read", path: path.display().to_string(), source },
     })
 }

@@ -72,7 +72,7 @@ pub fn write(
     server: &str,
     now: DateTime<Utc>,
 ) -> Result<(), Error> {
-    files::make_private_folder(files.folder())?;
+    files::make_directory(files.folder())?;
     let public = |file: &str, text: &str| files::write(&files.path(file), text, Access::Public);
     let secret = |file: &str, text: &str| files::write(&files.path(file), text, Access::Owner);
     public("ca.crt", shared.api.certificate())?;
