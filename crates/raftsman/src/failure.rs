@@ -24,6 +24,14 @@ impl Failure {
         Failure::Failed(error.to_string())
     }
 
+    /// A connection to `server` ("API server", "store") failed with this error.
+    pub fn unreachable(error: &str, server: &str) -> Failure {
+        Failure::Unreachable(match certificate_problem(error) {
+            Some(problem) => format!("{error}; {problem}"),
+            None => format!("{error}; is the {server} running?"),
+        })
+    }
+
     /// Prints the report and turns into the process's exit code.
     pub fn exit(self) -> ExitCode {
         let (code, message) = match self {
@@ -54,6 +62,34 @@ impl Display for Failure {
             | Failure::Denied(message) => f.write_str(message),
         }
     }
+}
+
+/// Explains a TLS error. It goes by rustls' text, because HTTP/2 passes on only the text of an error.
+fn certificate_problem(error: &str) -> Option<&'static str> {
+    const SERVER: &str = "invalid peer certificate";
+    const CLIENT: &str = "received fatal alert";
+    const OTHER_CA: &str =
+        "the server's certificate is not signed by the CA that this client trusts: use the credentials of this cluster";
+    const NOT_SIGNED: &str =
+        "the client certificate is not signed by the server's CA: use the credentials of this cluster";
+    const PROBLEMS: [(&str, &str, &str); 10] = [
+        (SERVER, "not valid for name", "the server's certificate does not include this address: use one that it names"),
+        (SERVER, "expired", "the server's certificate has expired: renew it, or correct this host's clock"),
+        (SERVER, "not valid yet", "the server's certificate is not valid yet: check the clocks"),
+        (SERVER, "UnknownIssuer", OTHER_CA),
+        (SERVER, "BadSignature", OTHER_CA),
+        (SERVER, "", "the server's certificate is invalid"),
+        (
+            CLIENT,
+            "CertificateExpired",
+            "the client certificate has expired or is not valid yet: renew it, or check the clocks",
+        ),
+        (CLIENT, "UnknownCA", NOT_SIGNED),
+        (CLIENT, "DecryptError", NOT_SIGNED),
+        (CLIENT, "Certificate", "the server has rejected the client certificate"),
+    ];
+    let found = PROBLEMS.iter().find(|(side, detail, _)| error.contains(side) && error.contains(detail));
+    found.map(|(_, _, problem)| *problem)
 }
 
 /// `println!` panics when nobody reads on, as after `raftsman job list | head -1`. That is no fault, so nothing is said of it.

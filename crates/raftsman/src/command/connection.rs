@@ -84,7 +84,7 @@ impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Failure {
         let text = error.to_string();
         match () {
-            () if error.is_unreachable() => Failure::Unreachable(format!("{text}; is the API server running?")),
+            () if error.is_unreachable() => Failure::unreachable(&text, "API server"),
             () if error.is_unauthorized() => Failure::Denied(text),
             () => Failure::Failed(text),
         }

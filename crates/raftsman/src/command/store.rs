@@ -51,9 +51,7 @@ impl StoreConnection {
         let tls = if secure { Some(self.tls()?) } else { None };
         match connect_first(&endpoints, tls.as_ref()).await {
             Ok(channel) => Ok(StoreSession { channel, tls }),
-            Err(Failure::Unreachable(why)) => {
-                Err(Failure::Unreachable(format!("{why} (--store-endpoints); is the store running?")))
-            }
+            Err(Failure::Unreachable(why)) => Err(Failure::unreachable(&format!("{why} (--store-endpoints)"), "store")),
             Err(failure) => Err(failure),
         }
     }
