@@ -57,7 +57,7 @@ impl Error {
     }
 
     /// Another server may be able to answer: this one could not be reached, or can't reach the store.
-    pub(crate) fn is_servers_fault(&self) -> bool {
+    pub fn is_servers_fault(&self) -> bool {
         match self {
             Error::Transport { status, .. } => {
                 matches!(status.code(), Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled)

@@ -2,26 +2,31 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::job_state::JobState;
 use api::meta::Object;
 use bytes::Bytes;
+use chrono::Utc;
 use clap::Args;
 use client::{Client, ListOptions};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use proto::batch_v1::Job;
 use proto::core_v1::{Container, Pod, PodSpec};
+use proto::meta_v1::Time;
 use proto::raftsman_v1::OutputRequest;
 
 use super::Target;
+use super::log_cursor::Cursor;
 use super::progress::Progress;
 use crate::command::connection::Session;
 use crate::failure::Failure;
 
 /// How often `--follow` looks for new Pods.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How long `--follow` retries while no server answers, or none reaches the Pod's node.
+const OUTAGE_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub struct LogsArgs {
@@ -92,31 +97,103 @@ async fn follow(session: &Session, args: &LogsArgs, job: &Job) -> Result<(), Fai
     let prefix = args.prefix || Progress::of(job).wanted > 1;
     let mut followed = BTreeSet::new();
     let mut reading = FuturesUnordered::new();
+    let (mut outage, mut incomplete) = (Outage::default(), 0);
     loop {
         // The order matters: a Pod that is listed after its Job has finished cannot be missed.
-        let job: Job = session.client.get(&session.namespace, &args.target.name).await?;
-        for pod in pods(session, args).await? {
+        let listed = async {
+            let job: Job = session.client.get(&session.namespace, &args.target.name).await?;
+            Ok((JobState::of(&job).is_finished(), pods(session, args).await?))
+        };
+        let (finished, pods) = match listed.await {
+            Ok(listed) => {
+                outage.end();
+                listed
+            }
+            Err(error) if outage.tolerates(&error) => (false, Vec::new()),
+            Err(error) => return Err(error.into()),
+        };
+        for pod in pods {
             if phase(&pod) == "Pending" || !followed.insert(pod.uid().to_owned()) {
                 continue;
             }
             for request in requests(&pod, args) {
-                let mut printer = Printer::new(pod.name(), prefix);
-                let client = session.client.clone();
-                reading.push(async move { read(&client, request, &mut printer).await });
+                reading.push(follow_container(&session.client, request, Printer::new(pod.name(), prefix)));
             }
         }
-        if reading.is_empty() && JobState::of(&job).is_finished() {
-            return Ok(());
+        if reading.is_empty() && finished {
+            return match incomplete {
+                0 => Ok(()),
+                count => Err(Failure::Failed(format!("the logs of {count} container(s) are incomplete"))),
+            };
         }
         tokio::select! {
-            Some(ended) = reading.next() => ended?,
+            Some(is_whole) = reading.next() => incomplete += usize::from(!is_whole?),
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }
 }
 
+/// Since when requests have been failing in a way that another server, or a later attempt, may cure.
+#[derive(Default)]
+struct Outage(Option<Instant>);
+
+impl Outage {
+    fn tolerates(&mut self, error: &client::Error) -> bool {
+        (error.is_unreachable() || error.is_servers_fault())
+            && self.0.get_or_insert_with(Instant::now).elapsed() < OUTAGE_MAX
+    }
+
+    fn end(&mut self) {
+        self.0 = None;
+    }
+}
+
+/// Follows one container, at another server if its own fails. Returns false if a part of its log is missing.
+async fn follow_container(client: &Client, mut request: OutputRequest, mut printer: Printer) -> Result<bool, Failure> {
+    let mut cursor = Cursor::new(std::mem::replace(&mut request.timestamps, true));
+    let (mut outage, mut first_opened) = (Outage::default(), None);
+    let error = loop {
+        cursor.rewind();
+        let attempt = Utc::now();
+        let error = match client.read_output(request.clone()).await {
+            Err(error) => Some(error),
+            Ok(mut output) => {
+                first_opened.get_or_insert(attempt);
+                outage.end();
+                loop {
+                    match output.next().await {
+                        Ok(Some(bytes)) => printer.print(&cursor.feed(&bytes).into())?,
+                        end => break end.err(),
+                    }
+                }
+            }
+        };
+        match error {
+            Some(error) if outage.tolerates(&error) => tokio::time::sleep(LOOK_EVERY).await,
+            error => break error,
+        }
+        // --tail would skip what was written during the outage.
+        if let Some(at) = first_opened
+            && request.tail_lines.take() == Some(0)
+            && cursor.is_at_start()
+        {
+            let nanos = i32::try_from(at.timestamp_subsec_nanos()).ok();
+            request.since_time = Some(Time { nanos, ..api::time::to_time(at) });
+        }
+    };
+    printer.end()?;
+    if let Some(error) = error {
+        let is_whole = cursor.is_at_start() && !error.is_servers_fault();
+        return unread(error).map(|()| is_whole);
+    }
+    if cursor.has_gap() {
+        eprintln!("raftsman: lines of pod/{} may be missing: its log was rotated or restarted", request.pod);
+    }
+    Ok(!cursor.has_gap())
+}
+
 /// The Job's Pods, oldest first.
-async fn pods(session: &Session, args: &LogsArgs) -> Result<Vec<Pod>, Failure> {
+async fn pods(session: &Session, args: &LogsArgs) -> Result<Vec<Pod>, client::Error> {
     let options = ListOptions {
         namespace: session.namespace.clone(),
         label_selector: format!("batch.kubernetes.io/job-name={}", args.target.name),

@@ -9,6 +9,7 @@ use crate::failure::Failure;
 
 pub mod graph;
 pub mod list;
+mod log_cursor;
 pub mod logs;
 pub mod manifest;
 pub mod progress;
