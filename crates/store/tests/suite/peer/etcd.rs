@@ -1,6 +1,6 @@
 //! A real etcd in a process of its own.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -18,21 +18,11 @@ impl Drop for Etcd {
     }
 }
 
-fn binary() -> Option<PathBuf> {
-    let home = std::env::var_os("HOME").map(PathBuf::from)?;
-    let peers = std::env::var_os("RAFTSMAN_PEERS").map_or(home.join(".cache/raftsman/peers"), PathBuf::from);
-    Some(peers.join("etcd")).filter(|path| path.exists())
-}
-
-/// Starts one on `dir`, or says that there is none to start.
-pub async fn start(dir: &Path) -> Option<(Etcd, std::net::SocketAddr, Channel)> {
-    let Some(binary) = binary() else {
-        eprintln!("passed over: no etcd under $RAFTSMAN_PEERS; `make peers` builds it");
-        return None;
-    };
+/// Starts one on `dir`.
+pub async fn start(dir: &Path) -> (Etcd, std::net::SocketAddr, Channel) {
     let address = format!("127.0.0.1:{}", free_port());
     let (client, peer) = (format!("http://{address}"), format!("http://127.0.0.1:{}", free_port()));
-    let mut command = Command::new(binary);
+    let mut command = Command::new(tests::peers::peer("etcd"));
     command.args(["--name", "a", "--log-level", "error"]).arg("--data-dir").arg(dir);
     command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
     command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
@@ -47,7 +37,7 @@ pub async fn start(dir: &Path) -> Option<(Etcd, std::net::SocketAddr, Channel)> 
                 .await
                 .is_ok()
         {
-            return Some((etcd, address.parse().unwrap(), channel));
+            return (etcd, address.parse().unwrap(), channel);
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -1,7 +1,7 @@
 //! The same requests to our store and to a real etcd: the same answers and errors, to the word, but for what
 //! `accepted.rs` lists.
 //!
-//! etcd's binary is `$RAFTSMAN_PEERS/etcd` (`make peers`); without it the tests say so and pass over.
+//! etcd's binary is `$RAFTSMAN_PEERS/etcd` (`make peers`); without it the tests fail.
 //! `RAFTSMAN_SEED=n` plays one random script again, `RAFTSMAN_SCRIPTS=n` plays so many, from that seed on.
 
 mod accepted;
@@ -34,12 +34,12 @@ struct Pair {
     _folder: tempfile::TempDir,
 }
 
-async fn pair() -> Option<Pair> {
+async fn pair() -> Pair {
     let folder = tempfile::tempdir().unwrap();
-    let (process, address, channel) = etcd::start(&folder.path().join("etcd")).await?;
+    let (process, address, channel) = etcd::start(&folder.path().join("etcd")).await;
     let running = crate::harness::start(&folder.path().join("ours")).await;
     let ours = Peer::new(running.channel.clone(), running.address).await;
-    Some(Pair { etcd: Peer::new(channel, address).await, ours, _etcd: process, running, _folder: folder })
+    Pair { etcd: Peer::new(channel, address).await, ours, _etcd: process, running, _folder: folder }
 }
 
 /// Plays a script on both, and panics with every difference that is not accepted. Notes which accepted ones were met.
@@ -92,7 +92,7 @@ fn cut(text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_is_answered_as_by_etcd() {
-    let Some(pair) = pair().await else { return };
+    let pair = pair().await;
     let mut met = vec![false; accepted::ACCEPTED.len()];
     let acts: Vec<Act> = script::all().into_iter().map(Act::Ask).collect();
     assert!(acts.len() > 500, "several hundred calls, not {}", acts.len());
@@ -111,7 +111,7 @@ async fn random_scripts_are_answered_as_by_etcd() {
     let first = first.unwrap_or_default();
     let mut failed = Vec::new();
     for seed in first..first + scripts {
-        let Some(pair) = pair().await else { return };
+        let pair = pair().await;
         let acts = random::script(seed, SCRIPT_LEN);
         let differences = differences(&pair, &acts, &mut vec![false; accepted::ACCEPTED.len()]).await;
         if !differences.is_empty() {
@@ -126,7 +126,7 @@ async fn random_scripts_are_answered_as_by_etcd() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_are_told_what_etcd_tells() {
-    let Some(pair) = pair().await else { return };
+    let pair = pair().await;
     compare(&pair, &script::watches::script(), &mut vec![false; accepted::ACCEPTED.len()], "watches").await;
     pair.running.stop().await.unwrap();
 }
@@ -149,7 +149,7 @@ async fn http(peer: &Peer, method: &str, path: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_http_is_answered_as_by_etcd() {
-    let Some(pair) = pair().await else { return };
+    let pair = pair().await;
     let paths = [
         "/version",
         "/health",
@@ -184,7 +184,7 @@ async fn plain_http_is_answered_as_by_etcd() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_that_are_none_are_refused_as_by_etcd() {
-    let Some(pair) = pair().await else { return };
+    let pair = pair().await;
     let (want, have) = tokio::join!(wire::transcript(&pair.etcd), wire::transcript(&pair.ours));
     for (want, have) in want.iter().zip(&have) {
         assert_eq!(want, have);
@@ -194,7 +194,7 @@ async fn calls_that_are_none_are_refused_as_by_etcd() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn json_is_answered_as_by_etcd() {
-    let Some(pair) = pair().await else { return };
+    let pair = pair().await;
     let mut differences = Vec::new();
     for (method, path, body) in gateway::script() {
         let (want, have) =
@@ -209,7 +209,7 @@ async fn json_is_answered_as_by_etcd() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_for_locks_and_leadership_is_as_on_etcd() {
-    let Some(pair) = pair().await else { return };
+    let pair = pair().await;
     let (want, have) = tokio::join!(waiting::transcript(&pair.etcd), waiting::transcript(&pair.ours));
     for (want, have) in want.iter().zip(&have) {
         assert_eq!(want, have);
