@@ -27,6 +27,23 @@ pub use raftsman::v1 as raftsman_v1;
 /// The header in which an answer says the time, in microseconds since 1970. Members of the store and API servers have it.
 pub const TIME_HEADER: &str = "raftsman-time";
 
+/// The highest cluster version that this release supports. Release 0.1 supports version 1.
+///
+/// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`.
+pub const CLUSTER_VERSION: u32 = 2;
+
+/// Response header of the store's `MemberList` and `Status`: the cluster version in effect. Release 0.1 sends none.
+pub const CLUSTER_VERSION_HEADER: &str = "raftsman-cluster-version";
+
+/// Response header of the store's `Status`: the member's release. Release 0.1 sends none.
+pub const RELEASE_HEADER: &str = "raftsman-release";
+
+/// Request header of the store's `Txn` and `LeaseGrant`: apply the write even while an alarm is raised. etcd ignores it.
+pub const ESSENTIAL_HEADER: &str = "raftsman-essential";
+
+/// The alarm of a member whose disk is nearly full, as `Status` lists it among its errors. It is local to that member.
+pub const LOW_DISK_ALARM: &str = "LOWDISK";
+
 /// All of `proto/` as an encoded FileDescriptorSet, comments included; what server reflection serves.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 

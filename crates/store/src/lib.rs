@@ -3,6 +3,7 @@
 //! [`run`] is the whole of it for a caller: a directory, a listener, and a future that stops it. Everything else
 //! is reached by etcd's gRPC services on that listener.
 
+mod alarms;
 mod auto_compaction;
 pub mod backup;
 mod duration;
@@ -13,6 +14,7 @@ mod keys;
 mod lease_clock;
 mod machine;
 mod marker;
+mod marker_file;
 mod members;
 mod metrics;
 mod peers;
@@ -21,6 +23,7 @@ mod raft;
 mod renewals;
 mod server;
 mod services;
+mod timing;
 mod tls;
 mod watch;
 
@@ -29,5 +32,7 @@ pub use duration::parse_duration;
 pub use error::Error;
 pub use metrics::SharedRegistry;
 pub use peers::{Join, Peers};
+pub use quota::{is_disk_full, make_room};
 pub use server::{Config, Ready, run};
+pub use timing::Timing;
 pub use tls::{PeerTls, Tls};

@@ -1,33 +1,32 @@
-//! Space: before the database outgrows its quota, or its disk is full, growth is refused by a replicated alarm, so
-//! that every member refuses from the same entry of the log on. Deletions and compactions go on; an operator disarms the
-//! alarm.
+//! A member's space: the size of its state against the quota, and the free space on its disk. [`crate::alarms`] acts on it.
 //!
-//! A member keeps a ballast file. When the disk is all but full although nothing grows any more (others fill it), the
-//! ballast goes, and the log can still take the deletions and compactions that make room.
+//! A member keeps a ballast file. When the disk is all but full, the ballast goes, and the log can still take the writes
+//! that keep the cluster alive and the deletions that make room.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType};
-use proto::raftsman_store_v1::command::Action;
 
-use crate::services::Context;
+use crate::error::Error;
 
 /// Bytes that the state may take where nothing else is said; etcd's default.
 pub const QUOTA_BYTES: i64 = 2 << 30;
-/// How often the sizes are looked at.
-const INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of the ballast: a log's worth of deletions, and a flush.
 const BALLAST_BYTES: u64 = 64 << 20;
 /// The disk is short of space below this share of it ...
 const SHORT_PERCENT: u64 = 5;
 /// ... but not while this many quotas are free, more than the store can ever take.
 const ENOUGH_QUOTAS: u64 = 4;
+/// An alarm clears only when its measure is this many percent inside the limit, so that it does not flap.
+const HYSTERESIS_PERCENT: u64 = 5;
+/// With less free space a member does not reopen its databases after a failed write.
+const REOPEN_BYTES: u64 = 16 << 20;
+/// A disk with fewer free inodes counts as full.
+const INODES_MIN: u64 = 64;
 
 /// A disk and what the store takes of it, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,46 +34,45 @@ struct Space {
     total: u64,
     free: u64,
     ballast: u64,
+    /// Of `free`, what is free only because the ballast was released.
+    released: u64,
 }
 
-/// What is to be done about space.
+/// What is to be done about the disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Decision {
-    /// Why growth must end, if it must.
-    alarm: Option<String>,
+    /// Whether it is nearly full.
+    low: bool,
     /// Whether the ballast is to be there; `None`: as it is.
     ballast: Option<bool>,
 }
 
-fn decide(state_bytes: u64, quota: u64, space: Space) -> Decision {
+fn decide(quota: u64, space: Space, was_low: bool) -> Decision {
     let short = (space.total / 100 * SHORT_PERCENT).min(quota.saturating_mul(ENOUGH_QUOTAS));
-    let alarm = if state_bytes >= quota {
-        Some(format!("the state has {state_bytes} bytes, its quota is {quota}"))
-    } else if space.free < short {
-        Some(format!("{} bytes of its disk are free, less than {short}", space.free))
-    } else {
-        None
-    };
+    let low =
+        space.free.saturating_sub(space.released) < short + if was_low { short / 100 * HYSTERESIS_PERCENT } else { 0 };
     let ballast = match space.ballast {
         0 => (space.free > short.saturating_add(2 * BALLAST_BYTES)).then_some(true),
         // What is left is not even another ballast: give this one up while it still helps.
         _ => (space.free < BALLAST_BYTES.min(short / 2)).then_some(false),
     };
-    Decision { alarm, ballast }
+    Decision { low, ballast }
 }
 
-/// Looks after the space of a member for as long as it is polled.
+/// The space of one member.
 pub struct Quota {
     bytes: u64,
     ballast: PathBuf,
     dir: PathBuf,
+    low: AtomicBool,
+    released: AtomicBool,
 }
 
 impl Quota {
     /// A quota of `bytes` (0 or less: the default) for the store in `dir`.
     pub fn new(bytes: i64, dir: &Path) -> Self {
         let bytes = if bytes > 0 { bytes } else { QUOTA_BYTES } as u64;
-        Self { bytes, ballast: dir.join("ballast"), dir: dir.to_owned() }
+        Self { bytes, ballast: dir.join("ballast"), dir: dir.to_owned(), low: false.into(), released: false.into() }
     }
 
     /// The quota in bytes.
@@ -86,10 +84,15 @@ impl Quota {
         let disk = statvfs(&self.dir)?;
         let ballast = fs::metadata(&self.ballast).map_or(0, |file| file.len());
         let unit = disk.fragment_size();
-        Ok(Space { total: disk.blocks() * unit, free: disk.blocks_available() * unit, ballast })
+        // File systems that allocate inodes on demand report none at all.
+        let has_inodes = disk.files() == 0 || disk.files_available() >= INODES_MIN;
+        let free = if has_inodes { disk.blocks_available() * unit } else { 0 };
+        let released = if self.released.load(Ordering::Relaxed) { BALLAST_BYTES } else { 0 };
+        Ok(Space { total: disk.blocks() * unit, free, ballast, released })
     }
 
     fn weigh(&self, wanted: bool) -> io::Result<()> {
+        self.released.store(!wanted, Ordering::Relaxed);
         if !wanted {
             tracing::error!(
                 "{} is all but full; the ballast is given up, so that data can be deleted",
@@ -106,38 +109,49 @@ impl Quota {
         Ok(())
     }
 
-    fn look(&self, state_bytes: u64) -> io::Result<Option<String>> {
-        let decision = decide(state_bytes, self.bytes, self.space()?);
-        if let Some(wanted) = decision.ballast {
-            self.weigh(wanted)?;
-        }
-        Ok(decision.alarm)
+    /// Whether a state of this size needs the alarm; `alarmed` says that it is raised already.
+    pub fn is_exceeded(&self, state_bytes: u64, alarmed: bool) -> bool {
+        state_bytes >= self.bytes - if alarmed { self.bytes / 100 * HYSTERESIS_PERCENT } else { 0 }
     }
 
-    /// Raises the alarm whenever it must be; ends only with the store.
-    pub async fn watch(&self, context: &Context) {
-        loop {
-            tokio::time::sleep(INTERVAL).await;
-            let view = context.view.clone();
-            let Ok((total, _)) = tokio::task::spawn_blocking(move || view.disk().sizes()).await else { return };
-            let reason = match self.look(total.max(0) as u64) {
-                Ok(reason) => reason,
-                Err(error) => {
-                    tracing::warn!("the space of {} can't be told: {error}", self.dir.display());
-                    continue;
-                }
-            };
-            let member_id = context.node.id();
-            let raised = context.view.shared().group.read().alarms.contains(&(member_id, AlarmType::Nospace as i32));
-            let Some(reason) = reason.filter(|_| !raised) else { continue };
-            let alarm =
-                AlarmRequest { action: AlarmAction::Activate as i32, member_id, alarm: AlarmType::Nospace as i32 };
-            match context.node.propose(Action::Alarm(alarm)).await {
-                Ok(_) => tracing::error!("{reason}: the store refuses to grow until the alarm is disarmed"),
-                Err(error) => tracing::warn!("the space alarm can't be raised: {error}"),
-            }
-        }
+    /// Whether the disk was nearly full at the last [`Self::check_disk`].
+    pub fn is_low(&self) -> bool {
+        self.low.load(Ordering::Relaxed)
     }
+
+    /// Measures the disk, and creates or releases the ballast.
+    pub fn check_disk(&self) -> io::Result<()> {
+        let space = self.space()?;
+        let decision = decide(self.bytes, space, self.is_low());
+        let (dir, mib) = (self.dir.display(), space.free >> 20);
+        match (self.low.swap(decision.low, Ordering::Relaxed), decision.low) {
+            (false, true) => {
+                tracing::error!("alarm LOWDISK: only {mib} MiB are free on the disk of {dir}; free some space")
+            }
+            (true, false) => tracing::info!("alarm LOWDISK has cleared: {mib} MiB are free on the disk of {dir}"),
+            _ => {}
+        }
+        decision.ballast.map_or(Ok(()), |wanted| self.weigh(wanted))
+    }
+}
+
+/// Whether the store in `dir` ended with `error` because its disk is full. Then it can run again once [`make_room`] holds.
+pub fn is_disk_full(error: &Error, dir: &Path) -> bool {
+    // RocksDB and openraft pass the system's error on as text only.
+    let text = error.to_string();
+    let reported = ["No space left on device", "Disk quota exceeded"].iter().any(|cause| text.contains(cause));
+    let is_full = || Quota::new(0, dir).space().is_ok_and(|space| space.free < 1 << 20);
+    reported || (matches!(error, Error::Stopped(_)) && is_full())
+}
+
+/// Releases the ballast of the stopped store in `dir` if the space is needed. Returns whether there is room to start it.
+pub fn make_room(dir: &Path) -> bool {
+    // The first start may have failed before it created the directory.
+    let Some(existing) = dir.ancestors().find(|path| path.exists()) else { return true };
+    let quota = Quota { dir: existing.to_owned(), ..Quota::new(0, dir) };
+    // If the disk cannot be measured, the start reports why.
+    let has_room = || quota.space().map_or(true, |space| space.free >= REOPEN_BYTES);
+    has_room() || (quota.ballast.exists() && quota.weigh(false).is_ok() && has_room())
 }
 
 #[cfg(test)]
@@ -147,30 +161,38 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     fn space(total: u64, free: u64, ballast: u64) -> Space {
-        Space { total, free, ballast }
+        Space { total, free, ballast, released: 0 }
     }
 
     #[test]
     fn the_quota_and_a_twentieth_of_the_disk_are_kept() {
-        let roomy = space(100 * GIB, 50 * GIB, BALLAST_BYTES);
-        assert_eq!(decide(GIB, 2 * GIB, roomy), Decision::default());
-        assert!(decide(2 * GIB, 2 * GIB, roomy).alarm.unwrap().contains("quota"));
-        assert!(decide(0, 2 * GIB, space(100 * GIB, 5 * GIB, 1)).alarm.is_none());
-        assert!(decide(0, 2 * GIB, space(100 * GIB, 4 * GIB, 1)).alarm.unwrap().contains("free"));
+        let quota = Quota::new(2 * GIB as i64, Path::new("/"));
+        assert!(!quota.is_exceeded(2 * GIB - 1, false) && quota.is_exceeded(2 * GIB, false));
+        let low = |total, free| decide(2 * GIB, space(total * GIB, free * GIB, 1), false).low;
+        assert!(!low(100, 5) && low(100, 4));
         // A twentieth of a large disk is more than the store could ever take.
-        assert_eq!(decide(0, 2 * GIB, space(4000 * GIB, 9 * GIB, 1)).alarm, None);
-        assert!(decide(0, 2 * GIB, space(4000 * GIB, 7 * GIB, 1)).alarm.is_some());
+        assert!(!low(4000, 9) && low(4000, 7));
+    }
+
+    #[test]
+    fn an_alarm_clears_only_well_inside_the_limit() {
+        let quota = Quota::new(1000, Path::new("/"));
+        assert!(quota.is_exceeded(950, true) && !quota.is_exceeded(949, true));
+        let still_low = |free| decide(2 * GIB, space(100 * GIB, free, 1), true).low;
+        assert!(still_low(5 * GIB) && !still_low(6 * GIB));
+        let full = Space { released: BALLAST_BYTES, ..space(GIB / 2, BALLAST_BYTES, 0) };
+        assert!(decide(2 * GIB, full, true).low, "releasing the ballast does not clear it");
     }
 
     #[test]
     fn the_ballast_goes_last_and_comes_back_when_there_is_room() {
         let disk = 100 * GIB;
-        assert_eq!(decide(0, 2 * GIB, space(disk, 50 * GIB, 0)).ballast, Some(true));
-        assert_eq!(decide(0, 2 * GIB, space(disk, 50 * GIB, BALLAST_BYTES)).ballast, None);
-        assert_eq!(decide(0, 2 * GIB, space(disk, 4 * GIB, 0)).ballast, None);
-        assert_eq!(decide(0, 2 * GIB, space(disk, GIB, BALLAST_BYTES)).ballast, None);
-        assert_eq!(decide(0, 2 * GIB, space(disk, BALLAST_BYTES - 1, BALLAST_BYTES)).ballast, Some(false));
-        assert_eq!(decide(0, 2 * GIB, space(GIB / 4, GIB / 8, 0)).ballast, None);
+        assert_eq!(decide(2 * GIB, space(disk, 50 * GIB, 0), false).ballast, Some(true));
+        assert_eq!(decide(2 * GIB, space(disk, 50 * GIB, BALLAST_BYTES), false).ballast, None);
+        assert_eq!(decide(2 * GIB, space(disk, 4 * GIB, 0), false).ballast, None);
+        assert_eq!(decide(2 * GIB, space(disk, GIB, BALLAST_BYTES), false).ballast, None);
+        assert_eq!(decide(2 * GIB, space(disk, BALLAST_BYTES - 1, BALLAST_BYTES), false).ballast, Some(false));
+        assert_eq!(decide(2 * GIB, space(GIB / 4, GIB / 8, 0), false).ballast, None);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use tokio::sync::{oneshot, watch as signal};
 use transport::Line;
 use transport::listener::{self, Encryption};
 
+use crate::alarms;
 use crate::auto_compaction::{self, AutoCompaction};
 use crate::error::Error;
 use crate::failpoint;
@@ -20,7 +21,8 @@ use crate::integrity;
 use crate::lease_clock::LeaseClock;
 use crate::machine::{Machine, View};
 use crate::marker::Marker;
-use crate::members::{self, Introduction, departure, tend};
+use crate::marker_file::MarkerFile;
+use crate::members::{self, Introduction, departure, probe, tend, version};
 use crate::metrics::{Gauges, Metrics, SharedRegistry};
 use crate::peers::{PeerPort, Peers};
 use crate::quota::Quota;
@@ -29,11 +31,10 @@ use crate::raft::state::{Cached, Handle, Pruner, RocksDisk, SnapshotDir, StateDi
 use crate::raft::{Identity, Links, Node, NodeConfig, Pending, Unanswered};
 use crate::renewals::Renewals;
 use crate::services::{self, Context};
+use crate::timing::Timing;
 use crate::tls::{self, Tls};
 use crate::watch::{self, Hub};
 
-/// Version of the behaviour that all members have in common.
-const CLUSTER_VERSION: u32 = 1;
 /// How long a member that is alone may take to lead and to announce itself. One of several waits for the others.
 const START_MAX: Duration = Duration::from_secs(30);
 
@@ -55,6 +56,10 @@ pub struct Config {
     /// Entries of the log between two snapshots; 0 is the default of 50,000. Members that lag further behind get a
     /// snapshot.
     pub snapshot_entries: u64,
+    /// Raft's timing.
+    pub timing: Timing,
+    /// Keeps the cluster version at or below this; `None` is the highest that this release supports.
+    pub max_cluster_version: Option<u32>,
     /// What history is forgotten by itself.
     pub auto_compaction: Option<AutoCompaction>,
     /// How often a watch that asked for it is told that it is level while nothing happens; zero is etcd's default of
@@ -101,7 +106,7 @@ pub async fn run(
     let peers = config.peers.take();
     let (accepting, calling) = peers.as_ref().map(peer_tls).transpose()?.flatten().unzip();
     let shutdown = shutdown.shared();
-    let mut introduction = introduce(&config, peers.as_ref(), Arc::new(Links::new(calling)));
+    let mut introduction = introduce(&config, peers.as_ref(), Arc::new(Links::new(calling).with_timing(config.timing)));
     let marker = tokio::select! {
         marker = members::arrive(&config.data_dir, &mut introduction) => marker?,
         () = shutdown.clone() => return Ok(()),
@@ -124,7 +129,9 @@ pub async fn run(
             outcome = serve => outcome,
             () = context.leases.run(&context.node) => Ok(()),
             () = context.renewals.run(&context) => Ok(()),
-            () = context.quota.watch(&context) => Ok(()),
+            () = alarms::run(&context) => Ok(()),
+            () = probe::run(&context) => Ok(()),
+            () = version::run(&context) => Ok(()),
             reason = integrity::watch(&context) => Err(Error::Stopped(reason)),
             () = auto_compaction::run(&context, compaction) => Ok(()),
             () = hand_over_when_told(&context, hand_over) => Ok(()),
@@ -172,10 +179,11 @@ async fn join(context: &Arc<Context>, config: &Config, alone: bool) -> Result<()
 }
 
 fn introduce(config: &Config, peers: Option<&Peers>, links: Arc<Links>) -> Introduction {
-    match peers {
+    let introduction = match peers {
         Some(peers) => Introduction::of(config.name.clone(), peers, links),
         None => Introduction::alone(config.name.clone(), links),
-    }
+    };
+    Introduction { max_version: config.max_cluster_version.unwrap_or(proto::CLUSTER_VERSION), ..introduction }
 }
 
 async fn serve(
@@ -227,9 +235,10 @@ async fn open(config: &Config, introduction: Introduction, marker: Marker) -> Re
     let feed = feed.followed_by(threads).followed_by([pruner]);
     let pending = Pending::new(marker.member_id, rand::random());
     let worker = Handle::new(machine, disk.clone(), feed, pending.clone(), metrics.clone());
-    let (dir, member_id, cluster_id) = (config.data_dir.clone(), marker.member_id, marker.cluster_id);
-    let directory = marker.directory;
-    let adopt = move |cluster_id| Marker { cluster_id, ..marker.clone() }.write(&dir);
+    let Marker { member_id, cluster_id, directory, .. } = marker;
+    let marker = Arc::new(MarkerFile::new(config.data_dir.clone(), marker));
+    let adopted = marker.clone();
+    let adopt = move |cluster_id| adopted.update(|marker| marker.cluster_id = cluster_id);
     let node = NodeConfig {
         identity: Arc::new(Identity::new(member_id, cluster_id, Box::new(adopt))),
         links: introduction.links.clone(),
@@ -244,6 +253,8 @@ async fn open(config: &Config, introduction: Introduction, marker: Marker) -> Re
     let quota = Quota::new(config.quota_bytes, &config.data_dir);
     let context = Arc::new(Context {
         introduction: Introduction { directory, ..introduction },
+        peers: Default::default(),
+        marker,
         changes: Default::default(),
         node,
         cached: View::new(shared.clone(), Arc::new(Cached(disk))),
@@ -344,10 +355,14 @@ async fn announce(context: &Context, config: &Config) -> Result<(), Error> {
 async fn try_announce(context: &Context, publish: Publish) -> Result<(), Unanswered> {
     context.node.read_barrier().await.map_err(|_| Unanswered::NoLeader)?;
     if context.view.shared().group.read().cluster_id == 0 {
-        let found = Found { cluster_id: context.node.identity().cluster(), cluster_version: CLUSTER_VERSION };
+        let found = Found { cluster_id: context.node.identity().cluster(), cluster_version: version::FIRST };
         context.node.propose(Action::Found(found)).await?;
     }
     context.node.propose(Action::Publish(publish)).await?;
+    // A member that is alone serves at its highest version from the first request on.
+    if let Err(status) = version::raise(context).await {
+        tracing::debug!("the cluster version is raised later: {}", status.message());
+    }
     Ok(())
 }
 

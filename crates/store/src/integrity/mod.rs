@@ -78,8 +78,8 @@ async fn compare(context: &Context) -> ! {
             };
             match context.node.propose(Action::Alarm(alarm)).await {
                 Ok(_) => tracing::error!(
-                    "member {accused:x} has other content than the majority; remove it, delete its directory, add it \
-                     again, then disarm the alarm"
+                    "member {accused:x} has other content than the majority; remove it, which clears the alarm, then \
+                     delete its directory and add it again"
                 ),
                 Err(error) => tracing::warn!("the alarm of damaged content can't be raised: {error}"),
             }

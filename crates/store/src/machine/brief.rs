@@ -10,7 +10,7 @@ pub fn is_brief(command: &pb::Command) -> bool {
     match &command.action {
         Some(Action::Put(request)) => put(request),
         Some(Action::DeleteRange(request)) => delete(request),
-        Some(Action::Txn(request)) => {
+        Some(Action::Txn(request) | Action::EssentialTxn(request)) => {
             request.compare.iter().all(compare) && request.success.iter().chain(&request.failure).all(op)
         }
         // It deletes what is attached to the lease, however much that is.
@@ -18,6 +18,8 @@ pub fn is_brief(command: &pb::Command) -> bool {
         Some(
             Action::Compact(_)
             | Action::LeaseGrant(_)
+            | Action::EssentialLeaseGrant(_)
+            | Action::RaiseVersion(_)
             | Action::LeaseCheckpoint(_)
             | Action::Alarm(_)
             | Action::Found(_)

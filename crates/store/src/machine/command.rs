@@ -28,6 +28,10 @@ impl<D: Disk> Machine<D> {
     }
 
     fn act(&mut self, action: &Action) -> Answer {
+        // An older member does not know the command and skips it, so this one must skip it too.
+        if since(action) > self.progress.cluster_version.max(1) {
+            return Err(Failure::NotEnabled.into());
+        }
         match action {
             Action::Put(request) => {
                 self.refuse_growth(true)?;
@@ -42,13 +46,19 @@ impl<D: Disk> Machine<D> {
                 self.transaction(|txn| Ok(Reply::Txn(txn.txn(request)?)))
             }
             Action::Compact(request) => self.compact(request),
-            Action::LeaseGrant(request) => self.lease_grant(request),
+            Action::EssentialTxn(request) => self.transaction(|txn| Ok(Reply::Txn(txn.txn(request)?))),
+            Action::LeaseGrant(request) => {
+                self.refuse_growth(true)?;
+                self.lease_grant(request)
+            }
+            Action::EssentialLeaseGrant(request) => self.lease_grant(request),
             Action::LeaseRevoke(request) => self.lease_revoke(request),
             Action::LeaseCheckpoint(request) => Ok(self.lease_checkpoint(request)),
             Action::Alarm(request) => Ok(self.alarm(request)),
             Action::Found(found) => Ok(self.found(found)),
             Action::Publish(publish) => Ok((self.publish_member(publish)?, Vec::new())),
             Action::HashReport(report) => Ok(self.report(report)),
+            Action::RaiseVersion(raise) => Ok(self.raise_version(raise.cluster_version)),
         }
     }
 
@@ -87,7 +97,6 @@ impl<D: Disk> Machine<D> {
     }
 
     fn lease_grant(&mut self, request: &etcd::LeaseGrantRequest) -> Answer {
-        self.refuse_growth(true)?;
         let mut leases = self.shared.leases.write();
         if leases.exists(request.id) {
             return Err(Failure::LeaseExists.into());
@@ -175,6 +184,12 @@ impl<D: Disk> Machine<D> {
         (Reply::Done, Vec::new())
     }
 
+    fn raise_version(&mut self, version: u32) -> (Reply, Vec<Event>) {
+        self.progress.cluster_version = self.progress.cluster_version.max(version);
+        self.shared.group.write().cluster_version = self.progress.cluster_version;
+        (Reply::Done, Vec::new())
+    }
+
     fn report(&mut self, report: &pb::HashReport) -> (Reply, Vec<Event>) {
         self.batch.put(&keys::state::report(report.member_id), report.encode_to_vec().into());
         self.shared.group.write().reports.insert(report.member_id, *report);
@@ -183,6 +198,26 @@ impl<D: Disk> Machine<D> {
 
     fn header(&self) -> Option<etcd::ResponseHeader> {
         Some(etcd::ResponseHeader { revision: self.progress.revision, ..Default::default() })
+    }
+}
+
+/// The cluster version from which a command is applied. A changed apply rule needs a new command here, too.
+fn since(action: &Action) -> u32 {
+    match action {
+        Action::Put(_)
+        | Action::DeleteRange(_)
+        | Action::Txn(_)
+        | Action::Compact(_)
+        | Action::LeaseGrant(_)
+        | Action::LeaseRevoke(_)
+        | Action::LeaseCheckpoint(_)
+        | Action::Alarm(_)
+        | Action::Found(_)
+        | Action::Publish(_)
+        | Action::HashReport(_)
+        // It ends version 1. No member of release 0.1 is left when it is proposed.
+        | Action::RaiseVersion(_) => 1,
+        Action::EssentialTxn(_) | Action::EssentialLeaseGrant(_) => 2,
     }
 }
 

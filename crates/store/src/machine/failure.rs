@@ -36,6 +36,9 @@ pub enum Failure {
     /// Members disagree about their content.
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
+    /// The command belongs to a later cluster version.
+    #[error("raftsman: this request needs a newer cluster version; upgrade every member first")]
+    NotEnabled,
     /// A member's id is used from another data directory than the one that it was given to.
     #[error(
         "the id of this member was given to another data directory; start the member with that one, or remove it \

@@ -10,8 +10,8 @@ use proto::raftsman_store_v1::{JoinMember, MemberChange, MemberChanged, Publish}
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use super::peer_urls;
 use super::rules::{self, Refusal, Standing};
+use super::{peer_urls, version};
 use crate::raft::{Membership, Reshape};
 use crate::services::{Context, status};
 
@@ -83,6 +83,7 @@ pub async fn change(context: &Arc<Context>, wanted: MemberChange) -> Result<Memb
 
 /// Gives the id that was drawn for a member's peer URLs to its data directory, and to no other.
 async fn join(context: &Arc<Context>, join: JoinMember) -> Result<MemberChanged, Status> {
+    version::admit(context, &join.name, join.max_cluster_version).await?;
     let members = context.node.members();
     let shares = |member: &&Membership| member.peer_urls.iter().any(|url| join.peer_urls.contains(url));
     let Some(member) = members.iter().find(shares) else {
@@ -139,7 +140,8 @@ pub fn standing(context: &Context) -> Option<Standings> {
         Standing {
             started: !name(&member, group.published.get(&member.id)).is_empty(),
             voter: !member.learner || member.joins_as_voter,
-            active: member.id == own || contact.heard.is_some_and(|ago| ago < ACTIVE_WITHIN),
+            active: member.id == own
+                || contact.heard.is_some_and(|ago| ago < context.node.timing().scale(ACTIVE_WITHIN)),
             matched: if member.id == own { Some(last) } else { contact.matched },
             id: member.id,
             peer_urls: member.peer_urls,
@@ -165,7 +167,12 @@ fn draw(members: &[Standing], mut draw: impl FnMut() -> u64) -> u64 {
 
 fn changed(context: &Context, id: u64, members: Vec<Membership>) -> MemberChanged {
     let cluster_id = context.view.shared().group.read().cluster_id;
-    MemberChanged { member_id: id, members: listed(context, members), cluster_id }
+    MemberChanged {
+        member_id: id,
+        members: listed(context, members),
+        cluster_id,
+        cluster_version: version::current(context),
+    }
 }
 
 /// Members as etcd's clients are told of them.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::raftsman_store_v1::group_client::GroupClient;
-use proto::raftsman_store_v1::{HelloRequest, HelloResponse, JoinMember};
+use proto::raftsman_store_v1::{HelloRequest, HelloResponse, JoinMember, MemberChanged};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -48,6 +48,8 @@ pub struct Introduction {
     pub join: Join,
     /// The way to the peers.
     pub links: Arc<Links>,
+    /// The highest cluster version that it may run at.
+    pub max_version: u32,
 }
 
 impl Introduction {
@@ -83,7 +85,17 @@ impl Introduction {
     pub fn alone(name: String, links: Arc<Links>) -> Self {
         let initial = BTreeMap::from([(name.clone(), String::new())]);
         let session = rand::random_range(1..=u64::MAX);
-        Self { name, session, directory: 0, starts: 0, url: String::new(), initial, join: Join::New, links }
+        Self {
+            name,
+            session,
+            directory: 0,
+            starts: 0,
+            url: String::new(),
+            initial,
+            join: Join::New,
+            links,
+            max_version: proto::CLUSTER_VERSION,
+        }
     }
 
     /// Of a member with peers.
@@ -117,15 +129,15 @@ impl Introduction {
         }
     }
 
-    /// Fetches the id that a group drew for this member, for its directory; answers id and group.
-    pub async fn fetch_id(&self, marker: &Marker) -> Result<(u64, u64), Error> {
+    /// Fetches the id that a group drew for this member, for its directory.
+    pub async fn fetch_id(&self, marker: &Marker) -> Result<MemberChanged, Error> {
         let own = self.own(0, 0);
         let mut pause = Pause::default();
         loop {
             let answers = self.ask(self.everybody(&own), 0, 0).await;
             let reason = match decide::decide(&own, &answers) {
                 Step::AskForId(url) => match self.join(&url, marker.directory).await {
-                    Ok(ids) => return Ok(ids),
+                    Ok(joined) => return Ok(joined),
                     Err(status) if status.code() == Code::Unavailable => cause(&status),
                     Err(status) => return Err(Error::Group(status.message().to_owned())),
                 },
@@ -146,13 +158,16 @@ impl Introduction {
         )
     }
 
-    async fn join(&self, url: &str, directory: u64) -> Result<(u64, u64), Status> {
+    async fn join(&self, url: &str, directory: u64) -> Result<MemberChanged, Status> {
         let mut client = GroupClient::new(self.links.connect(vec![url.to_owned()]));
-        let mut request =
-            Request::new(JoinMember { name: self.name.clone(), peer_urls: vec![self.url.clone()], directory });
+        let mut request = Request::new(JoinMember {
+            name: self.name.clone(),
+            peer_urls: vec![self.url.clone()],
+            directory,
+            max_cluster_version: self.max_version,
+        });
         request.set_timeout(JOIN_MAX);
-        let joined = client.join(request).await?.into_inner();
-        Ok((joined.member_id, joined.cluster_id))
+        Ok(client.join(request).await?.into_inner())
     }
 
     /// Meets the peers until this member may take part, and founds the group if that falls to it.

@@ -14,9 +14,11 @@ mod decide;
 pub mod departure;
 mod meet;
 mod peer_urls;
+pub mod probe;
 mod rules;
 mod service;
 pub mod tend;
+pub mod version;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use proto::raftsman_store_v1::member_change::Action;
 use proto::raftsman_store_v1::{MemberChange, UpdateMember};
 
 use crate::error::Error;
+use crate::keys::format_at;
 use crate::marker::{self, Marker};
 use crate::peers::Join;
 use crate::services::Context;
@@ -40,10 +43,13 @@ pub async fn arrive(dir: &Path, introduction: &mut Introduction) -> Result<Marke
     let taken_in = introduction.join == Join::Existing;
     let fresh = || Marker::new(&name, if taken_in { 0 } else { draw() }, 0, draw());
     let mut marker = marker::claim(dir, &name, fresh)?;
+    version::require_allowed(dir, &marker, introduction.max_version)?;
     introduction.starts = marker.starts + 1;
     // An id that was drawn for a group that never came to be is of no use in one that exists.
     if marker.member_id == 0 || (taken_in && marker.cluster_id == 0) {
-        (marker.member_id, marker.cluster_id) = introduction.fetch_id(&marker).await?;
+        let joined = introduction.fetch_id(&marker).await?;
+        (marker.member_id, marker.cluster_id) = (joined.member_id, joined.cluster_id);
+        marker.format = marker.format.max(format_at(joined.cluster_version));
         marker.write(dir).map_err(|source| Error::DataDir { path: dir.to_owned(), source })?;
     }
     Ok(marker)

@@ -6,10 +6,13 @@ use std::time::Duration;
 use proto::etcdserverpb as etcd;
 use proto::raftsman_store_v1::group_server::Group;
 use proto::raftsman_store_v1::member_change::Action;
-use proto::raftsman_store_v1::{HelloRequest, HelloResponse, JoinMember, Member, MemberChange, MemberChanged};
+use proto::raftsman_store_v1::{
+    HelloRequest, HelloResponse, JoinMember, Member, MemberChange, MemberChanged, MemberHealth, PrepareVersionRequest,
+    PrepareVersionResponse,
+};
 use tonic::{Request, Response, Status};
 
-use super::change;
+use super::{change, version};
 use crate::services::Context;
 
 /// How long the leader may take to say that it has no such member.
@@ -42,12 +45,28 @@ impl Group for GroupService {
             removed: cluster != 0 && cluster_id == cluster && initialized && self.has_removed(asker).await,
             starts,
             matched: contact.and_then(|contact| contact.matched),
+            health: Some(MemberHealth {
+                max_cluster_version: self.0.introduction.max_version,
+                low_disk: self.0.quota.is_low(),
+            }),
         }))
     }
 
     async fn join(&self, request: Request<JoinMember>) -> Result<Response<MemberChanged>, Status> {
         let wanted = MemberChange { action: Some(Action::Join(request.into_inner())) };
         Ok(Response::new(change::anywhere(&self.0, wanted).await?))
+    }
+
+    async fn prepare_version(
+        &self,
+        request: Request<PrepareVersionRequest>,
+    ) -> Result<Response<PrepareVersionResponse>, Status> {
+        let request = request.into_inner();
+        if (request.cluster_id, request.member_id) != (self.0.node.identity().cluster(), self.0.node.id()) {
+            return Err(Status::failed_precondition("another member responds at its peer URL"));
+        }
+        version::prepare(&self.0, request.cluster_version).await?;
+        Ok(Response::new(PrepareVersionResponse {}))
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Weak;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
@@ -32,6 +33,7 @@ impl Collector for Gauges {
         raft(&context, &mut encoder)?;
         state(&context, &mut encoder)?;
         watches(&context, &mut encoder)?;
+        peers(&context, &mut encoder)?;
         let versions = [
             ("etcd_server_version", "server_version", ETCD_VERSION),
             ("etcd_cluster_version", "cluster_version", CLUSTER_VERSION),
@@ -66,7 +68,8 @@ fn raft(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
 fn state(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let shared = context.view.shared();
     let (total, in_use) = context.view.disk().sizes();
-    let alarms = shared.group.read().alarms.len() as i64;
+    let alarms = shared.group.read().alarms.len() as i64 + i64::from(context.quota.is_low());
+    let version = i64::from(shared.group.read().cluster_version);
     let keys = shared.index.read().alive() as i64;
     let leases = shared.leases.read().iter().count() as i64;
     gauge(encoder, "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state database.", total)?;
@@ -79,7 +82,19 @@ fn state(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let help = "The revision up to which history is forgotten.";
     gauge(encoder, "etcd_debugging_mvcc_compact_revision", help, shared.compacted())?;
     gauge(encoder, "raftsman_store_leases", "Leases that have not ended.", leases)?;
-    gauge(encoder, "raftsman_store_alarms", "Alarms that are raised.", alarms)
+    gauge(encoder, "raftsman_store_cluster_version", "The cluster version in effect.", version)?;
+    gauge(encoder, "raftsman_store_alarms", "Raised alarms, including this member's own LOWDISK.", alarms)
+}
+
+fn peers(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
+    let (own, reports) = (context.node.id(), context.peers.get());
+    let help = "Whether the other member responded to the last probe.";
+    let mut family = encoder.encode_descriptor("etcd_network_active_peers", help, None, MetricType::Gauge)?;
+    for peer in context.node.members().iter().filter(|peer| peer.id != own) {
+        let labels = [("Local", format!("{own:x}")), ("Remote", format!("{:x}", peer.id))];
+        ConstGauge::new(i64::from(reports.contains_key(&peer.id))).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
 }
 
 fn watches(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {

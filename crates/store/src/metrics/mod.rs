@@ -5,6 +5,7 @@
 //! in the registry that the caller of the store hands in: there is nothing global.
 
 mod gauges;
+mod peers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 pub use gauges::Gauges;
+use peers::PeerMetrics;
 
 /// Where a process keeps its metrics; what is registered stays until the process ends.
 pub type SharedRegistry = Arc<Mutex<Registry>>;
@@ -43,6 +45,7 @@ pub struct Metrics {
     pub leases_revoked: Counter,
     pub leases_renewed: Counter,
     pub leases_expired: Counter,
+    pub peers: PeerMetrics,
 }
 
 /// Doubling from 1 ms to 8 s, as etcd's for its disks.
@@ -60,6 +63,7 @@ impl Default for Metrics {
 impl Metrics {
     /// Handles that `registry` knows.
     pub fn register(registry: &mut Registry) -> Self {
+        let peers = PeerMetrics::register(registry);
         let mut histogram = |name: &str, help: &str, histogram: Histogram| {
             registry.register(name, help, histogram.clone());
             histogram
@@ -91,6 +95,7 @@ impl Metrics {
             wal_fsync,
             backend_commit,
             apply,
+            peers,
             proposals_pending,
             wal_entries: counter("raftsman_store_log_entries", "Entries that were written to the raft log"),
             slow_apply: counter("etcd_server_slow_apply", "Batches that took longer than 100 ms to apply"),

@@ -30,6 +30,7 @@ use super::state::{Handle, SnapshotDir, StateMachine};
 use super::types::{Peer, TypeConfig};
 use crate::machine::Failure;
 use crate::metrics::Metrics;
+use crate::timing::Timing;
 
 pub use self::forward::LeaderCalls;
 pub use self::membership::{Membership, Reshape};
@@ -135,7 +136,8 @@ impl Node {
     /// Starts raft on an open log and machine. It takes no part in anything before `open`.
     pub async fn start(config: NodeConfig, log: LogStore, worker: Handle) -> Result<Self, io::Error> {
         let id = config.identity.member();
-        let settings = Arc::new(settings(config.snapshot_entries).validate().map_err(io::Error::other)?);
+        let settings =
+            Arc::new(settings(config.snapshot_entries, config.links.timing).validate().map_err(io::Error::other)?);
         let snapshots = config.snapshots.clone();
         let machine = StateMachine::new(worker, config.snapshots);
         let fault = log.fault();
@@ -183,6 +185,11 @@ impl Node {
     /// This member's id.
     pub fn id(&self) -> u64 {
         self.reach.id
+    }
+
+    /// This member's Raft timing.
+    pub fn timing(&self) -> Timing {
+        self.reach.network.links.timing
     }
 
     /// Who this member is.
@@ -262,7 +269,7 @@ impl Node {
         self.reach.raft.trigger().transfer_leader(to).await.map_err(|_| Unanswered::Stopped)?;
         let mut leadership = self.leadership();
         let led = leadership.wait_for(|now| now.leader == Some(to));
-        match tokio::time::timeout(TRANSFER_MAX, led).await {
+        match tokio::time::timeout(self.timing().scale(TRANSFER_MAX), led).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(Unanswered::Stopped),
             Err(_) => Err(Unanswered::TimedOut),
@@ -281,7 +288,7 @@ impl Node {
     }
 
     /// The other voters, the one with the longest log first; none if this member does not lead.
-    fn heirs(&self) -> Vec<u64> {
+    pub fn heirs(&self) -> Vec<u64> {
         let metrics = self.reach.raft.metrics();
         let metrics = metrics.borrow_watched();
         let Some(replication) = &metrics.replication else { return Vec::new() };

@@ -37,7 +37,7 @@ impl Cluster for ClusterService {
             self.0.read_barrier().await?;
         }
         let members = change::listed(&self.0, self.0.node.members());
-        let mut answer = Response::new(MemberListResponse { header: self.header(), members });
+        let mut answer = self.0.versioned(MemberListResponse { header: self.header(), members });
         // API servers compare the clocks of all members.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         answer.metadata_mut().insert(proto::TIME_HEADER, (now.as_micros() as u64).into());

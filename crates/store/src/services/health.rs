@@ -65,7 +65,8 @@ async fn etcd_health(State(context): State<Arc<Context>>, Query(query): Paramete
     let alarms = context.view.shared().group.read().alarms.clone();
     let alarms =
         alarms.iter().map(|(_, kind)| AlarmType::try_from(*kind).map_or("UNKNOWN", |alarm| alarm.as_str_name()));
-    let alarm = alarms.into_iter().find(|name| !asked("exclude", name));
+    let low_disk = context.quota.is_low().then_some(proto::LOW_DISK_ALARM);
+    let alarm = alarms.chain(low_disk).find(|name| !asked("exclude", name));
     let local = asked("serializable", "true");
     let reason = match alarm {
         Some(name) => format!("ALARM {name}"),

@@ -92,6 +92,7 @@ impl Kv for KvService {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        let action = if self.0.passes_alarm(&request) { Action::EssentialTxn } else { Action::Txn };
         let request = request.into_inner();
         self.0.metrics.txns.inc();
         check::txn(&request).map_err(status::failure)?;
@@ -103,7 +104,7 @@ impl Kv for KvService {
             self.0.sign(&mut response.header);
             return Ok(Response::new(response));
         }
-        let Reply::Txn(mut response) = self.0.propose(Action::Txn(request)).await? else {
+        let Reply::Txn(mut response) = self.0.propose(action(request)).await? else {
             return Err(status::mismatch());
         };
         self.0.sign(&mut response.header);

@@ -37,6 +37,7 @@ type KeepAlives = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Statu
 #[tonic::async_trait]
 impl Lease for LeaseService {
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Result<Response<LeaseGrantResponse>, Status> {
+        let action = if self.0.passes_alarm(&request) { Action::EssentialLeaseGrant } else { Action::LeaseGrant };
         let mut request = request.into_inner();
         if request.ttl > TTL_MAX_SECONDS {
             return Err(status::failure(Failure::LeaseTtlTooLarge));
@@ -47,7 +48,7 @@ impl Lease for LeaseService {
             if drawn {
                 request.id = rand::random_range(1..=i64::MAX);
             }
-            let reply = match self.0.node.propose(Action::LeaseGrant(request)).await {
+            let reply = match self.0.node.propose(action(request)).await {
                 // The one id in 2^63 that is taken.
                 Err(Unanswered::Refused(Failure::LeaseExists)) if drawn => continue,
                 reply => reply.map_err(status::unanswered)?,

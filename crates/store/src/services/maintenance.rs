@@ -59,7 +59,10 @@ impl Maintenance for MaintenanceService {
             let alarm = proto::etcdserverpb::AlarmType::try_from(*kind).unwrap_or_default();
             format!("memberID:{member} alarm:{} ", alarm.as_str_name())
         }));
-        Ok(Response::new(StatusResponse {
+        if self.0.quota.is_low() {
+            errors.push(format!("memberID:{} alarm:{} ", self.0.node.id(), proto::LOW_DISK_ALARM));
+        }
+        Ok(self.0.versioned(StatusResponse {
             header: self.0.header_now(),
             version: ETCD_VERSION.into(),
             db_size,

@@ -23,14 +23,16 @@ use prost::Message;
 use proto::etcdserverpb::{AlarmType, RangeRequest, RangeResponse, ResponseHeader};
 use proto::raftsman_store_v1::command::Action;
 use tokio::sync::watch as signal;
-use tonic::Status;
+use tonic::metadata::MetadataValue;
 use tonic::service::RoutesBuilder;
+use tonic::{Request, Response, Status};
 use transport::Rpcs;
 
 use crate::error::Error;
 use crate::lease_clock::LeaseClock;
 use crate::machine::{Failure, Refused, Reply, View};
-use crate::members::Introduction;
+use crate::marker_file::MarkerFile;
+use crate::members::{Introduction, probe, version};
 use crate::metrics::{Metrics, SharedRegistry};
 use crate::quota::Quota;
 use crate::raft::Node;
@@ -62,6 +64,10 @@ pub struct Context {
     pub renewals: Renewals,
     /// Who this member is to its peers.
     pub introduction: Introduction,
+    /// What the peers last reported.
+    pub peers: probe::Reports,
+    /// The marker of the data directory.
+    pub marker: Arc<MarkerFile>,
     /// Held while members are changed.
     pub changes: tokio::sync::Mutex<()>,
     /// Revision up to which garbage is gone.
@@ -101,6 +107,23 @@ impl Context {
     /// Proposes an action.
     async fn propose(&self, action: Action) -> Result<Reply, Status> {
         self.node.propose(action).await.map_err(status::unanswered)
+    }
+
+    /// Whether this write must be proposed as an essential one, which passes the alarm that is raised.
+    fn passes_alarm<T>(&self, request: &Request<T>) -> bool {
+        let group = self.view.shared().group.read();
+        !group.alarms.is_empty()
+            && group.cluster_version >= 2
+            && request.metadata().contains_key(proto::ESSENTIAL_HEADER)
+    }
+
+    /// A response with this member's release and the cluster version in its headers.
+    fn versioned<T>(&self, message: T) -> Response<T> {
+        let mut response = Response::new(message);
+        let headers = response.metadata_mut();
+        headers.insert(proto::CLUSTER_VERSION_HEADER, version::current(self).into());
+        headers.insert(proto::RELEASE_HEADER, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
+        response
     }
 
     /// Whether this member's content was found to be another than the group's.

@@ -17,7 +17,9 @@ pub fn failure(failure: Failure) -> Status {
         | Failure::InvalidSort => Code::InvalidArgument,
         Failure::Compacted | Failure::FutureRevision | Failure::LeaseTtlTooLarge => Code::OutOfRange,
         Failure::LeaseNotFound => Code::NotFound,
-        Failure::LeaseExists | Failure::OtherDirectory | Failure::OlderDirectory => Code::FailedPrecondition,
+        Failure::LeaseExists | Failure::NotEnabled | Failure::OtherDirectory | Failure::OlderDirectory => {
+            Code::FailedPrecondition
+        }
         Failure::NoSpace => Code::ResourceExhausted,
         Failure::Corrupt | Failure::RecordMissing => Code::DataLoss,
     };

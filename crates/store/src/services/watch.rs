@@ -178,7 +178,7 @@ async fn leader_lost(context: Arc<Context>) -> Status {
             return status::stopped();
         }
         let found = leadership.wait_for(|now| now.leader.is_some());
-        match tokio::time::timeout(LEADERLESS_MAX, found).await {
+        match tokio::time::timeout(context.node.timing().scale(LEADERLESS_MAX), found).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => return status::stopped(),
             Err(_) => return status::no_leader(),

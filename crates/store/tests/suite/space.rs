@@ -116,9 +116,15 @@ async fn a_disk_that_others_fill_raises_the_alarm_while_there_is_room_for_it() {
         tokio::time::sleep(Duration::from_millis(1200)).await;
     }
     std::fs::remove_file(disk.0.path().join("others")).unwrap();
-    make_room(&store).await;
-    put(&store, "again".into()).await.unwrap();
     wait(|| ballast.exists()).await;
+    // The alarm clears by itself.
+    let cleared = async {
+        while !alarms(&store).await.is_empty() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), cleared).await.unwrap();
+    put(&store, "again".into()).await.unwrap();
     store.stop().await.unwrap();
 }
 

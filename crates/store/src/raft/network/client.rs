@@ -23,6 +23,7 @@ use super::{Identity, MESSAGE_BYTES_MAX, transfer, wire};
 use crate::failpoint::delaypoint;
 use crate::raft::state::SnapshotFolder;
 use crate::raft::types::TypeConfig;
+use crate::timing::Timing;
 
 /// How long a member may take to take a stream.
 const OPEN_MAX: Duration = Duration::from_secs(2);
@@ -40,6 +41,7 @@ pub struct PeerClient {
     target: u64,
     name: String,
     calls: pb::peer_client::PeerClient<Channel>,
+    timing: Timing,
 }
 
 type Response<T> = Result<tonic::Response<T>, Status>;
@@ -47,9 +49,9 @@ type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>
 
 impl PeerClient {
     /// The way to `target` over `channel`.
-    pub fn new(identity: Arc<Identity>, target: u64, name: String, channel: Channel) -> Self {
+    pub fn new(identity: Arc<Identity>, target: u64, name: String, channel: Channel, timing: Timing) -> Self {
         let calls = pb::peer_client::PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Self { identity, target, name, calls }
+        Self { identity, target, name, calls, timing }
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -91,7 +93,7 @@ impl PeerClient {
         });
         let mut calls = self.calls.clone();
         let request = self.request(requests);
-        let responses = self.answer(OPEN_MAX, calls.append(request)).await?;
+        let responses = self.answer(self.timing.scale(OPEN_MAX), calls.append(request)).await?;
         Ok((responses, waiting))
     }
 }

@@ -17,6 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::is_peer;
 use crate::raft::types::Peer;
+use crate::timing::Timing;
 
 /// How long a member may take to accept a connection: an unreachable one must not hold up a retry for long.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -44,6 +45,8 @@ pub enum Lane {
 
 /// All connections of this member.
 pub struct Links {
+    /// Scales the timeouts of these connections and of the calls on them.
+    pub timing: Timing,
     tls: Option<Arc<rustls::ClientConfig>>,
     open: Mutex<HashMap<(u64, Lane), Link>>,
     /// Where tests want connections to go instead.
@@ -63,11 +66,17 @@ impl Links {
     /// Connections with the member's certificate, or in plaintext.
     pub fn new(tls: Option<Arc<rustls::ClientConfig>>) -> Self {
         Self {
+            timing: Timing::default(),
             tls,
             open: Mutex::default(),
             #[cfg(test)]
             via: HashMap::new(),
         }
+    }
+
+    /// The same with another timing than the default.
+    pub fn with_timing(self, timing: Timing) -> Self {
+        Self { timing, ..self }
     }
 
     /// Connections in plaintext, which go to other addresses than they name.
@@ -111,15 +120,15 @@ impl Links {
     }
 
     fn connect_to(&self, urls: Urls) -> Channel {
-        let tls = self.tls.clone();
+        let (tls, timing) = (self.tls.clone(), self.timing);
         let connector = tower::service_fn(move |_: Uri| {
             let (urls, tls) = (urls.lock().clone(), tls.clone());
-            async move { dial(&urls, tls).await }
+            async move { dial(&urls, tls, timing).await }
         });
         // The address is the connector's matter; the name only fills the requests' authority.
         Endpoint::from_static("http://member")
             .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT)
+            .keep_alive_timeout(timing.scale(PING_TIMEOUT))
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
@@ -131,10 +140,14 @@ impl Links {
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-async fn dial(urls: &[String], tls: Option<Arc<rustls::ClientConfig>>) -> io::Result<TokioIo<Box<dyn Stream>>> {
+async fn dial(
+    urls: &[String],
+    tls: Option<Arc<rustls::ClientConfig>>,
+    timing: Timing,
+) -> io::Result<TokioIo<Box<dyn Stream>>> {
     let mut failure = io::Error::other("the member has no peer URL");
     for url in urls {
-        match reach(url, tls.clone()).await {
+        match reach(url, tls.clone(), timing).await {
             Ok(stream) => return Ok(TokioIo::new(stream)),
             Err(error) => failure = io::Error::new(error.kind(), format!("{url}: {error}")),
         }
@@ -142,17 +155,19 @@ async fn dial(urls: &[String], tls: Option<Arc<rustls::ClientConfig>>) -> io::Re
     Err(failure)
 }
 
-async fn reach(url: &str, tls: Option<Arc<rustls::ClientConfig>>) -> io::Result<Box<dyn Stream>> {
+async fn reach(url: &str, tls: Option<Arc<rustls::ClientConfig>>, timing: Timing) -> io::Result<Box<dyn Stream>> {
     let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidInput, reason.to_owned());
     let uri: Uri = url.parse().map_err(|_| invalid("it is no URL"))?;
     let host = uri.host().ok_or_else(|| invalid("it has no host"))?.trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().ok_or_else(|| invalid("it has no port"))?;
-    let socket = tokio::time::timeout(CONNECT_MAX, TcpStream::connect((host.as_str(), port))).await??;
+    let socket = tokio::time::timeout(timing.scale(CONNECT_MAX), TcpStream::connect((host.as_str(), port))).await??;
     socket.set_nodelay(true)?;
     match (uri.scheme_str(), tls) {
         (Some("https"), Some(tls)) => {
             let name = ServerName::try_from(host).map_err(|_| invalid("its host is no name"))?;
-            let stream = tokio::time::timeout(HANDSHAKE_MAX, TlsConnector::from(tls).connect(name, socket)).await??;
+            let stream =
+                tokio::time::timeout(timing.scale(HANDSHAKE_MAX), TlsConnector::from(tls).connect(name, socket))
+                    .await??;
             is_peer(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
             Ok(Box::new(stream))
         }

@@ -34,7 +34,13 @@ pub struct Network {
 
 impl Network {
     fn client(&self, target: u64, peer: &Peer, lane: Lane) -> PeerClient {
-        PeerClient::new(self.identity.clone(), target, peer.name.clone(), self.links.channel(target, peer, lane))
+        PeerClient::new(
+            self.identity.clone(),
+            target,
+            peer.name.clone(),
+            self.links.channel(target, peer, lane),
+            self.links.timing,
+        )
     }
 }
 

@@ -76,11 +76,15 @@ impl Barrier {
     }
 }
 
+fn round_max(reach: &Reach) -> Duration {
+    reach.network.links.timing.scale(ROUND_MAX).min(READ_TIMEOUT)
+}
+
 async fn run(reach: Arc<Reach>, mut queue: mpsc::Receiver<Reader>) {
     let mut readers: Vec<Reader> = Vec::new();
     while queue.recv_many(&mut readers, WAITING_MAX).await > 0 {
         while !readers.is_empty() {
-            let round = tokio::time::timeout(ROUND_MAX, round(&reach, &mut readers)).await;
+            let round = tokio::time::timeout(round_max(&reach), round(&reach, &mut readers)).await;
             match round.unwrap_or(Err(Unanswered::TimedOut)) {
                 Ok(id) => serve(&reach, &mut readers, id),
                 Err(Unanswered::Stopped) => readers.drain(..).for_each(|reader| reader.tell(Err(Unanswered::Stopped))),
@@ -131,7 +135,7 @@ async fn round(reach: &Reach, readers: &mut Vec<Reader>) -> Result<LogId, Unansw
     let calls = reach.calls(leader).ok_or(Unanswered::NoLeader)?;
     let mut leadership = reach.leadership.clone();
     tokio::select! {
-        answer = ask_leader(&calls) => answer,
+        answer = ask_leader(&calls, round_max(reach)) => answer,
         // A leader that froze must not hold up those who could ask the next one.
         _ = leadership.wait_for(|later| *later != now) => Err(Unanswered::TimedOut),
     }
@@ -146,8 +150,8 @@ async fn ask_quorum(reach: &Reach) -> Result<LogId, Unanswered> {
     Ok(*linearizer.read_log_id().log_id())
 }
 
-async fn ask_leader(calls: &LeaderCalls) -> Result<LogId, Unanswered> {
-    let request = calls.request(ReadIndexRequest {}, ROUND_MAX);
+async fn ask_leader(calls: &LeaderCalls, timeout: Duration) -> Result<LogId, Unanswered> {
+    let request = calls.request(ReadIndexRequest {}, timeout);
     let response = calls.client().read_index(request).await.map_err(|_| Unanswered::TimedOut)?;
     let id = response.into_inner().id.ok_or(Unanswered::TimedOut)?;
     Ok(codec::read_log_id(&id))

@@ -1,0 +1,142 @@
+//! Which alarms must be raised, and which have lost their cause.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proto::etcdserverpb::AlarmType;
+
+use crate::members::probe::Report;
+
+/// How long the NOSPACE alarm of an unreachable member stays. Members that share its cause raise their own.
+const UNREACHABLE_HOLD: Duration = Duration::from_secs(5);
+/// How long an alarm stays that a client raised by hand.
+const MANUAL_HOLD: Duration = Duration::from_secs(30);
+
+/// A replicated alarm: the member that it names, and its [`AlarmType`].
+pub type Alarm = (u64, i32);
+
+/// The cluster as one member sees it.
+#[derive(Debug, Default, Clone)]
+pub struct Observed {
+    pub own: u64,
+    /// Current members, and whether each one votes.
+    pub members: BTreeMap<u64, bool>,
+    /// Everybody who ever was a member.
+    pub published: BTreeSet<u64>,
+    /// Of the peers that are reachable.
+    pub reports: BTreeMap<u64, Report>,
+    pub over_quota: bool,
+    pub low_disk: bool,
+}
+
+impl Observed {
+    fn is_low(&self, id: u64) -> bool {
+        if id == self.own {
+            self.low_disk
+        } else {
+            self.reports.get(&id).copied().flatten().is_some_and(|peer| peer.low_disk)
+        }
+    }
+
+    /// Why the whole cluster must stop growing, if it must. One member's disk is no reason while a quorum has space.
+    pub fn no_space(&self) -> Option<&'static str> {
+        if self.over_quota {
+            return Some("the store has reached its quota (--quota-backend-bytes)");
+        }
+        let voters: Vec<u64> = self.members.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect();
+        let with_space = voters.iter().filter(|id| !self.is_low(**id)).count();
+        (self.low_disk && voters.contains(&self.own) && with_space * 2 <= voters.len())
+            .then_some("no quorum of members has free disk space")
+    }
+
+    /// Whether `id` should lead instead of this member.
+    pub fn is_better_leader(&self, id: u64) -> bool {
+        self.low_disk && self.reports.contains_key(&id) && !self.is_low(id)
+    }
+
+    /// How long `alarm` must be without a cause before this member clears it. `None`: it has a cause, or another member
+    /// decides. `automatic` says that this member raised it, in this run or an earlier one.
+    pub fn hold(&self, (member, kind): Alarm, automatic: bool) -> Option<Duration> {
+        if !self.members.contains_key(&member) {
+            return Some(if self.published.contains(&member) { Duration::ZERO } else { MANUAL_HOLD });
+        }
+        if kind != AlarmType::Nospace as i32 {
+            return None;
+        }
+        if member == self.own {
+            return self.no_space().is_none().then_some(if automatic { Duration::ZERO } else { MANUAL_HOLD });
+        }
+        match self.reports.get(&member) {
+            Some(Some(_)) => None,
+            // Release 0.1 raises the alarm for its own disk alone, and never clears it.
+            Some(None) => self.no_space().is_none().then_some(Duration::ZERO),
+            None => Some(UNREACHABLE_HOLD),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::raftsman_store_v1::MemberHealth;
+
+    use super::*;
+
+    const NOSPACE: i32 = AlarmType::Nospace as i32;
+    const CORRUPT: i32 = AlarmType::Corrupt as i32;
+
+    /// Member 1 of voters 1, 2, ..., with their disks low or not.
+    fn cluster(low: &[bool]) -> Observed {
+        let health = |low_disk: &bool| Some(MemberHealth { max_cluster_version: 2, low_disk: *low_disk });
+        Observed {
+            own: 1,
+            members: (1..).zip(low).map(|(id, _)| (id, true)).collect(),
+            published: (1..=9).collect(),
+            reports: (1..).zip(low.iter().map(health)).skip(1).collect(),
+            over_quota: false,
+            low_disk: low[0],
+        }
+    }
+
+    #[test]
+    fn low_disks_stop_growth_only_when_no_quorum_has_space() {
+        let stops = |low: &[bool]| cluster(low).no_space().is_some();
+        assert!(!stops(&[false]) && !stops(&[true, false, false]) && !stops(&[true, true, false, false, false]));
+        assert!(stops(&[true]) && stops(&[true, false]) && stops(&[true, true, false]));
+        assert!(!stops(&[false, true, true]), "the members that are low raise it");
+        assert!(Observed { over_quota: true, ..cluster(&[false; 3]) }.no_space().is_some());
+        let mut learner = cluster(&[true, true]);
+        learner.members.insert(1, false);
+        assert_eq!(learner.no_space(), None);
+    }
+
+    #[test]
+    fn a_leader_with_a_low_disk_yields_to_a_reachable_member_with_space() {
+        let mut seen = cluster(&[true, true, false, false]);
+        seen.reports.remove(&4);
+        assert_eq!([2, 3, 4].map(|id| seen.is_better_leader(id)), [false, true, false]);
+        assert!(!cluster(&[false, false]).is_better_leader(2));
+    }
+
+    #[test]
+    fn an_alarm_stays_as_long_as_its_cause() {
+        let mut seen = cluster(&[false; 4]);
+        seen.reports.insert(3, None);
+        seen.reports.remove(&4);
+        let now = Some(Duration::ZERO);
+        for (alarm, automatic, hold) in [
+            ((1, NOSPACE), true, now),
+            ((1, NOSPACE), false, Some(MANUAL_HOLD)),
+            ((2, NOSPACE), false, None),
+            ((3, NOSPACE), false, now),
+            ((4, NOSPACE), false, Some(UNREACHABLE_HOLD)),
+            ((4, CORRUPT), false, None),
+            ((9, CORRUPT), false, now),
+            ((9, NOSPACE), false, now),
+            ((77, NOSPACE), false, Some(MANUAL_HOLD)),
+        ] {
+            assert_eq!(seen.hold(alarm, automatic), hold, "{alarm:?}");
+        }
+        seen.over_quota = true;
+        assert_eq!([seen.hold((1, NOSPACE), true), seen.hold((3, NOSPACE), false)], [None, None]);
+    }
+}
