@@ -28,6 +28,7 @@ pub mod storage;
 pub mod taint;
 pub mod time;
 pub mod validate;
+pub mod version;
 pub mod warnings;
 
 /// The Jobs of a CronJob.
@@ -37,5 +38,6 @@ pub use kinds::job::retry;
 /// What state a Job is in.
 pub use kinds::job::state as job_state;
 pub use kinds::node::readiness as node_readiness;
+pub use kinds::pod::default_tolerations;
 /// The messages themselves, for crates that depend on this one only.
 pub use proto;

@@ -1,7 +1,19 @@
 //! Agent features that a Pod can depend on. An agent lists its own in `status.declaredFeatures` of its Node.
 
+use proto::core_v1::PodSpec;
+
 /// Self-fencing sends SIGTERM before SIGKILL, and the Pod fails with the condition `DisruptionTarget`.
 pub const GRACEFUL_FENCING: &str = "GracefulFencing";
 
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] = &[GRACEFUL_FENCING];
+
+/// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
+pub fn required(spec: &PodSpec) -> &[String] {
+    &spec.required_node_features
+}
+
+/// The first of the `required` features that a node has not `declared`.
+pub fn missing<'a>(required: &'a [String], declared: &[String]) -> Option<&'a String> {
+    required.iter().find(|feature| !declared.contains(feature))
+}

@@ -3,6 +3,8 @@
 //! All API servers of a store share one key, `compact_rev_key`, whose version is the turn: who writes turn t+1 first
 //! compacts to the revision that was current when turn t was written; the others learn the turn and wait again. So the
 //! history kept is between one interval and two, however many API servers there are.
+//!
+//! While the store is out of space, history is kept for seconds only, so that deleting objects frees space at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +17,12 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use tonic::Status;
 
-use crate::storage::Storage;
+use crate::storage::{Storage, health};
 
 /// Time between two compactions.
 pub const INTERVAL: Duration = Duration::from_secs(300);
+/// Time between two checks for the alarm NOSPACE, and between two compactions while it is raised.
+const ALARM_INTERVAL: Duration = Duration::from_secs(3);
 const KEY: Bytes = Bytes::from_static(b"compact_rev_key");
 
 /// What an API server knows of the turns.
@@ -42,8 +46,31 @@ pub async fn run(storage: Arc<Storage>, interval: Duration) {
     }
 }
 
+/// Compacts often while the alarm NOSPACE is raised, for ever.
+pub async fn relieve(storage: Arc<Storage>) {
+    let mut compacted = 0;
+    loop {
+        let mut revision = 0;
+        if health::alarms(&storage).await.contains(pb::AlarmType::Nospace.as_str_name())
+            && let Ok(response) = storage.range(crate::keys::nothing()).await
+        {
+            revision = response.header.map_or(0, |header| header.revision);
+        }
+        // The watches of all API servers pass that revision in the meantime.
+        tokio::time::sleep(ALARM_INTERVAL).await;
+        if revision > compacted {
+            match storage.compact(revision).await {
+                Err(status) if !status.message().contains("compacted") => {
+                    tracing::warn!(error = %status, "the store is out of space and was not compacted");
+                }
+                _ => compacted = revision,
+            }
+        }
+    }
+}
+
 async fn take_turn(storage: &Storage, turn: Turn) -> Result<Turn, Status> {
-    let answer = storage.txn(request(turn).encode_to_vec().into()).await?;
+    let answer = storage.txn(request(turn).encode_to_vec().into(), true).await?;
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);
     if !answer.succeeded {
         return Ok(Turn { version: version(&answer), revision });

@@ -62,7 +62,8 @@ impl Elections {
         if held.as_ref().is_some_and(|kv| kv.mod_revision != asked.steal_epoch) {
             return Ok(lost(held));
         }
-        let lease = self.storage.grant(asked.lease_seconds.into()).await.map_err(|failure| unavailable(&failure))?;
+        let lease =
+            self.storage.grant(asked.lease_seconds.into(), true).await.map_err(|failure| unavailable(&failure))?;
         let group = PreparedGroup {
             conditions: vec![Condition { key: key.clone(), revision: held.map_or(0, |kv| kv.mod_revision) }],
             changes: vec![Change::Put { key: key.clone(), value: Bytes::from(asked.holder.clone()), lease }],

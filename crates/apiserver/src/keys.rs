@@ -4,6 +4,8 @@
 //!  /registry/jobs/default/pi                 objects: Kubernetes' own layout (api::storage)
 //!  /registry/raftsman.io/claims/NAME         leadership; value: the holder
 //!  /registry/raftsman.io/guards/NAMESPACE    one writer of dependencies at a time
+//!  /registry/raftsman.io/version             the cluster version of the API
+//!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports
 //!  compact_rev_key                           which API server compacts next
 //! ```
 
@@ -16,6 +18,10 @@ use crate::registry::Resource;
 pub(crate) const ROOT: &str = "/registry/";
 /// Keys that are no objects.
 pub(crate) const SIDE: &str = "/registry/raftsman.io/";
+/// The cluster version of the API.
+pub(crate) const VERSION: &str = "/registry/raftsman.io/version";
+/// The prefix under which API servers register.
+pub(crate) const SERVERS: &str = "/registry/raftsman.io/servers/";
 
 /// The key of one object.
 pub(crate) fn object(resource: &Resource, namespace: &str, name: &str) -> String {

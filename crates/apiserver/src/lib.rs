@@ -29,6 +29,7 @@ mod server;
 pub mod storage;
 mod strategy;
 mod subdomains;
+mod version;
 
 pub use connection::Inside;
 pub use metrics::SharedRegistry;

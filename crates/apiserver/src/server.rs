@@ -21,6 +21,7 @@ use crate::metrics::{self, Gauges, Metrics, SharedRegistry};
 use crate::registry::{EventLease, Registry, WriteRate};
 use crate::storage::{ConnectError, Storage, StoreEndpoint, clock, discovery};
 use crate::subdomains::Subdomains;
+use crate::version::{Outdated, Registration};
 use crate::{bootstrap, compactor, connection, grpc, rest};
 
 /// How an API server is set up.
@@ -38,6 +39,10 @@ pub struct Config {
     pub allow_simulated_nodes: bool,
     /// With `--insecure`: everybody is admin, for there are no certificates.
     pub insecure_admin: bool,
+    /// How long a new Pod tolerates an unreachable node unless it says otherwise; `None` is Kubernetes' 300 seconds.
+    pub unreachable_toleration: Option<api::silence::Stay>,
+    /// Keeps the cluster version at or below this; `None` is the highest that this release supports.
+    pub max_cluster_version: Option<u32>,
     /// `gitVersion` of `/version`, e.g. `v1.36.0+raftsman.0.1.0`.
     pub version: String,
     /// Where metrics are kept; `/metrics` shows all that it holds, of other boxes of the process too.
@@ -99,6 +104,9 @@ pub enum Error {
     /// The listener.
     #[error("the API's listener has no address: {0}")]
     Listener(#[from] std::io::Error),
+    /// The cluster is newer than this server.
+    #[error(transparent)]
+    Version(#[from] Outdated),
     /// A fault of ours.
     #[error("a part of the API server has ended: {0}")]
     Task(JoinError),
@@ -145,6 +153,7 @@ pub async fn run(
         keys,
         event_lease: EventLease::default(),
         write_rate: WriteRate::default(),
+        unreachable_toleration: config.unreachable_toleration,
         root_ca: config.tls.as_ref().map(TlsFiles::authority).transpose()?.unwrap_or_default(),
         agents: Arc::new(Agents::default()),
         subdomains: Subdomains::new(caches.clone()),
@@ -160,16 +169,19 @@ pub async fn run(
     tasks.spawn(discovery::run(storage.clone(), config.store.discover));
     tasks.spawn(clock::run(storage.clone()));
     tasks.spawn(cache::feed(caches.clone(), storage.clone()));
+    tasks.spawn(compactor::relieve(storage.clone()));
     tasks.spawn(compactor::run(storage, compactor::INTERVAL));
     let listen = connection::Listen { listener, acceptor, router, authenticator, everybody: config.insecure_admin };
     let port = Port::new(listen);
-    tasks.spawn(announce(registry, Ready { address, inside: Inside::of(&port) }, config.ready.take()));
+    let ready = Ready { address, inside: Inside::of(&port) };
+    let announced = announce(registry, config.max_cluster_version, ready, config.ready.take());
     let stop = async move {
         shutdown.await;
         caches.draining.cancel();
     };
     tokio::select! {
         () = connection::serve(port, stop, DRAIN) => Ok(()),
+        outdated = announced => Err(outdated.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
     }
 }
@@ -185,11 +197,28 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
     }
 }
 
-/// Makes the first objects, then tells that the server is ready.
-async fn announce(registry: Arc<Registry>, ready: Ready, told: Option<oneshot::Sender<Ready>>) {
-    bootstrap::run(registry, ready.address.port()).await;
-    if let Some(told) = told {
-        // Whoever asked may have gone away.
-        told.send(ready).ok();
+/// Publishes this server's version, makes the first objects, then tells that the server is ready. Returns only if the
+/// cluster is newer than this server.
+async fn announce(
+    registry: Arc<Registry>,
+    max_version: Option<u32>,
+    ready: Ready,
+    told: Option<oneshot::Sender<Ready>>,
+) -> Outdated {
+    let mut registration = Registration::new(registry.caches.clone(), registry.committer.clone(), max_version);
+    if let Err(outdated) = registration.begin().await {
+        return outdated;
+    }
+    let start = async {
+        bootstrap::run(registry, ready.address.port()).await;
+        if let Some(told) = told {
+            // Whoever asked may have gone away.
+            told.send(ready).ok();
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        outdated = registration.run() => outdated,
+        never = start => never,
     }
 }

@@ -63,6 +63,20 @@ pub fn is_atomic(message: &MessageDescriptor) -> bool {
     rules.is_some_and(|r| ["atomic", "wrapper", "scalar"].iter().any(|name| get_bool(&r, name)))
 }
 
+/// The cluster version that introduced a field.
+pub fn field_since(field: &FieldDescriptor) -> u32 {
+    since(extension(&field.options(), field.parent_pool(), "raftsman.field"))
+}
+
+/// The cluster version that introduced a kind.
+pub fn message_since(message: &MessageDescriptor) -> u32 {
+    since(extension(&message.options(), message.parent_pool(), "raftsman.message"))
+}
+
+fn since(rules: Option<DynamicMessage>) -> u32 {
+    rules.and_then(|rules| rules.get_field_by_name("since")?.as_u32()).unwrap_or_default().max(1)
+}
+
 fn extension(options: &DynamicMessage, pool: &DescriptorPool, name: &str) -> Option<DynamicMessage> {
     let extension = pool.get_extension_by_name(name)?;
     match options.has_extension(&extension).then(|| options.get_extension(&extension))?.into_owned() {

@@ -1,6 +1,6 @@
 //! Emits the schema table: what patches and OpenAPI documents need to know of each message.
 
-use crate::json::{FieldRules, field_rules, is_atomic, message_rules, messages};
+use crate::json::{FieldRules, field_rules, field_since, is_atomic, message_rules, message_since, messages};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use std::fmt::Write;
 
@@ -10,9 +10,10 @@ pub fn generate(pool: &DescriptorPool) -> String {
         let (root, wrapper, scalar) = message_rules(&message);
         writeln!(
             out,
-            "MessageSchema {{ name: {:?}, root: {root:?}, wrapper: {wrapper}, scalar: {scalar}, shared: Shared::{}, doc: {:?}, fields: &[",
+            "MessageSchema {{ name: {:?}, root: {root:?}, wrapper: {wrapper}, scalar: {scalar}, shared: Shared::{}, since: {}, doc: {:?}, fields: &[",
             message.full_name(),
             if is_atomic(&message) { "Whole" } else { "Fields" },
+            message_since(&message),
             comment(&message, message.path()),
         )
         .expect("write to a String");
@@ -31,9 +32,11 @@ pub fn generate(pool: &DescriptorPool) -> String {
             };
             writeln!(
                 out,
-                "FieldSchema {{ json_name: {:?}, scalar: {:?}, message_name: {name:?}, repeated: {}, map: {}, inline: {}, \
+                "FieldSchema {{ json_name: {:?}, number: {}, since: {}, scalar: {:?}, message_name: {name:?}, repeated: {}, map: {}, inline: {}, \
                  required: {}, always: {}, patch_strategy: {:?}, patch_merge_key: {:?}, shared: Shared::{}, default: {:?}, doc: {:?} }},",
                 rules.json,
+                field.number(),
+                field_since(&field),
                 if name.is_empty() { format!("{value:?}").to_lowercase() } else { String::new() },
                 field.is_list(),
                 field.is_map(),

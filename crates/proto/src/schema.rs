@@ -13,6 +13,8 @@ pub struct MessageSchema {
     pub scalar: bool,
     /// How managers share an element of a list that is such a message.
     pub shared: Shared,
+    /// Of a kind: the cluster version from which its objects may be stored.
+    pub since: u32,
     pub doc: &'static str,
     pub fields: &'static [FieldSchema],
 }
@@ -34,6 +36,10 @@ pub enum Shared {
 #[derive(Debug, Clone, Copy)]
 pub struct FieldSchema {
     pub json_name: &'static str,
+    /// The protobuf field number.
+    pub number: u32,
+    /// The cluster version from which it may be stored.
+    pub since: u32,
     /// "string", "bool", "int32", "int64" or "bytes"; empty for messages.
     pub scalar: &'static str,
     /// The full name of the message (of the elements, of the map's values); empty for scalars.

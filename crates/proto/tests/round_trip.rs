@@ -128,6 +128,7 @@ const NEWER: &[&str] = &[
     "CronJobStatus.counts",
     "CronJobStatus.runs",
     "PodSpec.startDeadlineSeconds",
+    "PodSpec.requiredNodeFeatures",
     "ContainerStatus.failedRestarts",
     "VolumeMountStatus.volumeStatus",
     "ResourceHealth.message",

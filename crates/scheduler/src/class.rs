@@ -46,6 +46,8 @@ pub struct Class {
     pub required_terms: Option<Vec<NodeSelectorTerm>>,
     pub preferred_terms: Vec<PreferredSchedulingTerm>,
     pub tolerations: Vec<Toleration>,
+    /// What the node's agent must support.
+    pub node_features: Vec<String>,
     pub host_ports: Vec<HostPort>,
     /// Where its containers listen, by protocol and port. They are on their node's network.
     pub listens: Vec<(String, i32)>,
@@ -96,6 +98,7 @@ impl Class {
                 .map(|selector| selector.node_selector_terms),
             preferred_terms: node_affinity.preferred_during_scheduling_ignored_during_execution,
             tolerations: spec.tolerations.clone(),
+            node_features: api::node_features::required(spec).to_vec(),
             host_ports: host_ports(spec),
             listens: listens(spec),
             rules: Vec::new(),
@@ -151,6 +154,7 @@ fn needs(spec: &PodSpec) -> PodSpec {
         node_selector: spec.node_selector.clone(),
         affinity: node_affinity.map(|asked| Affinity { node_affinity: Some(asked), ..Default::default() }),
         tolerations: spec.tolerations.clone(),
+        required_node_features: api::node_features::required(spec).to_vec(),
         ..Default::default()
     }
 }

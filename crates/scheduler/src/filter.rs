@@ -9,7 +9,7 @@ use crate::affinity;
 use crate::class::Class;
 use crate::node::{Load, NodeState, Offer};
 use crate::resources;
-use api::taint;
+use api::{node_features, taint};
 
 /// Why a node was refused; sorted and counted over all nodes it becomes the FailedScheduling message.
 pub type Reason = Cow<'static, str>;
@@ -17,6 +17,7 @@ pub type Reason = Cow<'static, str>;
 const UNSCHEDULABLE: Reason = Cow::Borrowed("node(s) were unschedulable");
 const UNTOLERATED: Reason = Cow::Borrowed("node(s) had untolerated taint(s)");
 const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match Pod's node affinity/selector");
+const FEATURES: Reason = Cow::Borrowed("node(s) didn't match Pod's required features");
 const PORTS: Reason = Cow::Borrowed("node(s) didn't have free ports for the requested pod ports");
 const PODS: Reason = Cow::Borrowed("Too many pods");
 
@@ -24,8 +25,9 @@ const PODS: Reason = Cow::Borrowed("Too many pods");
 pub fn admits(class: &Class, name: &str, offer: &Offer) -> Result<(), Reason> {
     match repels(class, offer) {
         Some(reason) => Err(reason),
-        None if is_wanted(class, name, offer) => Ok(()),
-        None => Err(AFFINITY),
+        None if !is_wanted(class, name, offer) => Err(AFFINITY),
+        None if node_features::missing(&class.node_features, &offer.features).is_some() => Err(FEATURES),
+        None => Ok(()),
     }
 }
 

@@ -14,6 +14,8 @@ pub struct Offer {
     pub taints: Vec<Taint>,
     pub unschedulable: bool,
     pub allocatable: Resources,
+    /// What its agent supports.
+    pub features: Vec<String>,
 }
 
 impl Offer {
@@ -30,6 +32,7 @@ impl Offer {
             taints: spec.taints,
             unschedulable: spec.unschedulable,
             allocatable: amounts.unwrap_or_default(),
+            features: status.map(|status| status.declared_features.clone()).unwrap_or_default(),
         }
     }
 }

@@ -8,7 +8,7 @@ pub(crate) mod job;
 mod lease;
 mod namespace;
 pub(crate) mod node;
-mod pod;
+pub(crate) mod pod;
 mod pod_template;
 mod secret;
 mod service;

@@ -7,7 +7,7 @@ use proto::core_v1::{PodSpec, PodTemplateSpec};
 use super::meta::{annotations, labels};
 use super::{affinity, complain, container, dns, one_of, resources, scheduling, security, volume};
 use crate::field::{Error, Errors, Path};
-use crate::names;
+use crate::{names, node_features};
 
 /// Linux takes no longer hostname.
 const HOSTNAME_MAX: usize = 64;
@@ -66,7 +66,17 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
     }
     deadline(spec.active_deadline_seconds, &at.child("activeDeadlineSeconds"), errors);
     deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
+    required_features(&spec.required_node_features, &at.child("requiredNodeFeatures"), errors);
     named(spec, at, errors);
+}
+
+fn required_features(features: &[String], at: &Path<'_>, errors: &mut Errors) {
+    if features.len() > node_features::DECLARED.len() {
+        return errors.push(Error::too_many(at, features.len(), node_features::DECLARED.len()));
+    }
+    for (i, feature) in features.iter().enumerate() {
+        one_of(feature, node_features::DECLARED, &at.index(i), errors);
+    }
 }
 
 /// So many seconds as a Pod may be given.

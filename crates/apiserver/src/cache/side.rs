@@ -36,6 +36,13 @@ impl SideKeys {
         self.keys.read().get(key).cloned()
     }
 
+    /// The values of all keys with this prefix.
+    pub fn values(&self, prefix: &str) -> Vec<Bytes> {
+        let keys = self.keys.read();
+        let under = keys.range(prefix.to_owned()..).take_while(|(key, _)| key.starts_with(prefix));
+        under.map(|(_, side)| side.value.clone()).collect()
+    }
+
     /// The revision that wrote the key; 0 when it does not exist.
     pub fn revision(&self, key: &str) -> i64 {
         self.keys.read().get(key).map_or(0, |side| side.revision)

@@ -192,20 +192,20 @@ impl Committer {
         &self.storage
     }
 
-    /// Sends all groups as one Txn; answers one outcome a group, in order.
+    /// Sends the API server's own writes as one essential Txn, which no alarm rejects; one outcome a group, in order.
     ///
     /// # Errors
     /// The store's. After `Unavailable` or `DeadlineExceeded` the outcome is unknown.
     pub async fn commit(&self, groups: &[PreparedGroup]) -> Result<Vec<Outcome>, Status> {
-        self.send(groups, encode(groups)).await
+        self.send(groups, encode(groups), true).await
     }
 
-    /// The same where [`encode`] has made the Txn before.
+    /// The same where [`encode`] has made the Txn before, and it need not be `essential`.
     ///
     /// # Errors
     /// As [`Committer::commit`].
-    pub async fn send(&self, groups: &[PreparedGroup], txn: Bytes) -> Result<Vec<Outcome>, Status> {
-        let answer = self.storage.txn(txn).await?;
+    pub async fn send(&self, groups: &[PreparedGroup], txn: Bytes, essential: bool) -> Result<Vec<Outcome>, Status> {
+        let answer = self.storage.txn(txn, essential).await?;
         let outcomes = txn::outcomes(groups, answer)?;
         let done = outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Done { .. })).count();
         self.metrics.committed(done, outcomes.len() - done);

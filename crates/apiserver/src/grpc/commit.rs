@@ -42,7 +42,7 @@ impl CommitService for Service {
                 Err(refused) => refusals.push((at, refused)),
             }
         }
-        let mut answers = self.0.commit(&ctx, &asks, dry_run, hold).await.map_err(grpc)?;
+        let mut answers = self.0.commit(&ctx, &mut asks, dry_run, hold).await.map_err(grpc)?;
         for (at, refused) in refusals {
             answers.insert(at, Err(refused));
         }

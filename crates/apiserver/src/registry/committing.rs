@@ -14,6 +14,7 @@ use api::status;
 use bytes::Bytes;
 
 use super::ask::{Ask, Check, Done, Effect, GroupAnswer, GroupAsk, Refused};
+use super::essential::is_essential;
 use super::prepare::Prepared;
 use super::{Registry, StatusError};
 use crate::auth::everything;
@@ -73,9 +74,15 @@ struct Progress {
     attempts: u32,
     /// The cache was as new as the store when this group began its current attempt.
     fresh: bool,
+    /// It may be written while the store has raised an alarm.
+    essential: bool,
 }
 
 impl Progress {
+    fn new(ctx: &RequestContext, group: &GroupAsk<'_>) -> Self {
+        Progress { essential: group.writes.iter().all(|ask| is_essential(&ctx.identity, ask)), ..Progress::default() }
+    }
+
     /// After a consistent read. Where it failed the group can't go on; the answers of others, which may be written, stay.
     fn read(&mut self, fresh: &Result<i64, StatusError>) {
         self.fresh = true;
@@ -92,7 +99,7 @@ impl Registry {
     /// Why it was refused.
     pub(crate) async fn one(&self, ctx: &RequestContext, ask: Ask<'_>, dry_run: bool) -> Result<Done, StatusError> {
         let group = GroupAsk { writes: vec![ask], ..GroupAsk::default() };
-        let answer = self.commit(ctx, &[group], dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
+        let answer = self.commit(ctx, &mut [group], dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
         let (_, mut done) = answer.map_err(|refused| refused.error)?;
         Ok(done.pop().expect("one entry a write"))
     }
@@ -105,15 +112,17 @@ impl Registry {
     pub async fn commit(
         &self,
         ctx: &RequestContext,
-        groups: &[GroupAsk<'_>],
+        groups: &mut [GroupAsk<'_>],
         dry_run: bool,
         hold: Duration,
     ) -> Result<Vec<GroupAnswer>, StatusError> {
         let due = tokio::time::Instant::now() + hold;
         require_limits(groups)?;
         require_writer(&ctx.identity, groups, hold)?;
+        groups.iter_mut().flat_map(|group| &mut group.writes).for_each(|ask| self.default_toleration(ask));
+        let groups = &*groups;
         let lease = if dry_run { 0 } else { self.lease_for(groups).await? };
-        let mut progress: Vec<Progress> = groups.iter().map(|_| Progress::default()).collect();
+        let mut progress: Vec<Progress> = groups.iter().map(|group| Progress::new(ctx, group)).collect();
         while progress.iter().any(|group| group.answer.is_none()) {
             let mut round = Vec::new();
             let mut taken = HashSet::new();
@@ -180,6 +189,7 @@ impl Registry {
         for (index, ask) in group.writes.iter().enumerate() {
             let refused = |error| Refused { error, index: i32::try_from(index).unwrap_or(i32::MAX) };
             let mut prepared = self.prepare(ctx, ask, lease).map_err(refused)?;
+            self.require_supported(ask, &*prepared.object).map_err(refused)?;
             if group.writes.len() > 1 {
                 prepared.write_anyway(ask.target());
             }
@@ -290,7 +300,8 @@ impl Registry {
 
     async fn send(&self, round: Round, progress: &mut [Progress]) {
         let Round { indices, groups, rests, txn } = round;
-        let outcomes = match self.committer.send(&groups, txn).await {
+        let essential = indices.iter().all(|index| progress[*index].essential);
+        let outcomes = match self.committer.send(&groups, txn, essential).await {
             Ok(outcomes) => outcomes,
             // They go again, in smaller Txns.
             Err(failure) if self.committer.was_too_much(&groups, &failure) => return,
@@ -299,8 +310,12 @@ impl Registry {
                     self.event_lease.forget().await;
                 }
                 let error = crate::storage::unavailable(&failure);
+                // Essential groups that an alarm rejected along with others go again, without those.
+                let again = !essential && crate::storage::is_alarm(&failure);
                 for index in indices {
-                    progress[index].answer = Some(Err(Refused { error: error.clone(), index: 0 }));
+                    if !(again && progress[index].essential) {
+                        progress[index].answer = Some(Err(Refused { error: error.clone(), index: 0 }));
+                    }
                 }
                 return;
             }

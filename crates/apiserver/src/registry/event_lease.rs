@@ -42,7 +42,8 @@ impl Registry {
             return Ok(lease);
         }
         let ttl = EVENT_TTL + i64::try_from(SHARED_FOR.as_secs()).unwrap_or(0);
-        let lease = self.committer.storage().grant(ttl).await.map_err(|failure| storage::unavailable(&failure))?;
+        let lease =
+            self.committer.storage().grant(ttl, false).await.map_err(|failure| storage::unavailable(&failure))?;
         *current = Some((lease, Instant::now()));
         Ok(lease)
     }

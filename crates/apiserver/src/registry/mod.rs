@@ -20,8 +20,10 @@ mod committing;
 mod companions;
 pub(crate) mod delete;
 mod dependencies;
+mod essential;
 mod event_lease;
 mod freshness;
+mod gate;
 mod metadata;
 mod options;
 mod page;
@@ -33,6 +35,7 @@ mod retry;
 mod review;
 mod running;
 mod token;
+mod toleration;
 mod write_rate;
 
 use std::sync::Arc;
@@ -65,6 +68,8 @@ pub struct Registry {
     pub(crate) keys: Arc<ServiceAccountKeys>,
     pub(crate) event_lease: EventLease,
     pub(crate) write_rate: WriteRate,
+    /// `--default-unreachable-toleration`; `None` is Kubernetes' 300 seconds.
+    pub(crate) unreachable_toleration: Option<api::silence::Stay>,
     /// PEM of the API's authority, for `kube-root-ca.crt`; empty with `--insecure`.
     pub(crate) root_ca: String,
     /// The agents whose streams end here.

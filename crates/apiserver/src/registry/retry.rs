@@ -44,7 +44,7 @@ impl Registry {
         let writes = jobs.into_iter().map(create).collect::<Result<Vec<Ask<'_>>, StatusError>>()?;
         let group = GroupAsk { writes, ..GroupAsk::default() };
         let answer =
-            self.commit(ctx, &[group], options.dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
+            self.commit(ctx, &mut [group], options.dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
         let (revision, done) = answer.map_err(|refused| refused.error)?;
         let metadata = Some(ListMeta { resource_version: revision.to_string(), ..ListMeta::default() });
         let items = done.into_iter().filter_map(|done| done.object.downcast::<Job>());

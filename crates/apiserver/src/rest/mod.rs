@@ -161,7 +161,7 @@ async fn handle(State(face): State<Arc<Face>>, request: Request<Body>) -> Respon
             match route {
                 Route::Resource(path) => serve(call, path).await,
                 Route::Health if call.method == Method::GET => {
-                    Ok(health::serve(&face.registry.caches, &call.query, &path).await)
+                    Ok(health::serve(&face.registry, &call.query, &path).await)
                 }
                 route => document::serve(&call, &route),
             }

@@ -132,6 +132,11 @@ impl Endpoints {
         self.known.read().servers[0].clone()
     }
 
+    /// Whether home is a member in this process.
+    pub(super) fn home_is_here(&self) -> bool {
+        !matches!(self.home().line, Line::Network(_))
+    }
+
     pub(super) fn is_home(&self) -> bool {
         self.known.read().current == 0
     }

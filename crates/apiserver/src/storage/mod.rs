@@ -11,6 +11,7 @@
 pub(crate) mod clock;
 pub(crate) mod discovery;
 mod endpoints;
+pub(crate) mod health;
 
 use std::error::Error as _;
 use std::future::Future;
@@ -102,10 +103,10 @@ impl Storage {
         self.send("range", READ_TIMEOUT, Repeat::Always, call).await
     }
 
-    /// One atomic write: an encoded [`pb::TxnRequest`].
-    pub(crate) async fn txn(&self, request: Bytes) -> Result<pb::TxnResponse, Status> {
+    /// One atomic write: an encoded [`pb::TxnRequest`]. An `essential` one is applied even while an alarm is raised.
+    pub(crate) async fn txn(&self, request: Bytes, essential: bool) -> Result<pb::TxnResponse, Status> {
         let call = |line| {
-            let request = needing_leader(request.clone());
+            let request = write_request(request.clone(), essential);
             txn_on(line, request)
         };
         let answer = self.send("txn", WRITE_TIMEOUT, Repeat::NotTaken, call).await?;
@@ -121,9 +122,9 @@ impl Storage {
     }
 
     /// A new store lease of `ttl` seconds. One that was granted unheard ends by itself.
-    pub(crate) async fn grant(&self, ttl: i64) -> Result<i64, Status> {
+    pub(crate) async fn grant(&self, ttl: i64, essential: bool) -> Result<i64, Status> {
         let request = pb::LeaseGrantRequest { ttl, id: 0 };
-        let call = |line| async move { LeaseClient::new(line).lease_grant(needing_leader(request)).await };
+        let call = |line| async move { LeaseClient::new(line).lease_grant(write_request(request, essential)).await };
         self.send("lease_grant", WRITE_TIMEOUT, Repeat::Always, call).await.map(|answer| answer.id)
     }
 
@@ -204,6 +205,21 @@ pub(crate) fn needing_leader<T>(request: T) -> Request<T> {
     request
 }
 
+fn write_request<T>(request: T, essential: bool) -> Request<T> {
+    let mut request = needing_leader(request);
+    if essential {
+        request.metadata_mut().insert(proto::ESSENTIAL_HEADER, MetadataValue::from_static("true"));
+    }
+    request
+}
+
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+
+/// Whether the store rejected a write because an alarm is raised.
+pub(crate) fn is_alarm(status: &Status) -> bool {
+    matches!(status.message(), NO_SPACE | "etcdserver: corrupt cluster")
+}
+
 /// A call with a limit; etcd's own words where it passes.
 async fn in_time<T>(limit: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
     match tokio::time::timeout(limit, call).await {
@@ -249,6 +265,10 @@ pub(crate) fn unavailable(status: &Status) -> StatusError {
             api::status::service_unavailable(status.message())
         }
         _ if status.message() == LEARNER => api::status::service_unavailable(status.message()),
+        _ if status.message() == NO_SPACE => {
+            let advice = "delete objects, free disk space on the servers, or raise --quota-backend-bytes";
+            api::status::too_many_requests(format!("{NO_SPACE}; {advice}"), 1)
+        }
         Code::ResourceExhausted => api::status::too_many_requests(status.message(), 1),
         Code::InvalidArgument if status.message().contains("too large") => {
             api::status::request_entity_too_large(status.message())

@@ -8,7 +8,9 @@ use clap::Args;
 use super::components::Components;
 use super::listen::{self, Bound};
 use super::metrics::Metrics;
+use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
+use super::version::VersionFlags;
 use super::{Common, group};
 use crate::command::version::git_version;
 use crate::failure::Failure;
@@ -49,6 +51,10 @@ pub struct ApiserverArgs {
     listen_metrics: Option<String>,
     #[command(flatten)]
     store: StoreFlags,
+    #[command(flatten)]
+    pod_defaults: PodDefaults,
+    #[command(flatten)]
+    version: VersionFlags,
     /// Accept agents that play many nodes (for scale tests)
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -66,8 +72,15 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
     let ready = Ready::default().with("api", &port.url);
     let metrics = Metrics::default();
     metrics.serve(components, listen::bind_metrics(args.listen_metrics.as_deref()).await?).await?;
-    let allow_simulated_nodes = args.allow_simulated_nodes;
-    Apiserver { store, files, allow_simulated_nodes, metrics: metrics.plane }.start(components, port).await?;
+    let server = Apiserver {
+        store,
+        files,
+        allow_simulated_nodes: args.allow_simulated_nodes,
+        pod_defaults: args.pod_defaults,
+        max_cluster_version: args.version.max_cluster_version,
+        metrics: metrics.plane,
+    };
+    server.start(components, port).await?;
     Ok(ready)
 }
 
@@ -109,6 +122,8 @@ pub struct Apiserver {
     /// None: plaintext, and everybody is admin.
     pub files: Option<MemberFiles>,
     pub allow_simulated_nodes: bool,
+    pub pod_defaults: PodDefaults,
+    pub max_cluster_version: Option<u32>,
     /// Where its metrics are kept.
     pub metrics: apiserver::SharedRegistry,
 }
@@ -131,6 +146,8 @@ impl Apiserver {
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,
             insecure_admin: files.is_none(),
+            unreachable_toleration: Some(self.pod_defaults.default_unreachable_toleration),
+            max_cluster_version: self.max_cluster_version,
             version: git_version(),
             metrics: self.metrics,
             ready: None,

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::future::Future;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -32,9 +34,15 @@ pub struct Components {
     farewell: Option<BoxFuture<'static, ()>>,
     /// The lock of the data directory. It is given up last.
     data_dir: Option<File>,
+    full_disk: Arc<OnceLock<PathBuf>>,
 }
 
 impl Components {
+    /// Set to the store's directory when the store ends because its disk is full.
+    pub fn full_disk(&self) -> Arc<OnceLock<PathBuf>> {
+        self.full_disk.clone()
+    }
+
     /// Keeps the lock of the data directory until everything has stopped.
     pub fn hold(&mut self, data_dir: File) {
         self.data_dir = Some(data_dir);
@@ -135,7 +143,7 @@ fn ended_early(name: &str, ended: Result<Result<(), String>, tokio::task::JoinEr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Mutex;
 
     #[tokio::test]
     async fn components_stop_in_reverse_order() {

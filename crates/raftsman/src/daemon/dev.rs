@@ -9,6 +9,7 @@ use super::agent::{self, Node, NodeArgs};
 use super::components::Components;
 use super::member::{Member, MemberStore};
 use super::metrics::Metrics;
+use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
 use super::store::Store;
 use super::{Common, data_dir, listen};
@@ -28,6 +29,8 @@ pub struct DevArgs {
     /// Where the store serves etcd clients
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_CLIENT", default_value = "127.0.0.1:2379")]
     listen_client: String,
+    #[command(flatten)]
+    pod_defaults: PodDefaults,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -63,6 +66,8 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
         files: Some(files),
         api,
         allow_simulated_nodes: args.node.is_simulated(),
+        pod_defaults: args.pod_defaults,
+        max_cluster_version: None,
         node_grace: controllers::node::GRACE,
         metrics: Metrics::default(),
     };

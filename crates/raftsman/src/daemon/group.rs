@@ -18,6 +18,7 @@ use http::Uri;
 
 use super::listen;
 use super::store::Store;
+use super::version::VersionFlags;
 use crate::failure::Failure;
 use crate::pki::member::MemberFiles;
 
@@ -65,6 +66,12 @@ pub struct GroupFlags {
     /// Entries of the log between two snapshots, and with it what the log keeps; 0 is 50,000
     #[arg(long, value_name = "ENTRIES", env = "RAFTSMAN_SNAPSHOT_COUNT", default_value_t = 0)]
     snapshot_count: u64,
+    /// Interval of Raft heartbeats, from 20ms to 1s; it must exceed the round trip between members. Elections start after
+    /// 4 to 8 intervals [default: 100ms]
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HEARTBEAT_INTERVAL", value_parser = timing)]
+    heartbeat_interval: Option<store::Timing>,
+    #[command(flatten)]
+    pub version: VersionFlags,
     /// How the store's own compaction counts what it keeps; API servers compact in any case
     #[arg(long, value_name = "MODE", env = "RAFTSMAN_AUTO_COMPACTION_MODE", default_value = PERIODIC, value_parser = [PERIODIC, "revision"])]
     auto_compaction_mode: String,
@@ -80,6 +87,15 @@ pub struct GroupFlags {
     /// Plaintext, and everybody is admin; only on loopback addresses
     #[arg(long, env = "RAFTSMAN_INSECURE", conflicts_with = "pki_dir")]
     pub insecure: bool,
+}
+
+/// A bare number is milliseconds, as in etcd's flag of the same name.
+fn timing(text: &str) -> Result<store::Timing, String> {
+    let interval = text.parse().ok().map(Duration::from_millis).or_else(|| store::parse_duration(text));
+    let (least, most) = store::Timing::HEARTBEATS.into_inner();
+    interval
+        .and_then(store::Timing::with_heartbeat)
+        .ok_or_else(|| format!("expected {least:?} to {most:?}, such as 250ms"))
 }
 
 /// The group, as far as it is known before the first contact.
@@ -115,6 +131,7 @@ impl GroupFlags {
             () if self.initial_cluster_state != ClusterState::New => "--initial-cluster-state",
             () if self.quota_backend_bytes != 0 => "--quota-backend-bytes",
             () if self.snapshot_count != 0 => "--snapshot-count",
+            () if self.heartbeat_interval.is_some() => "--heartbeat-interval",
             () if self.auto_compaction_mode != PERIODIC => "--auto-compaction-mode",
             () if self.auto_compaction_retention != "0" => "--auto-compaction-retention",
             () if self.watch_progress_notify_interval.is_some() => "--watch-progress-notify-interval",
@@ -163,6 +180,8 @@ impl GroupFlags {
         store.others = others.iter().map(|host| store.client.url_at(host)).collect();
         store.config.advertise_client = vec![advertise_client];
         store.config.peers = self.peers(group, files).await?;
+        store.config.timing = self.heartbeat_interval.unwrap_or_default();
+        store.config.max_cluster_version = self.version.max_cluster_version;
         self.limit(&mut store.config)?;
         Ok(store)
     }

@@ -9,6 +9,7 @@ use super::apiserver::{Apiserver, endpoint};
 use super::components::Components;
 use super::listen::Bound;
 use super::metrics::Metrics;
+use super::pod_defaults::PodDefaults;
 use super::store::Store;
 use super::{controllers, remote, scheduler};
 use crate::failure::Failure;
@@ -26,6 +27,8 @@ pub struct Member {
     pub files: Option<MemberFiles>,
     pub api: Bound,
     pub allow_simulated_nodes: bool,
+    pub pod_defaults: PodDefaults,
+    pub max_cluster_version: Option<u32>,
     /// How long a node may be silent before it counts as unreachable.
     pub node_grace: Duration,
     pub metrics: Metrics,
@@ -42,7 +45,17 @@ pub enum MemberStore {
 impl Member {
     /// Starts the member's components, each when the one that it needs is ready. Answers the way to its API server.
     pub async fn start(self, components: &mut Components) -> Result<Inside, Failure> {
-        let Member { name, store, files, api, allow_simulated_nodes, node_grace, metrics } = self;
+        let Member {
+            name,
+            store,
+            files,
+            api,
+            allow_simulated_nodes,
+            pod_defaults,
+            max_cluster_version,
+            node_grace,
+            metrics,
+        } = self;
         // The candidates beside the raft leader are the preferred ones; on a foreign store nobody is.
         let (leads, prefer) = watch::channel(false);
         let store = match store {
@@ -58,7 +71,14 @@ impl Member {
             MemberStore::Foreign(store) => store,
         };
         let url = api.url.clone();
-        let server = Apiserver { store, files: files.clone(), allow_simulated_nodes, metrics: metrics.plane.clone() };
+        let server = Apiserver {
+            store,
+            files: files.clone(),
+            allow_simulated_nodes,
+            pod_defaults,
+            max_cluster_version,
+            metrics: metrics.plane.clone(),
+        };
         let inside = server.start(components, api).await?.inside;
 
         let kubeconfig = files.as_ref().map(|files| files.path("control-plane.kubeconfig"));

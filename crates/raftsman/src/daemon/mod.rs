@@ -10,6 +10,7 @@
 use std::path::PathBuf;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio_util::sync::CancellationToken;
 
 use crate::failure::Failure;
 use crate::logs::{self, LogFormat};
@@ -25,13 +26,16 @@ mod group;
 mod listen;
 mod member;
 mod metrics;
+mod pod_defaults;
 mod process;
 mod ready;
 pub mod registries;
 mod remote;
+mod restart;
 pub mod scheduler;
 pub mod server;
 pub mod store;
+mod version;
 
 use components::Components;
 use ready::Ready;
@@ -53,15 +57,28 @@ pub fn run(common: &Common, start: impl AsyncFnOnce(&mut Components) -> Result<R
     raise_open_files();
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::failed)?.block_on(async {
         let shutdown = shutdown::on_signals().map_err(Failure::failed)?;
-        let mut components = Components::default();
-        tokio::select! {
-            started = start(&mut components) => if let Err(failure) = started.and_then(|ready| ready.say()) {
-                return Err(components.abandon(failure).await);
-            },
-            () = shutdown.cancelled() => return components.stop().await,
+        let components = Components::default();
+        let full_disk = components.full_disk();
+        match (live(components, start, &shutdown).await, full_disk.get()) {
+            (Err(cause), Some(dir)) => Err(restart::when_there_is_space(dir, cause, shutdown).await),
+            (outcome, _) => outcome,
         }
-        components.run(shutdown).await
     })
+}
+
+/// Starts the components and runs them until `shutdown`, or until one fails.
+async fn live(
+    mut components: Components,
+    start: impl AsyncFnOnce(&mut Components) -> Result<Ready, Failure>,
+    shutdown: &CancellationToken,
+) -> Result<(), Failure> {
+    tokio::select! {
+        started = start(&mut components) => if let Err(failure) = started.and_then(|ready| ready.say()) {
+            return Err(components.abandon(failure).await);
+        },
+        () = shutdown.cancelled() => return components.stop().await,
+    }
+    components.run(shutdown.clone()).await
 }
 
 /// Each connection is an open file. Many systems allow a process 1,024 of them until it asks for more.

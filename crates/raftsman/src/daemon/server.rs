@@ -8,6 +8,7 @@ use super::controllers::ControllerFlags;
 use super::group::GroupFlags;
 use super::member::{Member, MemberStore};
 use super::metrics::Metrics;
+use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
 use super::{Common, data_dir, listen};
 use crate::failure::Failure;
@@ -34,6 +35,8 @@ pub struct ServerArgs {
     store: StoreFlags,
     #[command(flatten)]
     controllers: ControllerFlags,
+    #[command(flatten)]
+    pod_defaults: PodDefaults,
     /// Accept agents that play many nodes (for scale tests)
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -70,6 +73,8 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         files,
         api,
         allow_simulated_nodes: args.allow_simulated_nodes,
+        pod_defaults: args.pod_defaults,
+        max_cluster_version: args.group.version.max_cluster_version,
         node_grace: args.controllers.node_grace(),
         metrics,
     };

@@ -70,7 +70,14 @@ impl Store {
     pub async fn start(self, components: &mut Components, metrics: &Metrics) -> Result<store::Ready, Failure> {
         let (config, listener) =
             (store::Config { metrics: metrics.store.clone(), ..self.config }, self.client.listener);
-        let run = |said, stop| store::run(store::Config { ready: Some(said), ..config }, listener, stop);
+        let (dir, full_disk) = (config.data_dir.clone(), components.full_disk());
+        let run = |said, stop| async move {
+            let outcome = store::run(store::Config { ready: Some(said), ..config }, listener, stop).await;
+            if outcome.as_ref().is_err_and(|error| store::is_disk_full(error, &dir)) {
+                full_disk.get_or_init(|| dir);
+            }
+            outcome
+        };
         components.start("store", run).await
     }
 }

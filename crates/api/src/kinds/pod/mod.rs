@@ -12,11 +12,13 @@ use serde_json::Value;
 use crate::field::{Errors, Path};
 use crate::kind::{Kind, KindInfo, Objects, Right, Subresource};
 use crate::meta::{Object, same_content};
+use crate::silence::UNREACHABLE;
 use crate::time::Instant;
 use crate::{defaults, resources, warnings};
 
 /// How long a Pod stays bound to a node that is not ready or not reachable, in seconds, unless it says otherwise.
 const TOLERATION_SECONDS: i64 = 300;
+const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// Seconds that a Pod gets to end where its spec says nothing.
 const DEFAULT_GRACE: i64 = 30;
 
@@ -87,7 +89,12 @@ impl Kind for Pod {
 
     fn prepare_update(&mut self, old: &Self) {
         self.status = old.status.clone();
-        tolerate_a_while(self.spec.get_or_insert_default());
+        let spec = self.spec.get_or_insert_default();
+        tolerate(spec, NOT_READY, Some(TOLERATION_SECONDS));
+        // An update that omits the toleration keeps the cluster's default from when the Pod was created.
+        let mut tolerations = old.spec.iter().flat_map(|spec| &spec.tolerations);
+        let kept = tolerations.find(|toleration| toleration.key == UNREACHABLE && toleration.effect == "NoExecute");
+        tolerate(spec, UNREACHABLE, kept.map_or(Some(TOLERATION_SECONDS), |kept| kept.toleration_seconds));
     }
 
     fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
@@ -184,24 +191,28 @@ fn admit(spec: &mut PodSpec) {
     spec.service_account = spec.service_account_name.clone();
     spec.priority.get_or_insert(0);
     spec.preemption_policy.get_or_insert_with(|| "PreemptLowerPriority".to_string());
-    tolerate_a_while(spec);
+    default_tolerations(spec, Some(TOLERATION_SECONDS));
 }
 
-/// A Pod stays for five minutes on a node that is not ready or not reachable, unless it says otherwise.
-fn tolerate_a_while(spec: &mut PodSpec) {
-    for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
-        let tolerated = spec.tolerations.iter().any(|toleration| {
-            (toleration.key == key || toleration.key.is_empty())
-                && (toleration.effect == "NoExecute" || toleration.effect.is_empty())
+/// Adds the tolerations that a Pod lacks: five minutes for a node that is not ready, and `unreachable_seconds` (`None` is
+/// forever) for one that is unreachable.
+pub fn default_tolerations(spec: &mut PodSpec, unreachable_seconds: Option<i64>) {
+    tolerate(spec, NOT_READY, Some(TOLERATION_SECONDS));
+    tolerate(spec, UNREACHABLE, unreachable_seconds);
+}
+
+fn tolerate(spec: &mut PodSpec, key: &str, toleration_seconds: Option<i64>) {
+    let tolerated = spec.tolerations.iter().any(|toleration| {
+        (toleration.key == key || toleration.key.is_empty())
+            && (toleration.effect == "NoExecute" || toleration.effect.is_empty())
+    });
+    if !tolerated {
+        spec.tolerations.push(Toleration {
+            key: key.to_string(),
+            operator: "Exists".to_string(),
+            effect: "NoExecute".to_string(),
+            toleration_seconds,
+            ..Toleration::default()
         });
-        if !tolerated {
-            spec.tolerations.push(Toleration {
-                key: key.to_string(),
-                operator: "Exists".to_string(),
-                effect: "NoExecute".to_string(),
-                toleration_seconds: Some(TOLERATION_SECONDS),
-                ..Toleration::default()
-            });
-        }
     }
 }

@@ -1,24 +1,25 @@
-//! `raftsman member list|add|promote|remove|transfer`: the members of a store's group.
+//! `raftsman member list|add|promote|remove|transfer|disarm`: the members of a store's group.
+
+mod list;
 
 use clap::{Args, Subcommand};
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{
-    Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest,
-    StatusRequest,
+    AlarmRequest, Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MoveLeaderRequest, StatusRequest,
 };
-use serde_json::json;
 use tonic::transport::Channel;
 
-use super::print::{self, Format, Output, Table};
 use super::store::{StoreConnection, StoreSession, refused};
 use crate::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// List the members and their parts
+    /// List the members with their role, health, revision, release and alarms
     #[command(after_help = "Example:\n  raftsman member list")]
-    List(ListArgs),
+    List(list::ListArgs),
     /// Add a member; it gets its vote when it has caught up
     #[command(after_help = "Example:\n  raftsman member add d --peer-url https://10.0.0.4:2380")]
     Add(AddArgs),
@@ -31,14 +32,9 @@ pub enum MemberCommand {
     /// Hand leadership to a member
     #[command(after_help = "Example:\n  raftsman member transfer b")]
     Transfer(OneArgs),
-}
-
-#[derive(Debug, Args)]
-pub struct ListArgs {
-    #[command(flatten)]
-    connection: StoreConnection,
-    #[command(flatten)]
-    output: Output,
+    /// Clear the alarms NOSPACE and CORRUPT now; normally they clear when their cause is gone
+    #[command(after_help = "Example:\n  raftsman member disarm")]
+    Disarm(StoreConnection),
 }
 
 #[derive(Debug, Args)]
@@ -65,7 +61,8 @@ pub struct OneArgs {
 
 pub async fn run(command: MemberCommand) -> Result<(), Failure> {
     match command {
-        MemberCommand::List(args) => list(args).await,
+        MemberCommand::List(args) => list::run(args).await,
+        MemberCommand::Disarm(connection) => disarm(connection).await,
         MemberCommand::Add(args) => add(args).await,
         MemberCommand::Promote(args) => {
             let (session, member) = args.find().await?;
@@ -126,52 +123,24 @@ async fn leader(channel: &Channel) -> Result<u64, Failure> {
     Ok(status.into_inner().leader)
 }
 
-async fn list(args: ListArgs) -> Result<(), Failure> {
-    let session = args.connection.open().await?;
-    let (members, leader) = (members(&session.channel).await?, leader(&session.channel).await?);
-    match args.output.output {
-        Format::Name => members.iter().for_each(|member| println!("member/{:x}", member.id)),
-        format @ (Format::Json | Format::Yaml) => {
-            let members: Vec<_> = members.iter().map(|member| as_json(member, leader)).collect();
-            print::value(&json!({ "members": members }), format)?;
-        }
-        Format::Table | Format::Wide => print!("{}", table(&members, leader)),
+/// Clears every replicated alarm. One whose cause remains is raised again.
+async fn disarm(connection: StoreConnection) -> Result<(), Failure> {
+    let mut client = MaintenanceClient::new(connection.open().await?.channel);
+    let alarms = client.alarm(AlarmRequest::default()).await.map_err(refused)?.into_inner().alarms;
+    if alarms.is_empty() {
+        eprintln!("no cluster-wide alarm is raised");
+    }
+    for alarm in alarms {
+        let request =
+            AlarmRequest { action: AlarmAction::Deactivate.into(), member_id: alarm.member_id, alarm: alarm.alarm };
+        client.alarm(request).await.map_err(refused)?;
+        eprintln!(
+            "cleared alarm {} of member {:x}; it returns if its cause remains",
+            alarm.alarm().as_str_name(),
+            alarm.member_id
+        );
     }
     Ok(())
-}
-
-fn as_json(member: &Member, leader: u64) -> serde_json::Value {
-    json!({
-        "id": format!("{:x}", member.id),
-        "name": member.name,
-        "part": part(member, leader),
-        "peerURLs": member.peer_urls,
-        "clientURLs": member.client_urls,
-    })
-}
-
-/// What a member does in its group.
-fn part(member: &Member, leader: u64) -> &'static str {
-    match () {
-        () if member.name.is_empty() => "unstarted",
-        () if member.id == leader => "leader",
-        () if member.is_learner => "learner",
-        () => "follower",
-    }
-}
-
-fn table(members: &[Member], leader: u64) -> String {
-    let mut table = Table::new(&["NAME", "ID", "PART", "PEER", "CLIENT"]);
-    for member in members {
-        table.row([
-            member.name.clone(),
-            format!("{:x}", member.id),
-            part(member, leader).to_owned(),
-            member.peer_urls.join(","),
-            member.client_urls.join(","),
-        ]);
-    }
-    table.render()
 }
 
 async fn add(args: AddArgs) -> Result<(), Failure> {
@@ -234,14 +203,6 @@ mod tests {
         assert_eq!(choose(&members, "c").map(|member| member.id), Some(0xc));
         assert_eq!(choose(&members, "ab").map(|member| member.id), Some(0xab));
         assert_eq!(choose(&members, "x"), None);
-    }
-
-    #[test]
-    fn a_list_says_who_does_what() {
-        let learner = Member { is_learner: true, ..member(3, "d") };
-        let text = table(&[member(1, "a"), member(2, "b"), learner, member(4, "")], 2);
-        let parts: Vec<&str> = text.lines().skip(1).filter_map(|line| line.split_whitespace().rev().nth(1)).collect();
-        assert_eq!(parts, ["follower", "leader", "learner", "unstarted"]);
     }
 
     #[test]
