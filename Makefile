@@ -2,6 +2,7 @@
 # make build   the release binaries                 make fix     what verify would complain of, where a machine can
 # make test    everything                           make peers   the real clients that tests use
 # make bench   Jobs, CronJobs, the store against etcd, and containers against Docker's
+# make test-upgrade  a rolling upgrade from the last release      make test-chaos  random faults for 30 minutes
 # make images  the image of deploy/docker-compose.yml
 
 SHELL := /bin/bash
@@ -21,8 +22,9 @@ export CARGO_INCREMENTAL ?= 0
 export PROPTEST_RNG_SEED ?= 1
 export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
+LAST_RELEASE := d2052af
 
-.PHONY: help demo build test verify fix bench peers images rocksdb
+.PHONY: help demo build test test-upgrade test-chaos verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -52,6 +54,18 @@ test: rocksdb peers
 	cargo build --locked --workspace --bins
 	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests
 	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites
+
+test-upgrade: rocksdb peers
+	@scripts/needs.sh test
+	scripts/released.sh $(LAST_RELEASE)
+	cargo build --locked --workspace --bins
+	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
+	  cargo test --locked --workspace --test suites -- --nocapture three_servers_and_an_agent_are_upgraded
+
+test-chaos: rocksdb peers
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
 
 verify: rocksdb
 	cargo fmt --all --check

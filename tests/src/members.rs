@@ -69,6 +69,8 @@ struct Member {
     name: String,
     host: String,
     daemon: Option<Daemon>,
+    /// Another `raftsman` than that of this build.
+    binary: Option<PathBuf>,
 }
 
 /// A group.
@@ -127,7 +129,12 @@ impl Members {
             let (net, claim) = claim();
             (net, None, Some(claim))
         };
-        let member = |index: usize| Member { name: letter(index), host: format!("{net}.{}", index + 1), daemon: None };
+        let member = |index: usize| Member {
+            name: letter(index),
+            host: format!("{net}.{}", index + 1),
+            daemon: None,
+            binary: None,
+        };
         // One more than asked for, so that a test can add or replace a member.
         let members: Vec<Member> = (0..setup.count).map(member).collect();
         let mut create = Command::new(binary("raftsman"));
@@ -191,7 +198,12 @@ impl Members {
         assert!(self.count() == self.setup.count, "there is a certificate for one more");
         let net = self.host(0).rsplit_once('.').expect("an address").0.to_owned();
         let index = self.count();
-        self.members.push(Member { name: letter(index), host: format!("{net}.{}", index + 1), daemon: None });
+        self.members.push(Member {
+            name: letter(index),
+            host: format!("{net}.{}", index + 1),
+            daemon: None,
+            binary: None,
+        });
         index
     }
 
@@ -199,6 +211,11 @@ impl Members {
     pub fn initial_cluster(&self, of: impl IntoIterator<Item = usize>) -> String {
         let entry = |index| format!("{}={}", self.name(index), self.peer_url(index));
         of.into_iter().map(entry).collect::<Vec<_>>().join(",")
+    }
+
+    /// From its next start on, the member runs this `raftsman`; `None` is that of this build.
+    pub fn set_binary(&mut self, index: usize, binary: Option<PathBuf>) {
+        self.members[index].binary = binary;
     }
 
     /// Starts a member's process without waiting for it.
@@ -229,7 +246,9 @@ impl Members {
     fn command(&self, index: usize, state: &str) -> Command {
         let program = match self.setup.program {
             Program::Etcd => peer("etcd"),
-            Program::Server | Program::Store => binary("raftsman"),
+            Program::Server | Program::Store => {
+                self.members[index].binary.clone().unwrap_or_else(|| binary("raftsman"))
+            }
         };
         let mut command = match &self.network {
             Some(network) => network.command(index, &program),
@@ -411,6 +430,27 @@ impl Members {
             let first = hashes[0];
             if hashes.iter().all(|hash| *hash == first) { Ok(first.2) } else { Err(format!("hashes {hashes:x?}")) }
         })
+    }
+
+    /// Runs `raftsman member ARGS` against these members.
+    pub fn member(&self, of: &[usize], args: &[&str]) -> Ran {
+        let urls: Vec<String> = of.iter().map(|index| self.client_url(*index)).collect();
+        let mut command = Command::new(binary("raftsman"));
+        command.arg("member").args(args).args(["--store-endpoints", &urls.join(",")]);
+        Ran::run(command.arg("--pki-dir").arg(self.pki().join("a")))
+    }
+
+    /// Waits until `member list`, asked of member `via`, shows these values of a JSON field, in the order of the names.
+    #[track_caller]
+    pub fn wait_listed(&self, via: usize, field: &str, expected: &serde_json::Value) {
+        eventually(LEADER_WITHIN, || {
+            let ran = self.member(&[via], &["list", "-o", "json"]);
+            let list: serde_json::Value = serde_json::from_str(&ran.stdout).map_err(|_| ran.to_string())?;
+            let mut members = list["members"].as_array().cloned().unwrap_or_default();
+            members.sort_by_key(|member| member["name"].to_string());
+            let values: serde_json::Value = members.iter().map(|member| member[field].clone()).collect();
+            if values == *expected { Ok(()) } else { Err(format!("{field} is {values}, not {expected}")) }
+        });
     }
 
     /// Runs the pinned etcdctl against these members.

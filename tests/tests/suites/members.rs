@@ -7,19 +7,11 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use tests::members::{Members, Program};
+use serde_json::json;
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::store_client::block_on;
-
-/// `raftsman member ARGS`, asked of these members.
-fn member(group: &Members, of: &[usize], args: &[&str]) -> Ran {
-    let urls: Vec<String> = of.iter().map(|index| group.client_url(*index)).collect();
-    let mut command = Command::new(binary("raftsman"));
-    command.arg("member").args(args).args(["--store-endpoints", &urls.join(",")]);
-    command.arg("--pki-dir").arg(group.pki().join("a"));
-    Ran::run(&mut command)
-}
 
 /// Waits until a command succeeds; what it printed. Members may be too young to be changed.
 fn done(mut run: impl FnMut() -> Ran) -> String {
@@ -67,27 +59,27 @@ fn get(group: &Members, index: usize) -> String {
 fn an_operator_adds_transfers_kills_removes_and_replaces_members() {
     let mut group = Members::start(Program::Store);
     put(&group, 0, "1");
-    let listed = member(&group, &[0, 1, 2], &["list"]).ok();
+    let listed = group.member(&[0, 1, 2], &["list"]).ok();
     assert_eq!(listed.lines().count(), 4, "{listed}");
     assert_eq!(listed.matches("leader").count(), 1, "{listed}");
 
     // A fourth, as a voter.
     let d = group.add();
     let url = group.peer_url(d);
-    let id = done(|| member(&group, &[0, 1, 2], &["add", "d", "--peer-url", &url]));
-    let unstarted = member(&group, &[1], &["list"]).ok();
+    let id = done(|| group.member(&[0, 1, 2], &["add", "d", "--peer-url", &url]));
+    let unstarted = group.member(&[1], &["list"]).ok();
     assert!(unstarted.contains("unstarted") && unstarted.contains(&id), "{unstarted}");
     group.launch_as(d, "existing", &[], &[]);
     group.wait_ready(d);
     assert_eq!(get(&group, d), "1");
-    done(|| member(&group, &[2, 3], &["transfer", "d"]));
+    done(|| group.member(&[2, 3], &["transfer", "d"]));
     assert_eq!(group.leader(), d);
     // kill -9, and back without being a new member.
     group.kill(d);
     put(&group, 0, "2");
     group.restart(d);
     assert_eq!(get(&group, d), "2");
-    let json: serde_json::Value = serde_json::from_str(&member(&group, &[3], &["list", "-o", "json"]).ok()).unwrap();
+    let json: serde_json::Value = serde_json::from_str(&group.member(&[3], &["list", "-o", "json"]).ok()).unwrap();
     let ids: Vec<_> = json["members"].as_array().unwrap().iter().map(|member| &member["id"]).collect();
     assert!(ids.len() == 4 && ids.contains(&&serde_json::json!(id)), "{json}");
 
@@ -97,20 +89,20 @@ fn an_operator_adds_transfers_kills_removes_and_replaces_members() {
     group.launch(d);
     let log = end(&mut group, d);
     assert!(log.contains(&format!("knows d as {id}")) && log.contains("raftsman member remove"), "{log}");
-    let exists = member(&group, &[0], &["add", "d", "--peer-url", "https://127.0.0.1:1"]).fails(1);
+    let exists = group.member(&[0], &["add", "d", "--peer-url", "https://127.0.0.1:1"]).fails(1);
     assert!(exists.contains("there is a member d already"), "{exists}");
-    done(|| member(&group, &[0], &["remove", "d"]));
-    let missing = member(&group, &[0], &["remove", "d"]).fails(1);
+    done(|| group.member(&[0], &["remove", "d"]));
+    let missing = group.member(&[0], &["remove", "d"]).fails(1);
     assert!(missing.contains("there is no member \"d\""), "{missing}");
     std::fs::remove_dir_all(group.data_dir(d)).unwrap();
-    let again = done(|| member(&group, &[0], &["add", "d", "--peer-url", &url]));
+    let again = done(|| group.member(&[0], &["add", "d", "--peer-url", &url]));
     assert_ne!(again, id);
     group.launch_as(d, "existing", &[], &[]);
     group.wait_ready(d);
     assert_eq!(get(&group, d), "2");
 
     // Removed while it runs: it ends, and says why.
-    done(|| member(&group, &[0], &["remove", &again]));
+    done(|| group.member(&[0], &["remove", &again]));
     let log = end(&mut group, d);
     assert!(log.contains(&format!("member d ({again}) was removed from its group")), "{log}");
     put(&group, 1, "3");
@@ -129,7 +121,7 @@ fn who_must_not_come_in_does_not_and_the_group_goes_on() {
     create.args(["pki", "create", "--server", &server, "--out"]).arg(&out);
     Ran::run(&mut create).ok();
     let url = group.peer_url(d);
-    done(|| member(&group, &[0], &["add", "d", "--peer-url", &url]));
+    done(|| group.member(&[0], &["add", "d", "--peer-url", &url]));
     let (own, kept) = (group.pki().join("d"), group.pki().join("d.kept"));
     std::fs::rename(&own, &kept).unwrap();
     std::fs::rename(out.join("d"), &own).unwrap();
@@ -222,7 +214,7 @@ fn no_job_is_early_where_the_leaders_clock_runs_ahead() {
     group.kill(fast);
     group.launch_as(fast, "new", &[], &[("LD_PRELOAD", &library), ("CLOCK_SHIFT", "100")]);
     group.wait_ready(fast);
-    done(|| member(&group, &[0], &["transfer", group.name(fast)]));
+    done(|| group.member(&[0], &["transfer", group.name(fast)]));
     // The controllers go where the store's leader is.
     let client = group.admin(fast, "default");
     let holder = ["-n", "kube-system", "get", "lease", "controllers", "-o", "jsonpath={.spec.holderIdentity}"];
@@ -241,4 +233,65 @@ fn no_job_is_early_where_the_leaders_clock_runs_ahead() {
     let minute: u64 = first.trim().rsplit('-').next().unwrap().parse().unwrap();
     let late = seen.as_secs_f64() - (minute * 60) as f64;
     assert!((0.0..10.0).contains(&late), "{first} was seen {late} s after its time");
+}
+
+#[test]
+fn member_list_shows_dead_members_also_without_a_quorum() {
+    let mut group = Members::start(Program::Store);
+    group.wait_listed(0, "clusterVersion", &json!([2, 2, 2]));
+    done(|| group.member(&[0], &["list", "--check"]));
+
+    group.kill(2);
+    group.wait_listed(0, "health", &json!(["healthy", "healthy", "unreachable"]));
+    let listed = group.member(&[0], &["list"]).ok();
+    let dead: Vec<&str> = listed.lines().find(|line| line.starts_with("c ")).unwrap().split_whitespace().collect();
+    assert_eq!((dead[2], dead[5]), ("unknown", "unreachable"), "{listed}");
+    assert!(group.member(&[0], &["list", "--check"]).fails(1).contains("c ("));
+
+    group.kill(1);
+    let listed = group.member(&[0], &["list"]);
+    let count = |word: &str| listed.stdout.matches(word).count();
+    assert_eq!([count("unhealthy"), count("unreachable"), count("leader")], [1, 2, 0], "{listed}");
+    assert!(listed.fails(1).contains("no quorum"));
+}
+
+#[test]
+fn a_corrupt_alarm_clears_when_its_member_is_removed_or_by_command() {
+    let group = Members::start(Program::Store);
+    group.wait_listed(0, "clusterVersion", &json!([2, 2, 2]));
+    let (url, identity) = group.stores().swap_remove(2);
+    let accuse = || {
+        block_on(async {
+            let store = tests::store_client::StoreClient::new(&url, &identity);
+            let member_id = store.status().await.unwrap().header.unwrap().member_id;
+            let alarm = proto::etcdserverpb::AlarmRequest { action: 1, member_id, alarm: 2 };
+            store.maintenance().alarm(alarm).await.unwrap();
+        });
+        group.wait_listed(0, "alarms", &json!([[], [], ["CORRUPT"]]));
+        assert!(group.etcdctl([0], &["put", "k", "v"]).fails(1).contains("corrupt cluster"));
+    };
+    accuse();
+    group.member(&[0], &["disarm"]).ok();
+    group.etcdctl([0], &["put", "k", "v"]).ok();
+    accuse();
+    done(|| group.member(&[0], &["remove", "c"]));
+    put(&group, 0, "after");
+}
+
+/// With the default of 100 ms, this link causes an election every few seconds.
+#[test]
+fn a_longer_heartbeat_interval_keeps_the_leader_over_a_slow_link() {
+    let flags = vec!["--heartbeat-interval".to_owned(), "700ms".to_owned()];
+    let group = Members::start_with(Setup { flags, network: true, ..Setup::of(Program::Store) });
+    let one_way = std::time::Duration::from_millis(100);
+    group.network().delay(one_way, one_way);
+    let (url, identity) = group.stores().swap_remove(0);
+    let term =
+        || block_on(async { tests::store_client::StoreClient::new(&url, &identity).status().await }).unwrap().raft_term;
+    let before = term();
+    for round in 0..5 {
+        put(&group, round % 3, &round.to_string());
+        assert_eq!(get(&group, (round + 1) % 3), round.to_string());
+    }
+    assert_eq!(term(), before);
 }

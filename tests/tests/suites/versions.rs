@@ -1,1 +1,255 @@
-//! Version gating.
+//! Version gating and rolling upgrades.
+//!
+//! `make test-upgrade` sets RAFTSMAN_RELEASED to the binaries of the last release. In `make test`, this build with
+//! `--max-cluster-version 1` takes their place.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tests::cluster::{Client, Cluster, Daemon, job};
+use tests::members::{Members, Program, Setup};
+use tests::patience::{eventually, seconds};
+use tests::process::{Ran, binary};
+
+use crate::disks::small_disk::SmallDisk;
+
+const HELD: [&str; 2] = ["--max-cluster-version", "1"];
+
+fn released() -> Option<PathBuf> {
+    std::env::var_os("RAFTSMAN_RELEASED").map(|dir| PathBuf::from(dir).join("raftsman"))
+}
+
+fn launch_old(members: &mut Members, index: usize, state: &str) {
+    members.set_binary(index, released());
+    members.launch_as(index, state, if released().is_some() { &[] } else { &HELD }, &[]);
+}
+
+fn upgrade(members: &mut Members, index: usize) {
+    assert_eq!(members.stop(index), Some(0), "{}", members.log(index));
+    members.set_binary(index, None);
+    members.restart(index);
+}
+
+/// Waits until a member has refused to start; its last log line.
+fn refusal(members: &mut Members, index: usize) -> String {
+    let ended = eventually(seconds(60), || members.daemon_mut(index).ended().ok_or("it runs".to_owned()));
+    assert_eq!(ended.code(), Some(1));
+    members.log(index).lines().last().unwrap().to_owned()
+}
+
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths
+        .flat_map(|path| if path.is_dir() { files(&path) } else { [(path.clone(), fs::read(path).unwrap())].into() })
+        .collect()
+}
+
+/// A Job that runs `script` with `shared` mounted at /mnt.
+fn job_on(shared: &Path, name: &str, script: &str, spec: &str) -> Value {
+    let mut job: Value = serde_json::from_str(&job(name, script, spec)).unwrap();
+    let pod = &mut job["spec"]["template"]["spec"];
+    pod["volumes"] = json!([{"name": "shared", "hostPath": {"path": shared}}]);
+    pod["containers"][0]["volumeMounts"] = json!([{"name": "shared", "mountPath": "/mnt"}]);
+    job
+}
+
+/// Creates a Job with a field of cluster version 2.
+fn create_new_job(client: &Client) -> Ran {
+    let mut job: Value = serde_json::from_str(&job("new", "true", "")).unwrap();
+    job["spec"]["template"]["spec"]["requiredNodeFeatures"] = json!(["GracefulFencing"]);
+    client.kubectl_with(&["create", "-f", "-"], &job.to_string())
+}
+
+fn until_ok(mut run: impl FnMut() -> Ran) {
+    eventually(seconds(90), || {
+        Some(run()).filter(|ran| ran.code != Some(0)).map_or(Ok(()), |ran| Err(ran.to_string()))
+    });
+}
+
+/// Fills a member's disk to 96 %, and checks that the cluster takes writes then and afterwards.
+fn fill_for_a_while(members: &Members, disk: &SmallDisk, name: &str) {
+    let client = members.admin(0, "default");
+    disk.fill(4);
+    // The member sees it within a second. One of the last release raises NOSPACE, which the upgraded ones clear.
+    std::thread::sleep(seconds(2));
+    client.kubectl(&["create", "configmap", &format!("{name}-full")]).ok();
+    disk.free();
+    members.wait_listed(0, "alarms", &json!([[], [], []]));
+    client.kubectl(&["create", "configmap", &format!("{name}-free")]).ok();
+}
+
+#[test]
+fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
+    let mut members = Members::prepare(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
+    let disks = [1, 2].map(|index| SmallDisk::mount(&members.data_dir(index)));
+    (0..3).for_each(|index| launch_old(&mut members, index, "new"));
+    (0..3).for_each(|index| members.wait_ready(index));
+    let mut agent = members.start_agent("n1", Command::new(released().unwrap_or_else(|| binary("raftsman"))));
+    let (client, shared) = (members.admin(0, "default"), members.folder().join("shared"));
+    fs::create_dir(&shared).unwrap();
+    let long = "echo begun; echo long >> /mnt/ran; until [ -e /mnt/end ]; do sleep 0.2; done; echo ended";
+    client.create(&job_on(&shared, "long", long, r#""backoffLimit": 0"#));
+    let step = "echo $JOB_COMPLETION_INDEX >> /mnt/ran; [ -e /mnt/end ] || sleep 4";
+    client.create(&job_on(
+        &shared,
+        "steps",
+        step,
+        r#""backoffLimit": 0, "completions": 40, "completionMode": "Indexed""#,
+    ));
+    client.kubectl(&["wait", "--for=jsonpath={.status.ready}=1", "--timeout=60s", "job/long"]).ok();
+
+    // Until the last server is upgraded, each one can go back.
+    upgrade(&mut members, 0);
+    members.stop(0);
+    launch_old(&mut members, 0, "new");
+    members.wait_ready(0);
+    upgrade(&mut members, 0);
+    upgrade(&mut members, 1);
+    fill_for_a_while(&members, &disks[0], "upgraded");
+    fill_for_a_while(&members, &disks[1], "old");
+    let (new, old) = (env!("CARGO_PKG_VERSION"), released().map_or(env!("CARGO_PKG_VERSION"), |_| "0.1.0"));
+    members.wait_listed(0, "release", &json!([new, new, old]));
+    members.wait_listed(0, "clusterVersion", &json!([1, 1, 1]));
+    let rejected = create_new_job(&client).fails(1);
+    assert!(
+        rejected.contains("spec.template.spec.requiredNodeFeatures: Forbidden: requires cluster version 2"),
+        "{rejected}"
+    );
+
+    upgrade(&mut members, 2);
+    members.wait_listed(0, "clusterVersion", &json!([2, 2, 2]));
+    until_ok(|| create_new_job(&client));
+    if released().is_some() {
+        let pod = eventually(seconds(60), || client.list("pods", "job-name=new").pop().ok_or("no Pod".to_owned()));
+        client.wait_for_event(pod["metadata"]["name"].as_str().unwrap(), "didn't match Pod's required features");
+    }
+    assert_eq!(agent.stop(), Some(0));
+    let _agent = members.agent("n1");
+    client.wait_for_job("new", "Complete", seconds(60));
+
+    fs::write(shared.join("end"), "").unwrap();
+    for name in ["long", "steps"] {
+        client.wait_for_job(name, "Complete", seconds(120));
+    }
+    let mut ran: Vec<String> = fs::read_to_string(shared.join("ran")).unwrap().lines().map(str::to_owned).collect();
+    let mut expected: Vec<String> = (0..40).map(|index| index.to_string()).chain(["long".into()]).collect();
+    ran.sort();
+    expected.sort();
+    assert_eq!(ran, expected, "everything ran exactly once");
+    assert_eq!(client.kubectl(&["logs", "job/long"]).ok(), "begun\nended\n");
+    println!("all members have the hash {:x}", members.agree());
+    there_is_no_way_back(&mut members);
+}
+
+/// The old release neither opens the upgraded data nor joins with an empty directory.
+fn there_is_no_way_back(members: &mut Members) {
+    members.stop(2);
+    let store = members.data_dir(2).join("store");
+    let before = files(&store);
+    launch_old(members, 2, "new");
+    let refused = refusal(members, 2);
+    assert!(refused.contains(if released().is_some() { "has format 4" } else { "cannot be lowered" }), "{refused}");
+    assert!(files(&store) == before, "the data was changed");
+
+    until_ok(|| members.member(&[0], &["remove", "c"]));
+    until_ok(|| members.member(&[0], &["add", "c", "--peer-url", &members.peer_url(2)]));
+    fs::remove_dir_all(&store).unwrap();
+    launch_old(members, 2, "existing");
+    let refused = refusal(members, 2);
+    assert!(refused.contains("member c supports only version 1"), "{refused}");
+    members.set_binary(2, None);
+    members.launch_as(2, "existing", &[], &[]);
+    members.wait_ready(2);
+    assert!(fs::read_to_string(store.join("member.json")).unwrap().contains(r#""format": 4"#));
+}
+
+#[test]
+fn a_pod_never_goes_to_a_node_that_lacks_a_feature() {
+    let cluster = Cluster::start(&[]);
+    let client = cluster.client();
+    // What an agent of release 0.1 registers: no declared features.
+    let status = json!({"capacity": {"cpu": "4", "memory": "1Gi", "pods": "10"}, "conditions": [{"type": "Ready", "status": "True"}]});
+    client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old", "labels": {"age": "old"}}, "status": status}));
+    let pod = |name: &str, feature: &str, place: (&str, Value)| {
+        let spec = json!({"requiredNodeFeatures": [feature], place.0: place.1, "tolerations": [{"operator": "Exists"}],
+            "containers": [{"name": "c", "image": "any"}]});
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+    };
+    let rejected = |object: Value| client.kubectl_with(&["create", "-f", "-"], &object.to_string()).fails(1);
+    let lacks = "node old does not declare the feature GracefulFencing";
+    assert!(rejected(pod("named", "GracefulFencing", ("nodeName", json!("old")))).contains(lacks));
+    assert!(
+        rejected(pod("typo", "Graceful", ("nodeName", json!("old"))))
+            .contains("requiredNodeFeatures[0]: Unsupported value")
+    );
+
+    client.create(&pod("waits", "GracefulFencing", ("nodeSelector", json!({"age": "old"}))));
+    client.wait_for_event("waits", "1 node(s) didn't match Pod's required features");
+    let binding =
+        json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "waits"}, "target": {"name": "old"}});
+    let bind = ["create", "--raw", "/api/v1/namespaces/default/pods/waits/binding", "-f", "-"];
+    assert!(client.kubectl_with(&bind, &binding.to_string()).fails(1).contains(lacks));
+
+    let upgraded = r#"{"status": {"declaredFeatures": ["GracefulFencing"]}}"#;
+    client.kubectl(&["patch", "node", "old", "--subresource=status", "--type=merge", "-p", upgraded]).ok();
+    client.kubectl(&["wait", "--for=jsonpath={.spec.nodeName}=old", "--timeout=60s", "pod/waits"]).ok();
+}
+
+#[test]
+fn on_etcd_the_operator_raises_the_first_version_and_an_older_server_is_refused() {
+    let etcd = Members::start_with(Setup { count: 1, ..Setup::of(Program::Etcd) });
+    let command = |flags: &[&str]| {
+        let mut command = Command::new(binary("raftsman"));
+        command.args([
+            "apiserver",
+            "--store-endpoints",
+            &etcd.client_url(0),
+            "--listen-api",
+            &format!("{}:6443", etcd.host(0)),
+        ]);
+        command.arg("--pki-dir").arg(etcd.pki().join("a")).args(flags);
+        command
+    };
+    let start = |flags: &[&str]| {
+        let mut server = Daemon::launch(etcd.folder(), "apiserver", command(flags));
+        server.wait_ready();
+        server
+    };
+    let client = etcd.admin(0, "default");
+    start(&HELD).stop();
+    // Release 0.1 leaves neither key behind.
+    for key in ["/registry/raftsman.io/servers/", "/registry/raftsman.io/version"] {
+        etcd.etcdctl([0], &["del", "--prefix", key]).ok();
+    }
+    let mut server = start(&[]);
+    assert!(create_new_job(&client).fails(1).contains("--max-cluster-version 2"));
+    server.stop();
+    server = start(&["--max-cluster-version", "2"]);
+    create_new_job(&client).ok();
+    server.stop();
+    assert!(Ran::run(&mut command(&HELD)).fails(1).contains("the cluster is at version 2"));
+}
+
+#[test]
+fn the_default_toleration_can_be_forever_and_a_pods_own_wins() {
+    let cluster = Cluster::start(&["--default-unreachable-toleration", "forever"]);
+    let client = cluster.client();
+    let key = "node.kubernetes.io/unreachable";
+    let own = json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 45});
+    for (name, tolerations, seconds) in [("plain", json!([]), Value::Null), ("own", json!([own]), json!(45))] {
+        let spec = json!({"tolerations": tolerations, "schedulingGates": [{"name": "held"}], "containers": [{"name": "c", "image": "any"}]});
+        client.create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}));
+        // An update that omits the default keeps it.
+        let patch = json!({"spec": {"tolerations": tolerations}}).to_string();
+        client.kubectl(&["patch", "pod", name, "--type=merge", "-p", &patch]).ok();
+        let stored = client.get("pod", name)["spec"]["tolerations"].as_array().unwrap().clone();
+        let found: Vec<_> =
+            stored.iter().filter(|one| one["key"] == key).map(|one| &one["tolerationSeconds"]).collect();
+        assert_eq!(found, [&seconds], "{name}");
+    }
+}

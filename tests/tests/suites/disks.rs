@@ -1,1 +1,0 @@
-//! Members whose disks fill up, and store alarms.
