@@ -2,13 +2,24 @@
 
 use std::fs;
 use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown, lchown};
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::marker::Marker;
-use crate::raft;
+use crate::error::Error;
+use crate::keys::format_at;
+use crate::marker::{self, Marker};
 use crate::raft::log::OpenError;
 use crate::raft::restore;
 use crate::raft::state::archive;
+use crate::{migrate, raft};
+
+/// The highest revision that a restore starts from. It leaves 2^48 writes below 2^53, up to which a client that reads JSON
+/// numbers as doubles sees revisions exactly.
+const REVISION_MAX: i64 = (1 << 53) - (1 << 48);
+/// Added to a snapshot's revision that is ahead of the clock: 12 days of a million writes a second.
+const CLOCKLESS_BUMP: i64 = 1 << 40;
 
 /// What a backup holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +32,7 @@ pub struct Info {
     pub cluster_id: u64,
     /// Last entry of that group's log that is in it.
     pub applied_index: u64,
-    /// Names of that group's members.
+    /// Names of that group's members; the id in hex where the backup has no name.
     pub members: Vec<String>,
     /// Bytes of the database.
     pub bytes: u64,
@@ -35,6 +46,9 @@ pub struct BackupError(String);
 impl BackupError {
     /// The backup `path` can't be read, or is not what was written.
     fn snapshot(path: &Path, error: io::Error) -> Self {
+        if error.kind() == io::ErrorKind::Unsupported {
+            return Self(format!("snapshot {} {error}", path.display()));
+        }
         let advice = if error.kind() == io::ErrorKind::InvalidData { "; take another one" } else { "" };
         Self(format!("snapshot {}: {error}{advice}", path.display()))
     }
@@ -56,6 +70,39 @@ pub struct NewMember {
     pub ids: (u64, u64),
 }
 
+/// What a restore does with one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Edit {
+    /// Nothing.
+    Keep,
+    /// Gives it this value. It keeps its lease.
+    Put(Vec<u8>),
+    /// Deletes it.
+    Delete,
+}
+
+/// Decides from a key and its value what a restore does with them. An error fails the restore.
+pub type Rewrite<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<Edit, Box<dyn std::error::Error>>;
+
+/// How the restored content differs from the backup's.
+pub struct Changes<'a> {
+    /// The time of the restore, from which the new revision is derived.
+    pub now: SystemTime,
+    /// The new revision is at least so much higher than the backup's.
+    pub bump_revision: u64,
+    /// Sees every key before any client can.
+    pub rewrite: Rewrite<'a>,
+}
+
+/// A finished restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Restored {
+    /// The backup.
+    pub info: Info,
+    /// The revision of the new cluster. All earlier ones are compacted.
+    pub revision: i64,
+}
+
 /// Compares every byte of the backup `path` with its checksums.
 pub fn verify(path: &Path) -> Result<Info, BackupError> {
     let read = archive::read(path, |_, _, _| Ok(()));
@@ -66,6 +113,12 @@ pub fn verify(path: &Path) -> Result<Info, BackupError> {
 /// with writes that the group had not acknowledged yet. The directory stays as it is.
 pub async fn salvage(dir: &Path, to: &mut fs::File) -> Result<(), BackupError> {
     let shown = dir.display();
+    let refused = |error: Error| BackupError(error.to_string());
+    // A damaged marker does not prevent a backup, unless it names a format whose databases must not be opened.
+    if let Some(Err(source)) = marker::claimed_format(dir).map(marker::check_format) {
+        return Err(refused(Error::Format { path: dir.to_owned(), source }));
+    }
+    migrate::resume(dir).map_err(refused)?;
     if !dir.join("log").exists() || !dir.join("state").exists() {
         return Err(BackupError(format!("{shown} is no store's directory: it has no log and state")));
     }
@@ -89,7 +142,7 @@ pub async fn salvage(dir: &Path, to: &mut fs::File) -> Result<(), BackupError> {
 
 /// Makes the store's directory `dir` out of the backup `from`: a group of its own, of one member, with everything
 /// that the old one held. `dir` is there whole, or not at all.
-pub fn restore(from: &Path, dir: &Path, member: &NewMember) -> Result<Info, BackupError> {
+pub fn restore(from: &Path, dir: &Path, member: &NewMember, changes: Changes<'_>) -> Result<Restored, BackupError> {
     let used = fs::read_dir(dir).map(|mut entries| entries.next().is_some());
     if used.unwrap_or_else(|error| error.kind() != io::ErrorKind::NotFound) {
         return Err(BackupError(format!(
@@ -99,15 +152,21 @@ pub fn restore(from: &Path, dir: &Path, member: &NewMember) -> Result<Info, Back
         )));
     }
     // Before anything is written, so that a bad file costs nothing.
-    verify(from)?;
+    let manifest = archive::read(from, |_, _, _| Ok(())).map_err(|error| BackupError::snapshot(from, error))?;
+    let revision = new_revision(manifest.revision, changes.bump_revision, changes.now).ok_or_else(|| {
+        BackupError(format!("the new revision would exceed {REVISION_MAX}; check the clock and --bump-revision"))
+    })?;
     let fresh = dir.with_extension("restoring");
+    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let restored = restore::clear(&fresh).and_then(|()| {
-        let (id, cluster_id) = member.ids;
-        Marker::new(&member.name, id, cluster_id, rand::random_range(1..=u64::MAX)).found(&fresh)?;
-        let manifest = restore::restore(from, &fresh, member)?;
+        marker::make_private(&fresh)?;
+        let progress = restore::restore((from, manifest.format), &fresh, member, revision, changes.rewrite)?;
+        let marker = Marker::new(&member.name, member.ids.0, member.ids.1, rand::random_range(1..=u64::MAX));
+        Marker { format: format_at(progress.cluster_version), ..marker }.write(&fresh)?;
+        inherit_owner(&fresh, &fs::metadata(parent)?)?;
         fs::rename(&fresh, dir)?;
-        raft::sync_dir(dir.parent().unwrap_or(Path::new(".")))?;
-        Ok(info(&manifest))
+        raft::sync_dir(parent)?;
+        Ok(Restored { info: info(&manifest), revision: progress.revision })
     });
     restored.map_err(|error| {
         if let Err(left) = restore::clear(&fresh) {
@@ -120,10 +179,43 @@ pub fn restore(from: &Path, dir: &Path, member: &NewMember) -> Result<Info, Back
     })
 }
 
+/// The revision that a restored cluster starts from; `None` if it would be too high.
+///
+/// It must exceed every revision of the lost cluster, and of earlier restores of the same backup, and nothing records
+/// those. No cluster commits a million revisions a second, so all of them are below the time in microseconds.
+fn new_revision(saved: i64, bump: u64, now: SystemTime) -> Option<i64> {
+    let clock = i64::try_from(now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()).ok()?;
+    let safe = if clock > saved { clock } else { saved.checked_add(CLOCKLESS_BUMP)? };
+    Some(safe.max(saved.checked_add_unsigned(bump)?)).filter(|revision| *revision <= REVISION_MAX)
+}
+
+/// Gives a directory that root restored to the owner of its parent, as whom the server runs.
+fn inherit_owner(dir: &Path, parent: &fs::Metadata) -> io::Result<()> {
+    fn give(dir: &Path, to: &fs::Metadata) -> io::Result<()> {
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                give(&entry.path(), to)?;
+            }
+            lchown(entry.path(), Some(to.uid()), Some(to.gid()))?;
+        }
+        Ok(())
+    }
+    // Through a descriptor, because the parent's owner could replace the name with a link meanwhile.
+    let opened = fs::File::options().read(true).custom_flags(nix::libc::O_NOFOLLOW).open(dir)?;
+    if opened.metadata()?.uid() != 0 || parent.uid() == 0 {
+        return Ok(());
+    }
+    give(Path::new(&format!("/proc/self/fd/{}", opened.as_raw_fd())), parent)?;
+    fchown(&opened, Some(parent.uid()), Some(parent.gid()))
+}
+
 fn info(manifest: &proto::raftsman_store_v1::SnapshotManifest) -> Info {
     let membership = manifest.membership.as_ref().and_then(|stored| stored.membership.as_ref());
-    let members = membership.iter().flat_map(|membership| membership.members.values());
-    let mut members: Vec<String> = members.map(|member| member.name.clone()).collect();
+    let members = membership.iter().flat_map(|membership| &membership.members);
+    let mut members: Vec<String> = members
+        .map(|(id, member)| if member.name.is_empty() { format!("{id:x}") } else { member.name.clone() })
+        .collect();
     members.sort();
     Info {
         revision: manifest.revision,
@@ -133,5 +225,30 @@ fn info(manifest: &proto::raftsman_store_v1::SnapshotManifest) -> Info {
         applied_index: manifest.applied.as_ref().map_or(0, |id| id.index),
         members,
         bytes: manifest.files.iter().map(|file| file.size).sum(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn each_restore_starts_above_what_earlier_clusters_can_have_reached() {
+        let at = |seconds: u64| UNIX_EPOCH + Duration::from_secs(1_800_000_000 + seconds);
+        let first = new_revision(500, 0, at(0)).unwrap();
+        assert!(first > 1 << 50);
+        // The first restored cluster writes 100,000 times a second for a minute.
+        let reached = first + 6_000_000;
+        assert!(new_revision(500, 0, at(60)).unwrap() > reached, "the same backup again");
+        let second = new_revision(first + 10, 0, at(60)).unwrap();
+        assert!(second > reached, "a backup of the restored cluster");
+        assert!(new_revision(first + 10, 0, at(120)).unwrap() > second + 6_000_000, "that backup again");
+        assert!(new_revision(first, 0, UNIX_EPOCH).unwrap() > reached, "a clock that was reset");
+        assert_eq!(new_revision(500, 1 << 52, at(0)), Some(500 + (1 << 52)));
+        for bump in [1 << 53, u64::MAX] {
+            assert_eq!(new_revision(500, bump, at(0)), None);
+        }
     }
 }

@@ -3,6 +3,20 @@
 use std::io;
 use std::path::PathBuf;
 
+/// A format of a data directory or snapshot that this release can neither open nor migrate.
+#[derive(Debug, thiserror::Error)]
+pub enum UnknownFormat {
+    /// A later release wrote it.
+    #[error(
+        "has format {found}, which is newer than this release supports (up to format {known}); use a newer release of \
+         raftsman. Nothing was changed"
+    )]
+    Newer { found: u32, known: u32 },
+    /// A build between two releases wrote it.
+    #[error("has format {0}, which no release wrote and which cannot be migrated; use the build that wrote it")]
+    Unreleased(u32),
+}
+
 /// A store's failure.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -16,9 +30,26 @@ pub enum Error {
         path.display()
     )]
     OtherMember { path: PathBuf, found: String, name: String },
-    /// The data directory was written by a version that lays it out otherwise.
-    #[error("data directory {} has format {found}, this version knows format {known}; use the version that wrote it", path.display())]
-    OtherFormat { path: PathBuf, found: u32, known: u32 },
+    /// The data directory has a format that this release can neither open nor migrate.
+    #[error("data directory {} {source}", path.display())]
+    Format { path: PathBuf, source: UnknownFormat },
+    /// The store was started on a directory that [`crate::migrate::run`] has not seen.
+    #[error("data directory {} has format {found} and must be migrated first", path.display())]
+    NotMigrated { path: PathBuf, found: u32 },
+    /// The migration could not write the new databases.
+    #[error(
+        "cannot migrate data directory {}: {source}; no data is lost. The migration needs as much free space as the \
+         directory takes; start again when there is",
+        path.display()
+    )]
+    Migration { path: PathBuf, source: io::Error },
+    /// A part of the data directory that the migration must replace is a link or a mount point.
+    #[error(
+        "{} is a link or a mount point, which the migration cannot replace; copy its content to a plain directory of \
+         that name, and move it back after the first start",
+        path.display()
+    )]
+    SplitDirectory { path: PathBuf },
     /// Another process uses the data directory.
     #[error("data directory {} is in use by another process; stop that one or choose another --data-dir", path.display())]
     InUse { path: PathBuf },

@@ -17,6 +17,7 @@ mod marker;
 mod marker_file;
 mod members;
 mod metrics;
+pub mod migrate;
 mod peers;
 mod quota;
 mod raft;

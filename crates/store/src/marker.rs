@@ -11,12 +11,27 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::error::Error;
+use crate::error::{Error, UnknownFormat};
 use crate::keys::{FORMAT, FORMATS};
 use crate::raft::sync_dir;
 
 const FILE: &str = "member.json";
 const CHECKSUM: &str = "crc32c";
+
+/// The format of the first release, which needs a migration.
+pub const FIRST_FORMAT: u32 = 1;
+
+/// Accepts the formats of directories and snapshots that this release opens or migrates.
+pub fn check_format(found: u32) -> Result<(), UnknownFormat> {
+    let known = *FORMATS.end();
+    if found > known {
+        Err(UnknownFormat::Newer { found, known })
+    } else if found == FIRST_FORMAT || FORMATS.contains(&found) {
+        Ok(())
+    } else {
+        Err(UnknownFormat::Unreleased(found))
+    }
+}
 
 /// The member that a directory belongs to. Another field needs another format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,12 +57,6 @@ impl Marker {
         Self { format: FORMAT, member_id, name: name.to_owned(), cluster_id, directory, starts: 0 }
     }
 
-    /// Makes the directory `dir` with this marker, of a member that was made elsewhere (a restored one).
-    pub fn found(&self, dir: &Path) -> io::Result<()> {
-        make_private(dir)?;
-        self.write(dir)
-    }
-
     /// Writes the marker of `dir`, durably.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         let mut fields: Map<_, _> = serde_json::from_value(serde_json::to_value(self)?)?;
@@ -68,43 +77,61 @@ fn checksum(fields: &Map<String, Value>) -> Result<u32, serde_json::Error> {
     Ok(crc32c::crc32c(&serde_json::to_vec(&sorted)?))
 }
 
-/// The marker that `path` holds.
-fn read(path: &Path, bytes: &[u8]) -> Result<Marker, Error> {
-    let damaged = |reason| Error::Damaged { path: path.to_owned(), reason };
+fn format_of(fields: &Map<String, Value>) -> Option<u32> {
+    fields.get("format").and_then(Value::as_u64).map(|format| u32::try_from(format).unwrap_or(u32::MAX))
+}
+
+/// The format that the marker of `dir` names, whether or not its checksum matches.
+pub fn claimed_format(dir: &Path) -> Option<u32> {
+    format_of(&serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()?)
+}
+
+/// The marker of `dir`, if it has one. It may have [`FIRST_FORMAT`].
+pub fn read(dir: &Path) -> Result<Option<Marker>, Error> {
+    let path = dir.join(FILE);
+    let bytes = match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(|source| Error::DataDir { path: dir.to_owned(), source })?,
+    };
+    let damaged = |reason| Error::Damaged { path: path.clone(), reason };
     let invalid = |error: serde_json::Error| damaged(error.to_string());
-    let mut fields: Map<_, _> = serde_json::from_slice(bytes).map_err(invalid)?;
-    if fields.remove(CHECKSUM) != Some(checksum(&fields).map_err(invalid)?.into()) {
+    let mut fields: Map<_, _> = serde_json::from_slice(&bytes).map_err(invalid)?;
+    let format = format_of(&fields).unwrap_or_default();
+    // In the first format the checksum and the later fields were optional.
+    let intact = match fields.remove(CHECKSUM) {
+        Some(sum) => sum == checksum(&fields).map_err(invalid)?,
+        None => format == FIRST_FORMAT,
+    };
+    if !intact {
         return Err(damaged("its checksum does not match".to_owned()));
     }
-    // Of another format no other field is known.
-    let format = fields.get("format").and_then(Value::as_u64).unwrap_or_default();
-    match u32::try_from(format) {
-        Ok(format) if !FORMATS.contains(&format) => {
-            let path = path.parent().unwrap_or(path).to_owned();
-            Err(Error::OtherFormat { path, found: format, known: *FORMATS.end() })
+    check_format(format).map_err(|source| Error::Format { path: dir.to_owned(), source })?;
+    if format == FIRST_FORMAT {
+        for later in ["cluster_id", "directory", "starts"] {
+            fields.entry(later).or_insert(0.into());
         }
-        _ => serde_json::from_value(Value::Object(fields)).map_err(invalid),
     }
+    serde_json::from_value(Value::Object(fields)).map(Some).map_err(invalid)
 }
 
 /// Reads the marker of `dir`, or makes the directory with the marker that `fresh` gives.
 pub fn claim(dir: &Path, name: &str, fresh: impl FnOnce() -> Marker) -> Result<Marker, Error> {
     let refuse = |source| Error::DataDir { path: dir.to_owned(), source };
     make_private(dir).map_err(refuse)?;
-    let path = dir.join(FILE);
-    let marker = match fs::read(&path) {
-        Ok(bytes) => read(&path, &bytes)?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let log = dir.join("log");
-            if log.exists() {
-                let reason = "it is missing, but there is a log beside it".to_owned();
-                return Err(Error::Damaged { path, reason });
-            }
+    let marker = match read(dir)? {
+        Some(marker) if marker.format == FIRST_FORMAT => {
+            return Err(Error::NotMigrated { path: dir.to_owned(), found: marker.format });
+        }
+        Some(marker) => marker,
+        None if dir.join("log").exists() => {
+            let reason = "it is missing, but there is a log beside it".to_owned();
+            return Err(Error::Damaged { path: dir.join(FILE), reason });
+        }
+        None => {
             let marker = fresh();
             marker.write(dir).map_err(refuse)?;
             marker
         }
-        Err(error) => return Err(refuse(error)),
     };
     if marker.name != name {
         return Err(Error::OtherMember { path: dir.to_owned(), found: marker.name, name: name.to_owned() });
@@ -113,7 +140,7 @@ pub fn claim(dir: &Path, name: &str, fresh: impl FnOnce() -> Marker) -> Result<M
 }
 
 /// Only its owner may read what a store holds.
-fn make_private(dir: &Path) -> io::Result<()> {
+pub fn make_private(dir: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
@@ -164,7 +191,15 @@ mod tests {
         let later = r#"{"crc32c": 1872805386, "members": ["a"], "format": 99}"#;
         fs::write(dir.path().join(FILE), later).unwrap();
         let refused = claim(dir.path(), "a", fresh).unwrap_err().to_string();
-        assert!(refused.contains("has format 99"), "{refused}");
+        assert!(refused.contains("has format 99") && refused.contains("use a newer release"), "{refused}");
+    }
+
+    #[test]
+    fn a_marker_of_the_first_format_may_lack_the_later_fields() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE), r#"{"format": 1, "member_id": 7, "name": "a"}"#).unwrap();
+        assert_eq!(read(dir.path()).unwrap(), Some(Marker { format: 1, ..Marker::new("a", 7, 0, 0) }));
+        assert!(matches!(claim(dir.path(), "a", fresh), Err(Error::NotMigrated { .. })));
     }
 
     #[test]

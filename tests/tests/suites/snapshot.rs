@@ -90,6 +90,10 @@ fn a_backup_is_saved_checked_and_restored_once() {
     group.etcdctl([leader], &["put", "later", "x"]).ok();
     let restored = restore_all(&mut group, &file);
     assert_eq!(restored, content);
+
+    // Two of these members were added later.
+    let said = at(&group, 2, &["snapshot", "save", text(&folder.join("later.snap"))]).ok();
+    assert!(said.contains(" a,b,c "), "{said}");
 }
 
 /// Restores onto the first member and takes the others in anew; what the group then holds, read from the last.

@@ -1,5 +1,7 @@
 //! `raftsman snapshot save|restore|verify`: backups of a store's content.
 
+mod rewrite;
+
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -7,13 +9,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use proto::etcdserverpb::SnapshotRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use store::backup::{self, BackupError, Info, NewMember};
+use store::backup::{self, BackupError, Changes, Info, NewMember};
 use tempfile::NamedTempFile;
 
 use super::print::{self, Format, Output, Table};
 use super::store::{StoreConnection, refused};
 use crate::failure::Failure;
-use crate::pki::files;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
@@ -57,6 +58,12 @@ pub struct RestoreArgs {
     /// The member's peer URL, where others are to be added: NAME=URL of its own is enough
     #[arg(long, value_name = "NAME=URL", value_delimiter = ',', env = "RAFTSMAN_INITIAL_CLUSTER")]
     initial_cluster: Vec<String>,
+    /// Suspend all CronJobs and unfinished Jobs, so that work that finished after the snapshot does not run again
+    #[arg(long)]
+    paused: bool,
+    /// Raise the revision by at least this much. Needed only if this host's clock is behind that of an earlier restore
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    bump_revision: u64,
     #[command(flatten)]
     output: Output,
 }
@@ -70,12 +77,11 @@ pub struct VerifyArgs {
 }
 
 pub async fn run(command: SnapshotCommand) -> Result<(), Failure> {
-    let (info, output) = match command {
-        SnapshotCommand::Save(args) => (save(&args).await?, args.output),
-        SnapshotCommand::Restore(args) => (restore(&args)?, args.output),
-        SnapshotCommand::Verify(args) => (backup::verify(&args.file)?, args.output),
-    };
-    tell(&info, output.output)
+    match command {
+        SnapshotCommand::Save(args) => tell(&save(&args).await?, None, args.output.output),
+        SnapshotCommand::Restore(args) => restore(&args),
+        SnapshotCommand::Verify(args) => tell(&backup::verify(&args.file)?, None, args.output.output),
+    }
 }
 
 /// Streams into a file beside, and gives it its name when it was read back and found whole.
@@ -120,15 +126,39 @@ fn folder(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-fn restore(args: &RestoreArgs) -> Result<Info, Failure> {
+fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let member = NewMember {
         name: args.name.clone(),
         peer_urls: own_urls(&args.initial_cluster, &args.name)?,
         ids: (rand::random_range(1..=u64::MAX), rand::random_range(1..=u64::MAX)),
     };
-    files::make_private_folder(&args.data_dir)?;
-    Ok(backup::restore(&args.file, &args.data_dir.join("store"), &member)?)
+    let now = chrono::Utc::now();
+    let mut rewriter = rewrite::Rewriter::new(args.paused, now);
+    let changes = Changes {
+        now: now.into(),
+        bump_revision: args.bump_revision,
+        rewrite: &mut |key, value| Ok(rewriter.edit(key, value)?),
+    };
+    let restored = backup::restore(&args.file, &args.data_dir.join("store"), &member, changes)?;
+    eprintln!("The new cluster starts at revision {}. Watches of the old one must list again.", restored.revision);
+    eprintln!("Warning: Jobs and CronJob runs that finished after the snapshot was taken can run again.");
+    if args.paused {
+        let (jobs, cron_jobs) = (rewriter.jobs, rewriter.cron_jobs);
+        eprintln!("Suspended {jobs} unfinished Job(s) and {cron_jobs} CronJob(s).\n{HOW_TO_RESUME}");
+    } else {
+        eprintln!(
+            "To review them first, do not start the server: remove the restored store and restore with --paused."
+        );
+    }
+    tell(&restored.info, Some(restored.revision), args.output.output)
 }
+
+const HOW_TO_RESUME: &str = "\
+Start the server, delete the Jobs that must not run again, then resume the rest in all namespaces:
+  raftsman job resume --restored
+  raftsman cron resume --restored
+A resumed CronJob treats every run since the snapshot as missed, and starts those that its catchUp and
+startingDeadlineSeconds allow.";
 
 fn own_urls(cluster: &[String], name: &str) -> Result<Vec<String>, Failure> {
     let mut urls = Vec::new();
@@ -146,8 +176,8 @@ fn own_urls(cluster: &[String], name: &str) -> Result<Vec<String>, Failure> {
     }
 }
 
-fn tell(info: &Info, format: Format) -> Result<(), Failure> {
-    let json = serde_json::json!({
+fn tell(info: &Info, restored_revision: Option<i64>, format: Format) -> Result<(), Failure> {
+    let mut json = serde_json::json!({
         "revision": info.revision,
         "compactedRevision": info.compacted,
         "clusterId": format!("{:x}", info.cluster_id),
@@ -155,6 +185,9 @@ fn tell(info: &Info, format: Format) -> Result<(), Failure> {
         "members": info.members,
         "bytes": info.bytes,
     });
+    if let Some(revision) = restored_revision {
+        json["restoredRevision"] = revision.into();
+    }
     match format {
         Format::Json | Format::Yaml => print::value(&json, format)?,
         Format::Name => println!("revision/{}", info.revision),

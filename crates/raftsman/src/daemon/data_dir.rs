@@ -8,7 +8,16 @@ use crate::failure::Failure;
 use crate::pki::files;
 
 /// Makes the directory (mode 0700) where it is missing, and takes it for this process for as long as the file is open.
+/// Migrates a store that an older release left in it. A directory of a newer release is refused before anything is written.
 pub fn lock(directory: &Path) -> Result<File, Failure> {
+    let store = directory.join("store");
+    store::migrate::check(&store).map_err(Failure::failed)?;
+    let held = take(directory)?;
+    store::migrate::run(&store).map_err(Failure::failed)?;
+    Ok(held)
+}
+
+fn take(directory: &Path) -> Result<File, Failure> {
     let shown = directory.display();
     files::make_private_folder(directory)
         .map_err(|error| Failure::Failed(format!("{error}; choose a folder that can be written (--data-dir)")))?;

@@ -10,6 +10,7 @@
 
 mod codec;
 mod database;
+pub mod format1;
 pub mod log;
 mod mark;
 mod network;

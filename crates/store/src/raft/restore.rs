@@ -6,35 +6,92 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use prost::Message;
+use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 use proto::raftsman_store_v1 as pb;
+use proto::raftsman_store_v1::command::Action;
 
-use super::codec;
 use super::database::sync_dir;
 use super::log::{self, OpenError};
 use super::state::{RocksDisk, StateDir, archive};
 use super::types::{LogId, Members, Peer, StoredMembership, Vote};
-use crate::backup::NewMember;
-use crate::keys::state as keys;
-use crate::machine::{self, Batch};
+use super::{codec, format1};
+use crate::backup::{Edit, NewMember, Rewrite};
+use crate::keys::{FORMAT, state as keys};
+use crate::machine::{Batch, KeyRange, Machine, View};
+use crate::marker::FIRST_FORMAT;
 
 /// Term and index of the entry that stands for everything restored.
 const BEGIN: (u64, u64) = (1, 1);
 
-/// Lays log and state of the backup `from` into the empty directory `dir`, all checked and durable when it returns.
-pub fn restore(from: &Path, dir: &Path, member: &NewMember) -> io::Result<pb::SnapshotManifest> {
+/// Lays log and state of the backup `from`, which has `format`, into the empty directory `dir`, all checked and durable
+/// when it returns. The state continues from `revision`, with the edits of `rewrite` and without history.
+pub fn restore(
+    (from, format): (&Path, u32),
+    dir: &Path,
+    member: &NewMember,
+    revision: i64,
+    rewrite: Rewrite<'_>,
+) -> io::Result<pb::Progress> {
     let state = StateDir::open(&dir.join("state"))?;
-    let manifest = unpack(from, &state.current()?)?;
-    let disk = RocksDisk::adopt(state).map_err(refused)?;
-    renew(&disk, member)?;
+    if format == FIRST_FORMAT {
+        let old = dir.join("unconverted");
+        fs::create_dir(&old)?;
+        unpack(from, &old)?;
+        format1::convert_state(&old, state.root()).map_err(refused)?;
+        clear(&old)?;
+    } else {
+        unpack(from, &state.current()?)?;
+    }
+    let disk = Arc::new(RocksDisk::adopt(state).map_err(refused)?);
+    renew(&disk, member, revision)?;
     // As a start does: a backup that was damaged before it was made must not be restored either.
-    machine::load(&disk, disk.stored().map_err(io::Error::other)?).map_err(io::Error::other)?;
+    let stored = disk.stored().map_err(io::Error::other)?;
+    let mut machine = Machine::open(disk.clone(), stored).map_err(io::Error::other)?;
+    edit(&mut machine, &disk, rewrite)?;
+    let compaction = CompactionRequest { revision: machine.progress().revision, physical: false };
+    apply(&mut machine, &disk, Action::Compact(compaction))?;
     disk.flush()?;
     let id = LogId::new_term_index(BEGIN.0, BEGIN.1);
     log::found(&dir.join("log"), Vote::new(BEGIN.0, member.ids.0), id).map_err(refused)?;
     sync_dir(dir)?;
-    Ok(manifest)
+    Ok(*machine.progress())
+}
+
+/// Shows `rewrite` every key, and applies its edits as ordinary writes.
+fn edit(machine: &mut Machine<RocksDisk>, disk: &Arc<RocksDisk>, rewrite: Rewrite<'_>) -> io::Result<()> {
+    let view = View::new(machine.shared().clone(), disk.clone());
+    let mut records = Vec::new();
+    view.shared().index.read().visit(KeyRange::new(&[0], &[0]), machine.progress().revision, |_, version| {
+        records.push(version.at);
+        true
+    });
+    for at in records {
+        let kv = view.value(at).map_err(io::Error::other)?.ok_or_else(|| io::Error::other("a record is missing"))?;
+        let edit = rewrite(&kv.key, &kv.value).map_err(|error| {
+            io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", String::from_utf8_lossy(&kv.key)))
+        })?;
+        let action = match edit {
+            Edit::Keep => continue,
+            Edit::Put(value) => {
+                Action::Put(PutRequest { key: kv.key, value: value.into(), ignore_lease: true, ..Default::default() })
+            }
+            Edit::Delete => Action::DeleteRange(DeleteRangeRequest { key: kv.key, ..Default::default() }),
+        };
+        apply(machine, disk, action)?;
+    }
+    Ok(())
+}
+
+fn apply(machine: &mut Machine<RocksDisk>, disk: &RocksDisk, action: Action) -> io::Result<()> {
+    let command = pb::Command { action: Some(action), ..Default::default() };
+    let outcome = machine.step(pb::LogId { term: BEGIN.0, index: BEGIN.1 }, &command).map_err(io::Error::other)?;
+    outcome.reply.map_err(io::Error::other)?;
+    disk.write(&machine.seal()).map_err(io::Error::other)?;
+    machine.publish();
+    Ok(())
 }
 
 fn refused(error: OpenError) -> io::Error {
@@ -44,7 +101,7 @@ fn refused(error: OpenError) -> io::Error {
     }
 }
 
-fn unpack(from: &Path, folder: &Path) -> io::Result<pb::SnapshotManifest> {
+fn unpack(from: &Path, folder: &Path) -> io::Result<()> {
     let mut open: Option<(usize, File)> = None;
     let manifest = archive::read(from, |manifest, number, part| {
         if open.as_ref().is_none_or(|(current, _)| *current != number) {
@@ -61,15 +118,15 @@ fn unpack(from: &Path, folder: &Path) -> io::Result<pb::SnapshotManifest> {
     for entry in manifest.files.iter().filter(|entry| entry.size == 0) {
         File::create_new(folder.join(&entry.name))?;
     }
-    sync_dir(folder)?;
-    Ok(manifest)
+    sync_dir(folder)
 }
 
-/// Writes the new group over the old one. Keys, revisions and leases stay; members and alarms go.
-fn renew(disk: &RocksDisk, member: &NewMember) -> io::Result<()> {
+/// Writes the new group over the old one. Keys, leases and the cluster version stay; members and alarms go.
+fn renew(disk: &RocksDisk, member: &NewMember, revision: i64) -> io::Result<()> {
     let (id, cluster_id) = member.ids;
     let stored = disk.stored().map_err(io::Error::other)?;
-    let mut progress = stored.progress.unwrap_or_default();
+    let mut progress = stored.progress.unwrap_or(pb::Progress { format: FORMAT, ..Default::default() });
+    progress.revision = revision;
     progress.applied = Some(pb::LogId { term: BEGIN.0, index: BEGIN.1 });
     progress.cluster_id = cluster_id;
     let peer = Peer { name: member.name.clone(), peer_urls: member.peer_urls.clone(), ..Default::default() };

@@ -14,9 +14,10 @@ use openraft::storage::RaftLogStorage;
 
 use super::log::{self, OpenError};
 use super::pending::Pending;
-use super::restore;
 use super::state::{Handle, RocksDisk, SnapshotDir, StateDir, Unwatched, archive, link_or_copy};
+use super::{format1, restore};
 use crate::machine::{DiskError, Machine};
+use crate::marker::{self, FIRST_FORMAT};
 use crate::metrics::Metrics;
 
 /// Where the copy lies while it is needed.
@@ -24,6 +25,9 @@ const FOLDER: &str = "salvage";
 
 /// Gives away all that the store directory `dir` holds, as a backup in parts; `hand_over` says whether it wants more.
 pub async fn salvage(dir: &Path, hand_over: impl FnMut(Bytes, u64) -> bool) -> Result<(), OpenError> {
+    if marker::claimed_format(dir) == Some(FIRST_FORMAT) {
+        return salvage_format1(dir, hand_over).await;
+    }
     // Held to the end: nobody else may use the directory meanwhile.
     let mut log = log::open(&dir.join("log"), &Metrics::default())?;
     let work = dir.join(FOLDER);
@@ -33,6 +37,22 @@ pub async fn salvage(dir: &Path, hand_over: impl FnMut(Bytes, u64) -> bool) -> R
         Ok(disk) => complete(&mut log, disk, &work, hand_over).await,
         Err(error) => Err(error),
     };
+    restore::clear(&work)?;
+    salvaged
+}
+
+/// Works on a converted copy, so that the release that wrote the directory can still use it.
+async fn salvage_format1(dir: &Path, hand_over: impl FnMut(Bytes, u64) -> bool) -> Result<(), OpenError> {
+    let _old_release = format1::lock(dir)?;
+    let work = dir.join(FOLDER);
+    restore::clear(&work)?;
+    let salvaged = async {
+        format1::convert(dir, &work)?;
+        let mut log = log::open(&work.join("log"), &Metrics::default())?;
+        let disk = Arc::new(RocksDisk::open(StateDir::open(&work.join("state"))?)?);
+        complete(&mut log, disk, &work, hand_over).await
+    }
+    .await;
     restore::clear(&work)?;
     salvaged
 }

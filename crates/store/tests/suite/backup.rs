@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::SystemTime;
 
 use crate::harness::{Running, start, try_start};
 use proto::etcdserverpb::{
@@ -12,7 +13,7 @@ use proto::mvccpb::KeyValue;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use sha2::{Digest, Sha256};
-use store::backup::{self, NewMember};
+use store::backup::{self, BackupError, Changes, Edit, NewMember, Restored};
 
 /// Flips and cuts of the file.
 const ROUNDS: u64 = 20;
@@ -55,6 +56,39 @@ fn member(name: &str) -> NewMember {
     NewMember { name: name.into(), peer_urls: Vec::new(), ids: (11, 12) }
 }
 
+fn restore(file: &Path, dir: &Path, name: &str) -> Result<Restored, BackupError> {
+    let changes = Changes { now: SystemTime::now(), bump_revision: 0, rewrite: &mut |_, _| Ok(Edit::Keep) };
+    backup::restore(file, dir, &member(name), changes)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_rewrites_keys_or_leaves_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, restored) = (dir.path().join("backup.snap"), dir.path().join("new"));
+    let store = start(&dir.path().join("old")).await;
+    fill(&store).await;
+    save(&store, &file).await;
+    store.stop().await.unwrap();
+    let now = SystemTime::now();
+    let changes = Changes { now, bump_revision: 0, rewrite: &mut |_, _| Err("unreadable".into()) };
+    let failed = backup::restore(&file, &restored, &member("a"), changes).unwrap_err().to_string();
+    assert!(failed.contains("held: unreadable"), "{failed}");
+    assert!(!restored.exists() && !restored.with_extension("restoring").exists());
+
+    let rewrite = &mut |key: &[u8], _: &[u8]| match key {
+        b"held" => Ok(Edit::Put(b"edited".to_vec())),
+        b"key1" => Ok(Edit::Delete),
+        _ => Ok(Edit::Keep),
+    };
+    backup::restore(&file, &restored, &member("a"), Changes { now, bump_revision: 0, rewrite }).unwrap();
+    let store = try_start(&restored, "a").await.unwrap();
+    let held = store.get("held").await.kvs.remove(0);
+    assert_eq!((&held.value[..], held.lease, held.version), (&b"edited"[..], 7, 2));
+    assert!(held.mod_revision > 1 << 50, "an edit must not reuse a revision of the lost cluster");
+    assert_eq!((store.get("key1").await.count, everything(&store).await.len()), (0, 100));
+    store.stop().await.unwrap();
+}
+
 /// Where the majority is lost, the directory of a member that is left is all there is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_members_directory_can_be_saved() {
@@ -77,7 +111,7 @@ async fn a_stopped_members_directory_can_be_saved() {
     assert_eq!(backup::verify(&file).unwrap().revision, 302);
     let restored = dir.path().join("new/store");
     fs::create_dir(dir.path().join("new")).unwrap();
-    backup::restore(&file, &restored, &member("a")).unwrap();
+    restore(&file, &restored, "a").unwrap();
     let store = try_start(&restored, "a").await.unwrap();
     assert_eq!(everything(&store).await, before);
     store.stop().await.unwrap();
@@ -103,8 +137,9 @@ async fn a_backup_becomes_a_group_of_its_own() {
     assert_eq!((info.revision, info.compacted, info.cluster_id), (302, 150, old.cluster_id));
     let restored = dir.path().join("new/store");
     fs::create_dir(dir.path().join("new")).unwrap();
-    assert_eq!(backup::restore(&file, &restored, &member("b")).unwrap(), info);
-    let twice = backup::restore(&file, &restored, &member("b")).unwrap_err().to_string();
+    let done = restore(&file, &restored, "b").unwrap();
+    assert_eq!(done.info, info);
+    let twice = restore(&file, &restored, "b").unwrap_err().to_string();
     assert!(twice.contains("in use already"), "{twice}");
     let other = try_start(&restored, "a").await.err().unwrap().to_string();
     assert!(other.contains("belongs to member \"b\""), "{other}");
@@ -112,14 +147,14 @@ async fn a_backup_becomes_a_group_of_its_own() {
     let store = try_start(&restored, "b").await.unwrap();
     assert_eq!(everything(&store).await, before);
     let header = store.put("more", "x").await.header.unwrap();
-    assert_eq!((header.revision, header.cluster_id, header.member_id), (303, 12, 11));
+    assert_eq!((header.revision, header.cluster_id, header.member_id), (done.revision + 1, 12, 11));
     let ask = LeaseTimeToLiveRequest { id: 7, keys: true };
     let lease = store.lease().lease_time_to_live(ask).await.unwrap().into_inner();
     assert_eq!((lease.granted_ttl, lease.keys), (900, vec!["held".into()]));
     let old = RangeRequest { key: "key1".into(), revision: 200, ..Default::default() };
-    assert_eq!(store.kv().range(old).await.unwrap().into_inner().kvs[0].value, "101");
+    assert!(store.kv().range(old).await.unwrap_err().message().contains("compacted"));
     // Into a directory that lives even less.
-    assert!(backup::restore(&file, &restored, &member("b")).is_err());
+    assert!(restore(&file, &restored, "b").is_err());
     store.stop().await.unwrap();
     let store = try_start(&restored, "b").await.unwrap();
     assert_eq!(store.get("more").await.count, 1);
@@ -141,7 +176,7 @@ async fn a_damaged_backup_is_refused_and_leaves_nothing() {
         let reason = backup::verify(&bad).expect_err(&what).to_string();
         assert!(reason.contains("bad.snap") && reason.contains("take another one"), "{what}: {reason}");
         let target = dir.path().join("target");
-        assert!(backup::restore(&bad, &target, &member("a")).is_err(), "{what}");
+        assert!(restore(&bad, &target, "a").is_err(), "{what}");
         assert!(!target.exists() && !target.with_extension("restoring").exists(), "{what}");
     };
     for round in 0..ROUNDS {

@@ -14,12 +14,16 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
 use proto::raftsman_store_v1 as pb;
 use proto::raftsman_store_v1::snapshot_piece::Piece;
+use rocksdb::{DB, Options};
 use sha2::{Digest, Sha256};
 
 use super::SnapshotFolder;
 use super::manifest::{self, READ_BYTES, damaged};
+use crate::raft::database::io_error;
+use crate::{keys, marker};
 
 const MAGIC: &[u8; 16] = b"raftsman backup\n";
 /// What the content is padded to.
@@ -31,12 +35,14 @@ const MANIFEST_BYTES_MAX: u32 = 64 << 20;
 /// Gives away the snapshot in `folder` as a backup, in parts of at most about 1 MiB, each with the bytes that follow
 /// it; for as long as `hand_over` wants more.
 pub fn write(folder: &SnapshotFolder, mut hand_over: impl FnMut(Bytes, u64) -> bool) -> io::Result<()> {
+    let membership = named_members(folder.path())?;
     let mut hash = Sha256::new();
     let mut left = 0;
     let mut wanted = true;
     super::send::read(folder, &mut |piece| {
         let part = match piece {
             Piece::Manifest(manifest) => {
+                let manifest = pb::SnapshotManifest { membership: membership.clone(), ..manifest };
                 let head = head(&manifest);
                 left = padded(content_size(head.len(), &manifest)) + SUM_BYTES as u64;
                 head
@@ -58,6 +64,22 @@ pub fn write(folder: &SnapshotFolder, mut hand_over: impl FnMut(Bytes, u64) -> b
     Ok(())
 }
 
+/// The snapshot's membership with all names. A member that was added later has its name only in what it published.
+fn named_members(folder: &Path) -> io::Result<Option<pb::StoredMembership>> {
+    let mut stored = manifest::read(folder)?.membership;
+    let members = stored.iter_mut().flat_map(|stored| &mut stored.membership).flat_map(|all| &mut all.members);
+    let mut unnamed = members.filter(|(_, member)| member.name.is_empty()).peekable();
+    if unnamed.peek().is_some() {
+        let db = DB::open_for_read_only(&Options::default(), folder, false).map_err(io_error)?;
+        for (id, member) in unnamed {
+            if let Some(published) = db.get(keys::state::member(*id)).map_err(io_error)? {
+                member.name = pb::Publish::decode(&*published).map_err(damaged)?.name;
+            }
+        }
+    }
+    Ok(stored)
+}
+
 fn head(manifest: &pb::SnapshotManifest) -> Bytes {
     let sealed = manifest::seal(manifest);
     let mut head = BytesMut::from(&MAGIC[..]);
@@ -67,7 +89,8 @@ fn head(manifest: &pb::SnapshotManifest) -> Bytes {
 }
 
 fn content_size(head: usize, manifest: &pb::SnapshotManifest) -> u64 {
-    head as u64 + manifest.files.iter().map(|file| file.size).sum::<u64>()
+    // Capped, so that impossible sizes fail the comparison with the file's length instead of overflowing.
+    manifest.files.iter().fold(head as u64, |sum, file| sum.saturating_add(file.size)).min(u64::MAX / 2)
 }
 
 fn padded(size: u64) -> u64 {
@@ -75,7 +98,7 @@ fn padded(size: u64) -> u64 {
 }
 
 /// Reads the backup `path` whole and compares everything with its checksums; its files go to `sink`: file's number,
-/// bytes. An error of kind `InvalidData` says what is wrong.
+/// bytes. An error of kind `InvalidData` says what is wrong; one of kind `Unsupported`, that the format is unknown.
 pub fn read(
     path: &Path,
     mut sink: impl FnMut(&pb::SnapshotManifest, usize, &[u8]) -> io::Result<()>,
@@ -93,7 +116,8 @@ pub fn read(
     }
     let sealed = reader.take(length as usize)?;
     let manifest = manifest::unseal(&sealed).ok_or_else(|| damaged("its list of files is damaged"))?;
-    let manifest = manifest::check(manifest)?;
+    marker::check_format(manifest.format).map_err(|unknown| io::Error::new(io::ErrorKind::Unsupported, unknown))?;
+    let manifest = manifest::check_files(manifest)?;
     let content = content_size(MAGIC.len() + 4 + sealed.len(), &manifest);
     let whole = padded(content) + SUM_BYTES as u64;
     if size != whole {

@@ -126,6 +126,11 @@ pub fn check(manifest: pb::SnapshotManifest) -> io::Result<pb::SnapshotManifest>
         let known = FORMATS.end();
         return Err(damaged(format!("format {} of another version, this one knows {known}", manifest.format)));
     }
+    check_files(manifest)
+}
+
+/// Refuses a manifest whose names would lead out of the folder.
+pub fn check_files(manifest: pb::SnapshotManifest) -> io::Result<pb::SnapshotManifest> {
     let mut names = HashSet::new();
     for file in &manifest.files {
         let name = file.name.as_str();
