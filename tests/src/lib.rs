@@ -1,6 +1,5 @@
 //! What the suites under `tests/` share: real processes of ours, real clients, and patience.
 
-pub mod benchmark;
 pub mod cluster;
 pub mod dice;
 pub mod docker;

@@ -1,8 +1,13 @@
-//! `raftsman bench`: how fast one's own cluster is.
+//! `raftsman bench`: measures a cluster, or compares the store with etcd.
 
 mod cron;
+mod growth;
 mod jobs;
 mod memory;
+mod rival;
+mod store;
+mod sync;
+mod tool;
 
 use api::meta::Object;
 use clap::Subcommand;
@@ -26,12 +31,20 @@ pub enum BenchCommand {
     /// Have many CronJobs due in the same minute and print how long after it their Jobs are seen
     #[command(after_help = "Example:\n  raftsman bench cron --cron-jobs 1000")]
     Cron(cron::CronArgs),
+    /// Run etcd's benchmark tool against etcd and against the store, three members each, and print the ratios
+    #[command(after_help = "Example:\n  raftsman bench store --peers ~/.cache/raftsman/peers --rounds 1")]
+    Store(store::StoreArgs),
+    /// Compare the latency of watches with etcd's in the same way
+    #[command(after_help = "Example:\n  raftsman bench watch --peers ~/.cache/raftsman/peers --rate 500")]
+    Watch(store::WatchArgs),
 }
 
 pub async fn run(command: BenchCommand) -> Result<(), Failure> {
     match command {
         BenchCommand::Jobs(args) => jobs::run(args).await,
         BenchCommand::Cron(args) => cron::run(args).await,
+        BenchCommand::Store(args) => store::run(args).await,
+        BenchCommand::Watch(args) => store::run_watch(args).await,
     }
 }
 
