@@ -1,1 +1,0 @@
-//! The data and the interface of each released commit.

@@ -1,0 +1,137 @@
+//! Data directories and snapshots of the releases, read through today's binary.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+use serde_json::Value;
+use tests::cluster::{Client, Daemon};
+use tests::patience::{eventually, seconds};
+use tests::process::Ran;
+use tests::turn::{HEAVY, LIGHT};
+
+use super::{RELEASES, etcdctl, expected, fixture, hash, raftsman, text, unpack};
+
+fn dev(dir: &Path, data: &Path) -> (Daemon, Client) {
+    let args =
+        ["dev", "--data-dir", text(data), "--node-name=n1", "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0"];
+    (Daemon::start(dir, "dev", &args), Client::at(data, "team"))
+}
+
+/// Every field that the release served has the same value. There may be new ones.
+#[track_caller]
+fn assert_kept(released: &Value, now: &Value, path: &str) {
+    match released {
+        Value::Object(fields) => {
+            // A controller may add to a status, which is a write.
+            for (name, value) in fields.iter().filter(|(name, _)| *name != "resourceVersion") {
+                assert_kept(value, &now[name], &format!("{path}.{name}"));
+            }
+        }
+        Value::Array(items) => {
+            items.iter().enumerate().for_each(|(at, item)| assert_kept(item, &now[at], &format!("{path}[{at}]")));
+        }
+        _ => assert_eq!(released, now, "{path}"),
+    }
+}
+
+#[track_caller]
+fn assert_objects(client: &Client, objects: &Value) {
+    for (path, released) in objects.as_object().unwrap() {
+        let now = client.kubectl(&["get", "--raw", path]).ok();
+        assert_kept(released, &serde_json::from_str(&now).unwrap(), path);
+    }
+}
+
+#[test]
+fn a_dev_directory_opens_and_its_work_goes_on() {
+    let _turn = LIGHT.take();
+    for release in RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        let (data, expected) = (dir.path().join("data"), expected(release, "dev.json"));
+        unpack(release, "dev.tar.gz", &data);
+        let (_daemon, client) = dev(dir.path(), &data);
+        assert_objects(&client, &expected["objects"]);
+        assert_objects(&client, &expected["last"]);
+        client.kubectl_as(&client.token(), &["get", "secret", "login", "-n", "team"]).ok();
+
+        client.raftsman(&["job", "resume", "held"]).ok();
+        client.wait_for_job("waiting", "Complete", seconds(60));
+        assert_eq!(client.kubectl(&["logs", "job/held"]).ok(), "swordfish\n", "{release}");
+        assert_eq!(client.kubectl(&["logs", "job/failed"]).ok(), "broken\n", "{release}");
+        client.kubectl(&["create", "job", "by-hand", "--from=cronjob/nightly"]).ok();
+        client.wait_for_job("by-hand", "Complete", seconds(60));
+    }
+}
+
+#[test]
+fn a_snapshot_is_restored() {
+    let _turn = LIGHT.take();
+    for release in RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, salvaged) = (dir.path().join("old"), dir.path().join("salvaged.snapshot"));
+        let (saved, expected) = (fixture(release, "dev.snapshot"), expected(release, "dev.json"));
+        unpack(release, "dev.tar.gz", &old);
+        let marker = fs::read(old.join("store/member.json")).unwrap();
+        Ran::run(&mut raftsman(&["snapshot", "save", text(&salvaged), "--data-dir", text(&old)])).ok();
+        assert_eq!(fs::read(old.join("store/member.json")).unwrap(), marker, "saving does not migrate");
+        for (name, file) in [("saved", &saved), ("salvaged", &salvaged)] {
+            let verified = Ran::run(&mut raftsman(&["snapshot", "verify", text(file)])).ok();
+            assert!(verified.contains(" dev "), "{verified}");
+            let data = dir.path().join(name);
+            Ran::run(&mut raftsman(&["snapshot", "restore", text(file), "--name=dev", "--data-dir", text(&data)])).ok();
+            let (_daemon, client) = dev(dir.path(), &data);
+            assert_objects(&client, &expected["objects"]);
+            if file == &salvaged {
+                assert_objects(&client, &expected["last"]);
+            }
+        }
+    }
+}
+
+/// etcdctl's output without what depends on the member that answers.
+fn without_header(output: &str) -> Value {
+    match serde_json::from_str(output) {
+        Ok(Value::Object(mut fields)) => fields.remove("header").map_or(Value::Null, |_| fields.into()),
+        _ => output.into(),
+    }
+}
+
+#[test]
+fn three_stopped_members_come_up_with_equal_hashes() {
+    let _turn = HEAVY.take();
+    // The members' addresses are part of the data, so two runs of this test take turns.
+    let _addresses =
+        eventually(seconds(300), || TcpListener::bind("127.255.0.250:2381").map_err(|error| error.to_string()));
+    for release in RELEASES {
+        let (dir, expected) = (tempfile::tempdir().unwrap(), expected(release, "cluster.json"));
+        unpack(release, "cluster.tar.gz", dir.path());
+        let hosts = ["a", "b", "c"].map(|name| (name, expected["hosts"][name].as_str().unwrap()));
+        let cluster = hosts.map(|(name, host)| format!("{name}=http://{host}:2380")).join(",");
+        let mut members = hosts.map(|(name, host)| {
+            let mut command = raftsman(&["store", "--insecure", "--name", name, "--initial-cluster", &cluster]);
+            command.args([format!("--listen-client={host}:2379"), format!("--listen-peer={host}:2380")]);
+            command.arg("--data-dir").arg(dir.path().join(name));
+            Daemon::launch(dir.path(), name, command)
+        });
+        members.iter_mut().for_each(Daemon::wait_ready);
+        for (name, host) in hosts {
+            let url = format!("http://{host}:2379");
+            for command in expected["commands"].as_array().unwrap() {
+                let args: Vec<&str> = command[0].as_array().unwrap().iter().map(|arg| arg.as_str().unwrap()).collect();
+                let released = without_header(command[1].as_str().unwrap());
+                assert_eq!(without_header(&etcdctl(&url, &args).ok()), released, "{release}, {name}: {args:?}");
+            }
+            assert_eq!(hash(&url, &0.into()), expected["hash"], "{release}, {name}");
+            let forgotten = format!("--rev={}", expected["compacted"].as_i64().unwrap() - 1);
+            assert!(etcdctl(&url, &["get", "key0", &forgotten]).fails(1).contains("compacted"));
+            assert_eq!(
+                dir.path().join(name).join("store/snapshots").read_dir().unwrap().count(),
+                1,
+                "{release}, {name}"
+            );
+        }
+        etcdctl(&format!("http://{}:2379", hosts[2].1), &["put", "new", "x"]).ok();
+        members.iter_mut().for_each(Daemon::kill);
+    }
+}
