@@ -125,6 +125,11 @@ impl Renewals {
         self.until(|standing| standing.may_begin(after, boot_ns())).await;
     }
 
+    /// Waits until the Lease was renewed so recently that no other agent can have taken the node over.
+    pub async fn exclusive(&self) {
+        self.permit(Some(EXCLUSIVE)).await;
+    }
+
     async fn until(&self, holds: impl FnMut(&Standing) -> bool) {
         self.standing.subscribe().wait_for(holds).await.expect("the sender lives in `self`");
     }

@@ -42,7 +42,7 @@ pub async fn answer(
     if is_reclaimed(&dir) {
         // In place of the logs, as a kubelet does, so that every client shows it.
         let id = format!("{}://{}/{container}/{number}", runtime.name(), start.pod_uid);
-        let text = format!("unable to retrieve container logs for {id}: the node has reclaimed them\n");
+        let text = format!("unable to retrieve container logs for {id}: they were reclaimed or lost by the node\n");
         outlet.send(Answer::Output(text.into_bytes())).await;
         return Ok(());
     }

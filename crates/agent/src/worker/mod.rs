@@ -123,6 +123,8 @@ pub async fn run(
     mailbox: Mailbox,
     seat: Option<Seat>,
 ) -> Finished {
+    // An agent that was paused and replaced still receives Pods. It must neither start them nor report them as lost.
+    shared.renewals.exclusive().await;
     shared.containers.take_in(&mut pod);
     let metadata = pod.metadata.clone().unwrap_or_default();
     let name = PodName { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid };

@@ -36,7 +36,9 @@ impl Worker {
 
     fn update(&mut self, mut pod: Pod) {
         self.shared.containers.take_in(&mut pod);
-        self.is_accepted |= pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
+        // Another start time would be that of an agent that has taken the node over.
+        let started = pod.status.as_ref().and_then(|status| api::time::opt(&status.start_time));
+        self.is_accepted |= started.is_some_and(|at| at.timestamp() == self.since.timestamp());
         let stored = self.mailbox.take_relisted().then(|| pod.status.clone());
         let is_ahead = self.reported.is_some() || self.has_ended();
         life::keep_own_status(self.pod.status.take(), &mut pod, is_ahead);
