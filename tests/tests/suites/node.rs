@@ -150,6 +150,9 @@ fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
         let is_told = short.len() == 2 && short[0]["type"] == "DiskPressure" && short[1]["type"] == "Ready";
         if is_told && taints.contains("disk-pressure") { Ok(()) } else { Err(format!("{taints} {short:?}")) }
     });
+    let mut list = std::process::Command::new(tests::process::binary("raftsman"));
+    let listed = tests::process::Ran::run(list.args(["node", "list", "--kubeconfig", &client.kubeconfig()])).ok();
+    assert!(listed.contains(" Ready,DiskPressure "), "{listed}");
     // One that comes past the scheduler is turned away.
     let name = node(&client)["metadata"]["name"].clone();
     create(&client, "late", "true", json!({"nodeName": name}), json!({}));

@@ -69,7 +69,8 @@ fn pods_go_on_as_their_policy_says() {
 
     agent.kill();
     end_all(&members.folder().join("agent-n1").display().to_string());
-    let _agent = agent_after_reboot(&members);
+    let agent = agent_after_reboot(&members);
+    assert!(!agent.log().contains("another agent"), "it does not wait for its own Lease: {}", agent.log());
 
     let failed = client.wait_for_pod("never", "Failed");
     let ended = &failed["status"]["containerStatuses"][0]["state"]["terminated"];

@@ -7,3 +7,4 @@ mod ground;
 mod leaders;
 mod nodes;
 mod outage;
+mod signals;

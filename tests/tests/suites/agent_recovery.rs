@@ -1,1 +1,0 @@
-//! Agents after a restore, an outage, a full disk, or the start of a second agent.
