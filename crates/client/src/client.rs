@@ -205,7 +205,10 @@ impl Client {
         if error.is_servers_fault() {
             self.servers.move_on(server);
         }
-        error
+        match &self.servers.certificate {
+            Some(certificate) => error.explained_by(certificate),
+            None => error,
+        }
     }
 }
 

@@ -4,6 +4,8 @@ use prost::Message;
 use proto::meta_v1::Status;
 use tonic::Code;
 
+use crate::certificate::ClientCertificate;
+
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -78,6 +80,18 @@ impl Error {
             source = error.source();
         }
         false
+    }
+
+    /// Adds what is wrong with the client certificate, if anything, to the error of a connection that broke.
+    pub(crate) fn explained_by(mut self, certificate: &ClientCertificate) -> Error {
+        if !self.is_unsent()
+            && let Error::Transport { status, .. } = &mut self
+            && let Some(problem) = certificate.problem()
+        {
+            let message = format!("{}; invalid client certificate: {problem}", describe(status));
+            **status = tonic::Status::new(status.code(), message);
+        }
+        self
     }
 
     pub(crate) fn timeout(server: &str) -> Error {

@@ -3,6 +3,7 @@
 //! [`Client`] has one method a verb, generic over the kinds; [`informer`] keeps a local copy, [`queue`] the keys that wait for
 //! reconcile, [`election`] wins and holds a claim, [`recorder`] writes events, [`commit`] is the one atomic write path.
 
+mod certificate;
 pub mod client;
 pub mod commit;
 pub mod config;

@@ -10,6 +10,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use transport::Line;
 
+use crate::certificate::ClientCertificate;
 use crate::config::{Config, Identity};
 use crate::error::Error;
 
@@ -50,6 +51,7 @@ pub(crate) struct Servers {
     all: Vec<Server>,
     /// Goes by what they say.
     pub(crate) clock: Clock,
+    pub(crate) certificate: Option<ClientCertificate>,
     current: AtomicUsize,
 }
 
@@ -76,7 +78,12 @@ impl Servers {
             let (authorization, progress) = (authorization.clone(), Arc::default());
             Ok(Server { url: url.as_str().into(), line, authorization, progress })
         });
-        Ok(Servers { all: all.collect::<Result<_, Error>>()?, clock: Clock::default(), current: AtomicUsize::new(0) })
+        Ok(Servers {
+            all: all.collect::<Result<_, Error>>()?,
+            clock: Clock::default(),
+            certificate: ClientCertificate::of(config),
+            current: AtomicUsize::new(0),
+        })
     }
 
     pub(crate) fn all(&self) -> &[Server] {

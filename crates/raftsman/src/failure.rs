@@ -65,31 +65,34 @@ impl Display for Failure {
 }
 
 /// Explains a TLS error. It goes by rustls' text, because HTTP/2 passes on only the text of an error.
-fn certificate_problem(error: &str) -> Option<&'static str> {
-    const SERVER: &str = "invalid peer certificate";
-    const CLIENT: &str = "received fatal alert";
-    const OTHER_CA: &str =
-        "the server's certificate is not signed by the CA that this client trusts: use the credentials of this cluster";
-    const NOT_SIGNED: &str =
-        "the client certificate is not signed by the server's CA: use the credentials of this cluster";
-    const PROBLEMS: [(&str, &str, &str); 10] = [
-        (SERVER, "not valid for name", "the server's certificate does not include this address: use one that it names"),
-        (SERVER, "expired", "the server's certificate has expired: renew it, or correct this host's clock"),
-        (SERVER, "not valid yet", "the server's certificate is not valid yet: check the clocks"),
-        (SERVER, "UnknownIssuer", OTHER_CA),
-        (SERVER, "BadSignature", OTHER_CA),
-        (SERVER, "", "the server's certificate is invalid"),
-        (
-            CLIENT,
-            "CertificateExpired",
-            "the client certificate has expired or is not valid yet: renew it, or check the clocks",
-        ),
-        (CLIENT, "UnknownCA", NOT_SIGNED),
-        (CLIENT, "DecryptError", NOT_SIGNED),
-        (CLIENT, "Certificate", "the server has rejected the client certificate"),
+fn certificate_problem(error: &str) -> Option<String> {
+    const UNTRUSTED: &str = "is not signed by the CA in use: take all credentials from the same cluster";
+    const PROBLEMS: [(&str, &str); 7] = [
+        ("not valid for name", "does not include this address: connect by a name or address that it includes"),
+        ("not valid yet", "is not valid yet: check the clocks"),
+        ("expired", "has expired: renew it, or check the clocks"),
+        ("unknownissuer", UNTRUSTED),
+        ("badsignature", UNTRUSTED),
+        ("unknownca", UNTRUSTED),
+        ("decrypterror", UNTRUSTED),
     ];
-    let found = PROBLEMS.iter().find(|(side, detail, _)| error.contains(side) && error.contains(detail));
-    found.map(|(_, _, problem)| *problem)
+    let error = error.to_lowercase();
+    let is_client = [
+        "invalid client certificate",
+        "alert: certificate",
+        "alert: badcertificate",
+        "alert: unknownca",
+        "alert: decrypterror",
+    ];
+    let whose = if error.contains("invalid peer certificate") {
+        "server's"
+    } else if is_client.iter().any(|text| error.contains(text)) {
+        "client"
+    } else {
+        return None;
+    };
+    let problem = PROBLEMS.iter().find(|(text, _)| error.contains(text)).map_or("is invalid", |(_, problem)| problem);
+    Some(format!("the {whose} certificate {problem}"))
 }
 
 /// `println!` panics when nobody reads on, as after `raftsman job list | head -1`. That is no fault, so nothing is said of it.
@@ -115,6 +118,19 @@ impl From<crate::pki::Error> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_expired_certificate_is_named() {
+        let expired = rustls::CertificateError::ExpiredContext {
+            time: rustls::pki_types::UnixTime::now(),
+            not_after: rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::ZERO),
+        };
+        let of_server = rustls::Error::InvalidCertificate(expired).to_string();
+        assert!(certificate_problem(&of_server).unwrap().starts_with("the server's certificate has expired"));
+        let of_client = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired).to_string();
+        assert!(certificate_problem(&of_client).unwrap().starts_with("the client certificate has expired"));
+        assert_eq!(certificate_problem("tcp connect error: Connection refused"), None);
+    }
 
     #[test]
     fn a_report_is_one_line() {
