@@ -13,6 +13,7 @@ pub mod peers;
 pub mod process;
 pub mod registry;
 pub mod runs;
+pub mod simulated;
 pub mod store_client;
 pub mod tokens;
 pub mod traffic;

@@ -2,11 +2,14 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::net::TcpListener;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use tests::cluster::{Cluster, Daemon, job};
+use serde_json::json;
+use tests::cluster::{Client, Cluster, Daemon, job};
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary, example, free_port};
 
@@ -244,4 +247,215 @@ fn tokens_are_made_listed_and_revoked_without_a_restart() {
     let id = listed.lines().find(|line| line.contains("mallory")).unwrap().split(' ').next().unwrap().to_owned();
     raftsman(&["token", "revoke", "--pki-dir", &pki, &id]).ok();
     eventually(seconds(30), || if whoami().code == Some(0) { Err("still valid".into()) } else { Ok(()) });
+}
+
+fn cron_job(name: &str, script: &str) -> serde_json::Value {
+    let job: serde_json::Value = serde_json::from_str(&job(name, script, "")).unwrap();
+    let spec = json!({"schedule": "0 0 1 1 *", "jobTemplate": {"spec": job["spec"]}});
+    json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec})
+}
+
+#[test]
+fn commands_accept_the_names_that_they_print_and_a_finished_job_cannot_be_suspended() {
+    let client = Cluster::shared("names");
+    client.create(&cron_job("yearly", "echo hello; sleep 1"));
+    let cron_job = client.raftsman(&["cron", "list", "-o", "name"]).ok();
+    for verb in ["next", "pause", "resume"] {
+        client.raftsman(&["cron", verb, cron_job.trim()]).ok();
+    }
+    let started = client.raftsman(&["cron", "run", "cronjob/yearly"]).ok();
+    let backfilled =
+        client.raftsman(&["cron", "backfill", "cj/yearly", "--from", "2025-01-01", "--to", "2025-02-01"]).ok();
+    let [name, other] = [&started, &backfilled].map(|line| line.strip_suffix(" created\n").unwrap());
+    for verb in ["watch", "list", "graph"] {
+        client.raftsman(&["job", verb, name]).ok();
+    }
+    assert_eq!(client.raftsman(&["job", "logs", &name.replace(".batch", "")]).ok(), "hello\n");
+    for verb in ["suspend", "resume"] {
+        let error = client.raftsman(&["job", verb, name]).fails(1);
+        assert!(error.contains("it has finished (Complete)"), "{error}");
+    }
+    assert_eq!(client.get("job", &name["job.batch/".len()..])["spec"]["suspend"], false);
+    let error = client.raftsman(&["job", "cancel", "cronjob.batch/yearly"]).fails(2);
+    assert!(error.contains("expected NAME or job.batch/NAME"), "{error}");
+
+    // The controller writes its events in order, so any warning is there when this later event is.
+    client.raftsman(&["job", "watch", other]).ok();
+    client.kubectl(&["patch", "cronjob", "yearly", "-p", r#"{"spec":{"successfulJobsHistoryLimit":0}}"#]).ok();
+    let events = eventually(seconds(60), || match client.kubectl(&["events", "--for", "cronjob/yearly"]).ok() {
+        events if events.contains("SuccessfulDelete") => Ok(events),
+        events => Err(events),
+    });
+    assert!(!events.contains("UnexpectedJob"), "{events}");
+}
+
+#[test]
+fn the_pause_of_a_restore_keeps_pods_and_ends_by_one_command() {
+    const PAUSED: &str = "raftsman.io/paused-by-restore";
+    let cluster = Cluster::start(&["--runtime", "simulated"]);
+    let (client, other) = (cluster.client(), Client::at(&cluster.data(), "kube-system"));
+    let pause = json!({"metadata": {"annotations": {PAUSED: "true"}}, "spec": {"suspend": true}}).to_string();
+    let wait_for_active = |name: &str, count: i64| {
+        eventually(seconds(60), || match client.get("job", name)["status"].clone() {
+            status if status["active"].as_i64().unwrap_or(0) == count => Ok(()),
+            status => Err(status.to_string()),
+        });
+    };
+    for name in ["kept", "suspended", "by-kubectl"] {
+        client.create(&tests::simulated::job(name, "run=1h", json!({"completions": 2})));
+        wait_for_active(name, 1);
+        client.kubectl(&["patch", "job", name, "-p", &pause]).ok();
+        client.wait_for_job(name, "Suspended", seconds(60));
+    }
+    for (client, name) in [(&other, "restored"), (&client, "paused")] {
+        client.create(&cron_job(name, "true"));
+        client.kubectl(&["patch", "cronjob", name, "-p", &pause]).ok();
+    }
+    let pods = client.list("pods", "job-name=kept");
+    assert!(pods.len() == 1 && pods[0]["metadata"]["deletionTimestamp"].is_null(), "{pods:?}");
+
+    assert_eq!(client.raftsman(&["job", "suspend", "suspended"]).ok(), "job.batch/suspended suspended\n");
+    wait_for_active("suspended", 0);
+    client.raftsman(&["cron", "pause", "paused"]).ok();
+    client.kubectl(&["patch", "job", "by-kubectl", "-p", r#"{"spec":{"suspend":false}}"#]).ok();
+    assert!(client.get("job", "by-kubectl")["metadata"]["annotations"][PAUSED].is_null());
+
+    assert_eq!(other.raftsman(&["job", "resume", "--restored"]).ok(), "job.batch/kept resumed in namespace default\n");
+    let resumed = client.raftsman(&["cron", "resume", "--restored"]).ok();
+    assert_eq!(resumed, "cronjob.batch/restored resumed in namespace kube-system\n");
+    assert_eq!(other.get("cronjob", "restored")["spec"]["suspend"], false);
+    assert_eq!(client.raftsman(&["job", "resume", "--restored"]).ok(), "");
+    assert_eq!(client.list("pods", "job-name=kept")[0]["metadata"]["uid"], pods[0]["metadata"]["uid"]);
+    client.raftsman(&["job", "resume"]).fails(2);
+    client.raftsman(&["job", "resume", "kept", "--restored"]).fails(2);
+}
+
+#[test]
+fn root_changes_the_tokens_of_a_server_that_runs_as_another_user() {
+    const NOBODY: u32 = 65534;
+    let folder = tempfile::tempdir().unwrap();
+    chown(folder.path(), Some(NOBODY), Some(NOBODY)).expect("this test needs root");
+    let (data, program) = (folder.path().join("data"), folder.path().join("raftsman"));
+    // The build directory may be closed to other users. A descriptor that root has opened is not.
+    std::os::unix::fs::symlink("/proc/self/fd/9", &program).unwrap();
+    let pki = data.join("a");
+    let [data_text, pki_text] = [&data, &pki].map(|path| path.display().to_string());
+    std::fs::create_dir(&data).unwrap();
+    chown(&data, Some(NOBODY), Some(NOBODY)).unwrap();
+    raftsman(&["pki", "create", "--out", &data_text, "--server", "a=127.0.0.1"]).ok();
+    let file = pki.join("tokens.json");
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
+    let create = ["token", "create", "--pki-dir", &pki_text, "--user", "kim", "--group", "system:masters"];
+    let [first, second] = [(); 2].map(|()| raftsman(&create).ok().trim().to_owned());
+
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", "exec setpriv --reuid 65534 --regid 65534 --clear-groups \"$@\" 9< \"$0\""]);
+    command.arg(binary("raftsman")).arg(&program).args(["server", "--name", "a", "--pki-dir", &pki_text]);
+    command
+        .args(["--listen-api", "127.0.0.1:0", "--listen-client", "127.0.0.1:0", "--data-dir"])
+        .arg(folder.path().join("a"));
+    let mut server = Daemon::launch(folder.path(), "server", command);
+    server.wait_ready();
+    let wait_until = |token: &str, is_valid: bool| {
+        let (api, ca) = (server.ready.field("api"), format!("{data_text}/ca.crt"));
+        let args = ["--server", &api, "--certificate-authority", &ca, "--token", token, "auth", "whoami"];
+        eventually(seconds(30), || {
+            let ran = Ran::run(Client::at(&data, "default").kubectl_command(&args).env("KUBECONFIG", "/dev/null"));
+            let answered = if is_valid { ran.stdout.contains("kim") } else { ran.stderr.contains("Unauthorized") };
+            if answered { Ok(()) } else { Err(ran.to_string()) }
+        });
+    };
+    wait_until(&first, true);
+    raftsman(&["token", "revoke", "--pki-dir", &pki_text, &first[3..9]]).ok();
+    wait_until(&first, false);
+    wait_until(&second, true);
+    let kept = std::fs::metadata(&file).unwrap();
+    assert_eq!((kept.uid(), kept.gid(), kept.mode() & 0o777), (NOBODY, NOBODY, 0o640));
+
+    // An editor that runs as root may still replace the file with one that the server cannot read.
+    chown(&file, Some(0), Some(0)).unwrap();
+    wait_until(&second, false);
+    assert!(
+        server.log().lines().any(|line| line.contains("ERROR") && line.contains("tokens.json")),
+        "{}",
+        server.log()
+    );
+    chown(&file, Some(NOBODY), Some(NOBODY)).unwrap();
+    wait_until(&second, true);
+}
+
+#[test]
+fn a_certificate_error_says_what_is_wrong() {
+    let cluster = Cluster::start(&["--runtime", "simulated"]);
+    let other = cluster.folder.path().join("other");
+    raftsman(&["pki", "create", "--out", &other.display().to_string(), "--server", "a=127.0.0.1"]).ok();
+    let own = std::fs::read_to_string(cluster.client().kubeconfig()).unwrap();
+    let foreign = std::fs::read_to_string(other.join("admin.kubeconfig")).unwrap();
+    let with_foreign = |fields: &[&str]| {
+        let line = |text: &str, field: &str| text.lines().find(|line| line.contains(field)).unwrap().to_owned();
+        fields.iter().fold(own.clone(), |text, field| text.replace(&line(&own, field), &line(&foreign, field)))
+    };
+    let cases = [
+        (with_foreign(&["certificate-authority-data"]), "the server's certificate is not signed by the CA"),
+        (with_foreign(&["client-certificate-data", "client-key-data"]), "the client certificate is not signed by"),
+        (
+            own.replace("    server: ", "    tls-server-name: other.example\n    server: "),
+            "does not include this address",
+        ),
+    ];
+    let path = cluster.folder.path().join("kubeconfig");
+    for (kubeconfig, problem) in cases {
+        std::fs::write(&path, kubeconfig).unwrap();
+        let error = raftsman(&["job", "list", "--kubeconfig", &path.display().to_string()]).fails(3);
+        assert!(error.contains(problem) && !error.contains("running?"), "{error}");
+    }
+    let (store, pki) = (cluster.daemon.ready.field("store"), other.join("a").display().to_string());
+    let error = raftsman(&["member", "list", "--store-endpoints", &store, "--pki-dir", &pki]).fails(3);
+    assert!(error.contains("not signed by the CA") && !error.contains("running?"), "{error}");
+}
+
+#[test]
+fn following_logs_continues_at_another_server_and_fails_without_any() {
+    let mut members = Members::start_with(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
+    let _agent = members.agent("n1");
+    let client = members.admin(2, "default");
+    let (directory, pki) = (members.folder().to_owned(), members.pki());
+    let gates = directory.join("gates");
+    std::fs::create_dir(&gates).unwrap();
+    // Each batch of lines shares a timestamp. The Pod ends by itself if the test does not get that far.
+    let script =
+        "for n in 1 2 3 4; do seq ${n}00 ${n}99; for _ in $(seq 900); do [ -e /mnt/$n ] || sleep 0.1; done; done";
+    let mut counter: serde_json::Value = serde_json::from_str(&job("counter", script, "")).unwrap();
+    let pod = &mut counter["spec"]["template"]["spec"];
+    pod["volumes"] = json!([{"name": "gates", "hostPath": {"path": gates}}]);
+    pod["containers"][0]["volumeMounts"] = json!([{"name": "gates", "mountPath": "/mnt"}]);
+    client.create(&counter);
+    let follow = |name: &str, kubeconfig: &Path| {
+        let mut command = Command::new(binary("raftsman"));
+        command.args(["job", "logs", "-f", "counter", "--kubeconfig"]).arg(kubeconfig);
+        Daemon::launch(&directory, name, command)
+    };
+    let mut everywhere = follow("everywhere", &pki.join("admin.kubeconfig"));
+    let mut only_a = follow("only-a", Path::new(&members.admin(0, "default").kubeconfig()));
+    let wait_for_lines = |name: &str, last: u32| {
+        let expected: String = (100..=last).map(|line| format!("{line}\n")).collect();
+        eventually(seconds(90), || match std::fs::read_to_string(directory.join(format!("{name}.stdout"))).unwrap() {
+            text if text == expected => Ok(()),
+            text => Err(text),
+        });
+    };
+    let open = |gate: &str| std::fs::write(gates.join(gate), "").unwrap();
+    wait_for_lines("everywhere", 199);
+    wait_for_lines("only-a", 199);
+    members.kill(0);
+    open("1");
+    wait_for_lines("everywhere", 299);
+    let ended = eventually(seconds(90), || only_a.ended().ok_or_else(|| "it runs".to_owned()));
+    assert!(ended.code() == Some(3) && only_a.log().contains(members.host(0)), "{ended}: {}", only_a.log());
+    members.restart(0);
+    members.stop(1);
+    ["2", "3", "4"].into_iter().for_each(open);
+    let ended = eventually(seconds(90), || everywhere.ended().ok_or_else(|| "it runs".to_owned()));
+    assert_eq!((ended.code(), everywhere.log().as_str()), (Some(0), ""));
+    wait_for_lines("everywhere", 499);
 }

@@ -1,1 +1,136 @@
-//! One rejected write does not block other objects.
+//! A write that the API rejects, or a deletion that hangs, blocks no other object.
+
+use serde_json::{Value, json};
+use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
+use tests::simulated::{self, job};
+
+/// Waits until `kubectl get ARGS -o name` prints `expected`.
+#[track_caller]
+fn wait_for_names(client: &Client, args: &[&str], expected: &str) {
+    eventually(seconds(90), || {
+        let names = client.kubectl(&[&["get", "-o", "name", "--ignore-not-found"], args].concat()).ok();
+        if names.trim() == expected { Ok(()) } else { Err(format!("{args:?}: {names}")) }
+    });
+}
+
+#[track_caller]
+fn wait_for_event(client: &Client, selector: &str, words: &str) {
+    eventually(seconds(60), || match client.kubectl(&["get", "events", "--field-selector", selector]).ok() {
+        events if events.contains(words) => Ok(()),
+        events => Err(events),
+    });
+}
+
+#[test]
+fn deleted_pods_of_a_dead_node_go_and_their_neighbours_are_replaced() {
+    let mut members = simulated::prepare(1);
+    members.restart(0);
+    let mut dying = simulated::add_node(&members, "n1");
+    let (client, doomed) = (members.admin(0, "default"), members.admin(0, "doomed"));
+    client.kubectl(&["create", "namespace", "doomed"]).ok();
+    for (client, name) in [(&client, "unwanted"), (&client, "bystander"), (&client, "late"), (&doomed, "inside")] {
+        client.create(&job(name, "run=1h", json!({})));
+    }
+    let mut pod = simulated::template("run=1h");
+    (pod["apiVersion"], pod["kind"], pod["metadata"]["name"]) = (json!("v1"), json!("Pod"), json!("half-deleted"));
+    pod["spec"]["terminationGracePeriodSeconds"] = json!(3600);
+    client.create(&pod);
+    let running = |node: &str| {
+        let selector = format!("spec.nodeName={node},status.phase=Running");
+        client.kubectl(&["get", "pods", "-A", "-o", "name", "--field-selector", &selector]).ok()
+    };
+    eventually(seconds(60), || if running("n1").lines().count() == 5 { Ok(()) } else { Err(running("n1")) });
+    let _other = simulated::add_node(&members, "n2");
+
+    dying.kill();
+    client.raftsman(&["job", "cancel", "unwanted"]).ok();
+    client.kubectl(&["patch", "job", "late", "-p", r#"{"spec":{"activeDeadlineSeconds":1}}"#]).ok();
+    client.kubectl(&["delete", "namespace", "doomed", "--wait=false"]).ok();
+    // As if the agent had died between its report of the Pod's end and its final delete.
+    client.kubectl(&["delete", "pod", "half-deleted", "--wait=false"]).ok();
+    client
+        .kubectl(&["patch", "pod", "half-deleted", "--subresource=status", "-p", r#"{"status":{"phase":"Failed"}}"#])
+        .ok();
+
+    eventually(seconds(120), || match running("n2") {
+        pods if pods.starts_with("pod/bystander-") => Ok(()),
+        _ => Err(client.kubectl(&["get", "pods", "-A", "-o", "wide"]).ok()),
+    });
+    client.wait_for_job("late", "Failed", seconds(60));
+    wait_for_names(&client, &["pods", "-l", "job-name!=bystander"], "");
+    wait_for_names(&client, &["namespace", "doomed"], "");
+    assert!(!members.log(0).contains("field is immutable"), "{}", members.log(0));
+}
+
+#[test]
+fn a_job_whose_pods_are_rejected_meets_its_deadline_and_releases_its_dependency() {
+    let client = Cluster::shared("rejected-pods");
+    let without_account = |name: &str, spec: Value| {
+        let mut job = job(name, "", spec);
+        job["spec"]["template"]["spec"]["serviceAccountName"] = json!("missing");
+        job["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["true"]);
+        job
+    };
+    client.create(&without_account("late", json!({"activeDeadlineSeconds": 2})));
+    client.create(&without_account("next", json!({"dependsOn": [{"name": "late", "condition": "Finished"}]})));
+    client.wait_for_job("late", "Failed", seconds(60));
+    client.raftsman(&["job", "cancel", "late"]).ok();
+    wait_for_names(&client, &["jobs"], "job.batch/next");
+    wait_for_event(&client, "involvedObject.name=next,reason=FailedCreate", "serviceaccount \"missing\" not found");
+    client.kubectl(&["create", "serviceaccount", "missing"]).ok();
+    client.wait_for_job("next", "Complete", seconds(120));
+}
+
+#[test]
+fn the_garbage_collector_passes_over_dependents_that_it_cannot_delete() {
+    let cluster = Cluster::start(&["--runtime", "simulated"]);
+    let client = cluster.client();
+    client.kubectl(&["create", "namespace", "owner"]).ok();
+    let uid = &client.get("namespace", "owner")["metadata"]["uid"];
+    let owners =
+        json!([{"apiVersion": "v1", "kind": "Namespace", "name": "owner", "uid": uid, "blockOwnerDeletion": true}]);
+    let config_map = |name: String, owners: &Value, finalizers: &[&str]| {
+        let labels = json!({"held": (!finalizers.is_empty()).to_string()});
+        let metadata = json!({"name": name, "labels": labels, "ownerReferences": owners, "finalizers": finalizers});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    };
+    // The API rejects the delete of this namespace.
+    let own = |owners: &Value| {
+        let patch = json!({"metadata": {"ownerReferences": owners}}).to_string();
+        client.kubectl(&["patch", "namespace", "kube-system", "--type=merge", "-p", &patch]).ok();
+    };
+    own(&owners);
+    // More dependents with a finalizer than one group deletes, and more lost owners than one group can check.
+    let mut items: Vec<Value> =
+        (0..81).map(|n| config_map(format!("held-{n}"), &owners, &["example.com/hold"])).collect();
+    let lost = |n| json!({"apiVersion": "v1", "kind": "Secret", "name": format!("s{n}"), "uid": format!("u{n}")});
+    items.push(config_map("orphan".into(), &(0..450).map(lost).collect(), &[]));
+    items.push(config_map("plain".into(), &owners, &[]));
+    client.create(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
+
+    client.kubectl(&["delete", "namespace", "owner", "--cascade=foreground", "--wait=false"]).ok();
+    wait_for_names(&client, &["configmaps", "-l", "held=false"], "");
+    wait_for_event(&client, "involvedObject.name=kube-system,type=Warning", "this namespace may not be deleted");
+    let log = cluster.daemon.log();
+    assert!((1..20).contains(&log.matches("a write was rejected").count()), "{log}");
+    assert_eq!(client.get("namespace", "owner")["metadata"]["finalizers"], json!(["foregroundDeletion"]));
+}
+
+#[test]
+fn an_invalid_event_does_not_take_other_events_with_it() {
+    let cluster = Cluster::shared("rejected-event");
+    tests::store_client::block_on(async {
+        let config = client::Config::from_kubeconfig(cluster.kubeconfig()).expect("a kubeconfig");
+        let api = client::Client::connect(&config).expect("a client");
+        let recorder = client::Recorder::start(api, "test", "host", None, Default::default());
+        for name in ["before", "NOT A NAME", "after"] {
+            let (name, namespace) = (name.to_owned(), cluster.namespace.clone());
+            let object = proto::core_v1::ObjectReference { name, namespace, kind: "Pod".into(), ..Default::default() };
+            recorder.record(client::EventDraft::normal(object, "Tested", "a message"));
+        }
+        let observer = cluster.clone();
+        let wait = move || ["pod/before", "pod/after"].map(|pod| wait_for_event(&observer, "reason=Tested", pod));
+        tokio::task::spawn_blocking(wait).await.expect("both are written");
+    });
+}
