@@ -15,6 +15,11 @@ impl Dice {
         Dice(seed)
     }
 
+    pub fn seeded(seed: u64) -> Dice {
+        // Small seeds would begin with similar values.
+        Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+
     pub fn roll(&mut self, below: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % below.max(1)

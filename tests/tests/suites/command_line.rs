@@ -409,7 +409,7 @@ fn a_certificate_error_says_what_is_wrong() {
         let error = raftsman(&["job", "list", "--kubeconfig", &path.display().to_string()]).fails(3);
         assert!(error.contains(problem) && !error.contains("running?"), "{error}");
     }
-    let (store, pki) = (cluster.daemon.ready.field("store"), other.join("a").display().to_string());
+    let (store, pki) = (cluster.daemon.ready.field("client"), other.join("a").display().to_string());
     let error = raftsman(&["member", "list", "--store-endpoints", &store, "--pki-dir", &pki]).fails(3);
     assert!(error.contains("not signed by the CA") && !error.contains("running?"), "{error}");
 }

@@ -1,1 +1,0 @@
-//! A whole cluster under random user actions and faults.

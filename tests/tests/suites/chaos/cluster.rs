@@ -1,0 +1,194 @@
+//! The cluster under test, and how each step of a script is applied to it. Each member has a small tmpfs as its disk.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Instant;
+
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::statvfs::statvfs;
+use tests::cluster::Daemon;
+use tests::members::Members;
+use tests::patience::{eventually, seconds};
+use tests::peers::peer;
+use tests::process::{Ran, binary};
+use tests::simulated;
+
+use super::script::{MEMBERS, NODES, Step};
+
+const DISK_BYTES: u64 = 256 << 20;
+
+pub struct Cluster {
+    pub members: Members,
+    /// `None`: the node is dead.
+    pub nodes: Vec<Option<Daemon>>,
+    /// Of each disk that is being kept full, how many percent are free.
+    full: [Option<u64>; MEMBERS],
+    dead: Option<usize>,
+    seed: u64,
+    began: Instant,
+}
+
+impl Cluster {
+    pub fn new(seed: u64) -> Cluster {
+        let members = simulated::prepare(MEMBERS);
+        Cluster { members, nodes: Vec::new(), full: [None; MEMBERS], dead: None, seed, began: Instant::now() }
+    }
+
+    pub fn start(&mut self) {
+        for member in 0..MEMBERS {
+            let (directory, size) = (self.members.data_dir(member), format!("size={DISK_BYTES},mode=700"));
+            fs::create_dir(&directory).unwrap();
+            mount(Some("tmpfs"), &directory, Some("tmpfs"), MsFlags::empty(), Some(&*size))
+                .expect("this test needs root");
+            self.members.launch(member);
+        }
+        (0..MEMBERS).for_each(|member| self.members.wait_ready(member));
+        self.nodes = (0..NODES).map(|node| Some(simulated::add_node(&self.members, &format!("n{node}")))).collect();
+    }
+
+    pub fn note(&self, text: &str) {
+        println!("seed {} at {:5.1} s: {text}", self.seed, self.began.elapsed().as_secs_f64());
+    }
+
+    pub fn apply(&mut self, step: &Step) {
+        if !matches!(step, Step::Raftsman(_) | Step::Kubectl(_) | Step::Submit(..) | Step::Sleep(_)) {
+            self.note(&format!("FAULT {step:?}"));
+        }
+        match *step {
+            Step::Raftsman(ref line) => self.run("raftsman", line, ""),
+            Step::Kubectl(ref line) => self.run("kubectl", line, ""),
+            Step::Submit(ref namespace, ref manifest) => {
+                self.run("raftsman", &format!("job submit - -n {namespace}"), &manifest.to_string());
+            }
+            Step::Sleep(time) => std::thread::sleep(time),
+            Step::KillNode(node) => self.nodes[node].take().unwrap().kill(),
+            Step::StartNode(node) => {
+                self.nodes[node] = Some(simulated::launch_node(&self.members, &format!("n{node}")))
+            }
+            Step::KillMember(member) => {
+                self.members.kill(member);
+                self.dead = Some(member);
+            }
+            Step::StartMember(member) => {
+                self.members.restart(member);
+                self.dead = None;
+            }
+            Step::FillDisk(member, free) => self.full[member] = Some(free),
+            Step::FreeDisk(member) => {
+                self.full[member] = None;
+                fs::remove_file(self.filler(member)).unwrap();
+            }
+            Step::Backup => self.operate(&["snapshot", "save", &self.snapshot()]),
+            Step::Restore { paused } => self.restore(paused),
+        }
+        // After each step, because a member frees space when its disk is full.
+        (0..MEMBERS).for_each(|member| self.fill(member));
+    }
+
+    /// Runs a user's command. It may fail: its object may be gone, or a fault may be in its way.
+    fn run(&self, program: &str, line: &str, input: &str) {
+        let mut command = Command::new("timeout");
+        command.arg("15").arg(if program == "kubectl" { peer(program) } else { binary(program) });
+        command.args(line.split(' ')).env("KUBECONFIG", self.kubeconfig()).env("HOME", self.members.folder());
+        if program == "kubectl" {
+            // kubectl does not fail over.
+            let is_well = |member: &usize| self.dead != Some(*member) && self.full[*member].is_none();
+            command.args(["--server", &self.members.api_url((0..MEMBERS).find(is_well).unwrap())]);
+        }
+        let ran = Ran::with_input(&mut command, input.as_bytes());
+        let said = format!("{}{}", ran.stdout, ran.stderr).trim().replace('\n', "; ");
+        self.note(&format!("{program} {line} {input} => {:?} {said}", ran.code));
+    }
+
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.members.pki().join("admin.kubeconfig")
+    }
+
+    fn filler(&self, member: usize) -> PathBuf {
+        self.members.data_dir(member).join("filler")
+    }
+
+    fn fill(&self, member: usize) {
+        let Some(free) = self.full[member] else { return };
+        let file = File::options().create(true).append(true).open(self.filler(member)).unwrap();
+        // It fails if the member has written something since the disk was measured.
+        eventually(seconds(30), || {
+            let disk = statvfs(&self.filler(member)).unwrap();
+            let more = (disk.blocks_available() * disk.fragment_size()).saturating_sub(DISK_BYTES / 100 * free);
+            let end = file.metadata().unwrap().len();
+            match more {
+                0 => Ok(()),
+                _ => fallocate(&file, FallocateFlags::empty(), end as i64, more as i64)
+                    .map_err(|error| error.to_string()),
+            }
+        });
+    }
+
+    fn snapshot(&self) -> String {
+        self.members.folder().join("backup.snap").display().to_string()
+    }
+
+    /// Runs an operator's command against the store until it succeeds.
+    fn operate(&self, args: &[&str]) {
+        let mut command = Command::new(binary("raftsman"));
+        command.args(args).args(["--store-endpoints", &self.members.client_url(0), "--pki-dir"]);
+        command.arg(self.members.pki().join("a"));
+        eventually(seconds(60), || match Ran::run(&mut command) {
+            ran if ran.code == Some(0) => Ok(()),
+            ran => Err(ran.to_string()),
+        });
+    }
+
+    /// Restores the backup on the first member and adds the others, as deploy/README.md says. The agents keep running.
+    fn restore(&mut self, paused: bool) {
+        for member in 0..MEMBERS {
+            self.members.kill(member);
+            fs::remove_dir_all(self.members.data_dir(member).join("store")).unwrap();
+        }
+        let mut command = Command::new(binary("raftsman"));
+        command
+            .args(["snapshot", "restore", &self.snapshot(), "--name", "a", "--data-dir"])
+            .arg(self.members.data_dir(0));
+        command.args(["--initial-cluster", &self.members.initial_cluster([0])]).args(paused.then_some("--paused"));
+        Ran::run(&mut command).ok();
+        self.members.restart(0);
+        for member in 1..MEMBERS {
+            self.operate(&["member", "add", self.members.name(member), "--peer-url", &self.members.peer_url(member)]);
+            self.members.launch_as(member, "existing", &[], &[]);
+            self.members.wait_ready(member);
+        }
+        // The next fault may kill a member, which only three voters survive.
+        eventually(seconds(60), || match self.members.etcdctl([0], &["member", "list"]) {
+            ran if ran.stdout.lines().filter(|line| line.ends_with("false")).count() == MEMBERS => Ok(()),
+            ran => Err(ran.to_string()),
+        });
+    }
+
+    /// The log files of all servers and agents.
+    pub fn logs(&self) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.members.folder()).unwrap().map(|entry| entry.unwrap().path());
+        files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect()
+    }
+
+    /// Copies the logs to a directory that outlives the test.
+    pub fn keep_logs(&self) -> PathBuf {
+        let kept = tempfile::Builder::new().prefix(&format!("raftsman-chaos-{}-", self.seed)).tempdir().unwrap().keep();
+        for log in self.logs() {
+            fs::copy(&log, kept.join(log.file_name().unwrap())).unwrap();
+        }
+        kept
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.nodes.iter_mut().flatten().for_each(Daemon::kill);
+        for member in 0..MEMBERS {
+            self.members.kill(member);
+            // It is not mounted if the start failed.
+            let _unmounted = umount2(&self.members.data_dir(member), MntFlags::MNT_DETACH);
+        }
+    }
+}
