@@ -201,6 +201,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn alarms_leases_and_more_than_one_batch_of_records_are_converted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (from, to) = (dir.path().join("old"), dir.path().join("new"));
+        let old = DB::open_default(&from).unwrap();
+        let lease = pb::Lease { granted_ttl_seconds: 60, ..Default::default() };
+        old.put(keys::state::alarm(7, 1), []).unwrap();
+        old.put(keys::state::lease(9), lease.encode_to_vec()).unwrap();
+        let revisions = [2, 3, 4].map(machine::Revision::first);
+        for revision in revisions {
+            let key = [b"r", &keys::state::record(revision)[1..]].concat();
+            old.put(key, vec![revision.main as u8; BATCH_BYTES / 2]).unwrap();
+        }
+        drop(old);
+        convert_state(&from, &to).unwrap();
+        let disk = RocksDisk::open(StateDir::open(&to).unwrap()).unwrap();
+        let stored = disk.stored().unwrap();
+        assert_eq!((stored.alarms, stored.leases), (vec![(7, 1)], vec![(9, lease)]));
+        for revision in revisions {
+            let record = machine::Disk::record(&disk, revision).unwrap().unwrap();
+            assert!(record == vec![revision.main as u8; BATCH_BYTES / 2]);
+        }
+    }
+
+    #[test]
     fn a_compaction_at_zero_stays_distinct_from_none() {
         for (compacted, compacted_at_zero, expected) in [(0, false, -1), (0, true, 0), (9, false, 9)] {
             let old = Progress { format: 1, revision: 20, compacted, compacted_at_zero, ..Default::default() };
