@@ -10,8 +10,6 @@ use proto::core_v1::{ContainerStatus, Pod};
 use proto::meta_v1::ObjectMeta;
 use store::backup::Edit;
 
-/// Marks what `--paused` suspended, as opposed to what was suspended before.
-const PAUSED_BY_RESTORE: &str = "raftsman.io/paused-by-restore";
 /// Where the API server keeps leader locks.
 const CLAIMS: &[u8] = b"/registry/raftsman.io/claims/";
 /// A Pod without this finalizer never counts for its Job.
@@ -84,7 +82,7 @@ fn suspend(suspend: &mut Option<bool>, metadata: &mut Option<ObjectMeta>) -> boo
     }
     let metadata = metadata.get_or_insert_default();
     metadata.generation += 1;
-    metadata.annotations.insert(PAUSED_BY_RESTORE.to_owned(), "true".to_owned());
+    metadata.annotations.insert(api::restore::PAUSED.to_owned(), "true".to_owned());
     true
 }
 
