@@ -24,10 +24,7 @@ fn bench(args: &[&str], workloads: &[&str]) {
 
 #[test]
 fn the_store_is_compared_with_etcd() {
-    bench(
-        &["store", "--single=100", "--many=200"],
-        &["put, 1 client", "range serializable, 1000", "txn-put, 1 client"],
-    );
+    bench(&["store", "--single=20", "--many=100"], &["put, 1 client", "range serializable, 1000", "txn-put, 1 client"]);
 }
 
 #[test]

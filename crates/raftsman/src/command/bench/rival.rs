@@ -25,8 +25,6 @@ use crate::pki::cluster::{self, MemberHosts};
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// How long a group may take until it has a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
-/// How long a member may take to stop before it is killed.
-const STOP_WITHIN: Duration = Duration::from_secs(20);
 
 /// Whose store it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -237,20 +235,8 @@ impl Rival {
 
 impl Drop for Rival {
     fn drop(&mut self) {
-        for child in self.members.iter_mut().filter_map(|member| member.process.as_mut()) {
-            let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
-            let _told = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
-        }
-        let begun = Instant::now();
-        for member in 0..self.members.len() {
-            while begun.elapsed() < STOP_WITHIN
-                && let Some(child) = &mut self.members[member].process
-                && matches!(child.try_wait(), Ok(None))
-            {
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            self.kill(member);
-        }
+        // The data is about to be removed, and a graceful stop takes seconds.
+        (0..self.members.len()).for_each(|member| self.kill(member));
     }
 }
 

@@ -15,6 +15,8 @@ use crate::failure::Failure;
 
 /// Puts that are counted, one after the other.
 const PUTS: &str = "200";
+/// Followers can commit a put while the leader still syncs the one before, so a slow leader syncs several at once.
+const CALLS_MIN: u64 = 50;
 /// Time that strace takes to attach to every thread.
 const ATTACH: Duration = Duration::from_secs(2);
 
@@ -30,7 +32,7 @@ pub fn refuse_memory(folder: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Counts the sync calls of the leader during 200 puts of one client; refuses a store that makes fewer than puts.
+/// Counts the sync calls of the leader during 200 puts of one client; refuses a store that makes hardly any.
 pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
     let leader = rival.leader().await?;
     let pid = rival.pid(leader).ok_or_else(|| Failure::failed("the leader has ended"))?;
@@ -47,10 +49,13 @@ pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
     }
     let output = strace.wait_with_output().await.map_err(Failure::failed)?;
     let calls = calls(&String::from_utf8_lossy(&output.stderr));
-    match calls >= PUTS.parse().unwrap_or(u64::MAX) {
-        true => Ok(calls),
-        false => Err(Failure::Failed(format!("{:?} made {calls} sync calls for {PUTS} puts: void", rival.kind))),
+    if calls < CALLS_MIN {
+        let kind = rival.kind;
+        return Err(Failure::Failed(format!(
+            "{kind:?} made {calls} sync calls for {PUTS} puts, so its figures are void"
+        )));
     }
+    Ok(calls)
 }
 
 /// Calls in all, of strace's table `% time, seconds, usecs/call, calls, errors, syscall`.

@@ -64,20 +64,18 @@ pub fn missing(program: &Path, error: &std::io::Error) -> Failure {
     ))
 }
 
-/// The figures of every summary in the tool's report.
+/// The figures of every summary in the tool's report. A short run lacks the higher percentiles; its slowest request stands
+/// in for them.
 fn parse(report: &str) -> Vec<Figures> {
-    let number = |text: &str| text.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
-    let mut all = Vec::new();
-    let (mut per_second, mut p50) = (None, None);
+    let mut all: Vec<Figures> = Vec::new();
+    let mut slowest = f64::NAN;
     for line in report.lines().map(str::trim) {
-        if let Some(rest) = line.strip_prefix("Requests/sec:") {
-            per_second = number(rest);
-        } else if let Some(rest) = line.strip_prefix("50% in ") {
-            p50 = number(rest);
-        } else if let Some(rest) = line.strip_prefix("99% in ")
-            && let (Some(per_second), Some(p50), Some(p99)) = (per_second.take(), p50.take(), number(rest))
-        {
-            all.push(Figures { per_second, p50, p99 });
+        let after = |label: &str| line.strip_prefix(label)?.split_whitespace().next()?.parse::<f64>().ok();
+        slowest = after("Slowest:").unwrap_or(slowest);
+        all.extend(after("Requests/sec:").map(|per_second| Figures { per_second, p50: slowest, p99: slowest }));
+        if let Some(figures) = all.last_mut() {
+            figures.p50 = after("50% in ").unwrap_or(figures.p50);
+            figures.p99 = after("99% in ").unwrap_or(figures.p99);
         }
     }
     all
@@ -95,5 +93,7 @@ mod tests {
         let first = Figures { per_second: 1002.5, p50: 0.001, p99: 0.0019 };
         assert_eq!(parse(report), [first, Figures { per_second: 7.0, p50: 1.5e-5, p99: 2.0 }]);
         assert_eq!(parse("no report"), []);
+        let short = "  Slowest:\t0.5 secs.\n  Requests/sec:\t9\n  50% in 0.1 secs.\n";
+        assert_eq!(parse(short), [Figures { per_second: 9.0, p50: 0.1, p99: 0.5 }]);
     }
 }
