@@ -1,5 +1,5 @@
 //! `etcdserverpb.Auth`. Who may use the store is decided by client certificates: there are no users, and authentication by
-//! password is off. That is what every call is told; the status tells it in its own way.
+//! password is off. Calls return what an etcd without users and roles returns, except that none can be added.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
 use prost::Message;
-use proto::etcdserverpb::AuthStatusResponse;
+use proto::etcdserverpb::{AuthDisableResponse, AuthStatusResponse};
 use tonic::Status;
 use tonic::server::Grpc;
 use transport::BytesCodec;
@@ -23,6 +23,17 @@ pub async fn answer(State(context): State<Arc<Context>>, Path(method): Path<Stri
         "AuthStatus" => {
             let status = AuthStatusResponse { header: context.header_now(), enabled: false, auth_revision: 1 };
             Ok(Bytes::from(status.encode_to_vec()))
+        }
+        // With an empty list, the three responses have the same bytes.
+        "AuthDisable" | "UserList" | "RoleList" => {
+            Ok(Bytes::from(AuthDisableResponse { header: context.header_now() }.encode_to_vec()))
+        }
+        "AuthEnable" => Err(Status::failed_precondition("etcdserver: root user does not exist")),
+        "UserGet" | "UserDelete" | "UserChangePassword" | "UserGrantRole" | "UserRevokeRole" => {
+            Err(Status::failed_precondition("etcdserver: user name not found"))
+        }
+        "RoleGet" | "RoleDelete" | "RoleGrantPermission" | "RoleRevokePermission" => {
+            Err(Status::failed_precondition("etcdserver: role name not found"))
         }
         _ => Err(Status::failed_precondition("etcdserver: authentication is not enabled")),
     };

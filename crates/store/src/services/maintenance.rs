@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeInfo, DowngradeRequest,
@@ -124,7 +125,11 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(MoveLeaderResponse { header: None }))
     }
 
-    async fn downgrade(&self, _: Request<DowngradeRequest>) -> Result<Response<DowngradeResponse>, Status> {
+    async fn downgrade(&self, request: Request<DowngradeRequest>) -> Result<Response<DowngradeResponse>, Status> {
+        // As in etcd, cancelling a downgrade that was not begun succeeds.
+        if request.get_ref().action() == DowngradeAction::Cancel {
+            return Ok(Response::new(DowngradeResponse { header: self.0.header_now(), version: "3.6".into() }));
+        }
         Err(Status::unimplemented("raftsman: there is no older version to go to"))
     }
 }

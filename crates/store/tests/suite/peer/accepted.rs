@@ -24,8 +24,8 @@ pub const ACCEPTED: &[Difference] = &[
         reason: "Users and roles are not kept: access is by client certificate, and a user whose permissions nobody \
                  checks would be a false promise.",
         is: |step, _, ours| {
-            matches!(step, Step::AuthEnable | Step::UserAdd(_) | Step::UserList)
-                && ours == "FailedPrecondition: etcdserver: authentication is not enabled"
+            let refused = ours == "FailedPrecondition: etcdserver: authentication is not enabled";
+            matches!(step, Step::UserAdd(_)) && refused || matches!(step, Step::UserList) && ours.contains("users: []")
         },
     },
     Difference {
