@@ -68,6 +68,8 @@ test-chaos: rocksdb peers
 	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
 
 verify: rocksdb
+	@scripts/needs.sh verify
+	scripts/lint.sh
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo test --locked --package tidy

@@ -3,7 +3,8 @@
 #   needs.sh build   a C++ compiler and libclang, for RocksDB; libseccomp, for containers; jemalloc, the allocator
 #   needs.sh demo    perl with a big-number library that computes pi(2000), for deploy/examples/pi.yaml
 #   needs.sh test    python with venv, for the suite of the Python client; docker, for that of the containers; ip, to cut
-#                    networks; a registry with skopeo and busybox, for that of the images; and what demo needs
+#                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark; and what demo needs
+#   needs.sh verify  shellcheck, and python with venv for the other linters
 #   needs.sh images  what `make images` needs where no docker registry is reached
 set -euo pipefail
 
@@ -36,12 +37,17 @@ registry() {
   [ -x /bin/busybox ] || want busybox-static
 }
 
+venv() {
+  python3 -c 'import venv, ensurepip' 2>/dev/null || want python3-venv
+}
+
 case "${1:-}" in
   build) build ;;
   demo) build; demo ;;
-  test) build; demo; containers; registry; command -v ip >/dev/null || want iproute2; python3 -c 'import venv, ensurepip' 2>/dev/null || want python3-venv ;;
+  test) build; demo; containers; registry; command -v ip >/dev/null || want iproute2; command -v strace >/dev/null || want strace; venv ;;
+  verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|test|images" >&2; exit 2 ;;
+  *) echo "usage: needs.sh build|demo|test|verify|images" >&2; exit 2 ;;
 esac
 
 [ ${#packages[@]} -gt 0 ] || exit 0
