@@ -53,6 +53,10 @@ impl Cluster {
     }
 
     pub fn apply(&mut self, step: &Step) {
+        if matches!(step, Step::KillMember(_) | Step::FillDisk(..)) {
+            // Only three voters survive the loss of one.
+            self.wait_for_voters(MEMBERS);
+        }
         if !matches!(step, Step::Raftsman(_) | Step::Kubectl(_) | Step::Submit(..) | Step::Sleep(_)) {
             self.note(&format!("FAULT {step:?}"));
         }
@@ -82,6 +86,7 @@ impl Cluster {
             }
             Step::Backup => self.operate(&["snapshot", "save", &self.snapshot()]),
             Step::Restore { paused } => self.restore(paused),
+            Step::AddMember(member) => self.add_member(member),
         }
         // After each step, because a member frees space when its disk is full.
         (0..MEMBERS).for_each(|member| self.fill(member));
@@ -141,7 +146,7 @@ impl Cluster {
         });
     }
 
-    /// Restores the backup on the first member and adds the others, as deploy/README.md says. The agents keep running.
+    /// Restores the backup on the first member, as deploy/README.md says. The agents keep running.
     fn restore(&mut self, paused: bool) {
         for member in 0..MEMBERS {
             self.members.kill(member);
@@ -154,14 +159,18 @@ impl Cluster {
         command.args(["--initial-cluster", &self.members.initial_cluster([0])]).args(paused.then_some("--paused"));
         Ran::run(&mut command).ok();
         self.members.restart(0);
-        for member in 1..MEMBERS {
-            self.operate(&["member", "add", self.members.name(member), "--peer-url", &self.members.peer_url(member)]);
-            self.members.launch_as(member, "existing", &[], &[]);
-            self.members.wait_ready(member);
-        }
-        // The next fault may kill a member, which only three voters survive.
+    }
+
+    fn add_member(&mut self, member: usize) {
+        self.wait_for_voters(member);
+        self.operate(&["member", "add", self.members.name(member), "--peer-url", &self.members.peer_url(member)]);
+        self.members.launch_as(member, "existing", &[], &[]);
+    }
+
+    /// Waits until the members that were added after a restore vote.
+    pub fn wait_for_voters(&self, count: usize) {
         eventually(seconds(60), || match self.members.etcdctl([0], &["member", "list"]) {
-            ran if ran.stdout.lines().filter(|line| line.ends_with("false")).count() == MEMBERS => Ok(()),
+            ran if ran.stdout.lines().filter(|line| line.ends_with("false")).count() == count => Ok(()),
             ran => Err(ran.to_string()),
         });
     }

@@ -28,9 +28,12 @@ pub enum Step {
     FillDisk(usize, u64),
     FreeDisk(usize),
     Backup,
+    /// Replaces the cluster by one member, restored from the backup.
     Restore {
         paused: bool,
     },
+    /// Adds a member to the restored cluster.
+    AddMember(usize),
 }
 
 pub fn generate(seed: u64) -> Vec<Step> {
@@ -78,29 +81,30 @@ impl Script {
         choices[self.below(choices.len())].clone()
     }
 
-    // Each fault is the steps that begin it and those that end it.
+    // Each fault has phases, with user actions between them.
 
-    fn dead_member(&mut self) -> [Vec<Step>; 2] {
+    fn dead_member(&mut self) -> Vec<Vec<Step>> {
         let member = self.below(MEMBERS);
-        [vec![Step::KillMember(member)], vec![Step::StartMember(member)]]
+        vec![vec![Step::KillMember(member)], vec![Step::StartMember(member)]]
     }
 
     /// One disk is nearly or completely full, or those of a majority are nearly full.
-    fn full_disk(&mut self) -> [Vec<Step>; 2] {
+    fn full_disk(&mut self) -> Vec<Vec<Step>> {
         let (first, (count, free)) = (self.below(MEMBERS), self.pick(&[(1, 3), (1, 0), (2, 3)]));
         let members = (first..first + count).map(|member| member % MEMBERS);
         let mut fill: Vec<Step> = members.clone().map(|member| Step::FillDisk(member, free)).collect();
         // A member checks its disk once a second.
         fill.push(Step::Sleep(self.dice.millis(1500..2500)));
-        [fill, members.map(Step::FreeDisk).collect()]
+        vec![fill, members.map(Step::FreeDisk).collect()]
     }
 
-    fn restore(&mut self) -> [Vec<Step>; 2] {
-        [vec![Step::Backup], vec![Step::Restore { paused: self.below(2) == 0 }]]
+    fn restore(&mut self) -> Vec<Vec<Step>> {
+        let restore = Step::Restore { paused: self.below(2) == 0 };
+        vec![vec![Step::Backup], vec![restore, Step::AddMember(1)], vec![Step::AddMember(2)]]
     }
 
     fn actions(&mut self) {
-        for _ in 0..3 + self.below(3) {
+        for _ in 0..2 + self.below(4) {
             self.action();
             self.steps.push(Step::Sleep(self.dice.millis(20..300)));
         }
