@@ -191,12 +191,11 @@ impl Registry {
         before: &Before,
         mut new: AnyObject,
     ) -> Result<Prepared, StatusError> {
-        let resource = target.resource;
+        let (resource, strategy) = (target.resource, target.resource.strategy);
         let (current, old) = (&*before.cached, &before.object);
         let seen = std::mem::take(&mut new.metadata_mut().resource_version);
         require_revision(target, current, &seen)?;
         metadata::for_update(&mut *new, &**old, target)?;
-        let strategy = resource.strategy;
         if part == Part::Status && (seen.is_empty() || restriction::is_agent(&ctx.identity)) {
             // An agent reports; labels, finalizers and owners are not its to change.
             metadata::keep(&mut *new, &**old);
