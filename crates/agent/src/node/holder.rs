@@ -18,6 +18,8 @@ use proto::coordination_v1::Lease;
 pub const DURATION: Duration = Duration::from_secs(40);
 /// How much later than the last renewal that a data directory has noted its agent may have made another.
 const UNNOTED: TimeDelta = TimeDelta::seconds(15);
+/// A holder that is alive renews within this time.
+const RENEWS_WITHIN: Duration = Duration::from_secs(15);
 
 const ID: &str = "raftsman.io/agent-id";
 const BOOT: &str = "raftsman.io/agent-boot";
@@ -37,7 +39,7 @@ pub struct Claimant {
     location: String,
     /// When an agent last noted a renewal in this directory. All there is to recognize one from before 0.2.0 by.
     noted_at: Option<DateTime<Utc>>,
-    /// The store is in the same directory, so whoever held the node before was this agent, wherever the directory was then.
+    /// The store is in the same directory, so the previous holder was this agent, wherever the directory was then.
     is_embedded: bool,
 }
 
@@ -68,10 +70,11 @@ impl Claimant {
         annotation(lease, ID).is_some_and(|id| id == self.id || id.is_empty()) && annotation(lease, key) == Some(own)
     }
 
-    /// Whether an earlier process in this directory wrote the Lease.
-    fn succeeds(&self, lease: &Lease) -> bool {
+    /// Whether an earlier process in this directory wrote the Lease, which has not been renewed for `idle`.
+    fn succeeds(&self, lease: &Lease, idle: Duration) -> bool {
         if annotation(lease, ID).is_some() {
-            return self.is_embedded || self.matches(lease, HOST, &self.host);
+            // A snapshot of the disk looks like a reboot, but then the original still renews.
+            return self.is_embedded || (self.matches(lease, HOST, &self.host) && idle >= RENEWS_WITHIN);
         }
         self.is_embedded || self.noted_at.is_some_and(|noted| renewed_at(lease) <= Some(noted + UNNOTED))
     }
@@ -113,6 +116,15 @@ pub enum History {
     Held { renewed_at: Option<DateTime<Utc>>, revision: i64 },
 }
 
+impl History {
+    /// The control plane was unavailable until `boot`. The holder could not renew either, so the wait starts again.
+    pub fn interrupt(&mut self, boot: Duration) {
+        if let History::Foreign { since, .. } = self {
+            *since = boot;
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Verdict {
     /// The Lease is this agent's, or nobody's.
@@ -148,7 +160,7 @@ pub fn judge(claimant: &Claimant, history: History, seen: Observation) -> Verdic
     };
     let renewed = renewed_at(lease);
     // This machine's clock alone could be ahead, so the control plane has to agree.
-    let is_old = renewed.is_none_or(|at| (seen.now - at).to_std().is_ok_and(|age| age >= DURATION));
+    let age = renewed.map_or(Duration::MAX, |at| (seen.now - at).to_std().unwrap_or_default());
     match history {
         _ if claimant.matches(lease, BOOT, &claimant.boot) => Verdict::Renew,
         History::Held { renewed_at, revision } => {
@@ -157,10 +169,11 @@ pub fn judge(claimant: &Claimant, history: History, seen: Observation) -> Verdic
             let is_stale = written.is_some_and(|written| written < revision) || renewed == renewed_at;
             if is_stale { Verdict::Renew } else { Verdict::Refuse }
         }
-        History::Unseen if claimant.succeeds(lease) => Verdict::Renew,
+        History::Unseen if claimant.succeeds(lease, age) => Verdict::Renew,
         History::Foreign { renewed_at, .. } if renewed != renewed_at => Verdict::Refuse,
+        History::Foreign { since, .. } if claimant.succeeds(lease, seen.boot.saturating_sub(since)) => Verdict::Renew,
         History::Foreign { since, .. } if has_expired(since) => Verdict::TakeOver,
-        _ if seen.is_unreachable && is_old => Verdict::TakeOver,
+        _ if seen.is_unreachable && age >= DURATION => Verdict::TakeOver,
         _ => Verdict::Wait,
     }
 }
@@ -201,7 +214,7 @@ mod tests {
         let held = lease(Some(agent("id", "boot", "host")), 0);
         for (what, starting, verdict) in [
             ("restart", agent("id", "boot", "new address"), Renew),
-            ("reboot", agent("id", "next boot", "host"), Renew),
+            ("reboot or disk snapshot", agent("id", "next boot", "host"), Wait),
             ("clone", agent("id", "other boot", "other host"), Wait),
             ("wiped directory", agent("new id", "boot", "host"), Wait),
             ("moved dev cluster", Claimant { is_embedded: true, ..agent("id", "b", "h") }, Renew),
@@ -210,6 +223,29 @@ mod tests {
         }
         let without_id = lease(Some(agent("", "boot", "host")), 0);
         assert_eq!(judge(&agent("id", "boot", "host"), History::Unseen, seen(Some(&without_id), 1)), Renew);
+    }
+
+    #[test]
+    fn a_rebooted_agent_resumes_once_a_live_original_would_have_renewed() {
+        let (holder, own) = (|| Some(agent("id", "boot", "host")), agent("id", "next boot", "host"));
+        let (unchanged, renewed) = (lease(holder(), 0), lease(holder(), 10));
+        let watching = History::Foreign { renewed_at: at(0), since: Duration::from_secs(1) };
+        for (history, lease, now, verdict) in [
+            (History::Unseen, &unchanged, 15, Renew),
+            (watching, &unchanged, 15, Wait),
+            (watching, &unchanged, 16, Renew),
+            (watching, &renewed, 11, Refuse),
+        ] {
+            assert_eq!(judge(&own, history, seen(Some(lease), now)), verdict, "{history:?} at {now}");
+        }
+    }
+
+    #[test]
+    fn an_outage_does_not_expire_a_foreign_lease() {
+        let (own, held) = (agent("a", "b", "h"), lease(Some(agent("x", "y", "z")), 0));
+        let mut history = History::Foreign { renewed_at: at(0), since: Duration::from_secs(1) };
+        history.interrupt(Duration::from_secs(300));
+        assert_eq!([301, 340].map(|now| judge(&own, history, seen(Some(&held), now))), [Wait, TakeOver]);
     }
 
     #[test]

@@ -83,13 +83,17 @@ impl LeaseKeeper {
         let server = self.client.server().clone();
         let (sent, mut renewed) = (boot_ns(), Renewed::default());
         match tokio::time::timeout(within, self.renew_now(&mut renewed)).await {
-            Ok(Ok(())) => renewed.all_at = renewed.error.is_none().then_some(sent),
+            Ok(Ok(())) => {
+                renewed.all_at = renewed.error.is_none().then_some(sent);
+                return renewed;
+            }
             Ok(Err(error)) => renewed.error = Some(error.to_string()),
             Err(_) => {
-                renewed.error = Some(format!("{} did not answer within {} s", server.url, within.as_secs()));
+                renewed.error = Some(format!("{} did not respond within {} s", server.url, within.as_secs()));
                 self.client.move_on(&server);
             }
         }
+        self.nodes.iter_mut().for_each(|node| node.history.interrupt(Duration::from_nanos(boot_ns())));
         renewed
     }
 
