@@ -87,7 +87,7 @@ impl Quota {
         // File systems that allocate inodes on demand report none at all.
         let has_inodes = disk.files() == 0 || disk.files_available() >= INODES_MIN;
         let free = if has_inodes { disk.blocks_available() * unit } else { 0 };
-        let released = if self.released.load(Ordering::Relaxed) { BALLAST_BYTES } else { 0 };
+        let released = if self.has_released_ballast() { BALLAST_BYTES } else { 0 };
         Ok(Space { total: disk.blocks() * unit, free, ballast, released })
     }
 
@@ -117,6 +117,11 @@ impl Quota {
     /// Whether the disk was nearly full at the last [`Self::check_disk`].
     pub fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
+    }
+
+    /// Whether the ballast was released and has not been created again.
+    pub fn has_released_ballast(&self) -> bool {
+        self.released.load(Ordering::Relaxed)
     }
 
     /// Measures the disk, and creates or releases the ballast.

@@ -27,6 +27,8 @@ pub struct Observed {
     pub reports: BTreeMap<u64, Report>,
     pub over_quota: bool,
     pub low_disk: bool,
+    /// This member lives on the space of its released ballast.
+    pub last_reserve: bool,
 }
 
 impl Observed {
@@ -44,7 +46,9 @@ impl Observed {
             return Some("the store has reached its quota (--quota-backend-bytes)");
         }
         let voters: Vec<u64> = self.members.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect();
-        let with_space = voters.iter().filter(|id| !self.is_low(**id)).count();
+        // An unreachable member is most likely restarting. But the last reserve is not spent on that hope.
+        let counts = |id: u64| !self.is_low(id) && (!self.last_reserve || self.reports.contains_key(&id));
+        let with_space = voters.iter().filter(|id| counts(**id)).count();
         (self.low_disk && voters.contains(&self.own) && with_space * 2 <= voters.len())
             .then_some("no quorum of members has free disk space")
     }
@@ -94,6 +98,7 @@ mod tests {
             reports: (1..).zip(low.iter().map(health)).skip(1).collect(),
             over_quota: false,
             low_disk: low[0],
+            last_reserve: false,
         }
     }
 
@@ -107,6 +112,15 @@ mod tests {
         let mut learner = cluster(&[true, true]);
         learner.members.insert(1, false);
         assert_eq!(learner.no_space(), None);
+    }
+
+    #[test]
+    fn the_last_reserve_is_kept_while_the_quorum_needs_this_member() {
+        let mut seen = Observed { last_reserve: true, ..cluster(&[true, false, false]) };
+        assert_eq!(seen.no_space(), None);
+        seen.reports.remove(&3);
+        assert!(seen.no_space().is_some());
+        assert_eq!(Observed { last_reserve: false, ..seen }.no_space(), None);
     }
 
     #[test]

@@ -63,6 +63,7 @@ async fn observe(context: &Context) -> Observed {
         reports: context.peers.get(),
         over_quota,
         low_disk: context.quota.is_low(),
+        last_reserve: context.quota.has_released_ballast(),
     }
 }
 
