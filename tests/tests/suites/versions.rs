@@ -155,6 +155,14 @@ fn there_is_no_way_back(members: &mut Members) {
     let refused = refusal(members, 2);
     assert!(refused.contains(if released().is_some() { "has format 4" } else { "cannot be lowered" }), "{refused}");
     assert!(files(&store) == before, "the data was changed");
+    if let Some(old) = released() {
+        let mut save = Command::new(old);
+        save.args(["snapshot", "save"])
+            .arg(members.folder().join("old.snap"))
+            .arg("--data-dir")
+            .arg(members.data_dir(2));
+        assert!(Ran::run(&mut save).fails(1).contains("has format 4"));
+    }
 
     until_ok(|| members.member(&[0], &["remove", "c"]));
     until_ok(|| members.member(&[0], &["add", "c", "--peer-url", &members.peer_url(2)]));

@@ -186,6 +186,8 @@ impl<D: Disk> Machine<D> {
 
     fn raise_version(&mut self, version: u32) -> (Reply, Vec<Event>) {
         self.progress.cluster_version = self.progress.cluster_version.max(version);
+        // `snapshot save --data-dir` of release 0.1 reads this format, and not the directory's marker.
+        self.progress.format = keys::format_at(self.progress.cluster_version);
         self.shared.group.write().cluster_version = self.progress.cluster_version;
         (Reply::Done, Vec::new())
     }

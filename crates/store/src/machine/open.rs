@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proto::raftsman_store_v1 as pb;
 
 use super::{Batch, Disk, DiskError, FIRST_REVISION, Group, Index, Leases, Machine, Record, Revision, Shared, Version};
-use crate::keys::FORMAT;
+use crate::keys::{FORMAT, FORMATS};
 
 /// What lies on disk beside the records, as read by the owner of the database.
 #[derive(Debug, Default)]
@@ -67,8 +67,8 @@ impl<D: Disk> Machine<D> {
 pub fn load<D: Disk>(disk: &D, stored: Stored) -> Result<Loaded, DiskError> {
     let empty = pb::Progress { format: FORMAT, revision: FIRST_REVISION, compacted: -1, ..Default::default() };
     let progress = stored.progress.unwrap_or(empty);
-    if progress.format != FORMAT {
-        return Err(DiskError(format!("it has format {}, this version knows {FORMAT}", progress.format)));
+    if !FORMATS.contains(&progress.format) {
+        return Err(DiskError(format!("it has format {}, this version knows {}", progress.format, FORMATS.end())));
     }
     let mut leases = Leases::default();
     for (id, terms) in stored.leases {
