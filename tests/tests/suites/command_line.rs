@@ -271,9 +271,9 @@ fn commands_accept_the_names_that_they_print_and_a_finished_job_cannot_be_suspen
         client.raftsman(&["job", verb, name]).ok();
     }
     assert_eq!(client.raftsman(&["job", "logs", &name.replace(".batch", "")]).ok(), "hello\n");
-    for verb in ["suspend", "resume"] {
-        let error = client.raftsman(&["job", verb, name]).fails(1);
-        assert!(error.contains("it has finished (Complete)"), "{error}");
+    for (verb, code) in [("suspend", 1), ("resume", 0)] {
+        let said = client.raftsman(&["job", verb, name]).fails(code);
+        assert!(said.contains("it has finished (Complete)"), "{said}");
     }
     assert_eq!(client.get("job", &name["job.batch/".len()..])["spec"]["suspend"], false);
     let error = client.raftsman(&["job", "cancel", "cronjob.batch/yearly"]).fails(2);

@@ -49,7 +49,11 @@ pub async fn suspend(target: Target, suspend: bool) -> Result<(), Failure> {
     };
     let changed = change(&session.client, &session.namespace, name, set).await?;
     if let Some(state) = finished.get() {
-        return Err(Failure::Failed(format!("job.batch/{name} cannot be {word}: it has finished ({state})")));
+        if suspend {
+            return Err(Failure::Failed(format!("job.batch/{name} cannot be suspended: it has finished ({state})")));
+        }
+        eprintln!("job.batch/{name} needs no resuming: it has finished ({state})");
+        return Ok(());
     }
     match changed {
         true => println!("job.batch/{name} {word}"),
