@@ -15,6 +15,9 @@ use crate::kind::KindInfo;
 /// The prefix that Kubernetes uses and that we use unless told otherwise.
 pub const DEFAULT_PREFIX: &str = "/registry";
 
+/// The prefix of the keys that hold leader locks.
+pub const CLAIMS: &str = "/registry/raftsman.io/claims/";
+
 /// The first bytes of every envelope.
 pub const MAGIC: &[u8; 4] = b"k8s\0";
 

@@ -30,7 +30,7 @@ pub(crate) fn object(resource: &Resource, namespace: &str, name: &str) -> String
 
 /// The key of the claim `name`.
 pub(crate) fn claim(name: &str) -> String {
-    format!("{SIDE}claims/{name}")
+    format!("{}{name}", api::storage::CLAIMS)
 }
 
 /// The key that serializes changes of dependencies in a namespace.

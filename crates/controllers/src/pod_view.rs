@@ -16,8 +16,7 @@ use parking_lot::Mutex;
 
 use crate::object_view::{ObjectView, View};
 
-/// The finalizer that holds a Pod until its Job has counted it.
-pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
+pub use api::job_state::JOB_TRACKING;
 
 /// Bytes of an output: as many as an agent reads of a termination message.
 const OUTPUT_MAX: usize = 4096;

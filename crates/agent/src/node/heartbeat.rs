@@ -123,7 +123,7 @@ impl<'a> Heartbeat<'a> {
             Ok(Err(error)) => error.to_string(),
             Err(_) => {
                 self.client.move_on(&server);
-                format!("{} did not answer", server.url)
+                format!("{} did not respond", server.url)
             }
         };
         if self.report_warnings.allows(Instant::now()) {

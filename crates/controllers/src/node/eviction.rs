@@ -100,7 +100,7 @@ pub fn of_absent_node(snapshot: &Snapshot) -> Plan {
 }
 
 /// Removes deleted Pods that have ended. Their agent does that in a second request, but it may die before it sends that one.
-/// A node that answers gets until the end of the grace period.
+/// A reachable node gets until the end of the grace period.
 pub fn finish_deletions(mut plan: Plan, snapshot: &Snapshot) -> Plan {
     let is_away = snapshot.node.is_none() || snapshot.is_silent();
     for pod in snapshot.pods.iter().filter(|pod| pod.awaits_removal()) {
@@ -141,7 +141,7 @@ fn give_up(
     plan
 }
 
-/// A node that answers is asked to end what does not tolerate its taints.
+/// A reachable node is asked to end what does not tolerate its taints.
 fn delete_untolerant(snapshot: &Snapshot, taints: &[&Taint]) -> Plan {
     let mut plan = Plan::nothing("no Pod has to leave now");
     for pod in snapshot.pods.iter().filter(|pod| !pod.is_terminal() && pod.deletion.is_none()) {

@@ -10,6 +10,9 @@ use crate::dependency::STATE_WAITING;
 use crate::meta::Object;
 use crate::time::{self, Instant};
 
+/// The finalizer that holds a Pod until its Job has counted it.
+pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
+
 /// What a Job is doing, or how it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobState {

@@ -17,9 +17,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// What was measured.
 pub struct Growth {
-    /// From the start of a killed member's process to its first linearizable answer.
+    /// From the start of a killed member's process to its first linearizable response.
     pub restart: Duration,
-    /// From the start of an empty member's process to its first linearizable answer.
+    /// From the start of an empty member's process to its first linearizable response.
     pub catch_up: Duration,
     /// 99th percentile of the others' puts in the meantime, in seconds.
     pub put_p99: f64,
@@ -75,7 +75,7 @@ async fn replace(rival: &mut Rival, leader: usize, victim: usize) -> Result<(), 
     }
 }
 
-/// Waits until a member answers a linearizable read.
+/// Waits until a member serves a linearizable read.
 async fn serves(rival: &Rival, member: usize) -> Result<(), Failure> {
     let begun = Instant::now();
     loop {

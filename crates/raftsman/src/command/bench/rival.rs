@@ -37,7 +37,7 @@ pub enum Kind {
 pub struct Rival {
     pub kind: Kind,
     program: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     pki: PathBuf,
     members: Vec<Member>,
 }
@@ -51,8 +51,8 @@ struct Member {
 }
 
 /// Makes the certificates of both groups.
-pub fn make_pki(folder: &Path) -> Result<PathBuf, Failure> {
-    let pki = folder.join("pki");
+pub fn make_pki(dir: &Path) -> Result<PathBuf, Failure> {
+    let pki = dir.join("pki");
     let hosts = NAMES.map(|name| MemberHosts { name: name.into(), hosts: vec!["127.0.0.1".into()] });
     cluster::create(&pki, &hosts, &[], chrono::Utc::now())?;
     Ok(pki)
@@ -60,8 +60,8 @@ pub fn make_pki(folder: &Path) -> Result<PathBuf, Failure> {
 
 impl Rival {
     /// Starts three members and waits for their leader.
-    pub async fn start(kind: Kind, program: &Path, folder: &Path, pki: &Path) -> Result<Rival, Failure> {
-        let folder = folder.join(match kind {
+    pub async fn start(kind: Kind, program: &Path, dir: &Path, pki: &Path) -> Result<Rival, Failure> {
+        let dir = dir.join(match kind {
             Kind::Etcd => "etcd",
             Kind::Raftsman => "raftsman",
         });
@@ -69,10 +69,10 @@ impl Rival {
         for name in NAMES {
             let address = || free_port().map(|port| format!("127.0.0.1:{port}"));
             let (client, peer) = (address()?, address()?);
-            std::fs::create_dir_all(folder.join(name)).map_err(Failure::failed)?;
+            std::fs::create_dir_all(dir.join(name)).map_err(Failure::failed)?;
             members.push(Member { name, client, peer, process: None });
         }
-        let mut rival = Rival { kind, program: program.to_owned(), folder, pki: pki.to_owned(), members };
+        let mut rival = Rival { kind, program: program.to_owned(), dir, pki: pki.to_owned(), members };
         for member in 0..rival.members.len() {
             rival.launch(member, "new")?;
         }
@@ -82,7 +82,7 @@ impl Rival {
 
     /// Starts one member's process.
     pub fn launch(&mut self, member: usize, state: &str) -> Result<(), Failure> {
-        let log = self.folder.join(self.members[member].name).join("log");
+        let log = self.dir.join(self.members[member].name).join("log");
         let mut command = match self.kind {
             Kind::Etcd => self.etcd(member, state),
             Kind::Raftsman => self.raftsman(member, state),
@@ -132,7 +132,7 @@ impl Rival {
 
     /// Where a member keeps its data.
     pub fn data(&self, member: usize) -> PathBuf {
-        self.folder.join(self.members[member].name).join("data")
+        self.dir.join(self.members[member].name).join("data")
     }
 
     /// How many members there are.
@@ -195,7 +195,7 @@ impl Rival {
                 return Ok(*leader);
             }
             if begun.elapsed() > LEADER_WITHIN {
-                return Err(Failure::Failed(format!("no leader came up; see the logs in {}", self.folder.display())));
+                return Err(Failure::Failed(format!("no leader came up; see the logs in {}", self.dir.display())));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -205,7 +205,7 @@ impl Rival {
         let Member { name, process, .. } = &mut self.members[member];
         match process.as_mut().map(Child::try_wait) {
             Some(Ok(Some(ended))) => {
-                let log = std::fs::read_to_string(self.folder.join(*name).join("log")).unwrap_or_default();
+                let log = std::fs::read_to_string(self.dir.join(*name).join("log")).unwrap_or_default();
                 let last = log.lines().last().unwrap_or_default().to_owned();
                 Err(Failure::Failed(format!("{:?} {name} ended ({ended}): {last}", self.kind)))
             }
@@ -226,7 +226,7 @@ impl Rival {
     /// kill -9, and gone.
     pub fn kill(&mut self, member: usize) {
         if let Some(mut child) = self.members[member].process.take() {
-            // Whoever has ended already needs no signal.
+            // A process that has exited needs no signal.
             let _gone = child.kill();
             let _reaped = child.wait();
         }

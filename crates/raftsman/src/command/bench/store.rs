@@ -109,20 +109,20 @@ pub async fn run_watch(args: WatchArgs) -> Result<(), Failure> {
 
 /// Runs every workload on both stores in turns, and prints the table.
 async fn compare(args: &RivalArgs, work: &[Work], keys: Option<u64>) -> Result<(), Failure> {
-    let folder = args.dir.join(format!("raftsman-bench-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).map_err(|error| Failure::Failed(format!("{}: {error}", folder.display())))?;
-    let outcome = compare_in(&folder, args, work, keys).await;
-    std::fs::remove_dir_all(&folder).map_err(Failure::failed)?;
+    let dir = args.dir.join(format!("raftsman-bench-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).map_err(|error| Failure::Failed(format!("{}: {error}", dir.display())))?;
+    let outcome = compare_in(&dir, args, work, keys).await;
+    std::fs::remove_dir_all(&dir).map_err(Failure::failed)?;
     outcome
 }
 
-async fn compare_in(folder: &Path, args: &RivalArgs, work: &[Work], keys: Option<u64>) -> Result<(), Failure> {
-    sync::refuse_memory(folder)?;
-    let pki = rival::make_pki(folder)?;
+async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u64>) -> Result<(), Failure> {
+    sync::refuse_memory(dir)?;
+    let pki = rival::make_pki(dir)?;
     let tool = Tool { program: args.peers.join("benchmark") };
     let own = std::env::current_exe().map_err(Failure::failed)?;
-    let mut etcd = Rival::start(Kind::Etcd, &args.peers.join("etcd"), folder, &pki).await?;
-    let mut ours = Rival::start(Kind::Raftsman, &own, folder, &pki).await?;
+    let mut etcd = Rival::start(Kind::Etcd, &args.peers.join("etcd"), dir, &pki).await?;
+    let mut ours = Rival::start(Kind::Raftsman, &own, dir, &pki).await?;
     for rival in [&mut etcd, &mut ours] {
         let calls = sync::prove(rival, &tool).await?;
         eprintln!("{:?}: {calls} sync calls of the leader in 200 puts", rival.kind);

@@ -20,13 +20,13 @@ const CALLS_MIN: u64 = 50;
 /// Time that strace takes to attach to every thread.
 const ATTACH: Duration = Duration::from_secs(2);
 
-/// Refuses a folder in memory, where syncing costs nothing.
-pub fn refuse_memory(folder: &Path) -> Result<(), Failure> {
-    let system = statfs(folder).map_err(|error| Failure::Failed(format!("{}: {error}", folder.display())))?;
+/// Refuses a directory in memory, where syncing costs nothing.
+pub fn refuse_memory(dir: &Path) -> Result<(), Failure> {
+    let system = statfs(dir).map_err(|error| Failure::Failed(format!("{}: {error}", dir.display())))?;
     match system.filesystem_type() == TMPFS_MAGIC {
         true => Err(Failure::Usage(format!(
             "{} is in memory (tmpfs), where a sync costs nothing; name a directory on a disk with --dir",
-            folder.display()
+            dir.display()
         ))),
         false => Ok(()),
     }

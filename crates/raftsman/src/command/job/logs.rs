@@ -25,7 +25,7 @@ use crate::failure::Failure;
 
 /// How often `--follow` looks for new Pods.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long `--follow` retries while no server answers, or none reaches the Pod's node.
+/// How long `--follow` retries while no server responds, or none reaches the Pod's node.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]

@@ -1,6 +1,6 @@
 //! What a restore changes in the stored objects before any controller sees them.
 
-use api::job_state::JobState;
+use api::job_state::{JOB_TRACKING, JobState};
 use api::kind::Kind;
 use api::meta::{self, Object};
 use api::storage::{self, DEFAULT_PREFIX, EnvelopeError};
@@ -9,11 +9,6 @@ use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{ContainerStatus, Pod};
 use proto::meta_v1::ObjectMeta;
 use store::backup::Edit;
-
-/// Where the API server keeps leader locks.
-const CLAIMS: &[u8] = b"/registry/raftsman.io/claims/";
-/// A Pod without this finalizer never counts for its Job.
-const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
 
 /// A stored object that cannot be paused.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +34,7 @@ impl Rewriter {
 
     pub fn edit(&mut self, key: &[u8], value: &[u8]) -> Result<Edit, Undecodable> {
         // A leader that outlived the old cluster must not act on its caches. It has to win a new, higher epoch.
-        if key.starts_with(CLAIMS) {
+        if key.starts_with(storage::CLAIMS.as_bytes()) {
             return Ok(Edit::Delete);
         }
         if !self.paused {
