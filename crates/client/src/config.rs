@@ -48,6 +48,11 @@ impl std::fmt::Debug for Identity {
 impl Config {
     /// Reads a kubeconfig file, by its current context.
     pub fn from_kubeconfig(path: impl AsRef<Path>) -> Result<Config, KubeconfigError> {
-        kubeconfig::read(path.as_ref())
+        Config::from_context(path, None)
+    }
+
+    /// The same by the named context, if there is one.
+    pub fn from_context(path: impl AsRef<Path>, context: Option<&str>) -> Result<Config, KubeconfigError> {
+        kubeconfig::read(path.as_ref(), context)
     }
 }

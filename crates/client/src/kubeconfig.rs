@@ -72,20 +72,20 @@ struct Context {
     namespace: Option<String>,
 }
 
-/// Reads `path` and follows its current context. Where other contexts of the same user lead to clusters of the same
+/// Reads `path` and follows `context`, or its current one. Where other contexts of the same user lead to clusters of the same
 /// authority, these are further servers of the same control plane: `raftsman pki create` writes one for each member. Several
 /// servers may also stand in `server`, separated by commas (Raftsman's own extension; kubectl's files have one).
-pub(crate) fn read(path: &Path) -> Result<Config, KubeconfigError> {
+pub(crate) fn read(path: &Path, context: Option<&str>) -> Result<Config, KubeconfigError> {
     let text =
         std::fs::read_to_string(path).map_err(|source| KubeconfigError::Read { path: path.to_owned(), source })?;
-    parse(&text, path)
+    parse(&text, path, context)
 }
 
-fn parse(text: &str, path: &Path) -> Result<Config, KubeconfigError> {
+fn parse(text: &str, path: &Path, context: Option<&str>) -> Result<Config, KubeconfigError> {
     let file: File = serde_saphyr::from_str(text)
         .map_err(|error| KubeconfigError::Parse { path: path.to_owned(), message: error.to_string() })?;
     let reader = Reader { path, folder: path.parent().unwrap_or(Path::new(".")) };
-    let context = reader.find("context", &file.contexts, &file.current_context)?;
+    let context = reader.find("context", &file.contexts, context.unwrap_or(&file.current_context))?;
     let cluster = reader.find("cluster", &file.clusters, &context.cluster)?;
     let user = reader.find("user", &file.users, &context.user)?;
 
@@ -217,7 +217,7 @@ users:
 
     #[test]
     fn follows_the_current_context() {
-        let config = parse(TEXT, Path::new("/x/config")).unwrap();
+        let config = parse(TEXT, Path::new("/x/config"), None).unwrap();
         assert_eq!(config.servers, ["https://127.0.0.1:6443", "https://127.0.0.1:6444"]);
         assert_eq!(config.ca.as_deref(), Some(b"---\n".as_slice()));
         assert_eq!(config.namespace.as_deref(), Some("batch"));
@@ -239,20 +239,20 @@ users:
                 .concat(),
             [context("a", "admin"), context("b", "admin"), context("c", "somebody"), context("d", "admin")].concat(),
         );
-        let config = parse(&text, Path::new("/x/config")).unwrap();
+        let config = parse(&text, Path::new("/x/config"), None).unwrap();
         assert_eq!(config.servers, ["https://b:6443", "https://a:6443"]);
     }
 
     #[test]
     fn says_what_is_missing() {
         let text = TEXT.replace("current-context: dev", "current-context: other");
-        let error = parse(&text, Path::new("/x/config")).unwrap_err().to_string();
+        let error = parse(&text, Path::new("/x/config"), None).unwrap_err().to_string();
         assert_eq!(error, "/x/config: no cluster \"nowhere\"");
         let text = TEXT.replace("token: secret", "exec: {command: aws}");
-        let error = parse(&text, Path::new("/x/config")).unwrap_err().to_string();
+        let error = parse(&text, Path::new("/x/config"), None).unwrap_err().to_string();
         assert!(error.contains("exec and auth-provider"), "{error}");
         let text = TEXT.replace("token: secret", "client-key-data: LS0tCg==");
-        let error = parse(&text, Path::new("/x/config")).unwrap_err().to_string();
+        let error = parse(&text, Path::new("/x/config"), None).unwrap_err().to_string();
         assert!(error.contains("must be given together"), "{error}");
     }
 }

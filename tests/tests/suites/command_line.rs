@@ -459,3 +459,19 @@ fn following_logs_continues_at_another_server_and_fails_without_any() {
     assert_eq!((ended.code(), everywhere.log().as_str()), (Some(0), ""));
     wait_for_lines("everywhere", 499);
 }
+
+#[test]
+fn a_context_other_than_the_current_one_can_be_named() {
+    let client = Cluster::shared("context");
+    let dir = tempfile::tempdir().unwrap();
+    let kubeconfig = dir.path().join("kubeconfig");
+    let text = std::fs::read_to_string(client.kubeconfig()).unwrap();
+    let (before, after) = text.split_once("current-context:").unwrap();
+    let (context, rest) = after.split_once('\n').unwrap();
+    std::fs::write(&kubeconfig, format!("{before}current-context: gone\n{rest}")).unwrap();
+    let list = |flags: &[&str]| {
+        Ran::run(Command::new(binary("raftsman")).args(["job", "list", "--kubeconfig"]).arg(&kubeconfig).args(flags))
+    };
+    assert!(list(&[]).fails(1).contains("no context \"gone\""));
+    list(&["--context", context.trim()]).ok();
+}

@@ -16,6 +16,9 @@ pub struct Connection {
     /// Whom to talk to [default: $KUBECONFIG, else the dev data directory's admin.kubeconfig]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG", global = true)]
     kubeconfig: Option<PathBuf>,
+    /// The kubeconfig's context to use [default: its current one]
+    #[arg(long, value_name = "NAME", global = true)]
+    context: Option<String>,
     /// Namespace [default: that of the kubeconfig's context, else "default"]
     #[arg(short, long, value_name = "NAME", global = true)]
     namespace: Option<String>,
@@ -30,7 +33,7 @@ pub struct Session {
 impl Connection {
     pub fn open(&self) -> Result<Session, Failure> {
         let kubeconfig = self.kubeconfig()?;
-        let config = Config::from_kubeconfig(&kubeconfig).map_err(Failure::failed)?;
+        let config = Config::from_context(&kubeconfig, self.context.as_deref()).map_err(Failure::failed)?;
         let namespace = self.namespace.clone().or_else(|| config.namespace.clone());
         Ok(Session {
             client: Client::connect(&config).map_err(Failure::from)?,
