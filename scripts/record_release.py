@@ -28,7 +28,13 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+# A decoded protobuf message: the values by field number.
+Fields = dict[int, list[Any]]
 
 CACHE = Path(os.environ.get("RAFTSMAN_CACHE", Path.home() / ".cache/raftsman"))
 PEERS = Path(os.environ.get("RAFTSMAN_PEERS", CACHE / "peers"))
@@ -38,17 +44,17 @@ DAEMONS = ["dev", "server", "store", "apiserver", "controllers", "scheduler", "a
 HOSTS = {"a": "127.255.0.1", "b": "127.255.0.2", "c": "127.255.0.3"}
 ENV = {name: value for name, value in os.environ.items() if not name.startswith("RAFTSMAN_")}
 ENV.update(RAFTSMAN_IMAGE_ROOT="*=/", RAFTSMAN_EVICTION_HARD="memory.available<10Mi")
-started = []
+started: list[subprocess.Popen[str]] = []
 
 
-def run(*args, check=True, **options):
-    done = subprocess.run([str(arg) for arg in args], capture_output=True, text=True, env=ENV, timeout=120, **options)
+def run(*args: object, check: bool = True, input: str | None = None) -> subprocess.CompletedProcess[str]:
+    done = subprocess.run([str(arg) for arg in args], capture_output=True, text=True, env=ENV, timeout=120, input=input)
     if check and done.returncode != 0:
         raise RuntimeError(f"{done.args}: {done.stderr}")
     return done
 
 
-def eventually(attempt):
+def eventually(attempt: Callable[[], T]) -> T:
     deadline = time.monotonic() + 90
     while True:
         try:
@@ -56,26 +62,32 @@ def eventually(attempt):
                 return result
             failure = "not yet"
         except (RuntimeError, OSError) as error:
-            failure = error
+            failure = str(error)
         if time.monotonic() > deadline:
             raise RuntimeError(f"timed out: {failure}")
         time.sleep(0.2)
 
 
-def start(*args):
+def start(*args: object) -> subprocess.Popen[str]:
     process = subprocess.Popen([str(arg) for arg in args], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, env=ENV)
     started.append(process)
     return process
 
 
-def ready(process):
-    line = process.stdout.readline()
+def ready(process: subprocess.Popen[str]) -> dict[str, str]:
+    line = process.stdout.readline() if process.stdout else ""
     if not line.startswith("ready"):
-        raise RuntimeError(f"{process.args} did not start")
+        raise RuntimeError(f"{process.args!r} did not start")
     return dict(field.split("=", 1) for field in line.split()[1:])
 
 
-def kill(*processes):
+def search(pattern: str, text: str) -> re.Match[str]:
+    if found := re.search(pattern, text):
+        return found
+    raise RuntimeError(f"expected {pattern} in: {text}")
+
+
+def kill(*processes: subprocess.Popen[str]) -> None:
     for process in processes:
         process.kill()
     for process in processes:
@@ -85,7 +97,7 @@ def kill(*processes):
 class Dev:
     """A running `raftsman dev` and its clients."""
 
-    def __init__(self, raftsman, data, *flags):
+    def __init__(self, raftsman: Path, data: Path, *flags: str) -> None:
         self.data, self.pki = data, data / "pki"
         self.process = start(raftsman, "dev", "--data-dir", data, "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", *flags)
         self.urls = ready(self.process)
@@ -93,34 +105,36 @@ class Dev:
         self.store_files = [self.pki / name for name in ["store-ca.crt", "store-client.crt", "store-client.key"]]
         self.store_flags = [f"--{flag}={file}" for flag, file in zip(["cacert", "cert", "key"], self.store_files)]
 
-    def request(self, path, body=None, port="api"):
+    def request(self, path: str, body: object = None, port: str = "api") -> str:
         context = ssl.create_default_context(cafile=self.pki / "ca.crt" if port == "api" else self.store_files[0])
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if port != "api":
-            context.load_cert_chain(*self.store_files[1:])
+            context.load_cert_chain(self.store_files[1], self.store_files[2])
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        request = urllib.request.Request(self.urls[port] + path, body and json.dumps(body).encode(), headers)
+        request = urllib.request.Request(self.urls[port] + path, json.dumps(body).encode() if body else None, headers)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
-        return opener.open(request, timeout=30).read().decode()
+        return str(opener.open(request, timeout=30).read(), "utf-8")
 
-    def get(self, path):
+    def get(self, path: str) -> Any:
         return json.loads(self.request(path))
 
-    def create(self, collection, name, **fields):
+    def create(self, collection: str, name: str, **fields: object) -> str:
         self.request(collection, {"metadata": {"name": name}, **fields})
         return f"{collection}/{name}"
 
-    def wait(self, job, condition):
-        holds = lambda found: found["type"] == condition and found["status"] == "True"
+    def wait(self, job: str, condition: str) -> None:
+        def holds(found: dict[str, str]) -> bool:
+            return found["type"] == condition and found["status"] == "True"
+
         eventually(lambda: any(map(holds, self.get(job)["status"].get("conditions", []))))
 
 
-def job_spec(script, container=None, **fields):
+def job_spec(script: str, container: dict[str, Any] | None = None, **fields: object) -> dict[str, Any]:
     main = {"name": "main", "image": "busybox", "command": ["/bin/sh", "-c", script], **(container or {})}
     return {"template": {"spec": {"restartPolicy": "Never", "containers": [main]}}, **fields}
 
 
-def command_lines(raftsman, words=()):
+def command_lines(raftsman: Path, words: Sequence[str] = ()) -> Iterator[str]:
     text = run(raftsman, *words, "--help").stdout
     name = " ".join(["raftsman", *words])
     yield f"command {name}"
@@ -129,7 +143,7 @@ def command_lines(raftsman, words=()):
         yield f"argument {name} {number}"
     flags = []
     for block in re.split(r"^(?=  -\w, --| {6}--)", text.split("\nExample")[0], flags=re.M)[1:]:
-        short, flag, value = re.match(r" +(?:(-\w), )?(--[\w-]+)( <)?", block).groups()
+        short, flag, value = search(r"^ +(?:(-\w), )?(--[\w-]+)( <)?", block).groups()
         block = " ".join(block.split())
         flags.append(flag[2:])
         yield f"flag {name} {flag}{' VALUE' if value else ''}"
@@ -148,7 +162,7 @@ def command_lines(raftsman, words=()):
             yield from command_lines(raftsman, (*words, command))
 
 
-def config_keys(raftsman, daemon, keys):
+def config_keys(raftsman: Path, daemon: str, keys: list[str]) -> list[str]:
     """The keys that a config file may set. The unknown flag ends the daemon once it has read the file."""
     with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
         while True:
@@ -156,13 +170,14 @@ def config_keys(raftsman, daemon, keys):
             done = run(raftsman, daemon, "--config", file.name, "--no-such-flag", check=False)
             if done.returncode == 2:
                 return keys
-            keys.remove(re.search(r'has no setting "(.*?)"', done.stderr)[1])
+            keys.remove(search(r'has no setting "(.*?)"', done.stderr)[1])
 
 
-def decode(message):
+def decode(message: bytes) -> Fields:
     """A protobuf message of varints and length-delimited fields: the values by field number."""
+    at = 0
 
-    def varint():
+    def varint() -> int:
         nonlocal at
         value = shift = 0
         while True:
@@ -171,16 +186,17 @@ def decode(message):
             if byte < 128:
                 return value
 
-    at, fields = 0, {}
+    fields: Fields = {}
     while at < len(message):
-        tag, value = varint(), varint()
+        tag, number = varint(), varint()
+        value: int | bytes = number
         if tag & 7 == 2:
-            value, at = message[at : at + value], at + value
+            value, at = message[at : at + number], at + number
         fields.setdefault(tag >> 3, []).append(value)
     return fields
 
 
-def rpc_lines(port, url, flags):
+def rpc_lines(port: str, url: str, flags: list[str]) -> Iterator[str]:
     """The RPCs that a port serves, by reflection, and every field that they reach."""
     grpcurl = [PEERS / "grpcurl", *flags]
     address = url.removeprefix("https://")
@@ -188,10 +204,14 @@ def rpc_lines(port, url, flags):
     with tempfile.NamedTemporaryFile() as descriptors:
         run(*grpcurl, "-protoset-out", descriptors.name, address, "describe")
         files = [decode(file) for file in decode(descriptors.read())[1]]
-    text = lambda fields, number: fields.get(number, [b""])[0].decode()
-    messages, enums, reached = {}, {}, []
+    messages: dict[str, Fields] = {}
+    enums: dict[str, Fields] = {}
+    reached: list[str] = []
 
-    def collect(scope, message_bytes, enum_bytes):
+    def text(fields: Fields, number: int) -> str:
+        return str(fields.get(number, [b""])[0], "utf-8")
+
+    def collect(scope: str, message_bytes: list[bytes], enum_bytes: list[bytes]) -> None:
         for enum in map(decode, enum_bytes):
             enums[f"{scope}.{text(enum, 1)}"] = enum
         for message in map(decode, message_bytes):
@@ -217,7 +237,7 @@ def rpc_lines(port, url, flags):
             reached.append(text(field, 6))
 
 
-def interface(raftsman, work):
+def interface(raftsman: Path, work: Path) -> str:
     lines = set(command_lines(raftsman))
     dev = Dev(raftsman, work / "interface", "--runtime=simulated")
     dev.wait(dev.create("/apis/batch/v1/namespaces/default/jobs", "counted", spec=job_spec("true")), "Complete")
@@ -234,18 +254,21 @@ def interface(raftsman, work):
     return "".join(f"{line}\n" for line in sorted(lines))
 
 
-def extend_certificates(data, work):
+def extend_certificates(data: Path, work: Path) -> None:
     """Signs every certificate again for 100 years, with its subject, key and extensions."""
     keys = {"ca": data / "pki/ca.key", "store-ca": work / "store-ca.key"}
     # `dev` does not keep this key.
     run("openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", keys["store-ca"])
-    sign = lambda pem, *flags: run("openssl", "x509", "-days", 36500, *flags, input=pem).stdout
+
+    def sign(pem: str, *flags: object) -> str:
+        return run("openssl", "x509", "-days", 36500, *flags, input=pem).stdout
+
     authorities = {name: data / f"pki/{name}.crt" for name in keys}
     renewed = {path.read_text(): sign(path.read_text(), "-key", keys[name]) for name, path in authorities.items()}
     for name, path in authorities.items():
         (work / path.name).write_text(renewed[path.read_text()])
 
-    def extend(pem):
+    def extend(pem: str) -> str:
         name = "store-ca" if "store-ca" in run("openssl", "x509", "-noout", "-issuer", input=pem).stdout else "ca"
         (work / "public.pem").write_text(sign(pem, "-noout", "-pubkey"))
         issuer = ["-CA", work / f"{name}.crt", "-CAkey", keys[name], "-force_pubkey", work / "public.pem"]
@@ -254,21 +277,29 @@ def extend_certificates(data, work):
 
     for path in data.glob("**/*.crt"):
         path.write_text(extend(path.read_text()))
-    embedded = lambda found: found[1] + base64.b64encode(extend(base64.b64decode(found[2]).decode()).encode()).decode()
+
+    def embedded(found: re.Match[str]) -> str:
+        return found[1] + base64.b64encode(extend(base64.b64decode(found[2]).decode()).encode()).decode()
+
     for path in data.glob("**/*.kubeconfig"):
         path.write_text(re.sub(r"((?:certificate-authority|client-certificate)-data: )(\S+)", embedded, path.read_text()))
 
 
-def pack(directory, archive):
+def pack(directory: Path, archive: Path) -> None:
     """Leaves out the store's 64 MiB reserve of zeros and RocksDB's diagnostics, which are not data."""
     run("tar", "--sparse", "--exclude=ballast", "--exclude=LOG", "-czf", archive, "-C", directory, ".")
 
 
-def record_dev(raftsman, work, out):
+def record_dev(raftsman: Path, work: Path, out: Path) -> None:
     dev = Dev(raftsman, work / "dev", "--node-name=n1")
     core, batch = "/api/v1/namespaces/team", "/apis/batch/v1/namespaces/team"
-    job = lambda name, spec: dev.create(f"{batch}/jobs", name, spec=spec)
-    cron = lambda name, **spec: dev.create(f"{batch}/cronjobs", name, spec={"jobTemplate": {"spec": job_spec("true")}, **spec})
+
+    def job(name: str, spec: object) -> str:
+        return dev.create(f"{batch}/jobs", name, spec=spec)
+
+    def cron(name: str, **spec: object) -> str:
+        return dev.create(f"{batch}/cronjobs", name, spec={"jobTemplate": {"spec": job_spec("true")}, **spec})
+
     secret = {"env": [{"name": "WORD", "valueFrom": {"secretKeyRef": {"name": "login", "key": "password"}}}]}
     paths = [
         dev.create("/api/v1/namespaces", "team"),
@@ -300,17 +331,19 @@ def record_dev(raftsman, work, out):
     pack(dev.data, out / "dev.tar.gz")
 
 
-def record_cluster(raftsman, work, out):
+def record_cluster(raftsman: Path, work: Path, out: Path) -> None:
     cluster = ",".join(f"{name}=http://{host}:2380" for name, host in HOSTS.items())
-    etcdctl = lambda *args, at="a": run(PEERS / "etcdctl", f"--endpoints=http://{HOSTS[at]}:2379", *args).stdout
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
-    def launch(name, state):
+    def etcdctl(*args: object) -> str:
+        return run(PEERS / "etcdctl", f"--endpoints=http://{HOSTS['a']}:2379", *args).stdout
+
+    def launch(name: str, state: str) -> subprocess.Popen[str]:
         ports = [f"--listen-client={HOSTS[name]}:2379", f"--listen-peer={HOSTS[name]}:2380"]
         flags = [f"--name={name}", f"--initial-cluster={cluster}", f"--initial-cluster-state={state}", "--snapshot-count=200"]
         return start(raftsman, "store", "--insecure", "--data-dir", work / "cluster" / name, *ports, *flags)
 
-    def put(key, value):
+    def put(key: str, value: int) -> int:
         body = {name: base64.b64encode(str(text).encode()).decode() for name, text in [("key", key), ("value", value)]}
         return int(json.load(opener.open(f"http://{HOSTS['a']}:2379/v3/kv/put", json.dumps(body).encode()))["header"]["revision"])
 
@@ -346,7 +379,7 @@ def record_cluster(raftsman, work, out):
     pack(work / "cluster", out / "cluster.tar.gz")
 
 
-def main():
+def main() -> None:
     with tempfile.TemporaryDirectory() as work:
         try:
             match sys.argv[1:]:
