@@ -18,6 +18,7 @@ mod marker_file;
 mod members;
 mod metrics;
 pub mod migrate;
+mod peer_reports;
 mod peers;
 mod quota;
 mod raft;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::etcdserverpb::AlarmType;
 
-use crate::members::probe::Report;
+use crate::peer_reports::Report;
 
 /// How long the NOSPACE alarm of an unreachable member stays. Members that share its cause raise their own.
 const UNREACHABLE_HOLD: Duration = Duration::from_secs(5);

@@ -3,15 +3,14 @@
 //! The results are not in the Raft log, because a member of an older release would drop fields that it does not know,
 //! and because a member with a full disk may be unable to write.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use parking_lot::Mutex;
-use proto::raftsman_store_v1::MemberHealth;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
+use crate::peer_reports::Report;
 use crate::raft::Membership;
 use crate::services::Context;
 
@@ -19,20 +18,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// So many slow round trips in a row are the network's fault, not a busy moment's.
 const SLOW_PROBES: u32 = 10;
-
-/// What a peer said when it was last asked. `None`: it runs release 0.1, which reports nothing.
-pub type Report = Option<MemberHealth>;
-
-/// The reports of the peers that responded to the last probe, by member id.
-#[derive(Default)]
-pub struct Reports(Mutex<BTreeMap<u64, Report>>);
-
-impl Reports {
-    /// A copy of the current reports.
-    pub fn get(&self) -> BTreeMap<u64, Report> {
-        self.0.lock().clone()
-    }
-}
 
 /// The connection to one peer.
 struct Prober {
@@ -54,7 +39,7 @@ pub async fn run(context: &Context) {
         }
         let probes = probers.iter_mut().map(|((id, _), prober)| prober.probe(context, *id));
         let reports = join_all(probes).await.into_iter().flatten().collect();
-        *context.peers.0.lock() = reports;
+        context.peers.set(reports);
         // A member that has just started learns its membership within moments.
         let starting = context.node.members().is_empty();
         tokio::time::sleep(if starting { INTERVAL / 10 } else { INTERVAL }).await;

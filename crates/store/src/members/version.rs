@@ -18,10 +18,10 @@ use proto::raftsman_store_v1::group_client::GroupClient;
 use proto::raftsman_store_v1::{PrepareVersionRequest, RaiseVersion};
 use tonic::Status;
 
-use super::probe::Report;
 use crate::error::Error;
 use crate::keys::format_at;
 use crate::marker::Marker;
+use crate::peer_reports::Report;
 use crate::raft::Membership;
 use crate::services::{Context, status};
 

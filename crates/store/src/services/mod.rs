@@ -32,8 +32,9 @@ use crate::error::Error;
 use crate::lease_clock::LeaseClock;
 use crate::machine::{Failure, Refused, Reply, View};
 use crate::marker_file::MarkerFile;
-use crate::members::{Introduction, probe, version};
+use crate::members::Introduction;
 use crate::metrics::{Metrics, SharedRegistry};
+use crate::peer_reports::Reports;
 use crate::quota::Quota;
 use crate::raft::Node;
 use crate::raft::state::{Cached, RocksDisk, SnapshotDir};
@@ -65,7 +66,7 @@ pub struct Context {
     /// Who this member is to its peers.
     pub introduction: Introduction,
     /// What the peers last reported.
-    pub peers: probe::Reports,
+    pub peers: Reports,
     /// The marker of the data directory.
     pub marker: Arc<MarkerFile>,
     /// Held while members are changed.
@@ -121,7 +122,7 @@ impl Context {
     fn versioned<T>(&self, message: T) -> Response<T> {
         let mut response = Response::new(message);
         let headers = response.metadata_mut();
-        headers.insert(proto::CLUSTER_VERSION_HEADER, version::current(self).into());
+        headers.insert(proto::CLUSTER_VERSION_HEADER, self.view.shared().group.read().cluster_version.max(1).into());
         headers.insert(proto::RELEASE_HEADER, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
         response
     }
