@@ -146,7 +146,7 @@ impl Cluster {
         });
     }
 
-    /// Restores the backup on the first member, as deploy/README.md says. The agents keep running.
+    /// Restores the backup on the first member, as docs/operations/backup.md says. The agents keep running.
     fn restore(&mut self, paused: bool) {
         for member in 0..MEMBERS {
             self.members.kill(member);
