@@ -26,6 +26,8 @@ pub struct Cluster {
     /// Of each disk that is being kept full, how many percent are free.
     full: [Option<u64>; MEMBERS],
     dead: Option<usize>,
+    /// A member that was added and may not vote yet.
+    joining: Option<usize>,
     seed: u64,
     began: Instant,
 }
@@ -33,7 +35,15 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(seed: u64) -> Cluster {
         let members = simulated::prepare(MEMBERS);
-        Cluster { members, nodes: Vec::new(), full: [None; MEMBERS], dead: None, seed, began: Instant::now() }
+        Cluster {
+            members,
+            nodes: Vec::new(),
+            full: [None; MEMBERS],
+            dead: None,
+            joining: None,
+            seed,
+            began: Instant::now(),
+        }
     }
 
     pub fn start(&mut self) {
@@ -55,7 +65,7 @@ impl Cluster {
     pub fn apply(&mut self, step: &Step) {
         if matches!(step, Step::KillMember(_) | Step::FillDisk(..)) {
             // Only three voters survive the loss of one.
-            self.wait_for_voters(MEMBERS);
+            self.wait_for_voters();
         }
         if !matches!(step, Step::Raftsman(_) | Step::Kubectl(_) | Step::Submit(..) | Step::Sleep(_)) {
             self.note(&format!("FAULT {step:?}"));
@@ -162,17 +172,17 @@ impl Cluster {
     }
 
     fn add_member(&mut self, member: usize) {
-        self.wait_for_voters(member);
+        self.wait_for_voters();
         self.operate(&["member", "add", self.members.name(member), "--peer-url", &self.members.peer_url(member)]);
         self.members.launch_as(member, "existing", &[], &[]);
+        self.joining = Some(member);
     }
 
-    /// Waits until the members that were added after a restore vote.
-    pub fn wait_for_voters(&self, count: usize) {
-        eventually(seconds(60), || match self.members.etcdctl([0], &["member", "list"]) {
-            ran if ran.stdout.lines().filter(|line| line.ends_with("false")).count() == count => Ok(()),
-            ran => Err(ran.to_string()),
-        });
+    /// Waits until the member that was added last has its vote. `member list` shows it as a voter from the start.
+    pub fn wait_for_voters(&mut self) {
+        if let Some(member) = self.joining.take() {
+            self.members.wait_ready(member);
+        }
     }
 
     /// The log files of all servers and agents.

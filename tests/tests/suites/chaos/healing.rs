@@ -29,7 +29,7 @@ pub fn verify(cluster: &mut Cluster) {
         stuck.extend(steps.iter().map(|step| format!("the user has to repeat {step:?}")));
         if stuck.is_empty() { Ok(()) } else { Err(format!("stuck:\n  {}", stuck.join("\n  "))) }
     });
-    cluster.wait_for_voters(MEMBERS);
+    cluster.wait_for_voters();
     for member in 0..MEMBERS {
         assert!(cluster.members.runs(member), "member {} has exited", cluster.members.name(member));
         let admin = cluster.members.admin(member, "default");

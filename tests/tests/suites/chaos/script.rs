@@ -93,7 +93,7 @@ impl Script {
         let (first, (count, free)) = (self.below(MEMBERS), self.pick(&[(1, 3), (1, 0), (2, 3)]));
         let members = (first..first + count).map(|member| member % MEMBERS);
         let mut fill: Vec<Step> = members.clone().map(|member| Step::FillDisk(member, free)).collect();
-        // A member checks its disk once a second.
+        // Long enough for the members to learn of each other's disks.
         fill.push(Step::Sleep(self.dice.millis(1500..2500)));
         vec![fill, members.map(Step::FreeDisk).collect()]
     }
