@@ -77,6 +77,8 @@ pub struct PodView {
     pub conditions: Arc<Vec<(String, String)>>,
     /// The containers that have ended with another code than 0, and these codes. Init containers come last.
     pub exits: Vec<(String, i32)>,
+    /// Its node has no record of how one of its containers ended.
+    pub result_unknown: bool,
     /// Restarts of its init and app containers.
     pub restarts: i32,
     /// Those of them that followed a non-zero exit.
@@ -147,6 +149,9 @@ impl PodView {
             ready: condition::is_true(&status.conditions, "Ready"),
             ready_since,
             exits: exits(&status),
+            result_unknown: containers()
+                .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
+                .any(|ended| ended.reason == "ContainerStatusUnknown"),
             restarts: sum(containers().map(|container| container.restart_count)),
             failed_restarts: sum(containers().map(|container| container.failed_restarts)),
             finished,

@@ -135,7 +135,7 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     unstarted["spec"]["template"]["spec"]["containers"][0]["envFrom"] = source;
     client.kubectl_with(&["create", "-f", "-"], &job("done", "true", "")).ok();
     client.create(&unstarted);
-    client.create(&traced("payout", &short, ttl, "Never"));
+    client.create(&traced("payout", &short, &format!(r#"{ttl}, "backoffLimit": 0"#), "Never"));
     client.create(&traced("restarting", &short, ttl, "OnFailure"));
     client.create(&traced("held", &short, r#""suspend": true"#, "Never"));
     client.create(&traced("week", &long, r#""backoffLimit": 0"#, "Never"));
@@ -179,6 +179,8 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     client.kubectl_with(&["create", "-f", "-"], &job("new", "sleep 3", "")).ok();
     client.wait_for_job("new", "Complete", seconds(60));
     assert_eq!(runs(&short), before);
+    let payout = client.get("job", "payout");
+    assert!(payout["status"]["failed"].is_null(), "a lost result is no failure: {payout}");
     assert_eq!(client.list("pods", "job-name=unstarted"), Vec::<Value>::new());
 
     for noun in ["job", "cron"] {

@@ -41,7 +41,7 @@ pub(super) struct Ended<'a> {
 pub(super) enum Outcome {
     Succeeded,
     Failed(Failure),
-    /// The Job has no such index (any more).
+    /// The Job has no such index (any more), or the Pod's result was lost in a restore.
     Void,
 }
 
@@ -76,6 +76,13 @@ impl<'a> Pods<'a> {
         // At the same moment the failure came first: a success ends the back-off.
         sorted.ended.sort_by_key(|ended| (ended.at(), ended.outcome == Outcome::Succeeded));
         sorted
+    }
+
+    /// After a restore, a Pod whose result is unknown may have succeeded. It must not fail its Job, or the Job's dependents.
+    pub(super) fn void_unknown_results(&mut self) {
+        for ended in self.ended.iter_mut().filter(|ended| ended.pod.result_unknown && ended.failure().is_some()) {
+            ended.outcome = Outcome::Void;
+        }
     }
 
     /// The Job fails, and with it whatever has not ended. Their indexes are not to blame.

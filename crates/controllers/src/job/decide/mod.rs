@@ -105,7 +105,10 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Plan {
     if !knows_mode(spec) {
         return unknown_mode(job);
     }
-    let pods = Pods::of(&snapshot.pods, spec);
+    let mut pods = Pods::of(&snapshot.pods, spec);
+    if api::restore::is_paused(api::meta::Object::meta(&*snapshot.job), spec.suspend) {
+        pods.void_unknown_results();
+    }
     if JobState::of(job).is_finished() {
         turn.dependents_finalizer(false);
         return clean_up(turn, &pods);
