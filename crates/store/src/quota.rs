@@ -1,7 +1,7 @@
 //! A member's space: the size of its state against the quota, and the free space on its disk. [`crate::alarms`] acts on it.
 //!
-//! A member keeps a ballast file. When the disk is all but full, the ballast goes, and the log can still take the writes
-//! that keep the cluster alive and the deletions that make room.
+//! A member keeps a ballast file. When the disk is all but full, the file is emptied, and the log can still take the
+//! writes that keep the cluster alive and the deletions that make room. The empty file records that across restarts.
 
 use std::fs::{self, File};
 use std::io;
@@ -65,14 +65,13 @@ pub struct Quota {
     ballast: PathBuf,
     dir: PathBuf,
     low: AtomicBool,
-    released: AtomicBool,
 }
 
 impl Quota {
     /// A quota of `bytes` (0 or less: the default) for the store in `dir`.
     pub fn new(bytes: i64, dir: &Path) -> Self {
         let bytes = if bytes > 0 { bytes } else { QUOTA_BYTES } as u64;
-        Self { bytes, ballast: dir.join("ballast"), dir: dir.to_owned(), low: false.into(), released: false.into() }
+        Self { bytes, ballast: dir.join("ballast"), dir: dir.to_owned(), low: false.into() }
     }
 
     /// The quota in bytes.
@@ -92,13 +91,12 @@ impl Quota {
     }
 
     fn weigh(&self, wanted: bool) -> io::Result<()> {
-        self.released.store(!wanted, Ordering::Relaxed);
         if !wanted {
             tracing::error!(
                 "{} is all but full; the ballast is given up, so that data can be deleted",
                 self.dir.display()
             );
-            return fs::remove_file(&self.ballast);
+            return File::options().write(true).open(&self.ballast)?.set_len(0);
         }
         let file = File::create(&self.ballast)?;
         let filled = fallocate(&file, FallocateFlags::empty(), 0, BALLAST_BYTES as i64);
@@ -121,7 +119,7 @@ impl Quota {
 
     /// Whether the ballast was released and has not been created again.
     pub fn has_released_ballast(&self) -> bool {
-        self.released.load(Ordering::Relaxed)
+        fs::metadata(&self.ballast).is_ok_and(|file| file.len() == 0)
     }
 
     /// Measures the disk, and creates or releases the ballast.
@@ -156,7 +154,7 @@ pub fn make_room(dir: &Path) -> bool {
     let quota = Quota { dir: existing.to_owned(), ..Quota::new(0, dir) };
     // If the disk cannot be measured, the start reports why.
     let has_room = || quota.space().map_or(true, |space| space.free >= REOPEN_BYTES);
-    has_room() || (quota.ballast.exists() && quota.weigh(false).is_ok() && has_room())
+    has_room() || (quota.space().is_ok_and(|space| space.ballast > 0) && quota.weigh(false).is_ok() && has_room())
 }
 
 #[cfg(test)]
@@ -208,5 +206,6 @@ mod tests {
         assert_eq!(quota.space().unwrap().ballast, BALLAST_BYTES);
         quota.weigh(false).unwrap();
         assert_eq!(quota.space().unwrap().ballast, 0);
+        assert!(Quota::new(0, dir.path()).has_released_ballast(), "a restart does not forget it");
     }
 }

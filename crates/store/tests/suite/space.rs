@@ -102,21 +102,22 @@ async fn a_disk_that_others_fill_raises_the_alarm_while_there_is_room_for_it() {
     let store = run(config(&disk.0.path().join("store"))).await.unwrap();
     put(&store, "first".into()).await.unwrap();
     let ballast = disk.0.path().join("store/ballast");
-    wait(|| ballast.exists()).await;
+    let has_ballast = || ballast.metadata().is_ok_and(|file| file.len() > 0);
+    wait(has_ballast).await;
     std::fs::write(disk.0.path().join("others"), vec![1; 310 << 20]).unwrap();
     fill(&store, 600).await;
     assert_eq!(alarms(&store).await, [AlarmType::Nospace]);
     assert_eq!(store.get("first").await.count, 1);
     // Fuller still, the ballast goes.
     let mut more = 0;
-    while ballast.exists() {
+    while has_ballast() {
         assert!(more < 60, "the ballast stays");
         std::fs::write(disk.0.path().join(format!("more{more}")), vec![1; 1 << 20]).unwrap();
         more += 1;
         tokio::time::sleep(Duration::from_millis(1200)).await;
     }
     std::fs::remove_file(disk.0.path().join("others")).unwrap();
-    wait(|| ballast.exists()).await;
+    wait(has_ballast).await;
     // The alarm clears by itself.
     let cleared = async {
         while !alarms(&store).await.is_empty() {
