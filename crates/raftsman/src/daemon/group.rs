@@ -66,7 +66,7 @@ pub struct GroupFlags {
     /// Entries of the log between two snapshots, and with it what the log keeps; 0 is 50,000
     #[arg(long, value_name = "ENTRIES", env = "RAFTSMAN_SNAPSHOT_COUNT", default_value_t = 0)]
     snapshot_count: u64,
-    /// Interval of Raft heartbeats, from 20ms to 1s; it must exceed the round trip between members. Elections start after
+    /// Interval of Raft heartbeats, from 20ms to 1s (a bare number is milliseconds); it must exceed the round trip between members. Elections start after
     /// 4 to 8 intervals [default: 100ms]
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HEARTBEAT_INTERVAL", value_parser = timing)]
     heartbeat_interval: Option<store::Timing>,

@@ -11,8 +11,8 @@ const TOLERATION_MAX: Duration = Duration::from_secs(87_600 * 3600);
 /// Shared by `dev`, `server` and `apiserver`.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct PodDefaults {
-    /// How long a new Pod keeps running while its node cannot reach the control plane, such as 30m, 12h or `forever`; a
-    /// Pod's own toleration of node.kubernetes.io/unreachable wins
+    /// How long a new Pod keeps running while its node cannot reach the control plane, such as 30m, 12h or `forever`. A
+    /// bare number is seconds; nodes wait at least 20. A Pod's own toleration of node.kubernetes.io/unreachable wins
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_DEFAULT_UNREACHABLE_TOLERATION", default_value = "300s", value_parser = toleration)]
     pub default_unreachable_toleration: Stay,
 }
