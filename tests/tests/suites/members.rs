@@ -247,6 +247,18 @@ fn member_list_shows_dead_members_also_without_a_quorum() {
     let dead: Vec<&str> = listed.lines().find(|line| line.starts_with("c ")).unwrap().split_whitespace().collect();
     assert_eq!((dead[2], dead[5]), ("unknown", "unreachable"), "{listed}");
     assert!(group.member(&[0], &["list", "--check"]).fails(1).contains("c ("));
+    let file = |name: &str| group.pki().join("a").join(name);
+    let mut scrape = Command::new(tests::peers::peer("kubectl"));
+    scrape.args(["get", "--raw", "/metrics", "--server", &group.client_url(0)]).env("KUBECONFIG", "/dev/null");
+    scrape.arg("--certificate-authority").arg(file("store-ca.crt"));
+    scrape.arg("--client-certificate").arg(file("store-client.crt")).arg("--client-key").arg(file("store-client.key"));
+    eventually(seconds(60), || {
+        let metrics = tests::exposition::Exposition::parse(&Ran::run(&mut scrape).ok());
+        let of_dead = |name: &str| metrics.value(name, dead[1]);
+        let seen = [of_dead("etcd_network_active_peers"), of_dead("etcd_network_peer_sent_failures_total")];
+        let has_round_trips = metrics.names().contains("etcd_network_peer_round_trip_time_seconds_bucket");
+        if seen[0] == Some(0.0) && seen[1] > Some(0.0) && has_round_trips { Ok(()) } else { Err(format!("{seen:?}")) }
+    });
 
     group.kill(1);
     let listed = group.member(&[0], &["list"]);

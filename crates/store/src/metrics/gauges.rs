@@ -88,9 +88,14 @@ fn state(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
 
 fn peers(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let (own, reports) = (context.node.id(), context.peers.get());
+    let mut peers = context.node.members();
+    peers.retain(|peer| peer.id != own);
+    if peers.is_empty() {
+        return Ok(());
+    }
     let help = "Whether the other member responded to the last probe.";
     let mut family = encoder.encode_descriptor("etcd_network_active_peers", help, None, MetricType::Gauge)?;
-    for peer in context.node.members().iter().filter(|peer| peer.id != own) {
+    for peer in peers {
         let labels = [("Local", format!("{own:x}")), ("Remote", format!("{:x}", peer.id))];
         ConstGauge::new(i64::from(reports.contains_key(&peer.id))).encode(family.encode_family(&labels)?)?;
     }
