@@ -172,8 +172,9 @@ impl Kept {
                     self.history = History::Foreign { renewed_at: stored, since: seen.boot };
                 }
                 let (name, seconds) = (&self.name, DURATION.as_secs());
-                let waiting =
-                    format!("another agent holds node {name}; waiting up to {seconds} s for its Lease to expire");
+                let waiting = format!(
+                    "another agent holds node {name}, or this machine has just rebooted; waiting up to {seconds} s"
+                );
                 renewed.error = Some(waiting);
             }
             (Verdict::Refuse, _) => {
