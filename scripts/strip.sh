@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Moves the debug symbols of built programs into PROGRAM.debug beside each: nine tenths of their size. A backtrace has names
+# Moves the debug symbols of built programs into PROGRAM.debug beside each. A backtrace has names
 # and line numbers wherever that file lies beside the program.
 set -euo pipefail
 for program in "$@"; do

@@ -14,6 +14,7 @@ pub mod process;
 pub mod registry;
 pub mod runs;
 pub mod simulated;
+pub mod small_disk;
 pub mod store_client;
 pub mod tokens;
 pub mod traffic;

@@ -157,7 +157,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         // Nothing is run for a node that does not exist, or that is another agent's.
         heartbeat.acquire().await?;
         shim::renewal::drop_stale(&lease_file).map_err(failed)?;
-        // Whoever asked may have gone.
+        // The receiver may have been dropped.
         let _ = config.ready.map(|ready| ready.send(()));
         let replaced = work(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
         directory::disown(&config.data_dir);

@@ -15,8 +15,7 @@ use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
-
-use crate::disks::small_disk::SmallDisk;
+use tests::small_disk::SmallDisk;
 
 const HELD: [&str; 2] = ["--max-cluster-version", "1"];
 
@@ -86,7 +85,7 @@ fn fill_for_a_while(members: &Members, disk: &SmallDisk, name: &str) {
 #[test]
 fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     let mut members = Members::prepare(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
-    let disks = [1, 2].map(|index| SmallDisk::mount(&members.data_dir(index)));
+    let disks = [1, 2].map(|index| SmallDisk::mount(&members.data_dir(index), "size=400m"));
     (0..3).for_each(|index| launch_old(&mut members, index, "new"));
     (0..3).for_each(|index| members.wait_ready(index));
     let mut agent = members.start_agent("n1", Command::new(released().unwrap_or_else(|| binary("raftsman"))));

@@ -13,7 +13,7 @@ use super::{Finished, Worker, life, status};
 use crate::node::residents::Notice;
 use crate::report::Answer;
 
-/// The grace of a Pod whose object was removed while it ran: whoever removed it would not wait. As kubelet's.
+/// The grace period of a running Pod that was force-deleted. It is the kubelet's minimum.
 const REMOVED_GRACE_S: i64 = 2;
 
 impl Worker {
@@ -61,7 +61,7 @@ impl Worker {
         }
     }
 
-    /// Hands the status over where it says something new; gives the answer's channel then.
+    /// Reports the status if it has changed, and returns the channel for the response.
     pub(super) fn report(&mut self, over: bool) -> Option<Receiver<Answer>> {
         let circumstances = self.circumstances(self.shared.renewals.standing());
         let status = status::status(&self.pod, &self.lives, circumstances, over, &self.node);
@@ -103,7 +103,7 @@ impl Worker {
         }
         if self.is_ending() {
             let answer = self.shared.reporter.delete(&self.name);
-            // A Pod with finalizers stays; whoever holds them removes it.
+            // A Pod with finalizers stays until their controllers remove them.
             if answered(answer).await == Answer::Gone {
                 self.gone = true;
                 return None;

@@ -184,7 +184,7 @@ impl Writer {
                 lost.extend(group.writes);
             }
             if !lost.is_empty() {
-                // An event that has expired meanwhile begins anew next time.
+                // If an event has expired in the meantime, its next occurrence creates a new one.
                 let names: Vec<Arc<str>> = lost.iter().map(|write| write.target().1.into()).collect();
                 self.correlator.forget(&names);
             }

@@ -246,3 +246,5 @@ impl<D: Disk> Machine<D> {
 
 #[cfg(test)]
 mod model_tests;
+#[cfg(test)]
+mod version_tests;

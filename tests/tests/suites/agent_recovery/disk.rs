@@ -1,35 +1,17 @@
 //! Logs of finished Pods fill a node's disk.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
 use serde_json::json;
 use tests::patience::{eventually, seconds};
-use tests::process::Ran;
+use tests::small_disk::SmallDisk;
 
 use super::Site;
 
-struct Tmpfs(PathBuf);
-
-impl Tmpfs {
-    fn mount(at: PathBuf, options: &str) -> Tmpfs {
-        fs::create_dir(&at).unwrap();
-        Ran::run(Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(&at)).ok();
-        Tmpfs(at)
-    }
-}
-
-impl Drop for Tmpfs {
-    fn drop(&mut self) {
-        Ran::run(Command::new("umount").arg("--lazy").arg(&self.0));
-    }
-}
-
 /// Three finished Pods with a megabyte of logs each and a running one. `fill` then takes the disk just below `threshold`.
-fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&Tmpfs)) {
+fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&SmallDisk)) {
     let site = Site::start();
-    let disk = Tmpfs::mount(site.path("n1"), "size=20m,nr_inodes=1000");
+    let disk = SmallDisk::mount(&site.path("n1"), "size=20m,nr_inodes=1000");
     let _agent = site.agent("n1", &["--eviction-hard", threshold]);
     site.run("quiet", json!({}));
     for name in ["oldest", "middle", "newest"] {
@@ -56,17 +38,17 @@ fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&Tmpfs)) {
 #[test]
 fn logs_are_reclaimed_when_bytes_run_short() {
     logs_go_before_any_eviction("imagefs.available<5Mi", |disk| {
-        let about = nix::sys::statvfs::statvfs(&disk.0).unwrap();
+        let about = nix::sys::statvfs::statvfs(disk.path()).unwrap();
         let excess = about.blocks_available() * about.fragment_size() - (5 << 20);
-        fs::write(disk.0.join("ballast"), vec![1; usize::try_from(excess).unwrap() + 100_000]).unwrap();
+        fs::write(disk.path().join("ballast"), vec![1; usize::try_from(excess).unwrap() + 100_000]).unwrap();
     });
 }
 
 #[test]
 fn logs_are_reclaimed_when_inodes_run_short() {
     logs_go_before_any_eviction("nodefs.inodesFree<100", |disk| {
-        for number in 99..nix::sys::statvfs::statvfs(&disk.0).unwrap().files_available() {
-            fs::write(disk.0.join(number.to_string()), "").unwrap();
+        for number in 99..nix::sys::statvfs::statvfs(disk.path()).unwrap().files_available() {
+            fs::write(disk.path().join(number.to_string()), "").unwrap();
         }
     });
 }

@@ -1,28 +1,25 @@
 //! The cluster under test, and how each step of a script is applied to it. Each member has a small tmpfs as its disk.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
 
-use nix::fcntl::{FallocateFlags, fallocate};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::statvfs::statvfs;
 use tests::cluster::Daemon;
 use tests::members::Members;
 use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::{Ran, binary};
 use tests::simulated;
+use tests::small_disk::SmallDisk;
 
 use super::script::{MEMBERS, NODES, Step};
-
-const DISK_BYTES: u64 = 256 << 20;
 
 pub struct Cluster {
     pub members: Members,
     /// `None`: the node is dead.
     pub nodes: Vec<Option<Daemon>>,
+    disks: Vec<SmallDisk>,
     /// Of each disk that is being kept full, how many percent are free.
     full: [Option<u64>; MEMBERS],
     dead: Option<usize>,
@@ -38,6 +35,7 @@ impl Cluster {
         Cluster {
             members,
             nodes: Vec::new(),
+            disks: Vec::new(),
             full: [None; MEMBERS],
             dead: None,
             joining: None,
@@ -48,10 +46,7 @@ impl Cluster {
 
     pub fn start(&mut self) {
         for member in 0..MEMBERS {
-            let (directory, size) = (self.members.data_dir(member), format!("size={DISK_BYTES},mode=700"));
-            fs::create_dir(&directory).unwrap();
-            mount(Some("tmpfs"), &directory, Some("tmpfs"), MsFlags::empty(), Some(&*size))
-                .expect("this test needs root");
+            self.disks.push(SmallDisk::mount(&self.members.data_dir(member), "size=256m,mode=700"));
             self.members.launch(member);
         }
         (0..MEMBERS).for_each(|member| self.members.wait_ready(member));
@@ -92,14 +87,18 @@ impl Cluster {
             Step::FillDisk(member, free) => self.full[member] = Some(free),
             Step::FreeDisk(member) => {
                 self.full[member] = None;
-                fs::remove_file(self.filler(member)).unwrap();
+                self.disks[member].free();
             }
             Step::Backup => self.operate(&["snapshot", "save", &self.snapshot()]),
             Step::Restore { paused } => self.restore(paused),
             Step::AddMember(member) => self.add_member(member),
         }
         // After each step, because a member frees space when its disk is full.
-        (0..MEMBERS).for_each(|member| self.fill(member));
+        for (disk, free) in self.disks.iter().zip(self.full) {
+            if let Some(percent) = free {
+                disk.fill(percent);
+            }
+        }
     }
 
     /// Runs a user's command. It may fail: its object may be gone, or a fault may be in its way.
@@ -119,26 +118,6 @@ impl Cluster {
 
     pub fn kubeconfig(&self) -> PathBuf {
         self.members.pki().join("admin.kubeconfig")
-    }
-
-    fn filler(&self, member: usize) -> PathBuf {
-        self.members.data_dir(member).join("filler")
-    }
-
-    fn fill(&self, member: usize) {
-        let Some(free) = self.full[member] else { return };
-        let file = File::options().create(true).append(true).open(self.filler(member)).unwrap();
-        // It fails if the member has written something since the disk was measured.
-        eventually(seconds(30), || {
-            let disk = statvfs(&self.filler(member)).unwrap();
-            let more = (disk.blocks_available() * disk.fragment_size()).saturating_sub(DISK_BYTES / 100 * free);
-            let end = file.metadata().unwrap().len();
-            match more {
-                0 => Ok(()),
-                _ => fallocate(&file, FallocateFlags::empty(), end as i64, more as i64)
-                    .map_err(|error| error.to_string()),
-            }
-        });
     }
 
     fn snapshot(&self) -> String {
@@ -204,10 +183,8 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.nodes.iter_mut().flatten().for_each(Daemon::kill);
-        for member in 0..MEMBERS {
-            self.members.kill(member);
-            // It is not mounted if the start failed.
-            let _unmounted = umount2(&self.members.data_dir(member), MntFlags::MNT_DETACH);
-        }
+        (0..MEMBERS).for_each(|member| self.members.kill(member));
+        // Before `members` removes the directory that they are mounted in.
+        self.disks.clear();
     }
 }

@@ -1,13 +1,14 @@
 //! The migration from format 1 under faults, and the refusal of formats that cannot be migrated.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use nix::fcntl::{FcntlArg, fcntl};
 use tests::cluster::Daemon;
 use tests::patience::{eventually, seconds};
 use tests::process::Ran;
+use tests::small_disk::SmallDisk;
 use tests::turn::LIGHT;
 
 use super::{FIRST, expected, fixture, hash, raftsman, text, unpack};
@@ -68,26 +69,11 @@ fn a_crash_at_any_step_loses_nothing() {
     }
 }
 
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn resize(&self, kib: u64) {
-        Ran::run(Command::new("mount").args(["-o", &format!("remount,size={kib}k")]).arg(&self.0)).ok();
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        Ran::run(Command::new("umount").arg("--lazy").arg(&self.0));
-    }
-}
-
 #[test]
 fn a_full_disk_leaves_the_directory_as_it_was() {
     let _turn = LIGHT.take();
     let dir = tempfile::tempdir().unwrap();
-    Ran::run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(dir.path())).ok();
-    let disk = SmallDisk(dir.path().to_owned());
+    let disk = SmallDisk::mount(dir.path(), "size=64m");
     unpack(FIRST, "dev.tar.gz", dir.path());
     let before = checksums(dir.path());
     let usage = nix::sys::statvfs::statvfs(dir.path()).unwrap();

@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-pub mod small_disk;
-
 use std::io::Read;
 
 use base64::Engine;
@@ -12,8 +10,10 @@ use tests::cluster::{Client, job};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::Ran;
+use tests::small_disk::SmallDisk;
 
-use self::small_disk::SmallDisk;
+/// Large enough for the store to keep a ballast file.
+const DISK: &str = "size=400m";
 
 /// Creates a Secret of 500 kB that does not compress.
 fn create_large(client: &Client, number: u64) -> Ran {
@@ -38,7 +38,7 @@ fn wait_ready(client: &Client) {
 #[test]
 fn one_members_full_disk_affects_that_member_only() {
     let mut members = Members::prepare(Setup::of(Program::Server));
-    let disk = SmallDisk::mount(&members.data_dir(2));
+    let disk = SmallDisk::mount(&members.data_dir(2), DISK);
     (0..3).for_each(|index| members.launch(index));
     (0..3).for_each(|index| members.wait_ready(index));
     let (healthy, affected) = (members.admin(0, "default"), members.admin(2, "default"));
@@ -78,7 +78,7 @@ fn alarms_cost_no_running_pod_and_clear_by_themselves() {
         ["--quota-backend-bytes", "4000000", "--default-unreachable-toleration", "20s"].map(str::to_owned).into();
     let mut members =
         Members::prepare(Setup { count: 1, nodes: vec!["n1".into()], flags, ..Setup::of(Program::Server) });
-    let disk = SmallDisk::mount(&members.data_dir(0));
+    let disk = SmallDisk::mount(&members.data_dir(0), DISK);
     members.restart(0);
     let _agent = members.agent("n1");
     let client = members.admin(0, "default");
