@@ -3,6 +3,7 @@
 # make test    everything                           make peers   the real clients that tests use
 # make bench   Jobs, CronJobs, the store against etcd, and containers against Docker's
 # make test-upgrade  a rolling upgrade from the last release      make test-chaos  random faults for 30 minutes
+# make test-cgroup2  container limits in an emulated Debian      make test-ecosystem  Spark, Airflow, Helm and others
 # make images  the image of deploy/docker-compose.yml
 
 SHELL := /bin/bash
@@ -24,7 +25,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build test test-upgrade test-chaos verify fix bench peers images rocksdb
+.PHONY: help demo build test test-upgrade test-chaos test-cgroup2 test-ecosystem verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -66,6 +67,14 @@ test-chaos: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
 	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
+
+test-cgroup2: rocksdb peers
+	cargo build --locked --workspace --bins
+	tests/vm/run.sh "$(TARGET)/debug"
+
+test-ecosystem: rocksdb peers
+	cargo build --locked --workspace --bins
+	tests/ecosystem/run.sh "$(TARGET)/debug"
 
 verify: rocksdb
 	@scripts/needs.sh verify

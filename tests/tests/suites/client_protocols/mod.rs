@@ -1,0 +1,1 @@
+//! What client libraries expect of exec, watch, delete and the kubeconfig.

@@ -1,0 +1,1 @@
+//! Containers behave as under a kubelet: limits, processes, mounts and shutdown.

@@ -1,0 +1,1 @@
+//! Garbage collection of dependents, in every propagation mode.

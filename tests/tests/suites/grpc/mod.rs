@@ -1,0 +1,1 @@
+//! The gRPC frontend validates, warns and watches as REST does.

@@ -1,0 +1,1 @@
+//! Manifests, kubeconfigs and configuration files as people write them.

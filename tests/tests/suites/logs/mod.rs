@@ -1,0 +1,1 @@
+//! Container logs are complete, or say that they are not.

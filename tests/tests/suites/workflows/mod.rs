@@ -1,0 +1,1 @@
+//! Dependencies, outputs, retries and CronJob runs in combination.
