@@ -119,6 +119,15 @@ pub struct ImageConfig {
     /// What tells a container to end, by its name or number.
     #[serde(rename = "StopSignal")]
     pub stop_signal: String,
+    /// The paths that the image declares as volumes, as it writes them: they may be relative or contain `..`.
+    #[serde(rename = "Volumes", deserialize_with = "keys")]
+    pub volumes: Vec<String>,
+}
+
+/// The keys of an object. Any other value has none, because images that are already stored must stay readable.
+fn keys<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    let value = serde_json::Value::deserialize(deserializer)?;
+    Ok(value.as_object().map(|object| object.keys().cloned().collect()).unwrap_or_default())
 }
 
 /// An image's configuration. Its digest is the image's id.
