@@ -12,13 +12,14 @@ use source::{Source, functions};
 mod source;
 
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
-const EDGES: [(&str, &[&str]); 14] = [
+const EDGES: [(&str, &[&str]); 15] = [
     ("proto", &[]),
     ("api", &["proto"]),
     ("transport", &[]),
+    ("manifest", &[]),
     ("store", &["proto", "transport"]),
-    ("apiserver", &["proto", "api", "transport"]),
-    ("client", &["proto", "api", "transport"]),
+    ("apiserver", &["proto", "api", "transport", "manifest"]),
+    ("client", &["proto", "api", "transport", "manifest"]),
     ("controllers", &["api", "client"]),
     ("scheduler", &["api", "client"]),
     ("agent", &["proto", "api", "client", "shim", "images"]),
@@ -39,6 +40,7 @@ const EDGES: [(&str, &[&str]); 14] = [
             "agent",
             "shim",
             "images",
+            "manifest",
         ],
     ),
     (
@@ -48,7 +50,8 @@ const EDGES: [(&str, &[&str]); 14] = [
 ];
 
 /// The API server's own tests start a real store; its code knows only etcd's protocol. The store's take ports as all tests do.
-const TESTS_ONLY: [(&str, &str); 2] = [("apiserver", "store"), ("store", "tests")];
+/// The manifest reader's tests run the pinned kubectl.
+const TESTS_ONLY: [(&str, &str); 3] = [("apiserver", "store"), ("store", "tests"), ("manifest", "tests")];
 
 /// Lines of a file, without its tests.
 const FILE_LINES_MAX: usize = 500;

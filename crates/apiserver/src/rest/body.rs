@@ -16,7 +16,6 @@ use super::envelope;
 use super::negotiate::Encoding;
 use super::query::FieldValidation;
 use super::served::Served;
-use super::yaml;
 use crate::intake::Refused;
 use crate::object::AnyObject;
 
@@ -90,20 +89,33 @@ pub fn encoding(content_type: &str) -> Result<Encoding, StatusError> {
     })
 }
 
-/// JSON from a body in JSON or YAML. Bytes that are no UTF-8 become U+FFFD.
-pub fn to_json(encoding: Encoding, body: &Bytes) -> Result<Bytes, String> {
-    let text = match String::from_utf8_lossy(body) {
+/// A JSON or YAML body, as JSON.
+pub struct Converted {
+    pub json: Bytes,
+    /// The repeated keys of a YAML body. Those of a JSON body are still in `json`.
+    pub duplicates: Vec<String>,
+}
+
+/// Converts a JSON or YAML body. As in Kubernetes, invalid UTF-8 becomes U+FFFD in JSON and is an error in YAML.
+pub fn convert(encoding: Encoding, body: &Bytes) -> Result<Converted, String> {
+    if encoding == Encoding::Yaml {
+        let document = manifest::read_one(body).map_err(|error| format!("error converting YAML to JSON: {error}"))?;
+        let duplicates = document.duplicates.iter().map(ToString::to_string).collect();
+        return Ok(Converted { json: document.value.to_string().into(), duplicates });
+    }
+    let json = match String::from_utf8_lossy(body) {
         Cow::Borrowed(_) => body.clone(),
         Cow::Owned(text) => Bytes::from(text),
     };
-    let json = match encoding {
-        Encoding::Yaml => yaml::to_json(&text)?,
-        _ => text,
-    };
-    match depth(&json) > MAX_DEPTH {
-        true => Err("exceeded max depth".to_string()),
-        false => Ok(json),
+    if depth(&json) > MAX_DEPTH {
+        return Err("exceeded max depth".to_string());
     }
+    Ok(Converted { json, duplicates: Vec::new() })
+}
+
+/// Like [`convert`], for requests that have no `fieldValidation`. The last of a repeated key wins.
+pub fn to_json(encoding: Encoding, body: &Bytes) -> Result<Bytes, String> {
+    convert(encoding, body).map(|converted| converted.json)
 }
 
 /// The deepest nesting of objects and arrays; strings are skipped.
@@ -145,10 +157,11 @@ pub fn decode(
         check_kind(info, &type_meta.api_version, &type_meta.kind)?;
         return Ok(Decoded { object: served.decode_proto(&unknown.raw)?, warnings: Vec::new() });
     }
-    let json = to_json(encoding, body).map_err(|problem| refused(info, info.kind, &problem))?;
+    let Converted { json, duplicates } =
+        convert(encoding, body).map_err(|problem| refused(info, info.kind, &problem))?;
     let decoded = served.decode_json(&json).map_err(|problem| refused(info, info.kind, &problem.to_string()))?;
     check_kind(info, &decoded.api_version, &decoded.kind)?;
-    let minded = decoded.problems;
+    let minded = [duplicates, decoded.problems].concat();
     let warnings = match validation {
         FieldValidation::Strict if !minded.is_empty() => {
             return Err(refused(info, info.kind, &format!("strict decoding error: {}", minded.join(", "))));
