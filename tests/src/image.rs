@@ -45,8 +45,14 @@ impl Layer {
         self.entry(path, EntryType::Symlink, 0o777, target, b"")
     }
 
+    /// PAX records for the next entry.
+    pub fn pax(mut self, records: &[(&str, &[u8])]) -> Layer {
+        self.0.append_pax_extensions(records.iter().copied()).expect("memory can be written");
+        self
+    }
+
     /// Writes the names as they are, also those that no tool would write.
-    fn entry(mut self, path: &str, kind: EntryType, mode: u32, link: &str, content: &[u8]) -> Layer {
+    pub fn entry(mut self, path: &str, kind: EntryType, mode: u32, link: &str, content: &[u8]) -> Layer {
         let mut header = Header::new_gnu();
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
         header.as_old_mut().linkname[..link.len()].copy_from_slice(link.as_bytes());

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::Images;
 use crate::digest::Digest;
-use crate::document::{Configuration, Descriptor, Document, Manifest, Platform};
+use crate::document::{Configuration, Descriptor, Manifest, Platform, Search, Step};
 use crate::index::{Meaning, Readers, Stored};
 use crate::layer::Unpacking;
 use crate::name::Name;
@@ -107,13 +107,12 @@ impl Archive {
     }
 
     fn manifest(&self, digest: &Digest, own: &Platform) -> Result<Manifest, String> {
-        let list = match Document::parse(&self.read(&blob(digest))?)? {
-            Document::Manifest(manifest) => return Ok(manifest),
-            Document::Index(list) => list,
-        };
-        match Document::parse(&self.read(&blob(&own.choose(&list)?.digest))?)? {
-            Document::Manifest(manifest) => Ok(manifest),
-            Document::Index(_) => Err("the index names another index, not an image".to_owned()),
+        let (mut search, mut next) = (Search::new(own), digest.clone());
+        loop {
+            match search.step(&self.read(&blob(&next))?)? {
+                Step::Found(manifest) => return Ok(manifest),
+                Step::Read(digest) => next = digest,
+            }
         }
     }
 }
@@ -123,7 +122,7 @@ impl Images {
     pub async fn import(&self, file: &Path, name: Option<&Name>) -> Result<Vec<String>, String> {
         let opened = File::open(file).map_err(|error| error.to_string())?;
         let draft = self.puller.store.draft().map_err(disk)?;
-        let (draft, _) = Unpacking::begin(&self.puller.program, draft, Some(opened)).await?.finish().await?;
+        let (draft, _) = Unpacking::begin(&self.puller.program, draft, Some(opened))?.finish().await?;
         let archive = Archive::open(draft.path())?;
         let own = Platform::own();
         let images = archive.images(&own)?;
@@ -164,7 +163,7 @@ impl Images {
             return Ok(());
         }
         let draft = store.draft().map_err(disk)?;
-        Unpacking::begin(&self.puller.program, draft, Some(file)).await?.keep(store, layer).await
+        Unpacking::begin(&self.puller.program, draft, Some(file))?.keep(store, layer).await
     }
 }
 

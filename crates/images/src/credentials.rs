@@ -8,8 +8,10 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use glob::Pattern;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::digest::Digest;
+use crate::document::nullable;
 
 /// Both forms are written: with padding and without.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -17,17 +19,21 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// A user with a password.
+/// A user with a password, or an identity token.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Login {
     pub user: String,
     pub password: String,
+    /// An OAuth 2 refresh token, which the registry's token service trades for access tokens.
+    pub identity_token: Option<String>,
 }
 
 impl Login {
     /// Tells one login from another without saying what it is.
     pub fn fingerprint(&self) -> Digest {
-        Digest::of(format!("{}\0{}", self.user, self.password).as_bytes())
+        // Fingerprints are stored, so that of a password must not change.
+        let token = self.identity_token.as_ref().map(|token| format!("\0{token}")).unwrap_or_default();
+        Digest::of(format!("{}\0{}{token}", self.user, self.password).as_bytes())
     }
 }
 
@@ -43,47 +49,91 @@ pub struct Keyring {
     entries: Vec<(String, Login)>,
 }
 
-/// `{"auths": PLACES}`
-#[derive(Deserialize)]
-struct Config {
-    #[serde(default)]
-    auths: Places,
+/// Docker's `config.json`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct DockerConfig {
+    #[serde(deserialize_with = "nullable")]
+    pub auths: Places,
+    /// Credential helpers by registry.
+    #[serde(deserialize_with = "nullable")]
+    pub cred_helpers: BTreeMap<String, String>,
+    /// The helper for all other registries.
+    #[serde(deserialize_with = "nullable")]
+    pub creds_store: String,
 }
 
-type Places = BTreeMap<String, Entry>;
+type Places = BTreeMap<String, Option<Entry>>;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
-#[derive(Default)]
-struct Entry {
+pub(crate) struct Entry {
+    #[serde(deserialize_with = "nullable")]
     username: String,
+    #[serde(deserialize_with = "nullable")]
     password: String,
     /// `USER:PASSWORD` in base64, which wins over the other two.
+    #[serde(deserialize_with = "nullable")]
     auth: String,
+    #[serde(deserialize_with = "nullable", alias = "identityToken")]
+    identitytoken: String,
+}
+
+/// Says where a configuration is wrong without quoting it, because it holds passwords.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfigError {
+    #[error("invalid JSON: {0}")]
+    Syntax(serde_json::Error),
+    #[error("the value at line {} column {} has the wrong type for a Docker configuration", .0.line(), .0.column())]
+    Shape(serde_json::Error),
+    #[error("it is UTF-16; save it as UTF-8")]
+    Utf16,
+}
+
+impl DockerConfig {
+    pub fn parse(bytes: &[u8]) -> Result<DockerConfig, ConfigError> {
+        from_json(bytes)
+    }
+}
+
+/// Accepts a byte order mark and an empty file.
+fn from_json<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, ConfigError> {
+    match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes) {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(ConfigError::Utf16),
+        text if text.trim_ascii().is_empty() => Ok(T::default()),
+        text => serde_json::from_slice(text)
+            .map_err(|error| if error.is_data() { ConfigError::Shape(error) } else { ConfigError::Syntax(error) }),
+    }
 }
 
 impl Keyring {
     /// Docker's `config.json`, which is also what a Secret of type `kubernetes.io/dockerconfigjson` holds.
     pub fn parse(config: &[u8]) -> Result<Keyring, String> {
-        let config: Config = serde_json::from_slice(config).map_err(|error| error.to_string())?;
-        Keyring::of(config.auths)
+        Keyring::of_all(DockerConfig::parse(config).map_err(|error| error.to_string())?.auths)
     }
 
     /// The older `.dockercfg`, which is also what a Secret of type `kubernetes.io/dockercfg` holds.
     pub fn parse_old(config: &[u8]) -> Result<Keyring, String> {
-        Keyring::of(serde_json::from_slice(config).map_err(|error| error.to_string())?)
+        Keyring::of_all(from_json(config).map_err(|error| error.to_string())?)
     }
 
-    fn of(places: Places) -> Result<Keyring, String> {
-        let mut keyring = Keyring::default();
+    fn of_all(places: Places) -> Result<Keyring, String> {
+        let (keyring, problems) = Keyring::of(places);
+        problems.into_iter().next().map_or(Ok(keyring), Err)
+    }
+
+    /// The valid entries, and what is wrong with the others.
+    pub(crate) fn of(places: Places) -> (Keyring, Vec<String>) {
+        let (mut keyring, mut problems) = (Keyring::default(), Vec::new());
         for (place, entry) in places {
-            // Docker leaves an empty entry where a helper program keeps the password.
-            if let Some(login) = entry.login().map_err(|problem| format!("auths[{place:?}]: {problem}"))? {
-                keyring.entries.push((host_and_path(&place), login));
+            match entry.unwrap_or_default().login() {
+                // Docker leaves an empty entry where a helper program keeps the password.
+                Ok(login) => keyring.entries.extend(login.map(|login| (host_and_path(&place), login))),
+                Err(problem) => problems.push(format!("auths[{place:?}]: {problem}")),
             }
         }
         keyring.sort();
-        Ok(keyring)
+        (keyring, problems)
     }
 
     pub fn add(&mut self, other: Keyring) {
@@ -115,24 +165,18 @@ impl Keyring {
     }
 }
 
-/// A place with its login.
-impl From<(String, Login)> for Keyring {
-    fn from(entry: (String, Login)) -> Keyring {
-        Keyring { entries: vec![entry] }
-    }
-}
-
 impl Entry {
     fn login(self) -> Result<Option<Login>, String> {
+        let identity_token = Some(self.identitytoken).filter(|token| !token.is_empty());
         if self.auth.is_empty() {
-            let login = Login { user: self.username, password: self.password };
-            return Ok((!login.user.is_empty()).then_some(login));
+            let login = Login { user: self.username, password: self.password, identity_token };
+            return Ok((!login.user.is_empty() || login.identity_token.is_some()).then_some(login));
         }
         let decoded = BASE64.decode(self.auth.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let parts = decoded.as_deref().and_then(|text| text.split_once(':'));
         let (user, password) =
             parts.ok_or("unable to parse auth field, must be formatted as base64(username:password)")?;
-        Ok(Some(Login { user: user.to_owned(), password: password.to_owned() }))
+        Ok(Some(Login { user: user.to_owned(), password: password.to_owned(), identity_token }))
     }
 }
 
@@ -203,5 +247,22 @@ mod tests {
         let wrong = Keyring::parse(br#"{"auths": {"a.de": {"auth": "eA=="}}}"#).unwrap_err();
         assert!(wrong.contains("must be formatted as base64(username:password)"), "{wrong}");
         assert!(Keyring::parse(b"{").is_err());
+        assert!(!Keyring::parse(br#"{"auths": {"a.de": "secret"}}"#).unwrap_err().contains("secret"));
+    }
+
+    #[test]
+    fn nulls_a_byte_order_mark_and_an_empty_file_are_accepted() {
+        let config = r#"{"auths": {"a.de": {"username": "u", "auth": null}, "b.de": null}, "credsStore": null}"#;
+        assert_eq!(users(&format!("\u{feff}{config}"), "a.de/x"), ["u"]);
+        assert!(users("\n", "a.de/x").is_empty() && users(r#"{"auths": null}"#, "a.de/x").is_empty());
+    }
+
+    #[test]
+    fn an_identity_token_is_part_of_the_fingerprint() {
+        let fingerprint = |token: Option<&str>| {
+            Login { user: "u".into(), password: "p".into(), identity_token: token.map(str::to_owned) }.fingerprint()
+        };
+        assert_eq!(fingerprint(None), Digest::of(b"u\0p"), "as stored by earlier releases");
+        assert_ne!(fingerprint(Some("a")), fingerprint(Some("b")));
     }
 }

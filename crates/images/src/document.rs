@@ -10,7 +10,9 @@ use serde::Deserialize;
 use crate::digest::Digest;
 
 /// Overlayfs takes 500. An agent lays two of its own below.
-const LAYERS_MAX: usize = 498;
+pub const LAYERS_MAX: usize = 498;
+/// Indexes that are read in search of one manifest.
+const INDEXES_MAX: usize = 16;
 
 /// Something that is read by its digest.
 #[derive(Clone, Debug, Deserialize)]
@@ -20,15 +22,18 @@ pub struct Descriptor {
     #[serde(default)]
     pub platform: Option<Platform>,
     /// In the index of an archive these name the image.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub annotations: std::collections::BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Platform {
+    #[serde(deserialize_with = "nullable")]
     pub os: String,
+    #[serde(deserialize_with = "nullable")]
     pub architecture: String,
+    #[serde(deserialize_with = "nullable")]
     pub variant: String,
 }
 
@@ -61,7 +66,9 @@ impl Document {
             (None, Some(_), Some(layers)) if layers.len() > LAYERS_MAX => {
                 Err(format!("the image has {} layers; {LAYERS_MAX} are possible", layers.len()))
             }
-            (None, Some(config), Some(layers)) => Ok(Document::Manifest(Manifest { config, layers })),
+            (None, Some(config), layers) => {
+                Ok(Document::Manifest(Manifest { config, layers: layers.unwrap_or_default() }))
+            }
             // One that is both would be one image here and another elsewhere.
             _ => Err("this is neither an image's manifest nor an index".to_owned()),
         }
@@ -83,19 +90,58 @@ impl Platform {
 
     /// Whether this platform runs an image for that one. Some images do not say what they are for.
     pub fn runs(&self, image: &Platform) -> bool {
-        let fits = |own: &str, needed: &str| needed.is_empty() || own == needed;
-        fits(&self.os, &image.os) && fits(&self.architecture, &image.architecture)
+        let fits = |own: &str, needed: &str| needed.is_empty() || own.eq_ignore_ascii_case(needed);
+        let architecture = match image.architecture.to_ascii_lowercase().as_str() {
+            "x86_64" | "x86-64" => "amd64",
+            "aarch64" => "arm64",
+            "i386" => "386",
+            "armhf" | "armel" => "arm",
+            _ => image.architecture.as_str(),
+        };
+        fits(&self.os, &image.os) && fits(&self.architecture, architecture)
     }
 
-    /// The manifest for this platform: the one for every processor of its kind before one for the newer ones.
-    pub fn choose<'a>(&self, manifests: &'a [Descriptor]) -> Result<&'a Descriptor, String> {
-        let is_plain = |platform: &Platform| matches!(platform.variant.as_str(), "" | "v1" | "v8");
-        let fitting = manifests.iter().filter_map(|one| Some((one, one.platform.as_ref()?)));
-        let own = fitting.filter(|(_, platform)| self.runs(platform)).min_by_key(|(_, platform)| !is_plain(platform));
-        // Where nothing is said, the configuration will say it.
-        let found = own.map(|(one, _)| one).or_else(|| manifests.iter().find(|one| one.platform.is_none()));
-        found.ok_or_else(|| {
-            format!("no match for platform in manifest: there is none for {}/{}", self.os, self.architecture)
+    /// The entries of an index that may be for this platform, the best first: the one for every CPU of its kind, those for
+    /// newer ones, and those that leave the platform to their configuration.
+    fn candidates(&self, mut manifests: Vec<Descriptor>) -> Vec<Descriptor> {
+        let is_plain = |platform: &Platform| matches!(platform.variant.as_str(), "" | "v1" | "v8" | "8");
+        manifests.retain(|one| one.platform.as_ref().is_none_or(|platform| self.runs(platform)));
+        manifests.sort_by_key(|one| one.platform.as_ref().map_or(2, |platform| u8::from(!is_plain(platform))));
+        manifests
+    }
+}
+
+/// The search for a platform's manifest through indexes, which may name other indexes.
+pub struct Search<'a> {
+    own: &'a Platform,
+    /// The next one last.
+    pending: Vec<Digest>,
+    indexes: usize,
+}
+
+pub enum Step {
+    Found(Manifest),
+    /// The search goes on with this document.
+    Read(Digest),
+}
+
+impl Search<'_> {
+    pub fn new(own: &Platform) -> Search<'_> {
+        Search { own, pending: Vec::new(), indexes: 0 }
+    }
+
+    pub fn step(&mut self, document: &[u8]) -> Result<Step, String> {
+        let list = match Document::parse(document)? {
+            Document::Manifest(manifest) => return Ok(Step::Found(manifest)),
+            Document::Index(list) => list,
+        };
+        self.indexes += 1;
+        if self.indexes > INDEXES_MAX {
+            return Err(format!("the image has more than {INDEXES_MAX} nested indexes"));
+        }
+        self.pending.extend(self.own.candidates(list).into_iter().rev().map(|one| one.digest));
+        self.pending.pop().map(Step::Read).ok_or_else(|| {
+            format!("no match for platform in manifest: there is none for {}/{}", self.own.os, self.own.architecture)
         })
     }
 }
@@ -111,17 +157,24 @@ pub struct ImageConfig {
     /// `NAME=value`.
     #[serde(rename = "Env")]
     pub env: Option<Vec<String>>,
-    #[serde(rename = "WorkingDir")]
+    #[serde(rename = "WorkingDir", deserialize_with = "nullable")]
     pub working_dir: String,
     /// `user[:group]`, names or numbers.
-    #[serde(rename = "User")]
+    #[serde(rename = "User", deserialize_with = "nullable")]
     pub user: String,
     /// What tells a container to end, by its name or number.
-    #[serde(rename = "StopSignal")]
+    #[serde(rename = "StopSignal", deserialize_with = "nullable")]
     pub stop_signal: String,
     /// The paths that the image declares as volumes, as it writes them: they may be relative or contain `..`.
     #[serde(rename = "Volumes", deserialize_with = "keys")]
     pub volumes: Vec<String>,
+}
+
+/// Reads null as the empty value, as the Go programs do that write these documents.
+pub fn nullable<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 /// The keys of an object. Any other value has none, because images that are already stored must stay readable.
@@ -142,6 +195,7 @@ pub struct Configuration {
 
 #[derive(Debug, Deserialize)]
 struct Layers {
+    #[serde(default, deserialize_with = "nullable")]
     diff_ids: Vec<Digest>,
 }
 
@@ -190,11 +244,25 @@ mod tests {
         let own = Platform { os: "linux".into(), architecture: "amd64".into(), variant: String::new() };
         let (arm, new, plain) = (Some(("arm64", "v8")), Some(("amd64", "v3")), Some(("amd64", "")));
         let list = [descriptor('a', arm), descriptor('b', new), descriptor('c', plain), descriptor('d', None)];
-        let chosen = |list: &[Descriptor]| own.choose(list).map(|one| one.digest.digits()[..1].to_owned());
-        assert_eq!(chosen(&list), Ok("c".into()));
-        assert_eq!(chosen(&list[..2]), Ok("b".into()));
-        assert_eq!(chosen(&[list[0].clone(), list[3].clone()]), Ok("d".into()));
-        assert!(chosen(&list[..1]).unwrap_err().contains("none for linux/amd64"));
+        let order: String = own.candidates(list.to_vec()).iter().map(|one| &one.digest.digits()[..1]).collect();
+        assert_eq!(order, "cbd");
+        assert_eq!(own.candidates(vec![descriptor('a', Some(("X86_64", "")))]).len(), 1);
+    }
+
+    #[test]
+    fn a_search_leaves_an_index_without_its_platform_and_ends() {
+        let own = Platform::own();
+        let entry = |digit: &str| format!(r#"{{"digest": "sha256:{}", "size": 1}}"#, digit.repeat(64));
+        let two = format!(r#"{{"manifests": [{}, {}]}}"#, entry("a"), entry("b"));
+        let step = |search: &mut Search, document: &str| match search.step(document.as_bytes()) {
+            Ok(Step::Read(digest)) => digest.digits()[..1].to_owned(),
+            Ok(Step::Found(_)) => "found".to_owned(),
+            Err(problem) => problem,
+        };
+        let (search, empty) = (&mut Search::new(&own), r#"{"manifests": []}"#);
+        assert_eq!([step(search, &two), step(search, empty)], ["a", "b"]);
+        assert!(step(search, empty).contains("there is none for linux/"));
+        assert!((0..INDEXES_MAX).map(|_| step(search, &two)).any(|outcome| outcome.contains("nested indexes")));
     }
 
     #[test]

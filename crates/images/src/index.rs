@@ -113,7 +113,7 @@ mod tests {
     }
 
     fn login(user: &str) -> Login {
-        Login { user: user.into(), password: "x".into() }
+        Login { user: user.into(), password: "x".into(), identity_token: None }
     }
 
     fn add(index: &mut Index, image: &str, own: Option<&Login>) {

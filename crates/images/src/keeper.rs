@@ -20,13 +20,11 @@ const UNKNOWN: &str = "credentials not found";
 /// The name of who has a token for getting other tokens, and no password.
 const TOKEN_USER: &str = "<token>";
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Debug, Default)]
 pub struct Keepers {
-    /// By registry.
-    cred_helpers: BTreeMap<String, String>,
+    pub by_registry: BTreeMap<String, String>,
     /// For all others; empty: none.
-    creds_store: String,
+    pub default: String,
 }
 
 #[derive(Deserialize)]
@@ -41,8 +39,8 @@ impl Keepers {
     pub async fn ask(&self, registry: &str) -> Result<Option<Login>, String> {
         // So Docker calls its own registry.
         let known_as = if registry == "docker.io" { "https://index.docker.io/v1/" } else { registry };
-        let own = self.cred_helpers.get(known_as).or_else(|| self.cred_helpers.get(registry));
-        let name = own.unwrap_or(&self.creds_store);
+        let own = self.by_registry.get(known_as).or_else(|| self.by_registry.get(registry));
+        let name = own.unwrap_or(&self.default);
         if name.is_empty() {
             return Ok(None);
         }
@@ -51,11 +49,14 @@ impl Keepers {
         let answer = answer.map_err(|_| format!("{program} did not answer for {} s", ANSWER_WITHIN.as_secs()))?;
         let (is_good, said) = answer.map_err(|error| format!("{program}: {error}"))?;
         match (is_good, serde_json::from_slice::<Answer>(&said)) {
-            (true, Ok(answer)) if answer.username == TOKEN_USER => Err(format!(
-                "{program} keeps no password for {registry}, but an identity token, which is not supported"
-            )),
-            (true, Ok(Answer { username, secret })) => Ok(Some(Login { user: username, password: secret })),
-            (true, Err(error)) => Err(format!("{program}: its answer cannot be read: {error}")),
+            (true, Ok(Answer { username, secret })) if username == TOKEN_USER => {
+                Ok(Some(Login { user: username, password: String::new(), identity_token: Some(secret) }))
+            }
+            (true, Ok(Answer { username, secret })) if username.is_empty() && secret.is_empty() => Ok(None),
+            (true, Ok(Answer { username, secret })) => {
+                Ok(Some(Login { user: username, password: secret, identity_token: None }))
+            }
+            (true, Err(_)) => Err(format!("{program}: its output is no JSON object with Username and Secret")),
             (false, _) => match String::from_utf8_lossy(&said) {
                 said if said.contains(UNKNOWN) => Ok(None),
                 said => Err(format!("{program}: {:.500}", said.trim())),
@@ -68,6 +69,8 @@ impl Keepers {
 async fn run(program: &str, registry: &str) -> std::io::Result<(bool, Vec<u8>)> {
     let mut command = Command::new(program);
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    // Helpers keep their state below HOME, which systemd does not set for a service without `User=`.
+    command.envs(std::env::home_dir().map(|home| ("HOME", home)));
     let mut child = command.spawn()?;
     let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
     if let Some(mut stdin) = stdin {

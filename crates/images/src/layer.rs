@@ -11,13 +11,9 @@ use std::sync::Arc;
 
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, Command};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::digest::Digest;
 use crate::store::{Draft, Store};
-
-/// Of the whole node, however many images are pulled: each may use a lot of memory.
-static PLACES: Semaphore = Semaphore::const_new(4);
 
 /// A layer that is being unpacked.
 pub struct Unpacking {
@@ -26,18 +22,16 @@ pub struct Unpacking {
     /// None when the program reads from a file.
     input: Option<ChildStdin>,
     draft: Draft,
-    _place: SemaphorePermit<'static>,
 }
 
 impl Unpacking {
-    /// Begins when there is a place. What the program unpacks comes by `write` or from a file.
-    pub async fn begin(program: &Path, draft: Draft, file: Option<File>) -> Result<Unpacking, String> {
-        let place = PLACES.acquire().await.map_err(|error| error.to_string())?;
+    /// What the program unpacks comes by `write` or from a file.
+    pub fn begin(program: &Path, draft: Draft, file: Option<File>) -> Result<Unpacking, String> {
         let mut command = Command::new(program);
         command.arg("unpack").arg(draft.path()).env_clear().current_dir("/").kill_on_drop(true);
         command.stdin(file.map_or_else(Stdio::piped, Stdio::from)).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.display()))?;
-        Ok(Unpacking { input: child.stdin.take(), program: child, draft, _place: place })
+        Ok(Unpacking { input: child.stdin.take(), program: child, draft })
     }
 
     /// An error says that the program has ended; `finish` says why.
@@ -69,26 +63,5 @@ impl Unpacking {
         let store = store.clone();
         let kept = tokio::task::spawn_blocking(move || store.keep_layer(&digest, &draft));
         kept.await.expect("keeping a layer does not panic").map_err(|error| format!("cannot keep it: {error}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_node_unpacks_a_few_layers_at_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = Store::open(folder.path()).unwrap();
-        let begin = || Unpacking::begin(Path::new("true"), store.draft().unwrap(), None);
-        let mut running = Vec::new();
-        while PLACES.available_permits() > 0 {
-            running.push(begin().await.unwrap());
-        }
-        let next = begin();
-        tokio::pin!(next);
-        assert!(futures::poll!(&mut next).is_pending());
-        running.pop();
-        next.await.unwrap();
     }
 }

@@ -17,24 +17,26 @@ mod document;
 mod index;
 mod keeper;
 mod layer;
+mod logins;
 pub mod name;
 mod obtain;
+mod parents;
+mod places;
 mod pull;
+mod pulls;
 mod registry;
 mod roots;
 mod store;
 pub mod tree;
 mod view;
 
-use std::collections::HashMap;
 use std::io;
-use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use futures::future::{BoxFuture, FutureExt, Shared};
+use futures::FutureExt;
 use parking_lot::Mutex;
 
 use attempts::Attempts;
@@ -43,11 +45,12 @@ use credentials::Keyring;
 use digest::Digest;
 pub use document::ImageConfig;
 use index::Meaning;
-use keeper::Keepers;
+use logins::Logins;
 use name::Name;
 pub use obtain::{Event, Refused, Wanted};
 pub use pull::Pulled;
 use pull::{Puller, disk};
+use pulls::Pulls;
 pub use registry::Mirror;
 use registry::Registries;
 use roots::Roots;
@@ -91,16 +94,13 @@ pub struct Listed {
     pub last_used: SystemTime,
 }
 
-type Pulling = Shared<BoxFuture<'static, Result<Pulled, String>>>;
-
 pub struct Images {
     folder: PathBuf,
     puller: Puller,
     roots: Roots,
     logins: Option<PathBuf>,
     attempts: Mutex<Attempts>,
-    /// What is being pulled, by name and by the logins that came with it.
-    pulls: Mutex<HashMap<(Name, Digest), Pulling>>,
+    pulls: Pulls,
     /// The disk fills with what is in use, and that was told.
     is_full: AtomicBool,
 }
@@ -113,12 +113,17 @@ impl Images {
         store.index().map_err(|error| error.to_string())?;
         let registries = Registries::new(settings.mirrors, &settings.authorities)?;
         Ok(Images {
-            puller: Puller { store: Arc::new(store), registries, program: settings.program },
+            puller: Puller {
+                store: Arc::new(store),
+                registries,
+                program: settings.program,
+                places: Default::default(),
+            },
             roots: Roots::load(&settings.roots)?,
             logins: settings.logins,
             folder: settings.folder,
             attempts: Mutex::default(),
-            pulls: Mutex::default(),
+            pulls: Pulls::default(),
             is_full: AtomicBool::new(false),
         })
     }
@@ -129,56 +134,19 @@ impl Images {
         root.is_some_and(|root| root.folder == Path::new("/"))
     }
 
-    /// Pulls an image, or waits for who pulls it already. It goes on when nobody waits any more.
+    /// Pulls an image, or joins the pull in progress. A pull that nobody waits for is cancelled after a few seconds.
     pub async fn pull(self: &Arc<Self>, name: &Name, pod: &Keyring) -> Result<Pulled, String> {
         let key = (name.clone(), pod.fingerprint());
-        let pulling = self.pulls.lock().entry(key.clone()).or_insert_with(|| self.begin(key, pod.clone())).clone();
-        pulling.await
-    }
-
-    fn begin(self: &Arc<Self>, key: (Name, Digest), pod: Keyring) -> Pulling {
-        let images = self.clone();
-        let task = tokio::spawn(async move {
-            let pull = async { images.puller.pull(&key.0, &pod, &images.own_logins(&key.0).await).await };
-            // Whatever becomes of it, the next one who asks begins anew.
-            let outcome = AssertUnwindSafe(pull).catch_unwind().await;
-            images.pulls.lock().remove(&key);
-            outcome.unwrap_or_else(|_| Err("the agent has a fault: its log says more".to_owned()))
-        });
-        async move { task.await.unwrap_or_else(|error| Err(error.to_string())) }.boxed().shared()
-    }
-
-    /// The node's own, as far as they can be for this image. Read each time, for people log in while the node runs.
-    async fn own_logins(&self, name: &Name) -> Keyring {
-        let Some(path) = &self.logins else { return Keyring::default() };
-        let tell = |problem: String| {
-            tracing::warn!(path = %path.display(), problem, "the node's logins for registries cannot be read");
+        let (images, name, pod) = (self.clone(), name.clone(), pod.clone());
+        let pull = async move {
+            let logins = Arc::new(Logins::load(pod, images.logins.as_deref()));
+            images.puller.pull(&name, logins).await
         };
-        let config = match std::fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Keyring::default(),
-            Err(error) => {
-                tell(error.to_string());
-                return Keyring::default();
-            }
-            Ok(config) => config,
-        };
-        let mut logins = Keyring::parse(&config).unwrap_or_else(|problem| {
-            tell(problem);
-            Keyring::default()
-        });
-        let keepers: Keepers = serde_json::from_slice(&config).unwrap_or_default();
-        for registry in self.puller.registries.hosts(name) {
-            match keepers.ask(&registry).await {
-                Ok(Some(login)) => logins.add(Keyring::from((registry, login))),
-                Ok(None) => {}
-                Err(problem) => tell(problem),
-            }
-        }
-        logins
+        self.pulls.join(key, pull.boxed()).await
     }
 
     /// An image that is there; `None`: it is not.
-    fn load(&self, meaning: &Meaning, repository: &str) -> io::Result<Option<Image>> {
+    async fn load(&self, meaning: &Meaning, repository: &str) -> io::Result<Option<Image>> {
         let store = &self.puller.store;
         let Some((configuration, record)) = store.take(&meaning.image)? else { return Ok(None) };
         let mut layers: Vec<PathBuf> = Vec::new();
@@ -188,12 +156,39 @@ impl Images {
                 layers.push(layer);
             }
         }
+        if let Some(top) = self.top_layer(&meaning.image, &layers).await? {
+            if layers.len() < document::LAYERS_MAX {
+                layers.insert(0, top);
+            } else {
+                tracing::warn!(
+                    repository,
+                    "the image has too many layers to restore the owners of unlisted directories"
+                );
+            }
+        }
         let id = match &meaning.manifest {
             Some(digest) => format!("{repository}@{digest}"),
             None => meaning.image.to_string(),
         };
         let config = configuration.config.unwrap_or_default();
         Ok(Some(Image { id, layers, config, record: Some(record) }))
+    }
+
+    /// The layer of [`parents`], if the image needs one. It is made at the image's first use.
+    async fn top_layer(&self, image: &Digest, layers: &[PathBuf]) -> io::Result<Option<PathBuf>> {
+        let store = self.puller.store.clone();
+        let top = store.top(image);
+        if !top.is_dir() {
+            // The task keeps the lock, because this future may be dropped.
+            let turn = store.turn(image).lock_owned().await;
+            let (image, layers) = (image.clone(), layers.to_vec());
+            let made = tokio::task::spawn_blocking(move || {
+                let _turn = turn;
+                store.make_top(&image, |directory| parents::write(&layers, directory))
+            });
+            made.await.map_err(io::Error::other)??;
+        }
+        Ok(std::fs::read_dir(&top)?.next().is_some().then_some(top))
     }
 
     /// By name; those without a name last.

@@ -65,14 +65,14 @@ impl Wanted<'_> {
 }
 
 impl Images {
-    /// The image that a container needs. May be dropped and called again at any time: a pull goes on meanwhile.
+    /// The image that a container needs. May be dropped and called again at any time: a pull goes on for a few seconds.
     pub async fn obtain(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<Image, Refused> {
         let text = wanted.name;
         let name = Name::parse(text).map_err(|problem| {
             let message = format!("Failed to apply default image tag {text:?}: {problem}");
             wanted.refuse("InvalidImageName", "InspectFailed", message)
         })?;
-        if let Some(image) = self.find(&name, &wanted).map_err(|error| {
+        if let Some(image) = self.find(&name, &wanted).await.map_err(|error| {
             let message = format!("Failed to inspect image {text:?}: {}", disk(error));
             wanted.refuse("ImageInspectError", "InspectFailed", message)
         })? {
@@ -88,7 +88,7 @@ impl Images {
     }
 
     /// What is here and may be used without asking a registry.
-    fn find(&self, name: &Name, wanted: &Wanted<'_>) -> std::io::Result<Option<Image>> {
+    async fn find(&self, name: &Name, wanted: &Wanted<'_>) -> std::io::Result<Option<Image>> {
         if let Some(root) = self.roots.find(name) {
             let (id, layers) = (name.to_string(), vec![root.folder.clone()]);
             return Ok(Some(Image { id, layers, config: root.config.clone(), record: None }));
@@ -99,7 +99,9 @@ impl Images {
         let index = self.puller.store.index()?;
         let repository = name.repository();
         match index.names.get(&name.to_string()) {
-            Some(known) if known.readers.include(&wanted.logins.find(&repository)) => self.load(known, &repository),
+            Some(known) if known.readers.include(&wanted.logins.find(&repository)) => {
+                self.load(known, &repository).await
+            }
             _ => Ok(None),
         }
     }
@@ -119,7 +121,7 @@ impl Images {
             }
         }
         let pulled = match self.pull(name, wanted.logins).await {
-            Ok(pulled) => self.load_pulled(name, &pulled.image).map(|image| (image, pulled)),
+            Ok(pulled) => self.load_pulled(name, &pulled.image).await.map(|image| (image, pulled)),
             Err(problem) => Err(problem),
         };
         match pulled {
@@ -142,15 +144,18 @@ impl Images {
     }
 
     /// By its id, for the name may mean something newer by now.
-    fn load_pulled(&self, name: &Name, image: &Digest) -> Result<Image, String> {
+    async fn load_pulled(&self, name: &Name, image: &Digest) -> Result<Image, String> {
         let index = self.puller.store.index().map_err(disk)?;
         let repository = name.repository();
         let is_of_it = |(known, meaning): &(&String, &Meaning)| {
             meaning.image == *image && known.strip_prefix(&repository).is_some_and(|rest| rest.starts_with([':', '@']))
         };
         let meaning = index.names.iter().find(is_of_it).map(|(_, meaning)| meaning);
-        let loaded = meaning.map(|meaning| self.load(meaning, &repository)).transpose().map_err(disk)?;
-        loaded.flatten().ok_or_else(|| "the image was removed as soon as it was there".to_owned())
+        let loaded = match meaning {
+            Some(meaning) => self.load(meaning, &repository).await.map_err(disk)?,
+            None => None,
+        };
+        loaded.ok_or_else(|| "the image was removed as soon as it was there".to_owned())
     }
 }
 

@@ -17,18 +17,17 @@ use std::time::Duration;
 use futures::stream::{self, TryStreamExt};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::credentials::Keyring;
 use crate::digest::{Digest, Hasher};
-use crate::document::{Configuration, Descriptor, Document, Manifest, Platform};
+use crate::document::{Configuration, Descriptor, Manifest, Platform, Search, Step};
 use crate::index::{Meaning, Readers, Stored};
 use crate::layer::Unpacking;
+use crate::logins::Logins;
 use crate::name::{Name, Version};
-use crate::registry::{Problem, Registries, Repository, Source};
+use crate::places::{Places, Share};
+use crate::registry::{Cause, Problem, Registries, Repository, Retry};
 use crate::store::Store;
 
 const LAYERS_AT_ONCE: usize = 4;
-/// So often a connection may break without a new byte.
-const BREAKS_MAX: u32 = 5;
 /// So long we wait for another pull that fetches the same layer. Its registry may be slow on purpose.
 const TURN_WITHIN: Duration = Duration::from_secs(300);
 /// How often the layers are completed that somebody removes while we fetch others.
@@ -36,12 +35,15 @@ const ROUNDS_MAX: u32 = 3;
 /// A layer may take so long, and a second more for each so many bytes of it. One that comes slower keeps others waiting.
 const SLOW_START: Duration = Duration::from_secs(120);
 const BYTES_A_SECOND: u64 = 1000;
+/// So much waiting for retries and first bytes does not count as slowness.
+const WAITING_MAX: Duration = Duration::from_secs(1200);
 
 pub struct Puller {
     pub store: Arc<Store>,
     pub registries: Registries,
     /// `raftsman-runtime`
     pub program: PathBuf,
+    pub places: Places,
 }
 
 /// What a pull has brought.
@@ -54,42 +56,47 @@ pub struct Pulled {
 }
 
 impl Puller {
-    /// Asks one source after the other. `pod` are the logins that the Pod brought along, `node` those of everybody here.
-    pub async fn pull(&self, name: &Name, pod: &Keyring, node: &Keyring) -> Result<Pulled, String> {
+    /// Asks one source after the other.
+    pub async fn pull(&self, name: &Name, logins: Arc<Logins>) -> Result<Pulled, String> {
         let begun = Instant::now();
         let mut problems: Vec<String> = Vec::new();
-        for source in self.registries.sources(name, pod, node) {
+        for source in self.registries.sources(name, &logins).await {
             match self.pull_from(&source, name).await {
                 Ok((image, bytes)) => return Ok(Pulled { image, bytes, took: begun.elapsed() }),
                 Err(problem) if problems.contains(&problem) => {}
                 Err(problem) => problems.push(problem),
             }
         }
-        Err(if problems.len() == 1 { problems.remove(0) } else { format!("[{}]", problems.join(", ")) })
+        let problem = if problems.len() == 1 { problems.remove(0) } else { format!("[{}]", problems.join(", ")) };
+        match logins.problems().first() {
+            Some(unread) => Err(format!("{problem}; some of the node's credentials could not be read: {unread}")),
+            None => Err(problem),
+        }
     }
 
-    async fn pull_from(&self, source: &Source, name: &Name) -> Result<(Digest, u64), String> {
-        let repository = &source.repository;
+    async fn pull_from(&self, repository: &Repository, name: &Name) -> Result<(Digest, u64), String> {
         let is_known = self.store.index().map_err(disk)?.names.contains_key(&name.to_string());
         if is_known
             && let Some(digest) = repository.digest(&name.version).await.map_err(told)?
-            && let Some(unchanged) = self.unchanged(source, name, &digest).map_err(disk)?
+            && let Some(unchanged) = self.unchanged(repository, name, &digest).map_err(disk)?
         {
             return Ok(unchanged);
         }
         let (bytes, digest) = repository.document(&name.version).await.map_err(told)?;
         let own = Platform::own();
-        let manifest = manifest(repository, &own, &bytes).await?;
+        let manifest = manifest(repository, &own, bytes).await?;
         let bytes = repository.configuration(&manifest.config.digest).await.map_err(told)?;
         let configuration = Configuration::parse(&bytes)?;
         configuration.check(&own, manifest.layers.len())?;
         let image = manifest.config.digest.clone();
         let size = manifest.layers.iter().map(|layer| layer.size).fold(0, u64::saturating_add);
+        let share = self.places.share();
         for _ in 0..ROUNDS_MAX {
             let layers = configuration.layers().iter().zip(&manifest.layers);
-            let fetch = |(layer, sent): (&Digest, &Descriptor)| self.fetch(repository, layer.clone(), sent.clone());
+            let fetch =
+                |(layer, sent): (&Digest, &Descriptor)| self.fetch(repository, &share, layer.clone(), sent.clone());
             stream::iter(layers.map(Ok)).try_for_each_concurrent(LAYERS_AT_ONCE, fetch).await?;
-            let readers = Readers::with(source.own.as_ref());
+            let readers = Readers::with(repository.pod_login().as_ref());
             let meaning = Meaning { image: image.clone(), manifest: Some(digest.clone()), readers };
             let stored = Stored { layers: configuration.layers().to_vec(), bytes: size };
             if add(&self.store, name, bytes.clone(), meaning, stored).await? {
@@ -100,23 +107,30 @@ impl Puller {
     }
 
     /// The image that is here already under this name, for this reader too.
-    fn unchanged(&self, source: &Source, name: &Name, digest: &Digest) -> io::Result<Option<(Digest, u64)>> {
+    fn unchanged(&self, repository: &Repository, name: &Name, digest: &Digest) -> io::Result<Option<(Digest, u64)>> {
         let index = self.store.index()?;
         let known = index.names.get(&name.to_string()).filter(|known| known.manifest.as_ref() == Some(digest));
-        let known = known.filter(|known| known.readers.include(source.own.as_slice()));
+        let known = known.filter(|known| known.readers.include(repository.pod_login().as_slice()));
         let Some(known) = known else { return Ok(None) };
         let stored = index.images.get(&known.image).filter(|_| self.store.has_image(&known.image));
         Ok(stored.map(|stored| (known.image.clone(), stored.bytes)))
     }
 
-    async fn fetch(&self, repository: &Repository, layer: Digest, sent: Descriptor) -> Result<(), String> {
+    async fn fetch(
+        &self,
+        repository: &Repository,
+        share: &Share<'_>,
+        layer: Digest,
+        sent: Descriptor,
+    ) -> Result<(), String> {
         let turn = self.store.turn(&layer);
         let _turn = timeout(TURN_WITHIN, turn.lock()).await;
         if self.store.has_layer(&layer) {
             return Ok(());
         }
+        let _place = share.take().await;
         let draft = self.store.draft().map_err(disk)?;
-        let mut unpacking = Unpacking::begin(&self.program, draft, None).await?;
+        let mut unpacking = Unpacking::begin(&self.program, draft, None)?;
         let unpacked = match download(repository, &sent, &mut unpacking).await {
             Ok(()) => unpacking.keep(&self.store, &layer).await,
             Err(Broken::Registry(problem)) => Err(problem),
@@ -129,16 +143,13 @@ impl Puller {
 }
 
 /// What a registry has for this platform.
-async fn manifest(repository: &Repository, own: &Platform, bytes: &[u8]) -> Result<Manifest, String> {
-    let list = match Document::parse(bytes)? {
-        Document::Manifest(manifest) => return Ok(manifest),
-        Document::Index(list) => list,
-    };
-    let chosen = Version::Digest(own.choose(&list)?.digest.clone());
-    let (bytes, _) = repository.document(&chosen).await.map_err(told)?;
-    match Document::parse(&bytes)? {
-        Document::Manifest(manifest) => Ok(manifest),
-        Document::Index(_) => Err("the index names another index, not an image".to_owned()),
+async fn manifest(repository: &Repository, own: &Platform, mut document: Vec<u8>) -> Result<Manifest, String> {
+    let mut search = Search::new(own);
+    loop {
+        match search.step(&document)? {
+            Step::Found(manifest) => return Ok(manifest),
+            Step::Read(digest) => (document, _) = repository.document(&Version::Digest(digest)).await.map_err(told)?,
+        }
     }
 }
 
@@ -163,27 +174,29 @@ enum Broken {
 }
 
 async fn download(repository: &Repository, sent: &Descriptor, unpacking: &mut Unpacking) -> Result<(), Broken> {
-    let (begun, mut hasher, mut have, mut breaks) = (Instant::now(), Hasher::new(), 0, 0);
+    let (begun, mut hasher, mut have, mut retry) = (Instant::now(), Hasher::new(), 0, Retry::layer());
+    let (mut waiting_since, mut waited) = (Some(begun), Duration::ZERO);
     while have < sent.size {
-        let problem = match repository.blob(&sent.digest, have).await {
+        let problem = match repository.blob(&sent.digest, have, retry.timeout()).await {
             Err(problem) => problem,
             Ok(mut blob) => loop {
                 match blob.next().await {
                     Ok(Some(bytes)) => {
+                        waited += waiting_since.take().map_or(Duration::ZERO, |since| since.elapsed());
                         have += bytes.len() as u64;
                         if have > sent.size {
                             let problem = format!("it is longer than the {} bytes of its manifest", sent.size);
                             return Err(Broken::Registry(problem));
                         }
-                        if is_too_slow(begun.elapsed(), have) {
+                        if is_too_slow(begun.elapsed().saturating_sub(waited.min(WAITING_MAX)), have) {
                             let problem = format!("it comes too slowly: {have} of {} bytes so far", sent.size);
                             return Err(Broken::Registry(problem));
                         }
                         hasher.update(&bytes);
                         unpacking.write(&bytes).await.map_err(|_| Broken::Program)?;
-                        breaks = 0;
+                        retry = Retry::layer();
                     }
-                    Ok(None) => break Problem { message: "it was cut short".to_owned(), may_pass: true },
+                    Ok(None) => break Problem { message: "it was cut short".to_owned(), cause: Cause::Transient },
                     Err(problem) => break problem,
                 }
             },
@@ -191,12 +204,10 @@ async fn download(repository: &Repository, sent: &Descriptor, unpacking: &mut Un
         if have == sent.size {
             break;
         }
-        breaks += 1;
-        if !problem.may_pass || breaks > BREAKS_MAX {
-            return Err(Broken::Registry(problem.message));
-        }
-        tracing::info!(%repository, layer = %sent.digest, have, problem = problem.message, "a download broke; it goes on");
-        sleep(Duration::from_millis(500) * 2_u32.pow(breaks - 1)).await;
+        let delay = retry.after(&problem).map_err(|problem| Broken::Registry(problem.message))?;
+        tracing::info!(%repository, layer = %sent.digest, have, problem = problem.message, ?delay, "a download failed; retrying");
+        waiting_since.get_or_insert_with(Instant::now);
+        sleep(delay).await;
     }
     match hasher.finish() {
         digest if digest == sent.digest => Ok(()),

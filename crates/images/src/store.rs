@@ -5,6 +5,7 @@
 //!  images/DIGITS       an image's configuration as its registry has it. Its time says when the image was last asked for,
 //!                      and hard links to it that containers use the image
 //!  layers/DIGITS/      a layer's files, in the form that overlayfs reads
+//!  tops/DIGITS/        an image's own top layer (`parents`); empty if it needs none
 //!  new/RANDOM/         what is being written; its process holds the folder's lock
 //!  lock                held while the index changes
 //! ```
@@ -76,7 +77,7 @@ impl Drop for Remains {
 impl Store {
     /// Makes the folders, and clears away what processes have left that did not end their work.
     pub fn open(root: &Path) -> io::Result<Store> {
-        for folder in ["", "images", "layers", "new"] {
+        for folder in ["", "images", "layers", "tops", "new"] {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(root.join(folder))?;
         }
         for entry in fs::read_dir(root.join("new"))? {
@@ -159,6 +160,7 @@ impl Store {
             if !self.bury(image, &grave.path().join("image"))? {
                 return Ok(None);
             }
+            tree::remove(&self.top(image))?;
             let layers = index.images.get(image).map(|image| image.layers.clone());
             index.remove(image);
             Ok(Some(layers.unwrap_or_default()))
@@ -220,14 +222,32 @@ impl Store {
 
     /// A layer is complete: after this it survives a power failure. Blocks.
     pub fn keep_layer(&self, layer: &Digest, draft: &Draft) -> io::Result<()> {
+        self.keep(draft, &self.layer(layer))
+    }
+
+    /// Makes an image's top layer, unless it exists. `write` fills a directory and returns whether it wrote anything. Blocks.
+    pub fn make_top(&self, image: &Digest, write: impl FnOnce(&Path) -> io::Result<bool>) -> io::Result<()> {
+        let top = self.top(image);
+        if top.is_dir() {
+            return Ok(());
+        }
+        let draft = self.draft()?;
+        if write(draft.path())? { self.keep(&draft, &top) } else { fs::create_dir_all(top) }
+    }
+
+    fn keep(&self, draft: &Draft, target: &Path) -> io::Result<()> {
         // Once for all its files.
         nix::unistd::syncfs(File::open(draft.path())?)?;
-        match fs::rename(draft.path(), self.layer(layer)) {
+        match fs::rename(draft.path(), target) {
             // Another process was faster.
-            Err(_) if self.has_layer(layer) => Ok(()),
+            Err(_) if target.is_dir() => Ok(()),
             Err(error) => Err(error),
-            Ok(()) => File::open(self.root.join("layers"))?.sync_all(),
+            Ok(()) => File::open(target.parent().unwrap_or(&self.root))?.sync_all(),
         }
+    }
+
+    pub fn top(&self, image: &Digest) -> PathBuf {
+        self.root.join("tops").join(image.digits())
     }
 
     pub fn has_layer(&self, layer: &Digest) -> bool {

@@ -74,7 +74,7 @@ fn is_whiteout(about: &Metadata) -> bool {
 }
 
 /// The layer removes what others have in this folder. The second name is that of layers which a normal user has unpacked.
-fn is_opaque(folder: &Path) -> bool {
+pub(crate) fn is_opaque(folder: &Path) -> bool {
     let is_marked = |name: &str| xattr::get(folder, name).is_ok_and(|value| value.as_deref() == Some(b"y"));
     is_marked("trusted.overlay.opaque") || is_marked("user.overlay.opaque")
 }

@@ -10,6 +10,9 @@
 //! Layers come from strangers. So the folder becomes the root of this process before it reads a byte: whatever a name or a
 //! symlink says, it leads into the folder. What it may use of memory and disk has a bound.
 
+mod reader;
+
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufReader, Cursor, ErrorKind, Read, Write};
@@ -27,10 +30,11 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{chroot, geteuid};
 
 use crate::user;
+use reader::{Entry, Reader};
 use sha2::{Digest, Sha256};
-use tar::{Archive, Entry, EntryType};
+use tar::EntryType;
 
-/// Names and attributes of one file are read whole, and a compressed layer may ask for a window of 128 MiB.
+/// A compressed layer may ask for a window of 128 MiB.
 const MEMORY_MAX: u64 = 256 << 20;
 /// As long as the kernel takes a path.
 const PATH_BYTES_MAX: usize = 4095;
@@ -41,6 +45,7 @@ const LOOK_EVERY_BYTES: u64 = 1 << 20;
 const LOOK_EVERY_FILES: u64 = 1000;
 
 const WHITEOUT: &[u8] = b".wh.";
+const UNREADABLE: &str = "the layer cannot be read";
 
 /// Unpacks a layer, and returns the digest of its tar: `sha256:` and 64 digits.
 pub fn unpack(folder: &Path, input: impl Read) -> Result<String, String> {
@@ -48,12 +53,13 @@ pub fn unpack(folder: &Path, input: impl Read) -> Result<String, String> {
     // Only root may change its root. In its namespace all files are the user's own.
     user::become_root()?;
     confine(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    let unreadable = |error: io::Error| format!("the layer cannot be read: {error}");
+    let unreadable = |error: io::Error| format!("{UNREADABLE}: {error}");
     let tar = Hashed { input: decompressed(input).map_err(unreadable)?, hash: Sha256::new() };
-    let mut archive = Archive::new(tar);
+    let mut archive = Reader::new(tar);
     let mut layer = Layer { has_owners, ..Layer::default() };
-    for entry in archive.entries().map_err(unreadable)? {
-        layer.add(&mut entry.map_err(unreadable)?)?;
+    while let Some(entry) = archive.next_entry().map_err(unreadable)? {
+        let path = inside(&entry.path)?;
+        layer.write(&path, &entry, &mut archive).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     layer.set_times().map_err(|error| format!("cannot set the times of folders: {error}"))?;
     // The digest is that of the whole tar, with what fills it up at its end.
@@ -104,23 +110,18 @@ struct Layer {
     has_owners: bool,
     /// The folder that the last file went into. Most files follow one of the same folder.
     parent: PathBuf,
-    /// Folders get their times at the end, for each file that is made in them changes these.
+    /// Folders get their times at the end, for each file that is made in them changes these. They are whole seconds: by
+    /// that the `images` crate tells the directories that a layer lists from those that it only implies.
     times: Vec<(PathBuf, TimeSpec)>,
+    /// Devices that were left out. So are the hard links to them.
+    devices: HashSet<PathBuf>,
     /// Since the disk was looked at.
     bytes: u64,
     files: u64,
 }
 
 impl Layer {
-    fn add(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), String> {
-        if entry.header().entry_type() == EntryType::XGlobalHeader {
-            return Ok(());
-        }
-        let path = inside(&entry.path_bytes())?;
-        self.write(&path, entry).map_err(|error| format!("{}: {error}", path.display()))
-    }
-
-    fn write(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+    fn write(&mut self, path: &Path, entry: &Entry, content: &mut impl Read) -> io::Result<()> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return self.describe(path, entry);
         };
@@ -132,31 +133,45 @@ impl Layer {
         if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT) {
             return hide(parent, hidden);
         }
-        let kind = entry.header().entry_type();
-        if kind == EntryType::Directory {
+        self.devices.remove(path);
+        if entry.kind == EntryType::Directory {
             make_folder(path)?;
             return self.describe(path, entry);
         }
         remove(path)?;
-        let link = entry.link_name_bytes().unwrap_or_default();
-        match kind {
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.write_file(path, entry)?,
-            EntryType::Symlink => symlink(OsStr::from_bytes(&link), path)?,
+        match entry.kind {
+            EntryType::Regular => self.write_file(path, content)?,
+            EntryType::Symlink => symlink(OsStr::from_bytes(&entry.link), path)?,
             // It is the same file, so it has been described.
-            EntryType::Link => return fs::hard_link(inside(&link).map_err(io::Error::other)?, path),
+            EntryType::Link => return self.link(path, &inside(&entry.link).map_err(io::Error::other)?),
             EntryType::Fifo => mknod(path, SFlag::S_IFIFO, Mode::empty(), 0)?,
             // A container has its own devices in /dev, and must not open the node's by an image.
-            EntryType::Char | EntryType::Block => return Ok(()),
+            EntryType::Char | EntryType::Block => {
+                self.devices.insert(path.to_owned());
+                return Ok(());
+            }
             other => return Err(io::Error::other(format!("a layer has no entries of the kind {other:?}"))),
         }
         self.describe(path, entry)
     }
 
-    fn write_file(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+    fn link(&mut self, path: &Path, target: &Path) -> io::Result<()> {
+        if self.devices.contains(target) {
+            self.devices.insert(path.to_owned());
+            return Ok(());
+        }
+        let explain =
+            |error| io::Error::other(format!("{error}: a hard link needs {} earlier in its layer", target.display()));
+        fs::hard_link(target, path)
+            .map_err(|error| if error.kind() == ErrorKind::NotFound { explain(error) } else { error })
+    }
+
+    fn write_file(&mut self, path: &Path, content: &mut impl Read) -> io::Result<()> {
         let mut file = File::create_new(path)?;
         let mut buffer = vec![0; 128 << 10];
         loop {
-            let count = entry.read(&mut buffer)?;
+            let count =
+                content.read(&mut buffer).map_err(|error| io::Error::other(format!("{UNREADABLE}: {error}")))?;
             if count == 0 {
                 return Ok(());
             }
@@ -166,37 +181,35 @@ impl Layer {
     }
 
     /// Owner, mode, attributes and time, in this order: a change of the owner takes rights away.
-    fn describe(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let header = entry.header();
-        let kind = header.entry_type();
+    fn describe(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
         if self.has_owners {
-            let number = |id: u64| u32::try_from(id).map_err(|_| io::Error::other(format!("no user or group is {id}")));
-            lchown(path, Some(number(header.uid()?)?), Some(number(header.gid()?)?))?;
+            let number = |id: i64| u32::try_from(id).map_err(|_| io::Error::other(format!("no user or group is {id}")));
+            lchown(path, Some(number(entry.uid)?), Some(number(entry.gid)?))?;
         }
-        if kind != EntryType::Symlink {
+        if entry.kind != EntryType::Symlink {
             // A normal user could not remove what lies in a folder that he may not write.
-            let more = if kind == EntryType::Directory && !self.has_owners { 0o700 } else { 0 };
-            fs::set_permissions(path, fs::Permissions::from_mode(header.mode()? & 0o7777 | more))?;
+            let more = if entry.kind == EntryType::Directory && !self.has_owners { 0o700 } else { 0 };
+            fs::set_permissions(path, fs::Permissions::from_mode(entry.mode | more))?;
         }
-        let time = TimeSpec::new(i64::try_from(header.mtime()?).unwrap_or(i64::MAX), 0);
+        let time = TimeSpec::new(entry.mtime, 0);
         self.set_attributes(path, entry)?;
-        if kind == EntryType::Directory {
+        if entry.kind == EntryType::Directory {
             self.times.push((path.to_owned(), time));
             return Ok(());
         }
         Ok(utimensat(AT_FDCWD, path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
     }
 
-    fn set_attributes(&self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let Some(extensions) = entry.pax_extensions()? else { return Ok(()) };
-        for extension in extensions {
-            let extension = extension?;
-            let Some(name) = extension.key_bytes().strip_prefix(b"SCHILY.xattr.") else { continue };
+    fn set_attributes(&self, path: &Path, entry: &Entry) -> io::Result<()> {
+        // Linux allows `user.` attributes on nothing else.
+        let takes_user = matches!(entry.kind, EntryType::Regular | EntryType::Directory);
+        for (name, value) in &entry.xattrs {
             // By these overlayfs would look for files elsewhere. Only we write them.
-            if name.starts_with(b"trusted.overlay.") || name.starts_with(b"user.overlay.") {
+            let is_overlays = name.starts_with(b"trusted.overlay.") || name.starts_with(b"user.overlay.");
+            if is_overlays || (name.starts_with(b"user.") && !takes_user) {
                 continue;
             }
-            match xattr::set(path, OsStr::from_bytes(name), extension.value_bytes()) {
+            match xattr::set(path, OsStr::from_bytes(name), value) {
                 Err(error) if error.raw_os_error() == Some(Errno::ENOTSUP as i32) || !self.has_owners => {}
                 set => set?,
             }
@@ -208,7 +221,7 @@ impl Layer {
         for (path, time) in &self.times {
             // A later entry may have put something else there.
             match utimensat(AT_FDCWD, path, time, time, UtimensatFlags::NoFollowSymlink) {
-                Err(Errno::ENOENT) => {}
+                Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => {}
                 set => set?,
             }
         }
@@ -245,7 +258,11 @@ fn inside(name: &[u8]) -> Result<PathBuf, String> {
     for component in name.components() {
         match component {
             Component::Normal(part) => path.push(part),
-            Component::ParentDir => return Err(format!("{}: this name leads out of the layer", name.display())),
+            Component::ParentDir => {
+                path.pop()
+                    .then_some(())
+                    .ok_or_else(|| format!("{}: this name leads out of the layer", name.display()))?;
+            }
             _ => {}
         }
     }

@@ -143,8 +143,8 @@ fn compressed_or_not_the_digest_is_the_same() {
         let output = unpack(folder.path(), sent);
         assert_eq!(String::from_utf8(output.stdout).unwrap(), digest);
         assert_eq!(fs::read_to_string(folder.path().join("file")).unwrap(), "hello");
-        let short = refused(&sent[..sent.len().min(700) - 5]);
-        assert!(short.contains("the layer cannot be read") || short.contains("file"), "{short}");
+        let short = refused(&sent[..sent.len().min(520) - 5]);
+        assert!(short.contains("the layer cannot be read"), "{short}");
     }
 }
 

@@ -18,20 +18,21 @@ use tests::registry::{PASSWORD, Registry, USER, Wire, docker_config, written};
 use tests::tokens::{Tokens, certificate};
 
 /// A node's data directory, without an agent.
-struct Node(TempDir);
+pub struct Node(pub TempDir);
 
 impl Node {
-    fn new() -> Node {
+    pub(crate) fn new() -> Node {
         Node(tempfile::tempdir().unwrap())
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(binary("raftsman"));
         command.arg("image").args(args).arg("--data-dir").arg(self.0.path()).env("HOME", "/nonexistent");
+        command.env_remove("DOCKER_CONFIG");
         command
     }
 
-    fn image(&self, args: &[&str]) -> Ran {
+    pub fn image(&self, args: &[&str]) -> Ran {
         Ran::run(&mut self.command(args))
     }
 
@@ -40,13 +41,13 @@ impl Node {
         listed["images"].as_array().unwrap().clone()
     }
 
-    fn entries(&self, folder: &str) -> Vec<PathBuf> {
+    pub fn entries(&self, folder: &str) -> Vec<PathBuf> {
         let folder = self.0.path().join("agent/images").join(folder);
         fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
     }
 
     /// The content of a file in any layer.
-    fn read(&self, path: &str) -> Option<String> {
+    pub fn read(&self, path: &str) -> Option<String> {
         self.entries("layers").iter().find_map(|layer| fs::read_to_string(layer.join(path)).ok())
     }
 
@@ -343,19 +344,19 @@ fn archives_of_both_kinds_are_taken_in() {
 }
 
 /// A cluster whose Pods run in images, and not on this machine's own root as in the other suites.
-fn cluster() -> Cluster {
+pub fn cluster() -> Cluster {
     Cluster::start(&["--image-root", "unused=/"])
 }
 
 /// The template of a Pod with one container; `more` goes into its spec.
-fn template(image: &str, script: &str, more: Value) -> Value {
+pub fn template(image: &str, script: &str, more: Value) -> Value {
     let container = json!({"name": "main", "image": image, "command": ["/bin/sh", "-c", script]});
     let mut spec = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "containers": [container]});
     spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     json!({"spec": spec})
 }
 
-fn create_pod(client: &Client, name: &str, mut template: Value) {
+pub fn create_pod(client: &Client, name: &str, mut template: Value) {
     template["apiVersion"] = json!("v1");
     template["kind"] = json!("Pod");
     template["metadata"] = json!({"name": name});
@@ -363,7 +364,7 @@ fn create_pod(client: &Client, name: &str, mut template: Value) {
 }
 
 /// Why the Pod's container waits.
-fn wait_for_reason(client: &Client, pod: &str, reasons: &[&str]) -> String {
+pub fn wait_for_reason(client: &Client, pod: &str, reasons: &[&str]) -> String {
     eventually(seconds(30), || {
         let pod = client.get("pod", pod);
         let waiting = &pod["status"]["containerStatuses"][0]["state"]["waiting"];

@@ -4,28 +4,53 @@ use std::error::Error;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
+use reqwest::header::{LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Response, Url};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
+use serde::Deserialize;
+use tokio::time::timeout;
 
+use super::retry::retry_after;
 use super::trust::tls;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// Of silence in the middle of an answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// Of silence in the middle of a response.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// Why a registry did not give what it was asked for.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     pub message: String,
-    /// The same question may have another answer in a moment.
-    pub may_pass: bool,
+    pub cause: Cause,
+}
+
+/// Decides about a retry.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Cause {
+    Lasting,
+    /// No connection could be made.
+    Unreachable,
+    Timeout,
+    /// Status 429, or another error with a `Retry-After`.
+    Throttled(Option<Duration>),
+    /// A server error or a broken connection.
+    Transient,
 }
 
 impl Problem {
     pub fn lasting(message: impl Into<String>) -> Problem {
-        Problem { message: message.into(), may_pass: false }
+        Problem { message: message.into(), cause: Cause::Lasting }
+    }
+
+    fn timeout(url: &Url, after: Duration) -> Problem {
+        Problem {
+            message: format!("{}: no response for {} s", without_query(url), after.as_secs()),
+            cause: Cause::Timeout,
+        }
     }
 }
 
@@ -41,7 +66,12 @@ impl From<reqwest::Error> for Problem {
         if message.contains("invalid peer certificate") {
             message += "; where a registry has an authority of its own, --registry-ca names it";
         }
-        Problem { message, may_pass: !error.is_builder() && !error.is_redirect() }
+        let cause = match error {
+            error if error.is_builder() => Cause::Lasting,
+            error if error.is_connect() => Cause::Unreachable,
+            _ => Cause::Transient,
+        };
+        Problem { message, cause }
     }
 }
 
@@ -66,39 +96,64 @@ impl Http {
         let build = |builder: ClientBuilder| {
             let builder = builder.tls_backend_preconfigured(tls.clone());
             let builder = builder.user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")));
-            builder
-                .connect_timeout(CONNECT_WITHIN)
-                .read_timeout(ANSWER_WITHIN)
-                .build()
-                .map_err(|error| error.to_string())
+            builder.connect_timeout(CONNECT_WITHIN).redirect(Policy::none()).build().map_err(|error| error.to_string())
         };
-        // A registry elsewhere must not send us to a service of this machine that trusts everybody here.
-        let stay_far = Policy::custom(|attempt| match attempt.previous().len() > 5 || is_near(attempt.url()) {
-            true => attempt.error("it leads to this machine, or round in circles"),
-            false => attempt.follow(),
-        });
-        Ok(Http {
-            far: build(Client::builder().https_only(true).redirect(stay_far))?,
-            near: build(Client::builder().no_proxy())?,
-        })
-    }
-
-    /// The client for an address.
-    pub fn of(&self, url: &Url) -> &Client {
-        if is_near(url) { &self.near } else { &self.far }
+        Ok(Http { far: build(Client::builder().https_only(true))?, near: build(Client::builder().no_proxy())? })
     }
 
     /// The address with http in place of https, if a server on this machine speaks only that.
     pub async fn settle(&self, mut url: Url) -> Url {
         if url.scheme() == "https"
             && is_near(&url)
-            && let Err(error) = self.near.get(url.clone()).send().await
+            && let Err(error) = self.near.get(url.clone()).timeout(STALL_TIMEOUT).send().await
             && speaks_no_tls(&error)
         {
             // It fails for addresses without a host only.
             let _ = url.set_scheme("http");
         }
         url
+    }
+}
+
+/// How the requests for one registry are sent.
+pub struct Route<'a> {
+    pub http: &'a Http,
+    pub registry: &'a Url,
+    /// For the headers of each response.
+    pub timeout: Duration,
+}
+
+impl Route<'_> {
+    pub const REDIRECTS_MAX: usize = 10;
+
+    /// Follows redirects. `request` builds each request anew, so that it carries only the credentials for its own host.
+    pub async fn send(
+        &self,
+        mut url: Url,
+        request: impl Fn(&Client, Url) -> RequestBuilder,
+    ) -> Result<Response, Problem> {
+        for _ in 0..=Self::REDIRECTS_MAX {
+            let sent = timeout(self.timeout, request(self.client(&url)?, url.clone()).send()).await;
+            let response = sent.map_err(|_| Problem::timeout(&url, self.timeout))??;
+            let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
+            match location.and_then(|location| url.join(location.to_str().ok()?).ok()) {
+                Some(next) => url = next,
+                None => return Ok(response),
+            }
+        }
+        Err(Problem::lasting(format!("{}: more than {} redirects", without_query(&url), Self::REDIRECTS_MAX)))
+    }
+
+    /// Only a registry on this machine may lead to another service on it, which may trust all local clients, or to plain HTTP.
+    fn client(&self, url: &Url) -> Result<&Client, Problem> {
+        if !is_near(url) && url.scheme() == "https" {
+            return Ok(&self.http.far);
+        }
+        if is_near(self.registry) {
+            return Ok(&self.http.near);
+        }
+        let why = if is_near(url) { "is an address of this machine" } else { "is not encrypted" };
+        Err(Problem::lasting(format!("{} leads to {}, which {why}", super::host(self.registry), without_query(url))))
     }
 }
 
@@ -123,7 +178,7 @@ pub fn is_near(url: &Url) -> bool {
 /// A whole answer, if it is not longer than `most` bytes.
 pub async fn read(mut answer: Response, most: usize) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = answer.chunk().await? {
+    while let Some(chunk) = chunk(&mut answer, STALL_TIMEOUT).await? {
         if bytes.len() + chunk.len() > most {
             return Err(Problem::lasting(format!(
                 "{}: the answer is longer than {most} bytes",
@@ -133,4 +188,62 @@ pub async fn read(mut answer: Response, most: usize) -> Result<Vec<u8>, Problem>
         bytes.extend_from_slice(&chunk);
     }
     Ok(bytes)
+}
+
+/// The next part of a body; `None` at its end.
+pub async fn chunk(response: &mut Response, within: Duration) -> Result<Option<Bytes>, Problem> {
+    let chunk = timeout(within, response.chunk()).await;
+    Ok(chunk.map_err(|_| Problem::timeout(response.url(), within))??)
+}
+
+/// The error that an unsuccessful response stands for. `subject` is what was requested.
+pub async fn rejection(response: Response, subject: &str) -> Problem {
+    #[derive(Deserialize)]
+    struct Errors {
+        errors: Vec<Described>,
+    }
+    #[derive(Deserialize)]
+    struct Described {
+        #[serde(default)]
+        code: String,
+        #[serde(default)]
+        message: String,
+    }
+    let status = response.status();
+    let delay =
+        response.headers().get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
+    let cause = match status.as_u16() {
+        429 => Cause::Throttled(delay),
+        408 | 500.. => delay.map_or(Cause::Transient, |delay| Cause::Throttled(Some(delay))),
+        _ => Cause::Lasting,
+    };
+    let said = read(response, ERROR_BYTES_MAX).await.ok();
+    let said = said.and_then(|bytes| serde_json::from_slice::<Errors>(&bytes).ok());
+    let said = said.and_then(|said| said.errors.into_iter().next());
+    let said = said.map(|said| format!(" ({}: {:.500})", said.code.to_lowercase(), said.message)).unwrap_or_default();
+    let message = match status {
+        StatusCode::NOT_FOUND => format!("not found{said}"),
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+            format!("pull access denied, repository does not exist or may require authorization{said}")
+        }
+        status => format!("unexpected status {status}{said}"),
+    };
+    Problem { message: format!("{subject}: {message}"), cause }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remote_registry_leads_neither_to_this_machine_nor_to_plain_http() {
+        let http = Http::new(&[]).unwrap();
+        let may = |registry: &str, url: &str| {
+            let route = Route { http: &http, registry: &registry.parse().unwrap(), timeout: Duration::ZERO };
+            route.client(&url.parse().unwrap()).is_ok()
+        };
+        let urls = ["https://b.example", "http://b.example", "https://127.0.0.1:1", "http://localhost"];
+        assert_eq!(urls.map(|url| may("https://a.example", url)), [true, false, false, false]);
+        assert_eq!(urls.map(|url| may("http://localhost:5000", url)), [true; 4]);
+    }
 }

@@ -3,19 +3,23 @@
 //! This speaks the OCI distribution protocol on a plain HTTP client. The crates for that protocol read manifests, tokens and
 //! errors whole, however long a hostile registry makes them, and keep one login for each registry, where each Pod has its own.
 
+mod auth;
 mod http;
 mod repository;
+mod retry;
 mod trust;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use reqwest::Url;
 
-use crate::credentials::{Keyring, Login};
+use crate::logins::Logins;
 use crate::name::Name;
-pub use http::Problem;
+pub use http::{Cause, Problem};
 use http::{Http, is_near};
 pub use repository::Repository;
+pub use retry::Retry;
 
 /// Docker Hub's registry answers under another name than its images have.
 const DOCKER_HUB: &str = "https://registry-1.docker.io";
@@ -51,13 +55,6 @@ pub struct Registries {
     mirrors: Vec<Mirror>,
 }
 
-/// A place to ask for an image.
-pub struct Source {
-    pub repository: Repository,
-    /// The login that a Pod brought along; `None`: everybody on this node could ask like this.
-    pub own: Option<Login>,
-}
-
 impl Registries {
     /// `authorities` are PEM files with certificates that are trusted beside the system's.
     pub fn new(mirrors: Vec<Mirror>, authorities: &[PathBuf]) -> Result<Registries, String> {
@@ -66,14 +63,14 @@ impl Registries {
 
     /// Where the image may be, in the order in which to ask. A login is only for the host that it names: a mirror never gets
     /// those of the registry.
-    pub fn sources(&self, name: &Name, pod: &Keyring, node: &Keyring) -> Vec<Source> {
+    pub async fn sources(&self, name: &Name, logins: &Arc<Logins>) -> Vec<Repository> {
         let mut sources = Vec::new();
         for mirror in self.mirrors.iter().filter(|mirror| mirror.of == name.registry) {
             let prefix = mirror.url.path().trim_matches('/');
             let path = if prefix.is_empty() { name.path.clone() } else { format!("{prefix}/{}", name.path) };
             let host = host(&mirror.url);
             let place = Place { url: mirror.url.clone(), path, mirrored: Some(name.registry.clone()) };
-            self.add(&mut sources, &host, place, pod, node);
+            sources.extend(self.repositories(&host, place, logins).await);
         }
         let url = match name.registry.as_str() {
             "docker.io" => DOCKER_HUB.to_owned(),
@@ -82,29 +79,18 @@ impl Registries {
         // A name that was parsed has a host that an address can have; if not, nobody is asked.
         if let Ok(url) = url.parse() {
             let place = Place { url, path: name.path.clone(), mirrored: None };
-            self.add(&mut sources, &name.registry, place, pod, node);
+            sources.extend(self.repositories(&name.registry, place, logins).await);
         }
         sources
     }
 
-    /// The registries that are asked for an image, as logins name them.
-    pub fn hosts(&self, name: &Name) -> Vec<String> {
-        let mirrors = self.mirrors.iter().filter(|mirror| mirror.of == name.registry).map(|mirror| host(&mirror.url));
-        mirrors.chain([name.registry.clone()]).collect()
-    }
-
-    fn add(&self, sources: &mut Vec<Source>, host: &str, place: Place, pod: &Keyring, node: &Keyring) {
-        let repository = format!("{host}/{}", place.path);
-        let own = pod.find(&repository).into_iter().map(|login| (Some(login), true));
-        let nodes = node.find(&repository).into_iter().map(|login| (Some(login), false));
-        let mut logins: Vec<_> = own.chain(nodes).collect();
-        if logins.is_empty() {
-            logins.push((None, false));
+    /// One for each login, or an anonymous one.
+    async fn repositories(&self, host: &str, place: Place, logins: &Arc<Logins>) -> Vec<Repository> {
+        let with = |login, is_pods| Repository::new(self.http.clone(), place.clone(), login, is_pods, logins.clone());
+        match logins.find(host, &place.path).await {
+            found if found.is_empty() => vec![with(None, false)],
+            found => found.into_iter().map(|(login, is_pods)| with(Some(login), is_pods)).collect(),
         }
-        sources.extend(logins.into_iter().map(|(login, is_own)| Source {
-            own: login.clone().filter(|_| is_own),
-            repository: Repository::new(self.http.clone(), place.clone(), login),
-        }));
     }
 }
 
@@ -125,27 +111,31 @@ fn host(url: &Url) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::credentials::Keyring;
 
-    #[test]
-    fn a_mirror_gets_its_own_logins_alone() {
+    #[tokio::test]
+    async fn a_mirror_gets_its_own_logins_alone() {
         let mirrors = ["docker.io=https://mirror.de/hub", "quay.io=https://other.de"];
         let mirrors = mirrors.iter().map(|text| Mirror::parse(text).unwrap()).collect();
         let registries = Registries::new(mirrors, &[]).unwrap();
         let pod = Keyring::parse(br#"{"auths": {"docker.io": {"username": "pod"}}}"#).unwrap();
-        let node = Keyring::parse(br#"{"auths": {"mirror.de": {"username": "m"}, "docker.io": {"username": "n"}}}"#);
-        let asked = |name: &str| -> Vec<String> {
-            let sources = registries.sources(&Name::parse(name).unwrap(), &pod, node.as_ref().unwrap());
-            sources.iter().map(|source| format!("{} {:?}", source.repository, source.own)).collect()
+        let node = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&node, r#"{"auths": {"mirror.de": {"username": "m"}, "docker.io": {"username": "n"}}}"#)
+            .unwrap();
+        let logins = Arc::new(Logins::load(pod, Some(node.path())));
+        let asked = async |name: &str| -> Vec<String> {
+            let sources = registries.sources(&Name::parse(name).unwrap(), &logins).await;
+            sources.iter().map(|source| format!("{source} {:?}", source.pod_login())).collect()
         };
         assert_eq!(
-            asked("busybox"),
+            asked("busybox").await,
             [
                 "m@https://mirror.de/v2/hub/library/busybox None",
                 "pod@https://registry-1.docker.io/v2/library/busybox Some(Login(pod))",
                 "n@https://registry-1.docker.io/v2/library/busybox None",
             ]
         );
-        assert_eq!(asked("ghcr.io/a/b"), ["https://ghcr.io/v2/a/b None"]);
+        assert_eq!(asked("ghcr.io/a/b").await, ["https://ghcr.io/v2/a/b None"]);
     }
 
     #[test]

@@ -16,7 +16,8 @@ pub struct RegistryArgs {
     /// A PEM file with authorities whose certificates registries may have, beside those that the system trusts (repeatable)
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_REGISTRY_CA", value_delimiter = ',')]
     registry_ca: Vec<PathBuf>,
-    /// The node's own logins for registries, as `docker login` writes them [default: ~/.docker/config.json]
+    /// The node's own logins for registries, as `docker login` writes them [default: config.json in $DOCKER_CONFIG, or
+    /// else in ~/.docker]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_REGISTRY_CONFIG")]
     registry_config: Option<PathBuf>,
 }
@@ -27,14 +28,16 @@ impl RegistryArgs {
         if let Some(path) = self.registry_config.as_ref().filter(|path| !path.is_file()) {
             return Err(Failure::Failed(format!("--registry-config {}: there is no such file", path.display())));
         }
-        let home = std::env::var_os("HOME").map(|home| Path::new(&home).join(".docker/config.json"));
+        // Without HOME, as under systemd, `home_dir` reads the password file.
+        let docker = std::env::var_os("DOCKER_CONFIG").filter(|directory| !directory.is_empty()).map(PathBuf::from);
+        let docker = docker.or_else(|| Some(std::env::home_dir()?.join(".docker")));
         Ok(Settings {
             folder: agent.join("images"),
             program: program("raftsman-runtime")?,
             roots,
             mirrors: self.registry_mirror,
             authorities: self.registry_ca,
-            logins: self.registry_config.or(home),
+            logins: self.registry_config.or(docker.map(|directory| directory.join("config.json"))),
         })
     }
 }

@@ -1,1 +1,8 @@
 //! Images and registries as they occur in practice.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod credentials;
+mod documents;
+mod layers;
+mod retries;
+mod server;
