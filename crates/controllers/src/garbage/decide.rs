@@ -1,149 +1,145 @@
 //! What becomes of one object, given its owners and dependents; pure.
 
-use api::kind::KindInfo;
+use std::collections::HashSet;
+use std::time::Duration;
+
 use api::meta::{FINALIZER_FOREGROUND, FINALIZER_ORPHAN};
-use api::proto::meta_v1::OwnerReference;
+use api::proto::meta_v1::{DeleteOptions, ObjectMeta, OwnerReference, Preconditions};
 
+use super::graph::{
+    Graph, Owner, is_blocking, is_orphaning, is_waiting, owner_namespace, references, resolve, waiting_for,
+};
 use crate::object_view::ObjectView;
-use crate::plan::{Plan, Precondition, Write};
+use crate::plan::{EventDraft, Plan, Precondition, Write};
+use crate::rejected::Rejected;
 
-/// Lost owners that one Plan removes. Each needs a precondition, and a group has a limit.
-const LOST_OWNERS_MAX: usize = 80;
+/// The dependents that one Plan orphans, and the absent owners that it checks. A group has a limited size.
+pub const BATCH_MAX: usize = 80;
 
-/// The state of the object that an owner reference names.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Owner {
-    /// It is there.
-    Solid,
-    /// It is there, and goes after its dependents.
-    Waiting,
-    /// No object has its name, or another one (`successor`) has.
-    Absent { kind: &'static KindInfo, successor: Option<ObjectView> },
-    /// Of a kind that is not served here: never a reason to delete anything.
-    Unknown,
-}
-
-#[derive(Debug, Clone)]
-pub struct Dependent {
-    pub object: ObjectView,
-    /// Another owner of it is there, so it stays.
-    pub owned_otherwise: bool,
-    pub has_dependents: bool,
-}
-
-#[derive(Debug, Clone)]
-pub struct Snapshot {
-    pub object: ObjectView,
-    pub owners: Vec<(OwnerReference, Owner)>,
-    /// Some of its dependents, where it waits for them.
-    pub dependents: Vec<Dependent>,
-    pub has_dependents: bool,
-    /// It waits for a dependent, which may be missing from `dependents`.
-    pub is_held: bool,
-}
-
-pub fn decide(snapshot: &Snapshot) -> Plan {
-    let object = &snapshot.object;
+pub fn decide(graph: &impl Graph, object: &ObjectView, rejected: &Rejected) -> Plan {
     match object.deletion {
-        Some(_) if object.has_finalizer(FINALIZER_ORPHAN) => orphan(snapshot),
-        Some(_) if object.has_finalizer(FINALIZER_FOREGROUND) => foreground(snapshot),
+        Some(_) if is_orphaning(object) => orphan(graph, object, rejected),
+        Some(_) if is_waiting(object) => foreground(graph, object, rejected),
         Some(_) => Plan::nothing("it is being deleted"),
-        None => collect(snapshot),
+        None => collect(graph, object),
     }
 }
 
-/// Takes the reference to the owner out of its dependents, then lets the owner go.
-fn orphan(snapshot: &Snapshot) -> Plan {
-    let uid = &snapshot.object.uid;
-    if snapshot.dependents.is_empty() && snapshot.is_held {
-        return Plan::nothing("waits to retry its last dependents");
+/// Removes the references to the owner from its dependents, then releases the owner.
+fn orphan(graph: &impl Graph, owner: &ObjectView, rejected: &Rejected) -> Plan {
+    let batch = graph.dependents(&owner.uid, BATCH_MAX, &|dependent| rejected.allows(dependent));
+    if batch.is_empty() {
+        if has_dependents(graph, owner) {
+            return Plan::nothing("waits to retry its last dependents");
+        }
+        return release(owner, FINALIZER_ORPHAN);
     }
-    if snapshot.dependents.is_empty() {
-        return release(&snapshot.object, FINALIZER_ORPHAN);
-    }
-    let writes = snapshot.dependents.iter().map(|dependent| disown(&dependent.object, vec![uid.clone()])).collect();
-    Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("orphans its dependents") }
+    // This is right for any version of a dependent. With a resourceVersion, each status update would fail the whole batch.
+    let disown = |dependent: &ObjectView| {
+        let any_version = ObjectMeta { resource_version: String::new(), ..dependent.seen() };
+        Write::disown(dependent.kind, &any_version, vec![owner.uid.clone()])
+    };
+    let writes = batch.iter().map(disown).collect();
+    Plan { writes, requeue_after: Some(Duration::ZERO), ..Plan::nothing("orphans its dependents") }
 }
 
-/// Deletes the dependents, and lets the owner go when none that blocks it is left.
-fn foreground(snapshot: &Snapshot) -> Plan {
-    let uid = &snapshot.object.uid;
-    let blocking = snapshot.is_held || snapshot.dependents.iter().any(|dependent| blocks(&dependent.object, uid));
-    if !blocking {
-        return release(&snapshot.object, FINALIZER_FOREGROUND);
-    }
-    let writes: Vec<Write> = snapshot
-        .dependents
-        .iter()
-        .filter_map(|dependent| match dependent {
-            Dependent { object, owned_otherwise: true, .. } => Some(disown(object, vec![uid.clone()])),
-            Dependent { object, .. } if object.deletion.is_some() => None,
-            Dependent { object, has_dependents: true, .. } => Some(object.delete_with("Foreground")),
-            Dependent { object, .. } => Some(object.delete_with("Background")),
-        })
-        .collect();
-    if writes.is_empty() {
-        // We look again when one of them has gone.
+/// Releases the owner when no dependent blocks it. The dependents are collected under their own keys.
+fn foreground(graph: &impl Graph, owner: &ObjectView, rejected: &Rejected) -> Plan {
+    // A dependent that in turn waits for this owner is in a cycle with it. One of the two has to go first.
+    let cycle = waiting_for(graph, owner);
+    let blocks =
+        |dependent: &ObjectView| references(dependent, owner).any(is_blocking) && !cycle.contains(&dependent.uid);
+    if !graph.dependents(&owner.uid, 1, &blocks).is_empty() {
         return Plan::nothing("waits for its dependents to go");
     }
-    Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("deletes its dependents") }
-}
-
-pub(super) fn blocks(dependent: &ObjectView, owner_uid: &str) -> bool {
-    dependent.owners.iter().any(|owner| owner.uid == owner_uid && owner.block_owner_deletion == Some(true))
-}
-
-/// Deletes an object if all its owners are gone. If one is left, takes out the references to the others.
-fn collect(snapshot: &Snapshot) -> Plan {
-    let Snapshot { object, owners, has_dependents, .. } = snapshot;
-    let lost: Vec<&(OwnerReference, Owner)> = owners
-        .iter()
-        .filter(|(_, owner)| matches!(owner, Owner::Absent { .. } | Owner::Waiting))
-        .take(LOST_OWNERS_MAX)
-        .collect();
-    if lost.is_empty() {
-        return Plan::nothing("its owners are there");
-    }
-    let preconditions = lost.iter().filter_map(|(reference, owner)| proof(object, reference, owner)).collect();
-    let kept = lost.len() < owners.len();
-    let waited_for = lost.iter().any(|(_, owner)| *owner == Owner::Waiting);
-    let (write, why) = if kept {
-        let uids = lost.iter().map(|(reference, _)| reference.uid.clone()).collect();
-        (disown(object, uids), "some of its owners are gone")
-    } else {
-        let propagation = match () {
-            () if object.has_finalizer(FINALIZER_ORPHAN) => "Orphan",
-            () if object.has_finalizer(FINALIZER_FOREGROUND) || (waited_for && *has_dependents) => "Foreground",
-            () => "Background",
-        };
-        (object.delete_with(propagation), "its owners are gone")
+    // Another finalizer may keep the owner after its release, and it would then keep the dependents that were not collected yet.
+    let is_left = |dependent: &ObjectView| {
+        dependent.deletion.is_none() && rejected.allows(dependent) && references(dependent, owner).next().is_some()
     };
-    Plan { writes: vec![write], preconditions, ..Plan::nothing(why) }
+    match graph.dependents(&owner.uid, 1, &is_left).first().map(|dependent| collect(graph, dependent)) {
+        Some(plan) if !plan.writes.is_empty() => Plan { requeue_after: Some(Duration::ZERO), ..plan },
+        _ => release(owner, FINALIZER_FOREGROUND),
+    }
 }
 
-/// What makes the store itself check that an owner is gone.
-fn proof(dependent: &ObjectView, reference: &OwnerReference, owner: &Owner) -> Option<Precondition> {
-    let Owner::Absent { kind, successor } = owner else { return None };
-    let namespace = if kind.namespaced { dependent.namespace.as_str() } else { "" };
-    Some(match successor {
-        Some(other) => Precondition::seen(kind, &other.seen()),
-        None => Precondition::absent(kind, namespace, &reference.name),
+/// Deletes an object that no owner keeps. From one that is kept, removes the references to the owners that go.
+fn collect(graph: &impl Graph, object: &ObjectView) -> Plan {
+    let owners: Vec<_> = object.owners.iter().map(|reference| (reference, resolve(graph, object, reference))).collect();
+    let events = owners.iter().filter_map(|(reference, owner)| invalid_namespace(graph, object, reference, owner));
+    // Kubernetes does not touch an object with an owner that it cannot look up. Only an owner that would hang is removed here.
+    let is_resolved = !owners.iter().any(|(_, owner)| matches!(owner, Owner::Unserved | Owner::OutOfScope));
+    let absent = owners.iter().filter(|(_, owner)| matches!(owner, Owner::Absent { .. })).count();
+    let (mut lost, mut kept, mut preconditions) = (Vec::new(), HashSet::new(), Vec::new());
+    for (reference, owner) in &owners {
+        match owner {
+            Owner::Waiting(_) if !is_resolved || absent <= BATCH_MAX => lost.push(&reference.uid),
+            // With more absent owners than one group can check, the rest are left for the next Plan.
+            Owner::Absent { kind, successor_uid } if is_resolved && preconditions.len() < BATCH_MAX => {
+                let (namespace, name) = (owner_namespace(kind, object).to_owned(), reference.name.clone());
+                preconditions.push(match successor_uid.clone() {
+                    Some(uid) => Precondition::seen(kind, &ObjectMeta { namespace, name, uid, ..Default::default() }),
+                    None => Precondition::absent(kind, &namespace, &name),
+                });
+                lost.push(&reference.uid);
+            }
+            _ => drop(kept.insert(&reference.uid)),
+        }
+    }
+    // References are removed by uid, which two of them may share.
+    lost.retain(|uid| !kept.contains(uid));
+    let plan = if lost.is_empty() {
+        Plan::nothing("it keeps its owners")
+    } else if kept.is_empty() {
+        let is_awaited = owners.iter().any(|(_, owner)| matches!(owner, Owner::Waiting(_)));
+        let write = delete(object, is_awaited && has_dependents(graph, object));
+        Plan { writes: vec![write], preconditions, ..Plan::nothing("its owners are gone") }
+    } else {
+        let write = Write::disown(object.kind, &object.seen(), lost.into_iter().cloned().collect());
+        Plan { writes: vec![write], preconditions, ..Plan::nothing("some of its owners are gone") }
+    };
+    Plan { events: events.collect(), ..plan }
+}
+
+/// Deletes the version that was seen: a newer one may have other owners.
+fn delete(object: &ObjectView, continues_foreground: bool) -> Write {
+    let policy = if continues_foreground || object.has_finalizer(FINALIZER_FOREGROUND) {
+        "Foreground"
+    } else if object.has_finalizer(FINALIZER_ORPHAN) {
+        "Orphan"
+    } else {
+        "Background"
+    };
+    let seen = Preconditions { uid: Some(object.uid.clone()), resource_version: Some(object.resource_version.clone()) };
+    let options =
+        DeleteOptions { preconditions: Some(seen), propagation_policy: Some(policy.to_owned()), ..Default::default() };
+    Write::delete(object.kind, &object.namespace, &object.name, options)
+}
+
+/// The warning for a reference that crosses namespaces.
+fn invalid_namespace(
+    graph: &impl Graph,
+    object: &ObjectView,
+    reference: &OwnerReference,
+    owner: &Owner,
+) -> Option<EventDraft> {
+    let is_invalid = match owner {
+        Owner::OutOfScope => true,
+        Owner::Absent { kind, .. } => kind.namespaced && graph.exists_anywhere(kind, reference),
+        _ => false,
+    };
+    is_invalid.then(|| {
+        let (OwnerReference { api_version, kind, name, uid, .. }, namespace) = (reference, &object.namespace);
+        let owner = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
+        let message = format!("ownerRef {owner} does not exist in namespace {namespace:?}");
+        EventDraft::warning(object.reference(), "OwnerRefInvalidNamespace", message)
     })
+}
+
+fn has_dependents(graph: &impl Graph, owner: &ObjectView) -> bool {
+    !graph.dependents(&owner.uid, 1, &|_| true).is_empty()
 }
 
 fn release(object: &ObjectView, finalizer: &str) -> Plan {
     let write = Write::release(object.kind, &object.seen(), finalizer);
     Plan { writes: vec![write], ..Plan::nothing("its dependents are dealt with") }
 }
-
-fn disown(object: &ObjectView, uids: Vec<String>) -> Write {
-    Write::disown(object.kind, &object.seen(), uids)
-}
-
-#[cfg(test)]
-#[path = "decide_tests.rs"]
-mod tests;
-
-#[cfg(test)]
-#[path = "decide_property_tests.rs"]
-mod property_tests;

@@ -1,118 +1,118 @@
 //! What becomes of an object, scenario by scenario.
 
 use api::kind::Kind;
+use api::meta::FINALIZER_ORPHAN;
 use api::proto::batch_v1::Job;
-use api::proto::core_v1::Pod;
-use api::proto::meta_v1::ObjectMeta;
+use api::proto::core_v1::{Namespace, Pod};
+use api::proto::meta_v1::{ObjectMeta, OwnerReference};
 use api::proto::raftsman_v1::write::Op;
-use api::time::Instant;
 
-use super::*;
+use super::world_tests::{FOREIGN, World, object, reference};
+use crate::object_view::ObjectView;
+use crate::plan::{Plan, Precondition, Write};
+use crate::rejected::Target;
 
-fn object(name: &str) -> ObjectView {
-    let metadata = ObjectMeta { namespace: "n".into(), name: name.into(), uid: name.into(), ..Default::default() };
-    ObjectView::new(Pod::INFO, &metadata)
+fn job(name: &str) -> ObjectView {
+    object(Job::INFO, "n", name)
 }
 
-fn owned_by(mut object: ObjectView, owner: &str) -> ObjectView {
-    object.owners.push(OwnerReference {
-        api_version: "batch/v1".into(),
-        kind: "Job".into(),
-        name: owner.into(),
-        uid: owner.into(),
-        controller: Some(true),
-        block_owner_deletion: Some(true),
-    });
-    object
+fn pod(owners: &[OwnerReference]) -> ObjectView {
+    ObjectView { owners: owners.to_vec(), ..object(Pod::INFO, "n", "p") }
 }
 
-fn ending(mut object: ObjectView, finalizer: &str) -> ObjectView {
-    object.deletion = Some(Instant::default());
-    object.finalizers = vec![finalizer.into()];
-    object
+fn to(name: &str) -> OwnerReference {
+    reference(&job(name), true)
 }
 
-fn snapshot(object: ObjectView, owners: &[Owner], dependents: Vec<Dependent>) -> Snapshot {
-    let owners = object.owners.iter().cloned().zip(owners.iter().cloned()).collect();
-    Snapshot { object, owners, dependents, has_dependents: false, is_held: false }
-}
-
-fn absent() -> Owner {
-    Owner::Absent { kind: Job::INFO, successor: None }
-}
-
-/// `verb name`, and how a delete spreads.
-fn written(plan: &Plan) -> Vec<String> {
+fn written(plan: &Plan) -> String {
     let line = |write: &Write| match write.op() {
         Op::Delete(delete) => {
             let options = delete.options.as_ref().unwrap();
-            let uid = options.preconditions.as_ref().unwrap().uid.as_ref().unwrap();
-            assert_eq!(uid, &delete.name, "deletes only what was seen");
+            let seen = options.preconditions.clone().unwrap();
+            assert_eq!((seen.uid, seen.resource_version), (Some(delete.name.clone()), Some("1".into())));
             format!("delete {} {}", delete.name, options.propagation_policy.as_ref().unwrap())
         }
         Op::Metadata(change) => {
-            format!("{} -{:?} -{:?}", change.name, change.remove_finalizers, change.remove_owner_uids)
+            format!(
+                "{} loses {}",
+                change.name,
+                [&change.remove_finalizers[..], &change.remove_owner_uids[..]].concat().join(",")
+            )
         }
         other => format!("{other:?}"),
     };
-    plan.writes.iter().map(line).collect()
+    plan.writes.iter().map(line).collect::<Vec<_>>().join("; ")
 }
 
 #[test]
-fn an_object_goes_when_all_its_owners_are_gone() {
-    let pod = owned_by(object("p"), "a");
-    for (owners, expected) in
-        [(vec![Owner::Solid], vec![]), (vec![Owner::Unknown], vec![]), (vec![absent()], vec!["delete p Background"])]
-    {
-        assert_eq!(written(&decide(&snapshot(pod.clone(), &owners, Vec::new()))), expected);
-    }
-    let twice = owned_by(pod, "b");
+fn an_object_goes_when_no_owner_keeps_it() {
+    let unserved = OwnerReference { api_version: "batch/v9".into(), ..to("other") };
+    let misnamed = OwnerReference { name: "typo".into(), ..to("solid") };
     for (owners, expected) in [
-        (vec![absent(), absent()], "delete p Background"),
-        (vec![absent(), Owner::Solid], "p -[] -[\"a\"]"),
-        (vec![Owner::Waiting, Owner::Solid], "p -[] -[\"a\"]"),
-        (vec![Owner::Unknown, absent()], "p -[] -[\"b\"]"),
+        (vec![to("solid")], ""),
+        (vec![to("absent")], "delete p Background"),
+        (vec![to("absent"), to("waiting")], "delete p Background"),
+        (vec![to("absent"), to("waiting"), to("solid")], "p loses absent,waiting"),
+        (vec![unserved.clone(), to("absent")], ""),
+        (vec![unserved, to("waiting")], "p loses waiting"),
+        (vec![misnamed, to("solid")], ""),
     ] {
-        assert_eq!(written(&decide(&snapshot(twice.clone(), &owners, Vec::new()))), [expected]);
+        let mut world = World::of([job("solid"), job("waiting"), pod(&owners)]);
+        world.delete("waiting", "Foreground");
+        assert_eq!(written(&world.plan("p")), expected, "{owners:?}");
     }
 }
 
 #[test]
-fn the_store_is_asked_whether_the_owner_is_gone() {
-    let plan = decide(&snapshot(owned_by(object("p"), "a"), &[absent()], Vec::new()));
-    assert_eq!(plan.preconditions, [Precondition::absent(Job::INFO, "n", "a")]);
-    let other = ObjectView { kind: Job::INFO, uid: "other".into(), ..object("a") };
-    let seen = other.seen();
-    let replaced = Owner::Absent { kind: Job::INFO, successor: Some(other) };
-    let plan = decide(&snapshot(owned_by(object("p"), "a"), &[replaced], Vec::new()));
-    assert_eq!(plan.preconditions, [Precondition::seen(Job::INFO, &seen)]);
+fn the_store_checks_that_the_owner_is_gone() {
+    assert_eq!(World::of([pod(&[to("a")])]).plan("p").preconditions, [Precondition::absent(Job::INFO, "n", "a")]);
+    let successor = ObjectView { uid: "other".into(), ..job("a") };
+    let any_version = ObjectMeta { resource_version: String::new(), ..successor.seen() };
+    let plan = World::of([successor, pod(&[to("a")])]).plan("p");
+    assert_eq!(written(&plan), "delete p Background");
+    assert_eq!(plan.preconditions, [Precondition::seen(Job::INFO, &any_version)]);
 }
 
 #[test]
-fn a_foreground_owner_goes_after_its_dependents() {
-    let dependent = |object: ObjectView| Dependent { object, owned_otherwise: false, has_dependents: false };
-    let owner = || ending(object("a"), FINALIZER_FOREGROUND);
-    let first = decide(&snapshot(owner(), &[], vec![dependent(owned_by(object("p"), "a"))]));
-    assert_eq!(written(&first), ["delete p Background"]);
-    let going = ending(owned_by(object("p"), "a"), "x");
-    assert!(decide(&snapshot(owner(), &[], vec![dependent(going)])).writes.is_empty());
-    assert_eq!(written(&decide(&snapshot(owner(), &[], Vec::new()))), ["a -[\"foregroundDeletion\"] -[]"]);
-    let shared = Dependent { owned_otherwise: true, ..dependent(owned_by(object("p"), "a")) };
-    assert_eq!(written(&decide(&snapshot(owner(), &[], vec![shared]))), ["p -[] -[\"a\"]"]);
-    let with_own = Dependent { has_dependents: true, ..dependent(owned_by(object("p"), "a")) };
-    assert_eq!(written(&decide(&snapshot(owner(), &[], vec![with_own]))), ["delete p Foreground"]);
+fn the_policy_follows_a_waiting_owner_and_then_the_objects_finalizers() {
+    let middle = ObjectView { owners: vec![to("top")], finalizers: vec![FINALIZER_ORPHAN.into()], ..job("middle") };
+    for (policy, expected) in [("Background", "delete middle Orphan"), ("Foreground", "delete middle Foreground")] {
+        let mut world = World::of([job("top"), middle.clone(), pod(&[to("middle")])]);
+        world.delete("top", policy);
+        assert_eq!(written(&world.plan("middle")), expected);
+    }
 }
 
 #[test]
-fn an_orphaning_owner_is_taken_out_of_its_dependents() {
-    let owner = || ending(object("a"), FINALIZER_ORPHAN);
-    let dependent = Dependent { object: owned_by(object("p"), "a"), owned_otherwise: false, has_dependents: false };
-    assert_eq!(written(&decide(&snapshot(owner(), &[], vec![dependent]))), ["p -[] -[\"a\"]"]);
-    assert_eq!(written(&decide(&snapshot(owner(), &[], Vec::new()))), ["a -[\"orphan\"] -[]"]);
+fn references_across_namespaces_get_a_warning() {
+    let namespace = ObjectView { owners: vec![to("a")], ..object(Namespace::INFO, "", "scratch") };
+    let elsewhere = ObjectView { namespace: "m".into(), ..pod(&[to("a")]) };
+    let mut world = World::of([job("a"), namespace, elsewhere]);
+    for (name, namespace, expected) in [("scratch", "", ""), ("p", "m", "delete p Background")] {
+        let plan = world.plan(name);
+        assert_eq!((written(&plan).as_str(), plan.events[0].reason.as_str()), (expected, "OwnerRefInvalidNamespace"));
+        let owner = format!("[batch/v1/Job, namespace: {namespace}, name: a, uid: a]");
+        assert_eq!(plan.events[0].message, format!("ownerRef {owner} does not exist in namespace \"{namespace}\""));
+    }
+    world.delete("a", "Foreground");
+    assert_eq!(written(&world.plan("a")), "a loses foregroundDeletion", "neither blocks it");
+}
+
+#[test]
+fn a_rejected_dependent_holds_only_an_owner_that_must_wait_for_it() {
+    for (policy, blocks, expected) in
+        [("Orphan", false, ""), ("Foreground", true, ""), ("Foreground", false, "a loses foregroundDeletion")]
+    {
+        let mut world = World::of([job("a"), pod(&[reference(&job("a"), blocks)])]);
+        world.rejected = [Target::object(Pod::INFO, "n", "p")].into_iter().collect();
+        world.delete("a", policy);
+        assert_eq!(written(&world.plan("a")), expected);
+    }
 }
 
 #[test]
 fn what_is_being_deleted_is_left_alone() {
-    let going = ending(owned_by(object("p"), "a"), "batch.kubernetes.io/job-tracking");
-    assert!(decide(&snapshot(going, &[absent()], Vec::new())).writes.is_empty());
+    let mut world = World::of([ObjectView { finalizers: vec![FOREIGN.into()], ..pod(&[to("absent")]) }]);
+    world.delete("p", "Background");
+    assert_eq!(written(&world.plan("p")), "");
 }

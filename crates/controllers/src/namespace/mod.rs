@@ -54,7 +54,13 @@ impl Controller for Namespaces {
     fn plan(&self, key: &str, _now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(namespace) = self.informers.namespaces.get("", key) else { return Plan::nothing("it is gone") };
         if namespace.is_deleting() {
-            return empty(&namespace, &self.informers.views_by(NAMESPACE, key, usize::MAX), rejected);
+            // Objects that are terminating must not fill the batch. If nothing can be deleted, any object holds the namespace.
+            let deletable = |object: &ObjectView| is_deletable(object, rejected);
+            let mut content = self.informers.views_where(NAMESPACE, key, DELETES_MAX, deletable);
+            if content.is_empty() {
+                content = self.informers.views_by(NAMESPACE, key, 1);
+            }
+            return empty(&namespace, &content, rejected);
         }
         let has = Has {
             service_account: self.informers.view(ServiceAccount::INFO.resource, key, SERVICE_ACCOUNT).is_some(),
@@ -111,14 +117,16 @@ pub fn empty(namespace: &Namespace, content: &[ObjectView], rejected: &Rejected)
         finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != CONTENT);
         return Plan { writes: vec![Write::update(finalized)], ..Plan::nothing("nothing is left in it") };
     }
-    let standing: Vec<&ObjectView> =
-        content.iter().filter(|object| object.deletion.is_none() && rejected.allows(object)).collect();
+    let standing: Vec<&ObjectView> = content.iter().filter(|object| is_deletable(object, rejected)).collect();
     if standing.is_empty() {
         return Plan::nothing("waits for the last objects in it to go");
     }
     let writes = standing.iter().take(DELETES_MAX).map(|object| object.delete_with("Background")).collect();
-    let requeue_after = (standing.len() > DELETES_MAX).then_some(std::time::Duration::ZERO);
-    Plan { writes, requeue_after, ..Plan::nothing("empties it") }
+    Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("empties it") }
+}
+
+fn is_deletable(object: &ObjectView, rejected: &Rejected) -> bool {
+    object.deletion.is_none() && rejected.allows(object)
 }
 
 #[cfg(test)]

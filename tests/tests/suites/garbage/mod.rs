@@ -1,1 +1,145 @@
 //! Garbage collection of dependents, in every propagation mode.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use serde_json::{Value, json};
+use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
+use tests::simulated::job;
+
+const HOLD: &str = "example.com/hold";
+
+/// The cases share a cluster, each in a namespace of its name.
+#[test]
+fn dependents_follow_their_owners() {
+    let cluster = Cluster::start(&["--runtime", "simulated", "--nodes", "2"]);
+    let cases = [
+        ("lingering", all_pods_stop_while_finalizers_hold_them_and_their_job as fn(&Client)),
+        ("scopes", references_across_namespaces_are_reported),
+        ("shared", other_owners_keep_a_dependent),
+        ("cycles", cycles_do_not_hang),
+        ("many", many_dependents_are_orphaned_and_deleted_with_their_namespace),
+    ];
+    let data = cluster.data();
+    std::thread::scope(|scope| {
+        for (namespace, case) in cases {
+            let client = Client::at(&data, namespace);
+            scope.spawn(move || {
+                client.kubectl(&["create", "namespace", namespace]).ok();
+                case(&client);
+            });
+        }
+    });
+}
+
+fn config_map(name: &str, owners: &[Value], finalizers: &[&str]) -> Value {
+    let metadata = json!({"name": name, "ownerReferences": owners, "finalizers": finalizers});
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+}
+
+fn create_all(client: &Client, items: impl IntoIterator<Item = Value>) {
+    client.create(&json!({"apiVersion": "v1", "kind": "List", "items": items.into_iter().collect::<Vec<_>>()}));
+}
+
+/// A blocking reference to an object that exists.
+fn reference(client: &Client, kind: &str, name: &str) -> Value {
+    let owner = client.get(kind, name);
+    let (version, kind, uid) = (&owner["apiVersion"], &owner["kind"], &owner["metadata"]["uid"]);
+    json!({"apiVersion": version, "kind": kind, "name": name, "uid": uid, "blockOwnerDeletion": true})
+}
+
+fn set_metadata(client: &Client, object: &str, metadata: Value) {
+    client.kubectl(&["patch", object, "--type=merge", "-p", &json!({"metadata": metadata}).to_string()]).ok();
+}
+
+/// Waits until a JSONPath of `kubectl get` gives these words.
+#[track_caller]
+fn wait_for(client: &Client, what: &str, path: &str, expected: &[&str]) {
+    eventually(seconds(90), || {
+        let text = client.kubectl(&["get", what, "--ignore-not-found", "-o", &format!("jsonpath={{{path}}}")]).ok();
+        if text.split_whitespace().eq(expected.iter().copied()) { Ok(()) } else { Err(text) }
+    });
+}
+
+#[track_caller]
+fn wait_for_config_maps(client: &Client, expected: &[&str]) {
+    wait_for(client, "configmaps", ".items[?(@.metadata.name!='kube-root-ca.crt')].metadata.name", expected);
+}
+
+fn all_pods_stop_while_finalizers_hold_them_and_their_job(client: &Client) {
+    let mut wide = job("wide", "run=1h", json!({"completions": 100, "parallelism": 100}));
+    wide["metadata"]["finalizers"] = json!([HOLD]);
+    wide["spec"]["template"]["metadata"]["finalizers"] = json!([HOLD]);
+    client.create(&wide);
+    wait_for(client, "pods", ".items[*].status.phase", &["Running"; 100]);
+    client.kubectl(&["delete", "job", "wide", "--cascade=foreground", "--wait=false"]).ok();
+    wait_for(client, "pods", ".items[*].status.phase", &["Failed"; 100]);
+    assert_eq!(client.get("job", "wide")["metadata"]["finalizers"], json!([HOLD, "foregroundDeletion"]));
+}
+
+fn references_across_namespaces_are_reported(client: &Client) {
+    client.create(&job("owner", "run=1h", json!({})));
+    let owner = reference(client, "job", "owner");
+    client.create(
+        &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "scratch", "ownerReferences": [owner]}}),
+    );
+    let scratch = Client::at(client.data(), "scratch");
+    let namespace = reference(client, "namespace", "scopes");
+    create_all(&scratch, [config_map("across", &[owner], &[]), config_map("below", &[namespace], &[])]);
+    for (namespace, object) in [("default", "scratch"), ("scratch", "across")] {
+        let warned = ".items[?(@.reason=='OwnerRefInvalidNamespace')].involvedObject.name";
+        wait_for(&Client::at(client.data(), namespace), "events", warned, &[object]);
+    }
+    wait_for_config_maps(&scratch, &["below"]);
+    client.kubectl(&["delete", "job", "owner", "--cascade=foreground", "--timeout=90s"]).ok();
+    client.kubectl(&["delete", "namespace", "scopes", "--timeout=90s"]).ok();
+    wait_for_config_maps(&scratch, &[]);
+    assert_eq!(client.get("namespace", "scratch")["status"]["phase"], "Active");
+}
+
+fn other_owners_keep_a_dependent(client: &Client) {
+    create_all(client, [config_map("goes", &[], &[HOLD]), config_map("stays", &[], &[])]);
+    let [goes, stays] = ["goes", "stays"].map(|name| reference(client, "configmap", name));
+    let unserved = json!({"apiVersion": "example.com/v1", "kind": "Workflow", "name": "w", "uid": "w"});
+    let (mut loose, mut former) = (goes.clone(), stays.clone());
+    loose["blockOwnerDeletion"] = json!(false);
+    former["uid"] = json!("former");
+    let dependents = [
+        config_map("both", &[goes.clone(), stays], &[]),
+        config_map("unserved", &[goes, unserved], &[]),
+        config_map("loose", &[loose], &[]),
+        config_map("mismatched", &[former], &[]),
+    ];
+    create_all(client, dependents);
+    client.kubectl(&["delete", "configmap", "goes", "--cascade=foreground", "--wait=false"]).ok();
+    wait_for(client, "configmap/goes", ".metadata.finalizers[*]", &[HOLD]);
+    wait_for_config_maps(client, &["both", "goes", "stays", "unserved"]);
+    wait_for(client, "configmaps", ".items[*].metadata.ownerReferences[*].name", &["stays", "w"]);
+}
+
+fn cycles_do_not_hang(client: &Client) {
+    create_all(client, ["a", "b", "c", "self"].map(|name| config_map(name, &[], &[])));
+    for (dependent, owner) in [("a", "b"), ("b", "c"), ("c", "a"), ("self", "self")] {
+        let owners = json!({"ownerReferences": [reference(client, "configmap", owner)]});
+        set_metadata(client, &format!("configmap/{dependent}"), owners);
+    }
+    client.kubectl(&["delete", "configmap", "a", "self", "--cascade=foreground", "--wait=false"]).ok();
+    wait_for_config_maps(client, &[]);
+}
+
+fn many_dependents_are_orphaned_and_deleted_with_their_namespace(client: &Client) {
+    client.create(&config_map("owner", &[], &[]));
+    let owner = [reference(client, "configmap", "owner")];
+    // More than a batch of them linger, and come first.
+    let finalizers = |index| if index < 85 { &[HOLD][..] } else { &[] };
+    create_all(client, (0..100).map(|index| config_map(&format!("d{index:02}"), &owner, finalizers(index))));
+    client.kubectl(&["delete", "configmap", "owner", "--cascade=orphan", "--timeout=90s"]).ok();
+    let left = client.list("configmaps", "");
+    assert_eq!(left.len(), 101);
+    assert!(
+        left.iter()
+            .all(|one| one["metadata"]["ownerReferences"].is_null() && one["metadata"]["deletionTimestamp"].is_null())
+    );
+    client.kubectl(&["delete", "namespace", "many", "--wait=false"]).ok();
+    wait_for(client, "configmaps", ".items[*].metadata.deletionGracePeriodSeconds", &["0"; 85]);
+    wait_for(client, "configmaps", ".items[*].kind", &["ConfigMap"; 85]);
+}
