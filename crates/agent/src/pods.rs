@@ -5,6 +5,8 @@
 //! A watch that ends is never resumed: the Pods are listed again. The store may have been restored in between, and a revision from
 //! before a restore can mean anything after it.
 
+mod ports;
+
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -12,9 +14,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::watch::{Batch, Event, WatchOptions};
-use client::{Client, Error};
+use client::{Client, Error, EventDraft};
 use futures::FutureExt;
-use proto::core_v1::Pod;
+use proto::core_v1::{ObjectReference, Pod};
 use tokio::task::JoinSet;
 
 use crate::complaint::{Complaint, Throttle};
@@ -24,8 +26,11 @@ use crate::runtime;
 use crate::worker::life::is_terminal;
 use crate::worker::mailbox::{Mailbox, News};
 use crate::worker::{self, Finished, Shared};
+use ports::Ports;
 
 const RETRY: Duration = Duration::from_millis(500);
+/// A shorter wait for a port is normal when one Pod follows another, and gets no event.
+const PORT_EVENT_AFTER: Duration = Duration::from_secs(2);
 
 /// What is known of one Pod.
 enum Entry {
@@ -59,12 +64,24 @@ pub struct Pods {
     /// The tenure in which the list was asked for that the watch goes on from.
     tenure: u64,
     warnings: Throttle,
+    ports: Ports,
 }
 
 impl Pods {
     pub fn new(client: Client, shared: Arc<Shared>, nodes: HashMap<String, Arc<NodeFacts>>) -> Pods {
-        let (entries, relisted, warnings) = Default::default();
-        Pods { client, shared, nodes, entries, workers: JoinSet::new(), listed: None, relisted, tenure: 0, warnings }
+        let (entries, relisted, warnings, ports) = Default::default();
+        Pods {
+            client,
+            shared,
+            nodes,
+            entries,
+            workers: JoinSet::new(),
+            listed: None,
+            relisted,
+            tenure: 0,
+            warnings,
+            ports,
+        }
     }
 
     /// Follows the API until it is cancelled.
@@ -94,7 +111,7 @@ impl Pods {
         let client = self.client.clone();
         let mut watch = client.watch::<Pod>(options).await?;
         let mut needs_sweep = self.shared.containers.runtime.is_simulated();
-        let mut sweep = std::pin::pin!(finished_and_deleted(&client));
+        let mut sweep = std::pin::pin!(finished_and_deleted(&client, self.node_selector()));
         loop {
             tokio::select! {
                 batch = watch.next() => match batch? {
@@ -112,14 +129,22 @@ impl Pods {
         }
     }
 
-    /// One node's process watches what is its own; a process of many simulated nodes watches all bound Pods that have not
-    /// ended (nothing is kept for those that have) and picks its own.
+    /// Simulated nodes keep nothing for Pods that have ended, and do not watch them.
     fn selector(&self) -> String {
+        let nodes = self.node_selector();
         if self.shared.containers.runtime.is_simulated() {
-            return "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed".to_owned();
+            return format!("{nodes},status.phase!=Succeeded,status.phase!=Failed");
         }
-        let name = self.nodes.keys().next().map_or("", String::as_str);
-        format!("spec.nodeName={name}")
+        nodes
+    }
+
+    /// A single node selects its own Pods, which is all that a node's credentials allow. A process with several simulated nodes
+    /// selects all bound Pods and picks its own.
+    fn node_selector(&self) -> String {
+        match self.nodes.keys().next() {
+            Some(name) if self.nodes.len() == 1 => format!("spec.nodeName={name}"),
+            _ => "spec.nodeName!=".to_owned(),
+        }
     }
 
     async fn take(&mut self, batch: Batch<Pod>) {
@@ -134,6 +159,7 @@ impl Pods {
                     if initial_end && let Some(listed) = self.listed.take() {
                         self.drop_unlisted(&listed).await;
                         self.shared.renewals.listed(self.tenure);
+                        self.ports.listed();
                     }
                 }
             }
@@ -169,7 +195,7 @@ impl Pods {
     fn spawn(&mut self, uid: String, node: Arc<NodeFacts>, origin: Origin) {
         let mailbox = Mailbox::default();
         self.entries.insert(uid.clone(), Entry::Working(mailbox.clone()));
-        let (shared, client) = (self.shared.clone(), self.client.clone());
+        let (shared, client, ports) = (self.shared.clone(), self.client.clone(), self.ports.clone());
         let (name, first) = match origin {
             Origin::Read(name) => (name, None),
             Origin::Event(pod) => {
@@ -178,6 +204,9 @@ impl Pods {
                 }
                 // At once, and not when the worker begins: when the list has been read, all Pods in it have their seats.
                 let seat = shared.seat(&uid, &pod);
+                if !is_new(&pod) && !has_ended(&pod) {
+                    ports.hold(&pod);
+                }
                 (name(&pod), Some((pod, seat)))
             }
         };
@@ -194,6 +223,10 @@ impl Pods {
                 })
             };
             let first = if first.is_some() { first } else { again().await };
+            let first = match first {
+                Some((pod, seat)) => Box::pin(admit(pod, &ports, &mailbox, &shared)).await.map(|pod| (pod, seat)),
+                None => None,
+            };
             let finished = match first {
                 Some(first) => unbroken(first, AFTER_PANIC, run, again).await.unwrap_or(Finished::Gone),
                 None => Finished::Gone,
@@ -201,6 +234,7 @@ impl Pods {
             if finished == Finished::Gone {
                 Box::pin(clear_away(&shared, &uid)).await;
             }
+            ports.release(&uid);
             (uid, finished)
         });
     }
@@ -294,6 +328,42 @@ impl Pods {
     }
 }
 
+/// Waits until a new Pod has its ports or is being deleted. Returns its latest state, or `None` if it is gone.
+async fn admit(mut pod: Box<Pod>, ports: &Ports, mailbox: &Mailbox, shared: &Shared) -> Option<Box<Pod>> {
+    let mut event_at = Some(tokio::time::Instant::now() + PORT_EVENT_AFTER);
+    while is_new(&pod) && pod.metadata.as_ref().is_some_and(|metadata| metadata.deletion_timestamp.is_none()) {
+        let changed = ports.changed();
+        let Err(why) = ports.claim(&pod) else { break };
+        let event_due = tokio::time::sleep_until(event_at.unwrap_or_else(tokio::time::Instant::now));
+        tokio::select! {
+            () = changed => {}
+            news = mailbox.take() => match news {
+                News::Changed(newer) => pod = newer,
+                News::Gone => return None,
+            },
+            () = event_due, if event_at.is_some() && why != ports::Unavailable::NotListed => {
+                event_at = None;
+                if let Some(recorder) = &shared.teller.recorder {
+                    recorder.record(EventDraft::warning(reference(&pod), "WaitingForPort", why.to_string()));
+                }
+            }
+        }
+    }
+    Some(pod)
+}
+
+fn reference(pod: &Pod) -> ObjectReference {
+    let (namespace, name) = name(pod);
+    ObjectReference {
+        api_version: "v1".into(),
+        kind: "Pod".into(),
+        namespace,
+        name,
+        uid: uid(pod),
+        ..Default::default()
+    }
+}
+
 /// Before a worker that broke is followed by another.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 
@@ -332,8 +402,8 @@ async fn as_it_is(client: &Client, (namespace, name): &Name, expected: &str) -> 
 
 /// The finished Pods whose deletion waits for their node. The watch of simulated nodes does not select them, so it misses those
 /// that finished while it was down, or that a restore brought back.
-async fn finished_and_deleted(client: &Client) -> Result<Vec<Pod>, Error> {
-    let field_selector = "spec.nodeName!=,status.phase!=Pending,status.phase!=Running".to_owned();
+async fn finished_and_deleted(client: &Client, nodes: String) -> Result<Vec<Pod>, Error> {
+    let field_selector = format!("{nodes},status.phase!=Pending,status.phase!=Running");
     // A watch, because it streams: there may be too many finished Pods for one response.
     let mut watch = client.watch::<Pod>(WatchOptions { field_selector, ..WatchOptions::default() }).await?;
     let waits = |pod: &Pod| pod.metadata.as_ref().is_some_and(|meta| meta.deletion_grace_period_seconds > Some(0));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::meta::Object;
+use api::ports::DeclaredPorts;
 use api::proto::core_v1::{
     Affinity, Container, ContainerPort, NodeSelectorTerm, Pod, PodSpec, PreferredSchedulingTerm, Toleration,
 };
@@ -50,7 +51,7 @@ pub struct Class {
     pub node_features: Vec<String>,
     pub host_ports: Vec<HostPort>,
     /// Where its containers listen, by protocol and port. They are on their node's network.
-    pub listens: Vec<(String, i32)>,
+    pub declared: DeclaredPorts,
     /// What it asks about other Pods.
     pub rules: Vec<Arc<Rule>>,
     /// The class that asks the same of its node, but has no rules. `None`: this one has none itself.
@@ -100,7 +101,7 @@ impl Class {
             tolerations: spec.tolerations.clone(),
             node_features: api::node_features::required(spec).to_vec(),
             host_ports: host_ports(spec),
-            listens: listens(spec),
+            declared: DeclaredPorts::of(spec),
             rules: Vec::new(),
             plain: None,
         }
@@ -122,13 +123,6 @@ fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
     ports.sort();
     ports.dedup();
     ports
-}
-
-fn listens(spec: &PodSpec) -> Vec<(String, i32)> {
-    let mut listens: Vec<_> = ports(spec).map(|port| (port.protocol.clone(), port.container_port)).collect();
-    listens.sort();
-    listens.dedup();
-    listens
 }
 
 /// What a Pod asks of its node. If it is the same in two Pods without rules, they are of one class.

@@ -54,7 +54,8 @@ pub fn is_wanted(class: &Class, name: &str, offer: &Offer) -> bool {
 /// Whether there is room now: ports, number of Pods, resources.
 pub fn fits(class: &Class, offer: &Offer, load: &Load) -> bool {
     ports_free(class, load)
-        && load.pods < offer.allocatable.get(resources::PODS)
+        && load.port_conflict(&class.declared).is_none()
+        && i128::from(load.pods) < offer.allocatable.get(resources::PODS)
         && shortages(class, offer, load).is_empty()
 }
 
@@ -66,8 +67,12 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
     if !ports_free(class, &node.load) {
         return vec![PORTS];
     }
+    if let Some((protocol, port)) = node.load.port_conflict(&class.declared) {
+        let rule = "a Pod with more than one container shares no declared port";
+        return vec![Cow::Owned(format!("{PORTS} ({port}/{protocol} is in use, and {rule})"))];
+    }
     let mut reasons = Vec::new();
-    if node.load.pods >= offer.allocatable.get(resources::PODS) {
+    if i128::from(node.load.pods) >= offer.allocatable.get(resources::PODS) {
         reasons.push(PODS);
     }
     reasons

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::ports::{DeclaredPorts, Port};
 use api::proto::core_v1::{Node, Taint};
 
 use crate::class::{Class, HostPort};
@@ -46,7 +47,15 @@ pub struct Load {
     /// In no order, one entry for each Pod that wants it.
     pub host_ports: Vec<HostPort>,
     /// How many Pods listen, by protocol and port.
-    pub listeners: BTreeMap<(String, i32), i64>,
+    pub listeners: BTreeMap<Port, Listeners>,
+}
+
+/// How many Pods declare one port.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Listeners {
+    all: i64,
+    /// Those that do not share it.
+    exclusive: i64,
 }
 
 impl Load {
@@ -55,9 +64,7 @@ impl Load {
         self.expected.add(&class.expected);
         self.pods += 1;
         self.host_ports.extend(class.host_ports.iter().cloned());
-        for port in &class.listens {
-            *self.listeners.entry(port.clone()).or_default() += 1;
-        }
+        self.count_listener(&class.declared, 1);
     }
 
     pub fn give_back(&mut self, class: &Class) {
@@ -69,12 +76,22 @@ impl Load {
                 self.host_ports.swap_remove(index);
             }
         }
-        for port in &class.listens {
-            if let Some(count) = self.listeners.get_mut(port) {
-                *count -= 1;
-                if *count == 0 {
-                    self.listeners.remove(port);
-                }
+        self.count_listener(&class.declared, -1);
+    }
+
+    /// A port that keeps this Pod off the node: [`DeclaredPorts::conflict`] with any Pod on it.
+    pub fn port_conflict<'a>(&self, declared: &'a DeclaredPorts) -> Option<&'a Port> {
+        let excludes = |listeners: &Listeners| declared.is_exclusive || listeners.exclusive > 0;
+        declared.ports.iter().find(|port| self.listeners.get(*port).is_some_and(excludes))
+    }
+
+    fn count_listener(&mut self, declared: &DeclaredPorts, change: i64) {
+        for port in &declared.ports {
+            let listeners = self.listeners.entry(port.clone()).or_default();
+            listeners.all += change;
+            listeners.exclusive += change * i64::from(declared.is_exclusive);
+            if listeners.all == 0 {
+                self.listeners.remove(port);
             }
         }
     }

@@ -99,6 +99,52 @@ fn pods_that_listen_on_one_port_are_kept_apart_where_there_is_room() {
 }
 
 #[test]
+fn a_pod_with_several_containers_shares_no_declared_port() {
+    let shaped = |name: &str, shape: &str, protocol: &str| {
+        let mut pod = pod(name, &[]);
+        let spec = pod.spec.as_mut().unwrap();
+        let ports = vec![ContainerPort { container_port: 80, protocol: protocol.into(), ..Default::default() }];
+        let listener = Container { ports, ..Default::default() };
+        match shape {
+            "single" => spec.containers = vec![listener],
+            "second" => spec.containers.push(listener),
+            "sidecar" => spec.init_containers.push(Container { restart_policy: Some("Always".into()), ..listener }),
+            _ => spec.init_containers.push(listener),
+        }
+        pod
+    };
+    let shapes = ["single", "second", "sidecar", "init"];
+    for (first, second) in shapes.iter().flat_map(|first| shapes.map(|second| (*first, second))) {
+        let pods = |protocol| vec![shaped("a", first, "TCP"), shaped("b", second, protocol)];
+        assert_eq!(decide(&[node("n", ROOMY)], pods("UDP")), ["a -> n", "b -> n"]);
+        let (mut cluster, mut pending) = world(&[node("n", ROOMY)], pods("TCP"));
+        let outcome = pass(&mut cluster, &mut pending, now());
+        if (first, second) == ("single", "single") {
+            assert_eq!(outcome.placements.len(), 2);
+            continue;
+        }
+        assert!(outcome.refusals[0].message.contains("80/TCP is in use"), "{first} {second}");
+        cluster.forget("a");
+        assert_eq!(pass(&mut cluster, &mut pending, now()).placements[0].pod.uid, "b");
+    }
+}
+
+#[test]
+fn huge_requests_that_come_and_go_leave_the_sums_exact() {
+    for resource in ["cpu", "memory"] {
+        let (mut cluster, mut pending) = world(&[node("n", ROOMY)], vec![pod("p", &[(resource, "500Gi")])]);
+        let mut pools = Pools::default();
+        for (name, amount) in [("small", "1"), ("a", "8Ei"), ("b", "8Ei"), ("c", "8Ei")] {
+            let seen = SeenPod::of(pod(name, &[(resource, amount)]), &mut pools);
+            cluster.place(name, "n", &seen.class, &seen.marks);
+        }
+        ["a", "b", "c"].into_iter().for_each(|name| cluster.forget(name));
+        assert!(pass(&mut cluster, &mut pending, now()).placements.is_empty());
+        assert_eq!(cluster.node(0).load.requested.get(resource), if resource == "cpu" { 1000 } else { 1 });
+    }
+}
+
+#[test]
 fn each_reason_is_counted_in_kubernetes_words() {
     let mut cordoned = node("cordoned", ROOMY);
     cordoned.spec.as_mut().unwrap().unschedulable = true;
@@ -235,7 +281,7 @@ proptest! {
         let pass = pass(&mut cluster, &mut pending, now());
         prop_assert_eq!(pass.placements.len() + pending.len(), count);
         for (_, node, offer) in cluster.offers() {
-            prop_assert!(node.load.pods <= offer.allocatable.get("pods"));
+            prop_assert!(i128::from(node.load.pods) <= offer.allocatable.get("pods"));
             prop_assert!(node.load.requested.get("cpu") <= offer.allocatable.get("cpu"));
         }
         for (_, _, waiting) in pending.heads() {

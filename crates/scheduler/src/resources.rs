@@ -23,40 +23,42 @@ pub const PODS: &str = "pods";
 
 /// What a container without a request is taken to use when nodes are compared (never when they are filtered):
 /// Kubernetes' own figures, so that Pods without requests spread instead of piling up.
-const UNSTATED: [(&str, i64); 2] = [(CPU, 100), (MEMORY, 200 << 20)];
+const UNSTATED: [(&str, i128); 2] = [(CPU, 100), (MEMORY, 200 << 20)];
 
 /// Amounts by resource name. What isn't there is 0.
+///
+/// A single amount has at most 63 bits, so sums in 128 bits are exact: subtracting a Pod's request always undoes adding it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Resources(BTreeMap<String, i64>);
+pub struct Resources(BTreeMap<String, i128>);
 
 impl Resources {
-    /// Reads a resource list as it stands in a manifest. What cannot be read counts as 0: validation has refused it.
+    /// Reads a resource list as it stands in a manifest. What is unreadable or negative counts as 0: validation rejects it.
     pub fn from_list(list: &BTreeMap<String, Quantity>) -> Self {
         let amount = |name: &str, listed| match name {
             CPU => quantity::milli_value(listed).unwrap_or_default(),
             _ => quantity::value(listed).unwrap_or_default(),
         };
-        Resources(list.iter().map(|(name, listed)| (name.clone(), amount(name, listed))).collect())
+        Resources(list.iter().map(|(name, listed)| (name.clone(), i128::from(amount(name, listed).max(0)))).collect())
     }
 
-    pub fn get(&self, name: &str) -> i64 {
+    pub fn get(&self, name: &str) -> i128 {
         self.0.get(name).copied().unwrap_or_default()
     }
 
     pub fn add(&mut self, other: &Self) {
-        self.combine(other, i64::saturating_add);
+        self.combine(other, |own, other| own + other);
     }
 
     pub fn subtract(&mut self, other: &Self) {
-        self.combine(other, i64::saturating_sub);
+        self.combine(other, |own, other| own - other);
     }
 
     /// The larger of both, resource by resource.
     pub fn raise_to(&mut self, other: &Self) {
-        self.combine(other, i64::max);
+        self.combine(other, i128::max);
     }
 
-    fn combine(&mut self, other: &Self, with: fn(i64, i64) -> i64) {
+    fn combine(&mut self, other: &Self, with: fn(i128, i128) -> i128) {
         for (name, amount) in &other.0 {
             match self.0.get_mut(name) {
                 Some(own) => *own = with(*own, *amount),
@@ -69,7 +71,7 @@ impl Resources {
     /// asked for is never short, even where more of it is taken than there is.
     pub fn short_of<'a>(&'a self, allocatable: &Self, taken: &Self) -> Vec<&'a str> {
         let wanted = self.0.iter().filter(|(_, amount)| **amount > 0);
-        let short = wanted.filter(|(name, amount)| **amount > allocatable.get(name).saturating_sub(taken.get(name)));
+        let short = wanted.filter(|(name, amount)| **amount > allocatable.get(name) - taken.get(name));
         short.map(|(name, _)| name.as_str()).collect()
     }
 }

@@ -14,8 +14,8 @@ use api::taint;
 /// Ordered by what counts first. Larger is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Score {
-    /// Nobody else on the node listens where the Pod does. No more than a wish: programs may declare a port and not open it, and all Pods of
-    /// a Job declare the same.
+    /// Nobody else on the node listens where the Pod does. Among Pods with one container this is only a preference:
+    /// programs may declare a port and not open it, and all Pods of a Job declare the same.
     has_ports: bool,
     /// Weighed sum of preferences and free share, as Kubernetes weighs its plugins, in thousandths of a point.
     points: i64,
@@ -73,19 +73,19 @@ pub fn score(class: &Class, offer: &Offer, load: &Load, leaning: Leaning, scale:
     let encouraged = MOST - share(leaning.discouraging, scale.discouraging);
     let free = |name| free_share(offer.allocatable.get(name), load.expected.get(name), class.expected.get(name));
     Score {
-        has_ports: !class.listens.iter().any(|port| load.listeners.contains_key(port)),
+        has_ports: !class.declared.ports.iter().any(|port| load.listeners.contains_key(port)),
         points: WEIGHT_AFFINITY * preferred + WEIGHT_TAINTS * encouraged + WEIGHT_FREE * (free(CPU) + free(MEMORY)) / 2,
         fewest_pods: Reverse(load.pods),
     }
 }
 
 /// What would be left with the Pod on it, as a share of what the node has.
-fn free_share(allocatable: i64, used: i64, wanted: i64) -> i64 {
+fn free_share(allocatable: i128, used: i128, wanted: i128) -> i64 {
     if allocatable <= 0 {
         return 0;
     }
-    let left = i128::from(allocatable) - i128::from(used) - i128::from(wanted);
-    (left.max(0) * i128::from(MOST) / i128::from(allocatable)) as i64
+    let left = allocatable - used - wanted;
+    (left.max(0) * i128::from(MOST) / allocatable) as i64
 }
 
 fn share(part: i64, whole: i64) -> i64 {

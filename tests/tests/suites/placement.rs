@@ -1,9 +1,14 @@
 //! Where Pods go, and why they go nowhere: a cluster of three simulated nodes.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
+use tests::process::{binary, free_port};
+use tests::turn::LIGHT;
 
 /// A Pod that runs until it is deleted; `spec` is merged into its spec.
 fn pod(name: &str, spec: Value) -> String {
@@ -172,4 +177,65 @@ fn pods_go_where_they_fit_and_say_why_they_do_not() {
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
     assert_eq!(node_of(&client, "tolerant"), third, "other nodes keep theirs");
+}
+
+#[test]
+fn huge_requests_that_came_and_went_leave_no_room_behind() {
+    let cluster = Cluster::start(&["--runtime", "simulated", "--node-name", "n1"]);
+    let client = cluster.client();
+    let asking = |memory: &str| json!([{"name": "c", "image": "i", "resources": {"requests": {"memory": memory}}}]);
+    for name in ["a", "b"] {
+        create(&client, &pod(name, json!({"nodeName": "n1", "containers": asking("8Ei")})));
+    }
+    create(&client, &pod("small", json!({"containers": asking("1Gi")})));
+    refused(&client, "small", "0/1 nodes are available: 1 Insufficient memory.");
+    client.kubectl(&["delete", "pod", "a", "b"]).ok();
+    node_of(&client, "small");
+    create(&client, &pod("large", json!({"containers": asking("500Gi")})));
+    refused(&client, "large", "0/1 nodes are available: 1 Insufficient memory.");
+}
+
+/// The scheduler holds back the second Pod, and the agent those that name their node.
+#[test]
+fn pods_with_a_sidecar_take_turns_on_a_port() {
+    let client = Cluster::shared("same-port");
+    let port = free_port();
+    let spec = |node: Value| {
+        let sleeper = |name| json!({"name": name, "image": "any", "command": ["sleep", "3600"]});
+        let mut sidecar = sleeper("sidecar");
+        (sidecar["restartPolicy"], sidecar["ports"]) = (json!("Always"), json!([{"containerPort": port}]));
+        json!({"nodeName": node, "initContainers": [sidecar], "containers": [sleeper("main")]})
+    };
+    create(&client, &pod("first", spec(Value::Null)));
+    let node = client.wait_for_pod("first", "Running")["spec"]["nodeName"].clone();
+    create(&client, &pod("second", spec(Value::Null)));
+    let why = format!("{port}/TCP is in use, and a Pod with more than one container shares no declared port");
+    let message =
+        format!("0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports ({why}).");
+    refused(&client, "second", &message);
+    for name in ["pinned", "cancelled"] {
+        create(&client, &pod(name, spec(node.clone())));
+    }
+    client.wait_for_event("pinned", &format!("Waiting for port {port}/TCP, which Pod {}/first uses", client.namespace));
+    assert_eq!(client.get("pod", "pinned")["status"]["phase"], "Pending");
+    client.kubectl(&["delete", "pod", "cancelled", "--grace-period=30", "--timeout=60s"]).ok();
+    for (ends, follows) in [("first", "pinned"), ("pinned", "second")] {
+        client.kubectl(&["delete", "pod", ends]).ok();
+        client.wait_for_pod(follows, "Running");
+    }
+    client.kubectl(&["delete", "pod", "second"]).ok();
+}
+
+#[test]
+fn a_simulated_node_runs_pods_with_its_own_credentials() {
+    // Members would take a turn for three.
+    let _turn = LIGHT.take();
+    let members = Members::start_with(Setup { count: 1, nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
+    let mut command = Command::new(binary("raftsman"));
+    command.env("RAFTSMAN_RUNTIME", "simulated");
+    let _agent = members.start_agent("n1", command);
+    let client = members.admin(0, "default");
+    client.create(&tests::simulated::job("hello", "run=0s", json!({})));
+    client.wait_for_job("hello", "Complete", seconds(60));
+    client.kubectl(&["delete", "job", "hello", "--cascade=foreground", "--timeout=60s"]).ok();
 }
