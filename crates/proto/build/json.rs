@@ -115,9 +115,15 @@ fn fields_impl(out: &mut String, message: &MessageDescriptor, root: &str) {
     let mut encode = String::new();
     let mut decode = String::new();
     let mut inlined = String::new();
+    let mut check = String::new();
     for field in message.fields() {
         let rules = field_rules(&field);
         let rust = rust_field(field.name());
+        if holds_scalars(&field, &mut Vec::new()) {
+            let name = if rules.inline { "" } else { &rules.json };
+            let method = if wrapped(&field) { "optional" } else { "field" };
+            writeln!(check, "check.{method}({name:?}, &mut self.{rust});").expect("write");
+        }
         if rules.inline {
             writeln!(encode, "if let Some(inner) = &self.{rust} {{ inner.encode_fields(object); }}").expect("write");
             writeln!(
@@ -144,10 +150,22 @@ fn fields_impl(out: &mut String, message: &MessageDescriptor, root: &str) {
         out,
         "impl Fields for {path} {{ const ROOT: Option<(&'static str, &'static str)> = {root};\n\
          fn encode_fields(&self, object: &mut Object<'_>) {{\n{encode}let _ = object; }}\n\
+         fn check_fields(&mut self, check: &mut Check) {{\n{check}let _ = check; }}\n\
          fn decode_field<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A, at: &mut Cursor) -> Result<Option<&'static str>, A::Error> {{\n\
          match key {{\n{decode}_ => {{ {inlined} let _ = (map, at); Ok(None) }} }} }} }}"
     )
     .expect("write to a String");
+}
+
+/// Whether a message with a hand-written JSON form (a quantity, a time ...) can occur in this field.
+fn holds_scalars(field: &FieldDescriptor, seen: &mut Vec<MessageDescriptor>) -> bool {
+    let Kind::Message(message) = field.kind() else { return false };
+    if seen.contains(&message) {
+        return false;
+    }
+    seen.push(message.clone());
+    let (_, _, scalar) = message_rules(&message);
+    scalar || message.fields().any(|inner| holds_scalars(&inner, seen))
 }
 
 /// Whether prost holds the field in an Option.

@@ -1,5 +1,6 @@
 //! Reading: one pass over the bytes, with errors that say where and what.
 
+use super::check::Check;
 use super::cursor::{Cursor, Step};
 use super::encode::{self, Object};
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -11,6 +12,8 @@ pub trait Fields: Default + PartialEq {
     /// apiVersion and kind of what has them.
     const ROOT: Option<(&'static str, &'static str)>;
     fn encode_fields(&self, object: &mut Object<'_>);
+    /// Calls [`Value::check`] for each field that can hold an invalid value.
+    fn check_fields(&mut self, check: &mut Check);
     /// Reads the member `key` if there is one of that name, and says its name; else leaves the value unread.
     fn decode_field<'de, A: MapAccess<'de>>(
         &mut self,
@@ -24,6 +27,9 @@ impl<T: Fields> Fields for Box<T> {
     const ROOT: Option<(&'static str, &'static str)> = T::ROOT;
     fn encode_fields(&self, object: &mut Object<'_>) {
         (**self).encode_fields(object);
+    }
+    fn check_fields(&mut self, check: &mut Check) {
+        (**self).check_fields(check);
     }
     fn decode_field<'de, A: MapAccess<'de>>(
         &mut self,
@@ -42,6 +48,10 @@ pub trait Value: Default {
     fn encode(&self, out: &mut Vec<u8>);
     /// None for null.
     fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error>;
+    /// Reports and repairs what protobuf can hold but [`Value::decode`] rejects. Returns false if the value must be removed.
+    fn check(&mut self, _check: &mut Check) -> bool {
+        true
+    }
     /// Equal to what an absent member means.
     fn is_unset(&self) -> bool {
         false
@@ -214,6 +224,11 @@ impl<T: Fields> Value for T {
         d.deserialize_any(Reader::<T>::new(at))
     }
 
+    fn check(&mut self, check: &mut Check) -> bool {
+        self.check_fields(check);
+        true
+    }
+
     fn is_unset(&self) -> bool {
         *self == T::default()
     }
@@ -299,6 +314,15 @@ impl<T: Value> Value for Vec<T> {
     fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error> {
         d.deserialize_any(Reader::<Vec<T>>::new(at))
     }
+
+    fn check(&mut self, check: &mut Check) -> bool {
+        let mut index = 0;
+        self.retain_mut(|element| {
+            index += 1;
+            check.within(element, || format!("[{}]", index - 1))
+        });
+        true
+    }
 }
 
 impl<'de, T: Value> Visitor<'de> for Reader<'_, Vec<T>> {
@@ -337,6 +361,11 @@ impl<T: Value> Value for BTreeMap<String, T> {
 
     fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error> {
         d.deserialize_any(Reader::<BTreeMap<String, T>>::new(at))
+    }
+
+    fn check(&mut self, check: &mut Check) -> bool {
+        self.retain(|key, value| check.within(value, || format!(".{key}")));
+        true
     }
 }
 

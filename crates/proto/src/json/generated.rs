@@ -1,5 +1,6 @@
 //! The members of each message, and the kinds' apiVersion and kind.
 
+use super::check::Check;
 use super::cursor::Cursor;
 use super::decode::{Fields, Value, inline, member};
 use super::encode::Object;

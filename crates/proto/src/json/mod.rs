@@ -10,6 +10,7 @@
 //! The members of each message are generated (build/json.rs); this module holds the traits that they implement, the
 //! scalars and the cursor that knows where in the document we are.
 
+mod check;
 mod cursor;
 mod decode;
 mod document;
@@ -17,6 +18,7 @@ mod encode;
 mod generated;
 mod scalar;
 
+pub use check::{Check, Invalid, Repaired, normalize, repair};
 pub use cursor::Cursor;
 pub use decode::{Decoded, Error, Fields, Value, decode};
 pub use document::Document;

@@ -1,10 +1,13 @@
 //! The scalars, and the messages whose JSON is not an object.
 
+use super::check::Check;
 use super::cursor::Cursor;
 use super::decode::{Reader, Value, refuse};
+use super::document::Document;
 use super::encode;
 use crate::intstr::IntOrString;
 use crate::meta_v1::{FieldsV1, MicroTime, Time};
+use crate::quantity::{self, Format};
 use crate::resource::Quantity;
 use crate::runtime::RawExtension;
 use base64::Engine as _;
@@ -13,6 +16,14 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};
 use serde_json::value::RawValue;
+use std::ops::RangeInclusive;
+
+/// The years 0000 to 9999, which is all that RFC 3339 can express.
+const SECONDS: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
+/// This excludes leap seconds, which Kubernetes' clients cannot parse.
+const NANOS: RangeInclusive<i32> = 0..=999_999_999;
+/// Nesting of free-form JSON. The object around it must still fit the 128 levels that patches can handle.
+const RAW_DEPTH: usize = 100;
 
 impl Value for String {
     const EXPECTED: &'static str = "a string";
@@ -113,7 +124,8 @@ fn instant(text: &str, micros: bool) -> Option<DateTime<Utc>> {
     // Kubernetes takes neither `t` and `z` nor a blank.
     let strict = !text.bytes().any(|c| c.is_ascii_lowercase() || c == b' ');
     let parsed = DateTime::parse_from_rfc3339(text).ok().filter(|_| strict && (!micros || given == 6));
-    parsed.map(|at| at.with_timezone(&Utc))
+    let nanos = |at: &DateTime<Utc>| i32::try_from(at.timestamp_subsec_nanos()).unwrap_or(i32::MAX);
+    parsed.map(|at| at.with_timezone(&Utc)).filter(|at| SECONDS.contains(&at.timestamp()) && NANOS.contains(&nanos(at)))
 }
 
 /// A time, to the second or to the microsecond.
@@ -131,6 +143,16 @@ macro_rules! instant_value {
             }
             fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error> {
                 d.deserialize_any(Reader::<$t>::new(at))
+            }
+            fn check(&mut self, check: &mut Check) -> bool {
+                let (seconds, nanos) = (self.seconds.unwrap_or(0), self.nanos.unwrap_or(0));
+                if !SECONDS.contains(&seconds) || !NANOS.contains(&nanos) {
+                    let value = format!("seconds {seconds}, nanos {nanos}");
+                    check.report(&value, concat!("must be a time such as ", $example));
+                    self.seconds = self.seconds.map(|seconds| seconds.clamp(*SECONDS.start(), *SECONDS.end()));
+                    self.nanos = Some(0);
+                }
+                true
             }
             fn is_unset(&self) -> bool {
                 self.seconds.is_none()
@@ -175,6 +197,21 @@ impl Value for IntOrString {
     fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error> {
         d.deserialize_any(Reader::<IntOrString>::new(at))
     }
+    fn check(&mut self, check: &mut Check) -> bool {
+        match self.r#type {
+            0 if self.int_val == 0 && !self.str_val.is_empty() => {
+                check.report(&self.str_val, "strVal requires type 1");
+                self.str_val.clear();
+            }
+            0 => self.str_val.clear(),
+            1 => self.int_val = 0,
+            other => {
+                check.report(&format!("type {other}"), "type must be 0 for intVal or 1 for strVal");
+                (self.r#type, self.int_val) = (1, 0);
+            }
+        }
+        true
+    }
     fn is_unset(&self) -> bool {
         *self == Self::default()
     }
@@ -208,6 +245,25 @@ impl Value for Quantity {
     fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error> {
         d.deserialize_any(Reader::<Quantity>::new(at))
     }
+    fn check(&mut self, check: &mut Check) -> bool {
+        // What JSON's null decodes to. It counts as zero.
+        if self.string.is_empty() {
+            return true;
+        }
+        let text = self.string.trim();
+        match quantity::parse(text) {
+            // Kubernetes' clients reject surrounding spaces, and do not cap exponents.
+            Ok((value, format)) if check.canonical || format == Format::DecimalExponent || text != self.string => {
+                check.replace(&mut self.string, quantity::format(value, format));
+                true
+            }
+            Ok(_) => true,
+            Err(error) => {
+                check.report(&self.string, &error.to_string());
+                false
+            }
+        }
+    }
     fn is_unset(&self) -> bool {
         self.string.is_empty()
     }
@@ -216,7 +272,7 @@ impl<'de> Visitor<'de> for Reader<'_, Quantity> {
     type Value = Option<Quantity>;
     refuse!(boolean array object);
     fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-        match crate::quantity::canonical(text.trim()) {
+        match quantity::canonical(text.trim()) {
             Ok(string) => Ok(Some(Quantity { string })),
             Err(error) => Err(self.fail(&error.to_string())),
         }
@@ -232,6 +288,24 @@ impl<'de> Visitor<'de> for Reader<'_, Quantity> {
     }
 }
 
+/// What is wrong with free-form JSON, which is copied into responses as it is.
+fn raw_problem(raw: &[u8]) -> Option<String> {
+    fn depth(value: &serde_json::Value) -> usize {
+        match value {
+            serde_json::Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+            serde_json::Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+            _ => 0,
+        }
+    }
+    let valid = serde_json::from_slice(raw).is_ok_and(|Document(value)| depth(&value) <= RAW_DEPTH);
+    (!valid).then(|| format!("must be valid JSON with at most {RAW_DEPTH} levels"))
+}
+
+/// Valid JSON without line breaks, because a watch sends one object per line.
+fn on_one_line(json: &[u8]) -> Vec<u8> {
+    json.trim_ascii().iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect()
+}
+
 /// Free-form JSON, kept as the bytes that came.
 macro_rules! raw_value {
     ($t:ty) => {
@@ -241,9 +315,24 @@ macro_rules! raw_value {
             fn encode(&self, out: &mut Vec<u8>) {
                 out.extend_from_slice(if self.raw.is_empty() { b"null" } else { &self.raw });
             }
-            fn decode<'de, D: Deserializer<'de>>(d: D, _: &mut Cursor) -> Result<Option<Self>, D::Error> {
+            fn decode<'de, D: Deserializer<'de>>(d: D, at: &mut Cursor) -> Result<Option<Self>, D::Error> {
                 let raw = Box::<RawValue>::deserialize(d)?;
-                Ok((raw.get() != "null").then(|| Self { raw: raw.get().as_bytes().to_vec() }))
+                if let Some(problem) = raw_problem(raw.get().as_bytes()) {
+                    return Err(Reader::<$t>::new(at).fail(&problem));
+                }
+                Ok((raw.get() != "null").then(|| Self { raw: on_one_line(raw.get().as_bytes()) }))
+            }
+            fn check(&mut self, check: &mut Check) -> bool {
+                if self.raw.is_empty() {
+                    return true;
+                }
+                if let Some(problem) = raw_problem(&self.raw) {
+                    check.report(&String::from_utf8_lossy(&self.raw), &problem);
+                    return false;
+                }
+                let line = on_one_line(&self.raw);
+                check.replace(&mut self.raw, line);
+                true
             }
             fn is_unset(&self) -> bool {
                 self.raw.is_empty()
