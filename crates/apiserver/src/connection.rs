@@ -56,11 +56,9 @@ const BODIES_OF_STRANGERS: usize = 8 << 20;
 const STALLED: Duration = Duration::from_secs(600);
 /// A connection on which nobody has shown a credential ends after this.
 const STRANGER: Duration = Duration::from_secs(30);
-/// Streams that one HTTP/2 connection may have open. Controllers and agents, which show a certificate, watch many kinds
-/// over one.
-const STREAMS_KNOWN: u32 = 1024;
-/// The same for everybody else.
-const STREAMS: u32 = 100;
+/// Streams that one HTTP/2 connection may have open. It is the same for everybody, because the limit is announced before a
+/// request can show a token.
+const STREAMS: u32 = 1024;
 
 /// What is served, and to whom.
 pub(crate) struct Listen {
@@ -153,7 +151,6 @@ impl Port {
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let visitor = Arc::new(Visitor::new(certificate, self.listen.everybody));
-        let streams = if visitor.known.load(Ordering::Relaxed) { STREAMS_KNOWN } else { STREAMS };
         let service = service_fn({
             let (port, visitor) = (self.clone(), visitor.clone());
             move |request| {
@@ -163,7 +160,7 @@ impl Port {
         });
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(STALLED));
-        let (builder, stream) = (builder(streams), TokioIo::new(Box::pin(stream)));
+        let (builder, stream) = (builder(), TokioIo::new(Box::pin(stream)));
         match http2 {
             // HTTP/2 knows no upgrades. Where they are possible, HTTP/1.1 is taken, too, whatever the builder is told.
             true => self.attend(builder.http2_only().serve_connection(stream, service), &visitor).await,
@@ -282,13 +279,13 @@ impl std::fmt::Debug for Inside {
     }
 }
 
-fn builder(streams: u32) -> auto::Builder<TokioExecutor> {
+fn builder() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(64 << 10);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_concurrent_streams(streams)
+        .max_concurrent_streams(STREAMS)
         .max_header_list_size(16 << 10)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)

@@ -24,6 +24,13 @@ pub trait Object: Any + Send + Sync + std::fmt::Debug {
     fn encode(&self) -> Vec<u8>;
     /// The REST JSON, with `apiVersion` and `kind`.
     fn json(&self) -> Vec<u8>;
+    /// Applies the JSON decoder's rules; see [`proto::json::normalize`].
+    ///
+    /// # Errors
+    /// The first invalid value.
+    fn normalize(&mut self) -> Result<(), proto::json::Error>;
+    /// Removes or replaces what the JSON decoder rejects; see [`proto::json::repair`].
+    fn repair(&mut self) -> proto::json::Repaired;
     /// Its row in kubectl's tables.
     fn cells(&self, now: Instant) -> Vec<serde_json::Value>;
     /// Whether it may go, when it is being deleted and has no finalizer left.
@@ -77,6 +84,14 @@ impl<K: Kind> Object for K {
 
     fn json(&self) -> Vec<u8> {
         proto::json::to_vec(self)
+    }
+
+    fn normalize(&mut self) -> Result<(), proto::json::Error> {
+        proto::json::normalize(self)
+    }
+
+    fn repair(&mut self) -> proto::json::Repaired {
+        proto::json::repair(self)
     }
 
     fn cells(&self, now: Instant) -> Vec<serde_json::Value> {

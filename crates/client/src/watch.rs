@@ -3,6 +3,7 @@
 use api::kind::KindInfo;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use prost::Message as _;
 use proto::meta_v1::{ObjectMeta, Status};
 use proto::raftsman_v1::{ProgressRequest, ProgressResponse, WatchRequest};
 
@@ -48,6 +49,16 @@ pub struct Batch<K> {
 /// A running watch.
 pub struct Watch<K: Watched> {
     stream: Stream<WatchResponse<K>>,
+    /// The messages so far of a revision that the server has split.
+    begun: Vec<u8>,
+}
+
+/// A watch message of any kind, without its events.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Continuation {
+    /// The next message continues this revision.
+    #[prost(bool, tag = "3")]
+    partial: bool,
 }
 
 /// A batch as it came. To read it is most of the work with a watch.
@@ -115,7 +126,7 @@ impl Client {
             allow_bookmarks: true,
             ..Default::default()
         };
-        Ok(Watch { stream: self.stream(path, request).await? })
+        Ok(Watch { stream: self.stream(path, request).await?, begun: Vec::new() })
     }
 
     /// Asks `server` to send every watch of this connection a bookmark at the store's current revision, and answers that
@@ -149,7 +160,19 @@ impl<K: Watched> Watch<K> {
 
     /// As `next`, for who has no time to read it now. Cancel-safe.
     pub(crate) async fn receive(&mut self) -> Result<Option<Unread>, Error> {
-        Ok(self.stream.receive().await?.map(Unread))
+        while let Some(message) = self.stream.receive().await? {
+            // `read` reports a message that cannot be decoded.
+            let partial = Continuation::decode(&message[..]).is_ok_and(|continuation| continuation.partial);
+            if !partial && self.begun.is_empty() {
+                return Ok(Some(Unread(message)));
+            }
+            // Concatenated protobuf messages decode as one, with all events and the last revision.
+            self.begun.extend_from_slice(&message);
+            if !partial {
+                return Ok(Some(Unread(std::mem::take(&mut self.begun).into())));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn read(&self, Unread(message): Unread) -> Result<Batch<K>, Error> {
@@ -188,7 +211,6 @@ mod tests {
     use std::sync::atomic::{AtomicI64, Ordering};
     use std::time::Duration;
 
-    use prost::Message;
     use proto::raftsman_v1::watch_service_server::{WatchService, WatchServiceServer};
     use tonic::transport::server::TcpIncoming;
     use tonic::{Request, Response};

@@ -79,7 +79,7 @@ mod tests {
 
         let status = Status { reason: "Expired".into(), ..Default::default() };
         let event = generated::JobEvent { r#type: "ERROR".into(), job: Some(job()), status: Some(status.clone()) };
-        let watch = generated::JobWatchResponse { revision: 7, events: vec![event] };
+        let watch = generated::JobWatchResponse { revision: 7, events: vec![event], partial: false };
         let generic = WatchResponse::<Job>::decode(&*watch.encode_to_vec()).unwrap();
         let event = WatchEvent { r#type: "ERROR".into(), object: Some(job().into()), status: Some(status.clone()) };
         assert_eq!(generic, WatchResponse { revision: 7, events: vec![event] });

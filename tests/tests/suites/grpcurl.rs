@@ -12,7 +12,7 @@ use tests::peers::peer;
 use tests::process::{Ran, example};
 
 /// `grpcurl` with the cluster's authority and the admin's token.
-fn grpcurl(client: &Client, flags: &[&str], tail: &[&str]) -> Command {
+pub fn grpcurl(client: &Client, flags: &[&str], tail: &[&str]) -> Command {
     let mut command = Command::new(peer("grpcurl"));
     command.arg("-cacert").arg(client.data().join("pki/ca.crt"));
     command.arg("-H").arg(format!("authorization: Bearer {}", client.token()));
@@ -24,16 +24,16 @@ fn address(client: &Client) -> String {
     client.api().replace("https://", "")
 }
 
-fn call(client: &Client, method: &str, request: &Value) -> Ran {
+pub fn call(client: &Client, method: &str, request: &Value) -> Ran {
     Ran::with_input(&mut grpcurl(client, &["-d", "@"], &[method]), request.to_string().as_bytes())
 }
 
-fn parse(text: &str) -> Value {
+pub fn parse(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 /// A Job for gRPC: a template is all that it needs.
-fn a_job(namespace: &str, name: &str) -> Value {
+pub fn a_job(namespace: &str, name: &str) -> Value {
     json!({
         "metadata": {"namespace": namespace, "name": name},
         "spec": {"template": {"spec": {
@@ -61,6 +61,7 @@ fn services_are_listed_and_described() {
         "Service",
         "PodTemplate",
         "Commit",
+        "Manifest",
         "Election",
         "Watch",
         "Output",
@@ -71,7 +72,7 @@ fn services_are_listed_and_described() {
     }
     assert!(services.contains("grpc.health.v1.Health"), "{services}");
     let described = Ran::run(&mut grpcurl(&client, &[], &["describe", "raftsman.v1.JobService"])).ok();
-    for method in ["Create", "Update", "UpdateStatus", "Get", "List", "Watch", "Delete"] {
+    for method in ["Create", "Update", "UpdateStatus", "Get", "List", "Watch", "Delete", "Follow"] {
         assert!(described.contains(&format!("rpc {method} (")), "{described}");
     }
 }

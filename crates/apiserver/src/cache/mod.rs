@@ -17,6 +17,7 @@ mod feed;
 mod filter;
 mod kind;
 mod object;
+mod repair;
 mod ring;
 mod side;
 mod watcher;
@@ -32,6 +33,7 @@ pub use feed::feed;
 pub use filter::Filter;
 pub use kind::KindCache;
 pub use object::{CachedObject, Fields};
+pub(crate) use repair::repair;
 pub use side::SideKeys;
 pub use watcher::{WatchStream, Watcher};
 

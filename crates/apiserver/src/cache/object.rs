@@ -52,12 +52,13 @@ struct OutlineMetadata {
 }
 
 impl CachedObject {
-    /// From the stored message (without envelope) at `revision`.
+    /// From the stored message (without envelope) at `revision`. Invalid values in it are repaired (`repair.rs`).
     ///
     /// # Errors
     /// When the message is not one of this kind.
     pub fn new(resource: &'static Resource, key: &str, raw: Bytes, revision: i64) -> Result<Self, prost::DecodeError> {
-        let object = resource.strategy.decode(&raw)?;
+        let mut object = resource.strategy.decode(&raw)?;
+        let raw = if super::repair(&mut *object) { object.encode().into() } else { raw };
         let fields = resource.strategy.fields(&*object);
         let awaits = resource.strategy.awaits(&*object).into_boxed_slice();
         Ok(CachedObject { resource, key: key.into(), revision, raw, fields, awaits, json: Mutex::default() })

@@ -26,6 +26,8 @@ use crate::registry::{EventType, Resource, WatchEvent, WatchItem};
 const INITIAL_CHUNK: usize = 250;
 /// Events sent at a time, about: whole revisions are added until there are as many.
 const EVENTS_CHUNK: usize = 250;
+/// Bytes of objects sent at a time, unless one object or one revision has more.
+const CHUNK_BYTES: usize = 1 << 20;
 /// Seconds between bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -152,7 +154,13 @@ impl Watcher {
             self.initial = None;
             return Some(WatchItem::InitialEnd { revision: self.position });
         }
-        let chunk = initial.drain(..INITIAL_CHUNK.min(initial.len()));
+        let mut bytes = 0;
+        let fitting = initial.iter().take(INITIAL_CHUNK).take_while(|object| {
+            bytes += object.message_len();
+            bytes <= CHUNK_BYTES
+        });
+        let count = fitting.count().max(1);
+        let chunk = initial.drain(..count);
         Some(WatchItem::Initial(chunk.map(|object| WatchEvent { event_type: EventType::Added, object }).collect()))
     }
 
@@ -164,11 +172,17 @@ impl Watcher {
         if batches.is_empty() {
             return Look::Nothing;
         }
-        let mut events = Vec::new();
+        let (mut events, mut bytes) = (Vec::new(), 0);
         for batch in batches {
-            self.position = batch.revision;
+            let before = events.len();
             events.extend(batch.changes.iter().filter_map(|change| seen(&self.filter, change, batch.revision)));
-            if events.len() >= EVENTS_CHUNK {
+            bytes += events[before..].iter().map(|event| event.object.message_len()).sum::<usize>();
+            if before > 0 && bytes > CHUNK_BYTES {
+                events.truncate(before);
+                break;
+            }
+            self.position = batch.revision;
+            if events.len() >= EVENTS_CHUNK || bytes > CHUNK_BYTES {
                 break;
             }
         }

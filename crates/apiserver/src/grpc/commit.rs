@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::field::{Error as FieldError, Path};
 use api::status::{self, StatusError};
 use api::time;
 use proto::meta_v1::MicroTime;
@@ -12,12 +13,12 @@ use proto::raftsman_v1::object::Object as AnyKind;
 use proto::raftsman_v1::write::Op;
 use tonic::{Request, Response, Status};
 
-use super::{context, grpc};
+use super::{context, grpc, namespace, warnings};
 use crate::context::RequestContext;
 use crate::object::AnyObject;
 use crate::registry::{
     Ask, Check, DeleteOptions, Fence, GroupAnswer, GroupAsk, Modify, Part, Refused, Registry, Resource, Target,
-    binding_ask,
+    binding_ask, checked, is_component,
 };
 
 /// No Commit is held back for longer.
@@ -46,8 +47,20 @@ impl CommitService for Service {
         for (at, refused) in refusals {
             answers.insert(at, Err(refused));
         }
-        Ok(Response::new(response(answers)))
+        // Controllers would get the same warnings for every Pod.
+        let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&answers) };
+        warnings::attach(Ok(response(answers)), &warnings)
     }
+}
+
+/// The warnings of all writes, each after the name of its object.
+fn warnings_of(answers: &[GroupAnswer]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for done in answers.iter().flatten().flat_map(|(_, done)| done) {
+        let (kind, name) = (done.object.kind().kind, &done.object.metadata().name);
+        warnings.extend(done.warnings.iter().map(|warning| format!("{kind} {name}: {warning}")));
+    }
+    warnings
 }
 
 /// How long a Commit waits after it has been made ready. Whether the caller may have it wait is the registry's to say.
@@ -80,6 +93,7 @@ impl Address {
     fn named(asked: &str, namespace: &str, name: &str) -> Self {
         let (plural, group) = asked.split_once('.').unwrap_or((asked, ""));
         let resource = crate::strategy::resources().iter().find(|r| r.info.resource == plural && r.info.group == group);
+        let namespace = resource.map_or(namespace, |resource| namespace::of_object(resource, namespace));
         Address { resource, asked: asked.to_string(), namespace: namespace.to_string(), name: name.to_string() }
     }
 
@@ -149,7 +163,7 @@ fn write<'a>(
     };
     let permit = registry.permit(ctx, verb, address.target()?, subresource)?;
     let replace = |object: pb::Object, part| -> Result<Ask<'a>, StatusError> {
-        let object = any(object)?;
+        let object = checked(&ctx.identity, any(object)?)?;
         let modify = move |current: &AnyObject| {
             let mut new = object.clone_box();
             new.metadata_mut().managed_fields = current.metadata().managed_fields.clone();
@@ -158,16 +172,28 @@ fn write<'a>(
         Ok(Ask::Update { permit, part, modify: Box::new(modify), whole: part == Part::Main })
     };
     Ok(match op {
-        Op::Create(object) => Ask::Create { permit, object: any(object)?, begun: false },
+        Op::Create(object) => Ask::Create { permit, object: checked(&ctx.identity, any(object)?)?, begun: false },
         Op::Update(object) => replace(object, Part::Main)?,
         Op::UpdateStatus(object) | Op::UpdateAll(object) => replace(object, Part::Status)?,
+        Op::Bind(bind) if bind.node.is_empty() => {
+            let error = FieldError::required(&Path::new("node"), "");
+            return Err(status::invalid_kind("", "Binding", &bind.name, &[error]));
+        }
         Op::Bind(bind) => binding_ask(ctx, permit, bind.node, bind.uid, bind.resource_version),
         Op::Delete(delete) => {
             let options = DeleteOptions::parse(&delete.options.unwrap_or_default())?;
             Ask::Delete { permit, options: DeleteOptions { disruption: delete.disruption, ..options } }
         }
+        // What a user adds is validated like any other update.
+        Op::Metadata(write) if !is_component(&ctx.identity) && adds(&write) => {
+            Ask::Update { permit, part: Part::Main, modify: metadata(write), whole: true }
+        }
         Op::Metadata(write) => Ask::Update { permit, part: Part::Metadata, modify: metadata(write), whole: false },
     })
+}
+
+fn adds(write: &pb::MetadataWrite) -> bool {
+    !(write.add_finalizers.is_empty() && write.add_owners.is_empty() && write.annotations.is_empty())
 }
 
 fn metadata<'a>(write: pb::MetadataWrite) -> Modify<'a> {
@@ -212,7 +238,7 @@ fn response(answers: Vec<GroupAnswer>) -> pb::CommitResponse {
                 pb::GroupResult { error: None, failed_index: 0, written: written.collect() }
             }
             Err(refused) => pb::GroupResult {
-                error: Some(refused.error.into_status()),
+                error: Some(super::status::embedded(refused.error)),
                 failed_index: refused.index,
                 written: Vec::new(),
             },

@@ -10,7 +10,6 @@ use axum::extract::Path;
 use axum::response::Response as HttpResponse;
 use axum::routing::post;
 use bytes::Bytes;
-use futures::StreamExt;
 use prost::Message;
 use proto::raftsman_v1 as pb;
 use tonic::server::Grpc;
@@ -18,14 +17,17 @@ use tonic::{Request, Response, Status};
 use transport::BytesCodec;
 
 use super::messages::{self, WriteRequest};
-use super::{context, grpc, progress};
+use super::status::invalid_argument;
+use super::{MESSAGE_MAX, OBJECTS_MAX, context, follow, grpc, namespace, unknown, warnings, watch};
+use crate::context::RequestContext;
 use crate::object::AnyObject;
 use crate::registry::{
-    DeleteOptions, Deleted, Freshness, ListOptions, Part, Registry, Resource, StatusError, Target, WatchOptions,
-    WatchStart, WriteOptions,
+    DeleteOptions, Deleted, Freshness, ListOptions, Part, Registry, Resource, StatusError, WriteOptions, Written,
+    checked,
 };
 
-type Answers = futures::stream::BoxStream<'static, Result<Bytes, Status>>;
+/// Bytes of a request's object, as of a REST body.
+const OBJECT_MAX: usize = 3 << 20;
 
 /// The routes of all kinds' services.
 pub(super) fn router(registry: &Arc<Registry>) -> Router {
@@ -47,20 +49,28 @@ async fn serve(
     method: String,
     request: axum::extract::Request,
 ) -> Result<HttpResponse, Infallible> {
-    // Lists may be large; what comes in is limited by the registry's own limit on objects.
-    let mut server = Grpc::new(BytesCodec).max_decoding_message_size(4 << 20).max_encoding_message_size(usize::MAX);
-    let response = if method == "Watch" {
-        let service = tower::service_fn(move |request| watch(registry.clone(), resource, request));
-        server.server_streaming(service, request).await
-    } else if method == "Peers" && resource.info.kind == "Pod" {
-        let service = tower::service_fn(move |request| peers(registry.clone(), resource, request));
-        server.server_streaming(service, request).await
-    } else {
-        let service = tower::service_fn(move |request| {
-            let (registry, method) = (registry.clone(), method.clone());
-            async move { unary(&registry, resource, &method, request).await.map(Response::new) }
-        });
-        server.unary(service, request).await
+    // A list without a limit may be large; what comes in is limited by the registry's own limit on objects.
+    let mut server = Grpc::new(BytesCodec).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(usize::MAX);
+    let response = match (resource.info.kind, method.as_str()) {
+        (_, "Watch") => {
+            let service = tower::service_fn(move |request| watch::objects(registry.clone(), resource, request));
+            server.server_streaming(service, request).await
+        }
+        ("Pod", "Peers") => {
+            let service = tower::service_fn(move |request| watch::peers(registry.clone(), resource, request));
+            server.server_streaming(service, request).await
+        }
+        ("Job", "Follow") => {
+            let service = tower::service_fn(move |request| follow::serve(registry.clone(), resource, request));
+            server.server_streaming(service, request).await
+        }
+        _ => {
+            let service = tower::service_fn(move |request| {
+                let (registry, method) = (registry.clone(), method.clone());
+                async move { unary(&registry, resource, &method, request).await }
+            });
+            server.unary(service, request).await
+        }
     };
     Ok(response.map(Body::new))
 }
@@ -70,27 +80,31 @@ async fn unary(
     resource: &'static Resource,
     method: &str,
     request: Request<Bytes>,
-) -> Result<Bytes, Status> {
+) -> Result<Response<Bytes>, Status> {
+    let kind = resource.info.kind;
     match method {
         "Create" => create(registry, resource, request).await,
         "Update" | "UpdateStatus" => update(registry, resource, method, request).await,
-        "Get" => get(registry, resource, request).await,
+        "Get" => get(registry, resource, request).await.map(Response::new),
         "List" => list(registry, resource, request).await,
-        "Delete" => delete(registry, resource, request).await,
-        "Retry" if resource.info.kind == "Job" => retry(registry, resource, request).await,
-        "CreateToken" if resource.info.kind == "ServiceAccount" => create_token(registry, resource, request).await,
-        _ => Err(Status::unimplemented(format!("{}Service has no method {method}", resource.info.kind))),
+        "Delete" => delete(registry, resource, request).await.map(Response::new),
+        "Retry" if kind == "Job" => retry(registry, resource, request).await.map(Response::new),
+        "CreateToken" if kind == "ServiceAccount" => create_token(registry, resource, request).await.map(Response::new),
+        _ => Err(Status::unimplemented(format!("{kind}Service has no method {}", api::meta::cut(method, 100)))),
     }
 }
 
-async fn create(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
+async fn create(
+    registry: &Registry,
+    resource: &'static Resource,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
-    let (object, options) = written(resource, request.into_inner())?;
-    let namespace = namespace_of(resource, &object);
-    let target = Target { resource, namespace: &namespace, name: "" };
+    let Sent { object, options, warnings } = sent(&ctx, resource, request.into_inner())?;
+    let namespace = object.metadata().namespace.clone();
+    let target = namespace::target(resource, &namespace, "");
     let permit = registry.permit(&ctx, "create", target, "").map_err(grpc)?;
-    let written = registry.create(&ctx, permit, object, &options).await.map_err(grpc)?;
-    Ok(written.object.encode().into())
+    respond(registry.create(&ctx, permit, object, &options).await, warnings)
 }
 
 async fn update(
@@ -98,31 +112,42 @@ async fn update(
     resource: &'static Resource,
     method: &str,
     request: Request<Bytes>,
-) -> Result<Bytes, Status> {
+) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
-    let (object, options) = written(resource, request.into_inner())?;
-    let (namespace, name) = (namespace_of(resource, &object), object.metadata().name.clone());
-    let target = Target { resource, namespace: &namespace, name: &name };
+    let Sent { object, options, warnings } = sent(&ctx, resource, request.into_inner())?;
+    let target = namespace::target(resource, &object.metadata().namespace, &object.metadata().name);
     let (part, subresource) = if method == "Update" { (Part::Main, "") } else { (Part::Status, "status") };
     let permit = registry.permit(&ctx, "update", target, subresource).map_err(grpc)?;
     let modify = |_: &AnyObject| -> Result<AnyObject, StatusError> { Ok(object.clone_box()) };
-    let written = registry.update(&ctx, permit, part, Box::new(modify), &options).await.map_err(grpc)?;
-    Ok(written.object.encode().into())
+    respond(registry.update(&ctx, permit, part, Box::new(modify), &options).await, warnings)
+}
+
+/// The response to a write. As over REST, the decoder's warnings also accompany an error.
+fn respond(written: Result<Written, StatusError>, mut warnings: Vec<String>) -> Result<Response<Bytes>, Status> {
+    let message = written.map_err(grpc).map(|written| {
+        warnings.extend(written.warnings);
+        Bytes::from(written.object.encode())
+    });
+    warnings::attach(message, &warnings)
 }
 
 async fn get(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
     let ctx = context(request.extensions());
     let asked: pb::GetRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: &asked.name };
+    let target = namespace::target(resource, &asked.namespace, &asked.name);
     let freshness = Freshness::parse(&asked.resource_version, "").map_err(grpc)?;
     let permit = registry.permit(&ctx, "get", target, "").map_err(grpc)?;
     Ok(registry.get(&ctx, permit, freshness).await.map_err(grpc)?.message())
 }
 
-async fn list(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
+async fn list(
+    registry: &Registry,
+    resource: &'static Resource,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
     let asked: pb::ListRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: "" };
+    let target = namespace::collection(resource, &asked.namespace);
     let options = ListOptions {
         labels: labels(&asked.label_selector)?,
         fields: fields(resource, &asked.field_selector)?,
@@ -131,50 +156,19 @@ async fn list(registry: &Registry, resource: &'static Resource, request: Request
         freshness: Freshness::parse(&asked.resource_version, &asked.resource_version_match).map_err(grpc)?,
     };
     let permit = registry.permit(&ctx, "list", target, "").map_err(grpc)?;
-    let listed = registry.list(&ctx, permit, &options).await.map_err(grpc)?;
-    Ok(messages::list(&listed))
-}
-
-async fn watch(
-    registry: Arc<Registry>,
-    resource: &'static Resource,
-    request: Request<Bytes>,
-) -> Result<Response<Answers>, Status> {
-    let ctx = context(request.extensions());
-    let progress = progress::of(request.extensions());
-    let asked: pb::WatchRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: "" };
-    let freshness = Freshness::parse(&asked.resource_version, &asked.resource_version_match).map_err(grpc)?;
-    let start = match (freshness, asked.send_initial_events) {
-        (Freshness::Consistent, _) => WatchStart::Consistent,
-        (Freshness::Any, _) => WatchStart::Any,
-        (Freshness::NotOlderThan(revision) | Freshness::Exact(revision), true) => {
-            WatchStart::InitialNotOlderThan(revision)
-        }
-        (Freshness::NotOlderThan(revision) | Freshness::Exact(revision), false) => WatchStart::After(revision),
-    };
-    let options = WatchOptions {
-        labels: labels(&asked.label_selector)?,
-        fields: fields(resource, &asked.field_selector)?,
-        start,
-        bookmarks: asked.allow_bookmarks,
-        mark_initial_end: true,
-    };
-    let permit = registry.permit(&ctx, "watch", target, "").map_err(grpc)?;
-    let mut watcher = registry.watch(&ctx, permit, options).await.map_err(grpc)?;
-    if let Some(progress) = progress {
-        watcher = watcher.with_progress(progress);
-    }
-    let messages = watcher
-        .into_stream()
-        .filter_map(move |item| async move { messages::watch_response(resource, &item, true).map(Ok::<_, Status>) });
-    Ok(Response::new(messages.boxed()))
+    let listed = registry.list_within(&ctx, permit, &options, OBJECTS_MAX).await.map_err(grpc)?;
+    let message = messages::list(&listed);
+    // Clients that set no limit do not look for a next page, so cutting their list would lose objects silently.
+    let warning = (message.len() > MESSAGE_MAX).then(|| {
+        format!("this list has {} bytes, more than most clients accept; set `limit` to get it in pages", message.len())
+    });
+    warnings::attach(Ok(message), warning.as_slice())
 }
 
 async fn delete(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
     let ctx = context(request.extensions());
     let asked: pb::DeleteRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: &asked.name };
+    let target = namespace::target(resource, &asked.namespace, &asked.name);
     let options = DeleteOptions::parse(&asked.options.unwrap_or_default()).map_err(grpc)?;
     let permit = registry.permit(&ctx, "delete", target, "").map_err(grpc)?;
     Ok(match registry.delete(&ctx, permit, &options).await.map_err(grpc)? {
@@ -194,7 +188,7 @@ async fn create_token(
 ) -> Result<Bytes, Status> {
     let ctx = context(request.extensions());
     let asked: pb::TokenCreateRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: &asked.name };
+    let target = namespace::target(resource, &asked.namespace, &asked.name);
     let permit = registry.permit(&ctx, "create", target, "token").map_err(grpc)?;
     let request = asked.token_request.unwrap_or_default();
     Ok(registry.create_token(&ctx, permit, &request).await.map_err(grpc)?.encode_to_vec().into())
@@ -203,60 +197,41 @@ async fn create_token(
 async fn retry(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
     let ctx = context(request.extensions());
     let asked: pb::JobRetryRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: &asked.name };
+    let target = namespace::target(resource, &asked.namespace, &asked.name);
     let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, ..WriteOptions::default() };
     let permit = registry.permit(&ctx, "create", target, "retry").map_err(grpc)?;
     Ok(registry.retry(&ctx, permit, &options).await.map_err(grpc)?.encode_to_vec().into())
 }
 
-async fn peers(
-    registry: Arc<Registry>,
-    resource: &'static Resource,
-    request: Request<Bytes>,
-) -> Result<Response<Answers>, Status> {
-    let ctx = context(request.extensions());
-    let asked: pb::PodPeersRequest = decoded(request.into_inner())?;
-    let target = Target { resource, namespace: &asked.namespace, name: &asked.name };
-    let permit = registry.permit(&ctx, "get", target, "peers").map_err(grpc)?;
-    let answers = registry.peers(&ctx, permit).await.map_err(grpc)?;
-    Ok(Response::new(answers.map(Ok).boxed()))
+pub(super) fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
+    M::decode(bytes).map_err(|error| invalid_argument(format!("the request is no message of its type: {error}")))
 }
 
-fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
-    M::decode(bytes)
-        .map_err(|error| Status::invalid_argument(format!("the request is no message of its type: {error}")))
+/// A decoded Create, Update or UpdateStatus.
+struct Sent {
+    object: AnyObject,
+    options: WriteOptions,
+    warnings: Vec<String>,
 }
 
-fn written(resource: &'static Resource, bytes: Bytes) -> Result<(AnyObject, WriteOptions), Status> {
+fn sent(ctx: &RequestContext, resource: &'static Resource, bytes: Bytes) -> Result<Sent, Status> {
     let asked: WriteRequest = decoded(bytes)?;
-    let mut errors = Vec::new();
-    api::validate::field_manager(&asked.field_manager, &api::field::Path::new("field_manager"), &mut errors);
-    if let Some(error) = errors.first() {
-        return Err(Status::invalid_argument(error.to_string()));
+    if asked.object.len() > OBJECT_MAX {
+        return Err(super::status::too_large(OBJECT_MAX));
     }
-    let object = resource.decode_proto(&asked.object).map_err(grpc)?;
-    let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, field_manager: asked.field_manager };
-    Ok((object, options))
+    let options = super::write_options(&asked.dry_run, asked.field_manager)?;
+    let object = resource.decode_unchecked(&asked.object).and_then(|object| checked(&ctx.identity, object));
+    Ok(Sent { object: object.map_err(grpc)?, options, warnings: unknown::fields(resource.info, &asked.object) })
 }
 
-/// gRPC requests name the namespace in the object only; none means `default`, as with kubectl.
-fn namespace_of(resource: &Resource, object: &AnyObject) -> String {
-    let namespace = &object.metadata().namespace;
-    match (resource.info.namespaced, namespace.is_empty()) {
-        (false, _) => String::new(),
-        (true, true) => "default".to_string(),
-        (true, false) => namespace.clone(),
-    }
-}
-
-fn labels(text: &str) -> Result<Option<LabelSelector>, Status> {
+pub(super) fn labels(text: &str) -> Result<Option<LabelSelector>, Status> {
     if text.is_empty() {
         return Ok(None);
     }
     LabelSelector::parse(text).map(Some).map_err(|error| grpc(api::status::bad_request(error)))
 }
 
-fn fields(resource: &Resource, text: &str) -> Result<Option<api::selector::FieldSelector>, Status> {
+pub(super) fn fields(resource: &Resource, text: &str) -> Result<Option<api::selector::FieldSelector>, Status> {
     if text.is_empty() {
         return Ok(None);
     }

@@ -11,7 +11,7 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 use proto::meta_v1::{ListMeta, ObjectMeta, Status};
 
 use crate::cache::CachedObject;
-use crate::registry::{Listed, Resource, WatchEvent, WatchItem};
+use crate::registry::{Listed, WatchEvent, WatchItem};
 
 /// Create, Update and UpdateStatus of any kind.
 #[derive(Clone, PartialEq, Message)]
@@ -50,30 +50,39 @@ pub(super) fn list(listed: &Listed) -> Bytes {
     buffer.into()
 }
 
-/// One message of a watch; `None` for what this watcher is not told.
-pub(super) fn watch_response(resource: &Resource, item: &WatchItem, mark_initial_end: bool) -> Option<Bytes> {
-    let mut buffer = Vec::new();
+/// The messages for one item of a watch. There is only one, unless a single revision exceeds a client's limit.
+pub(super) fn watch_responses(item: &WatchItem) -> Vec<Bytes> {
+    let (mut messages, mut buffer) = (Vec::new(), Vec::new());
     match item {
-        WatchItem::Initial(events) => put_events(events, &mut buffer),
+        WatchItem::Initial(events) => events.iter().for_each(|event| put_change(event, &mut buffer)),
         WatchItem::Events { revision, events } => {
+            for event in events {
+                if !buffer.is_empty() && buffer.len() + event.object.message_len() > super::OBJECTS_MAX {
+                    // A client that resumes from here, even one that does not know `partial`, gets the whole revision again.
+                    put_revision(*revision - 1, &mut buffer);
+                    prost::encoding::bool::encode(3, &true, &mut buffer);
+                    messages.push(Bytes::from(std::mem::take(&mut buffer)));
+                }
+                put_change(event, &mut buffer);
+            }
             put_revision(*revision, &mut buffer);
-            put_events(events, &mut buffer);
         }
         WatchItem::InitialEnd { revision } => {
             put_revision(*revision, &mut buffer);
-            put_event("BOOKMARK", 2, &bookmark(resource, *revision, mark_initial_end), &mut buffer);
+            put_event("BOOKMARK", 2, &bookmark(*revision, true), &mut buffer);
         }
         WatchItem::Bookmark { revision } => {
             put_revision(*revision, &mut buffer);
-            put_event("BOOKMARK", 2, &bookmark(resource, *revision, false), &mut buffer);
+            put_event("BOOKMARK", 2, &bookmark(*revision, false), &mut buffer);
         }
         WatchItem::Error(status) => put_event("ERROR", 3, &Status::encode_to_vec(status), &mut buffer),
     }
-    (!buffer.is_empty()).then(|| buffer.into())
+    messages.push(buffer.into());
+    messages
 }
 
 /// An object of the kind with nothing but a resourceVersion: every kind has its metadata in field 1.
-fn bookmark(_resource: &Resource, revision: i64, initial_end: bool) -> Vec<u8> {
+fn bookmark(revision: i64, initial_end: bool) -> Vec<u8> {
     let mut metadata = ObjectMeta { resource_version: revision.to_string(), ..ObjectMeta::default() };
     if initial_end {
         metadata.annotations.insert("k8s.io/initial-events-end".to_string(), "true".to_string());
@@ -89,15 +98,12 @@ fn put_revision(revision: i64, buffer: &mut Vec<u8>) {
     encode_varint(revision.unsigned_abs(), buffer);
 }
 
-fn put_events(events: &[WatchEvent], buffer: &mut Vec<u8>) {
-    for event in events {
-        let word = event.event_type.as_str();
-        let object = event.object.message_len();
-        put_head(2, field_len(word.len()) + field_len(object), buffer);
-        put_head(1, word.len(), buffer);
-        buffer.put_slice(word.as_bytes());
-        put_object(2, &event.object, buffer);
-    }
+fn put_change(event: &WatchEvent, buffer: &mut Vec<u8>) {
+    let word = event.event_type.as_str();
+    put_head(2, field_len(word.len()) + field_len(event.object.message_len()), buffer);
+    put_head(1, word.len(), buffer);
+    buffer.put_slice(word.as_bytes());
+    put_object(2, &event.object, buffer);
 }
 
 fn put_event(word: &str, number: u8, message: &[u8], buffer: &mut Vec<u8>) {
@@ -128,7 +134,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::registry::EventType;
+    use crate::registry::{EventType, Resource};
     use proto::core_v1::{ConfigMap, ConfigMapList};
     use proto::raftsman_v1::{ConfigMapDeleteResponse, ConfigMapWatchResponse, config_map_delete_response};
 
@@ -153,13 +159,12 @@ mod tests {
 
         let event = WatchEvent { event_type: EventType::Modified, object: items[0].clone() };
         let item = WatchItem::Events { revision: 301, events: vec![event] };
-        let read =
-            ConfigMapWatchResponse::decode(watch_response(resource(), &item, false).expect("told")).expect("read");
+        let read = ConfigMapWatchResponse::decode(watch_responses(&item).remove(0)).expect("read");
         assert_eq!((read.revision, read.events[0].r#type.as_str()), (301, "MODIFIED"));
         let map = read.events[0].config_map.as_ref().expect("an object");
         assert_eq!(map.metadata.as_ref().expect("metadata").name, "x");
 
-        let end = watch_response(resource(), &WatchItem::InitialEnd { revision: 5 }, true).expect("told");
+        let end = watch_responses(&WatchItem::InitialEnd { revision: 5 }).remove(0);
         let read = ConfigMapWatchResponse::decode(end).expect("read");
         let map = read.events[0].config_map.as_ref().expect("an object");
         assert_eq!(map.metadata.as_ref().expect("metadata").annotations["k8s.io/initial-events-end"], "true");

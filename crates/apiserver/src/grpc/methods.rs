@@ -1,9 +1,33 @@
 //! The methods of this port by their path, `/raftsman.v1.JobService/Create`: what each asks for, before its body is read.
 
+use http::request::Parts;
+
 use crate::auth::{Attributes, Deed};
+use crate::context::RequestContext;
+use crate::door;
+use crate::registry::{Registry, StatusError};
+
+const APPLY: &str = "/raftsman.v1.ManifestService/Apply";
+
+/// Authorizes a call before its body is read. A manifest may hold any kind, so its sender must be allowed to create some kind.
+pub(super) fn enter(registry: &Registry, request: &Parts) -> Result<RequestContext, StatusError> {
+    let path = request.uri.path();
+    if path != APPLY {
+        return door::enter(registry, request, &asked(path));
+    }
+    let create = |group, resource| {
+        door::enter(
+            registry,
+            request,
+            &Attributes::Resource(Deed { verb: "create", group, resource, ..Deed::default() }),
+        )
+    };
+    let allowed = registry.resources().iter().find_map(|kind| create(kind.info.group, kind.info.resource).ok());
+    allowed.map_or_else(|| create("batch", "jobs"), Ok)
+}
 
 /// What the authorizer is asked. Namespace and name stand in the body, so they are asked about later.
-pub(super) fn asked(path: &str) -> Attributes<'_> {
+fn asked(path: &str) -> Attributes<'_> {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
     let own = |verb, resource| Deed { verb, group: "raftsman.io", resource, ..Deed::default() };
     Attributes::Resource(match service {
@@ -29,7 +53,7 @@ fn of_kind(service: &str, method: &str) -> Option<Deed<'static>> {
         "UpdateStatus" => ("update", "status"),
         "Get" => ("get", ""),
         "List" => ("list", ""),
-        "Watch" => ("watch", ""),
+        "Watch" | "Follow" => ("watch", ""),
         "Delete" => ("delete", ""),
         "CreateToken" => ("create", "token"),
         "Peers" => ("get", "peers"),

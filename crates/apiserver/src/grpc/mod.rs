@@ -2,13 +2,21 @@
 
 mod agent;
 mod commit;
+mod compression;
 mod election;
+mod follow;
+mod health;
 mod kinds;
+mod manifest;
 mod messages;
 mod methods;
+mod namespace;
 mod output;
 pub(crate) mod progress;
 mod status;
+mod unknown;
+mod warnings;
+mod watch;
 
 use std::sync::Arc;
 
@@ -21,36 +29,42 @@ use http::Request;
 use proto::raftsman_v1::agent_service_server::AgentServiceServer;
 use proto::raftsman_v1::commit_service_server::CommitServiceServer;
 use proto::raftsman_v1::election_service_server::ElectionServiceServer;
+use proto::raftsman_v1::manifest_service_server::ManifestServiceServer;
 use proto::raftsman_v1::output_service_server::OutputServiceServer;
 use proto::raftsman_v1::watch_service_server::WatchServiceServer;
 use tonic::Status;
 use tonic::service::Routes;
+use tonic_health::pb::health_server::HealthServer;
 
 pub(crate) use status::grpc;
 
 use crate::context::{Identity, RequestContext};
-use crate::door;
-use crate::registry::Registry;
+use crate::registry::{Registry, WriteOptions};
 
 /// Bytes of a question about the services. Everybody may ask, and the answer repeats it.
 const QUESTION: usize = 4096;
+/// Bytes of the largest message that stock clients accept, and that this server accepts.
+const MESSAGE_MAX: usize = 4 << 20;
+/// Bytes of objects in one message. The rest is for what surrounds them.
+const OBJECTS_MAX: usize = MESSAGE_MAX - (16 << 10);
 
 /// All gRPC services as routes of the API port.
 ///
 /// # Errors
 /// When the descriptors of reflection are damaged, which is a fault of the build.
 pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::server::Error> {
-    let (health, health_service) = tonic_health::server::health_reporter();
-    tokio::spawn(async move { health.set_service_status("", tonic_health::ServingStatus::Serving).await });
-    let big = 4 << 20;
-    let routes = Routes::new(health_service)
+    let health = HealthServer::new(health::Service::new(registry.clone(), services(registry)));
+    let routes = Routes::new(health.max_decoding_message_size(QUESTION))
         .add_service(reflection(registry).build_v1()?.max_decoding_message_size(QUESTION))
         .add_service(reflection(registry).build_v1alpha()?.max_decoding_message_size(QUESTION))
-        .add_service(CommitServiceServer::new(commit::Service(registry.clone())).max_decoding_message_size(big))
+        .add_service(CommitServiceServer::new(commit::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX))
         .add_service(ElectionServiceServer::new(election::Service::new(registry)))
         .add_service(WatchServiceServer::new(progress::Service(registry.clone())))
-        .add_service(OutputServiceServer::new(output::Service(registry.clone())))
-        .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(big));
+        .add_service(
+            ManifestServiceServer::new(manifest::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX),
+        )
+        .add_service(OutputServiceServer::new(namespace::Defaulting(output::Service(registry.clone()))))
+        .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let router = routes.into_axum_router().reset_fallback().merge(kinds::router(registry));
     Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
 }
@@ -58,10 +72,13 @@ pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::serv
 /// Sends away who may not call this method at all, before the call's message is read.
 async fn enter(State(registry): State<Arc<Registry>>, request: Request<Body>, next: Next) -> http::Response<Body> {
     let (mut parts, body) = request.into_parts();
-    match door::enter(&registry, &parts, &methods::asked(parts.uri.path())) {
+    match methods::enter(&registry, &parts) {
         Ok(ctx) => {
             parts.extensions.insert(ctx);
-            next.run(Request::from_parts(parts, body)).await
+            // Health and reflection are open to everybody.
+            let limit = if parts.uri.path().starts_with("/grpc.") { QUESTION } else { MESSAGE_MAX };
+            let body = compression::decompressed(&mut parts.headers, body, limit);
+            status::correct_too_large(next.run(Request::from_parts(parts, body)).await, limit)
         }
         Err(error) => grpc(error).into_http(),
     }
@@ -69,17 +86,18 @@ async fn enter(State(registry): State<Arc<Registry>>, request: Request<Body>, ne
 
 /// Reflection of what this port serves; the store's services have the same descriptors, but another port.
 fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static> {
-    let mut builder = tonic_reflection::server::Builder::configure()
+    let builder = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .with_service_name("grpc.health.v1.Health");
-    for name in ["AgentService", "CommitService", "ElectionService", "OutputService", "WatchService"] {
-        builder = builder.with_service_name(format!("raftsman.v1.{name}"));
-    }
-    for resource in registry.resources() {
-        builder = builder.with_service_name(format!("raftsman.v1.{}Service", resource.info.kind));
-    }
-    builder
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
+    services(registry).into_iter().fold(builder, |builder, name| builder.with_service_name(name))
+}
+
+/// The full names of this port's services.
+fn services(registry: &Registry) -> Vec<String> {
+    let kinds = registry.resources().iter().map(|resource| resource.info.kind);
+    let ours = ["Agent", "Commit", "Election", "Manifest", "Output", "Watch"].into_iter().chain(kinds);
+    let ours = ours.map(|name| format!("raftsman.v1.{name}Service"));
+    std::iter::once("grpc.health.v1.Health".to_owned()).chain(ours).collect()
 }
 
 /// The request's surroundings, as [`enter`] has put them there.
@@ -91,7 +109,17 @@ fn context(extensions: &http::Extensions) -> RequestContext {
 /// `dry_run: ["All"]`.
 fn dry_run(asked: &[String]) -> Result<bool, Status> {
     match api::validate::dry_run(asked).first() {
-        Some(error) => Err(Status::invalid_argument(error.to_string())),
+        Some(error) => Err(status::invalid_argument(error)),
         None => Ok(!asked.is_empty()),
+    }
+}
+
+/// The options of a write, validated as REST validates its query parameters.
+fn write_options(asked_dry_run: &[String], field_manager: String) -> Result<WriteOptions, Status> {
+    let mut errors = Vec::new();
+    api::validate::field_manager(&field_manager, &api::field::Path::new("field_manager"), &mut errors);
+    match errors.first() {
+        Some(error) => Err(status::invalid_argument(error)),
+        None => Ok(WriteOptions { dry_run: dry_run(asked_dry_run)?, field_manager }),
     }
 }

@@ -19,6 +19,20 @@ impl Place {
         }
     }
 
+    /// Removes the fields that the schema does not declare.
+    pub fn prune(self, value: &mut Value) {
+        let Some(message) = self.message() else { return };
+        match value {
+            Value::Object(fields) => fields.retain(|name, value| {
+                let (place, declared) = self.field(name);
+                place.prune(value);
+                declared || (!message.root.is_empty() && matches!(name.as_str(), "apiVersion" | "kind"))
+            }),
+            Value::Array(elements) => elements.iter_mut().for_each(|element| self.element().prune(element)),
+            _ => {}
+        }
+    }
+
     fn check_field(self, name: &str, value: &Value) -> Result<(), String> {
         let Some(message) = self.message() else { return Ok(()) };
         let typed = !message.root.is_empty() && matches!(name, "apiVersion" | "kind");

@@ -132,6 +132,13 @@ pub(crate) fn check(info: &KindInfo, configuration: &Value) -> Result<(), String
     message(info).map_or(Ok(()), |message| Place::of(message).check(configuration))
 }
 
+/// Removes the fields of a configuration that the kind does not have.
+pub(crate) fn prune(info: &KindInfo, configuration: &mut Value) {
+    if let Some(message) = message(info) {
+        Place::of(message).prune(configuration);
+    }
+}
+
 fn refused(mut conflicts: Vec<Conflict>, api_version: &str) -> StatusError {
     conflicts.sort_by(|a, b| a.with.name().cmp(&b.with.name()));
     let told: Vec<(String, Vec<String>)> =

@@ -22,8 +22,10 @@ pub(crate) mod delete;
 mod dependencies;
 mod essential;
 mod event_lease;
+mod follow;
 mod freshness;
 mod gate;
+mod manifest;
 mod metadata;
 mod options;
 mod page;
@@ -45,9 +47,11 @@ use api::time::Instant;
 pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Part, Refused};
 pub(crate) use bind::{binding_ask, pods};
 pub(crate) use event_lease::EventLease;
+pub(crate) use follow::Followed;
+pub(crate) use manifest::{Action, Applied, ApplyOptions, UnknownFields};
 pub use options::*;
-pub(crate) use resource::services;
 pub use resource::{Decoded, Resource};
+pub(crate) use resource::{checked, services, undecodable};
 pub(crate) use running::Ports;
 pub(crate) use write_rate::WriteRate;
 
@@ -55,7 +59,7 @@ use crate::agents::Agents;
 use crate::auth::{Authorizer, Permit, ServiceAccountKeys};
 use crate::cache::Caches;
 use crate::commit::Committer;
-use crate::context::RequestContext;
+use crate::context::{Identity, RequestContext};
 use crate::managed::{self, Writer};
 use crate::object::AnyObject;
 use crate::subdomains::Subdomains;
@@ -194,6 +198,10 @@ impl Registry {
 
 /// The name under which a write is recorded in the object; none for the control plane and agents.
 fn manager<'a>(ctx: &RequestContext, options: &'a WriteOptions) -> &'a str {
-    let ours = restriction::is_agent(&ctx.identity) || ctx.identity.in_group(crate::auth::CONTROL_PLANE);
-    if ours { "" } else { &options.field_manager }
+    if is_component(&ctx.identity) { "" } else { &options.field_manager }
+}
+
+/// Whether the caller is the control plane or an agent, not a user.
+pub(crate) fn is_component(identity: &Identity) -> bool {
+    restriction::is_agent(identity) || identity.in_group(crate::auth::CONTROL_PLANE)
 }

@@ -59,17 +59,43 @@ impl Token {
     }
 }
 
-/// Cuts what the cache found to the first page.
-pub(super) fn cut(listed: &mut Listed, target: Target<'_>, filter: &Filter, limit: i64) {
-    let Ok(limit) = usize::try_from(limit) else { return };
-    if limit == 0 || listed.items.len() <= limit {
+/// How large a page may be.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Size {
+    objects: usize,
+    bytes: usize,
+}
+
+impl Size {
+    /// `limit` objects that take at most `bytes`. A caller without a limit does not expect pages, and gets everything.
+    pub(super) fn new(limit: i64, bytes: usize) -> Self {
+        match usize::try_from(limit) {
+            Ok(objects @ 1..) => Size { objects, bytes },
+            _ => Size { objects: usize::MAX, bytes: usize::MAX },
+        }
+    }
+}
+
+/// The bytes that an object takes in a protobuf list, with its tag and length.
+fn weight(object: &CachedObject) -> usize {
+    object.message_len() + 6
+}
+
+/// Cuts a list to one page, which has at least one object.
+pub(super) fn cut(listed: &mut Listed, target: Target<'_>, filter: &Filter, size: Size) {
+    let mut bytes = 0;
+    let fitting = listed.items.iter().take(size.objects).take_while(|object| {
+        bytes += weight(object);
+        bytes <= size.bytes
+    });
+    let count = fitting.count().max(1);
+    if listed.items.len() <= count {
         return;
     }
-    let rest = listed.items.len() - limit;
-    listed.items.truncate(limit);
-    listed.remaining = (!filter.selects()).then(|| i64::try_from(rest).unwrap_or(i64::MAX));
-    let last = listed.items.last().expect("limit is not 0");
-    listed.continue_token = Token::after(listed.revision, within(target, last.key()));
+    let rest = i64::try_from(listed.items.len() - count).unwrap_or(i64::MAX);
+    listed.items.truncate(count);
+    listed.remaining = (!filter.selects()).then(|| rest.saturating_add(listed.remaining.unwrap_or(0)));
+    listed.continue_token = Token::after(listed.revision, within(target, listed.items[count - 1].key()));
 }
 
 /// The cache's key without the namespace where the list is of one namespace.
@@ -77,7 +103,8 @@ fn within<'a>(target: Target<'_>, key: &'a str) -> &'a str {
     if target.namespace.is_empty() { key } else { key.split_once('/').map_or(key, |(_, name)| name) }
 }
 
-/// One page as of the token's revision (0: the newest). `current` is the newest that is known here.
+/// One page as of the token's revision (0: the newest). `current` is the newest that is known here. The last object may exceed
+/// the page's bytes, so the result must still be [`cut`].
 ///
 /// # Errors
 /// 410 Expired with a token that goes on at the newest revision, when that one has been compacted; 504 for one to come.
@@ -85,7 +112,7 @@ pub(super) async fn read(
     storage: &Arc<Storage>,
     target: Target<'_>,
     filter: &Filter,
-    limit: i64,
+    size: Size,
     token: Token,
     current: i64,
 ) -> Result<Listed, StatusError> {
@@ -93,7 +120,7 @@ pub(super) async fn read(
     let end = keys::end_of(&prefix);
     let mut next = Bytes::from(format!("{prefix}{}", token.start));
     let mut listed = Listed { revision: token.rv, ..Listed::default() };
-    let wanted = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    let (wanted, mut bytes) = (size.objects, 0);
     loop {
         let room = i64::try_from(wanted - listed.items.len()).unwrap_or(i64::MAX);
         let step = if filter.selects() { SCAN } else { room.min(SCAN) };
@@ -112,9 +139,10 @@ pub(super) async fn read(
         for kv in &page.kvs {
             seen += 1;
             if let Some(object) = object(target, kv).filter(|object| filter.wants(object)) {
+                bytes += weight(&object);
                 listed.items.push(object);
             }
-            if listed.items.len() == wanted {
+            if listed.items.len() == wanted || bytes > size.bytes {
                 break;
             }
         }
@@ -123,7 +151,7 @@ pub(super) async fn read(
         if left <= 0 {
             return Ok(listed);
         }
-        if listed.items.len() == wanted {
+        if listed.items.len() == wanted || bytes > size.bytes {
             let key = String::from_utf8_lossy(&last.key);
             listed.continue_token = Token::after(listed.revision, key.strip_prefix(&prefix).unwrap_or(&key));
             listed.remaining = (!filter.selects()).then_some(left);

@@ -88,8 +88,13 @@ impl Registry {
         let prepared = match ask {
             Ask::Create { permit, object, begun } => self.prepare_create(ctx, permit.target(), object, *begun)?,
             Ask::Update { permit, part, modify, whole } => {
-                let old = Before::read(self.current(ctx, permit)?, *whole);
-                let new = modify(&old.object)?;
+                let mut old = Before::read(self.current(ctx, permit)?, *whole);
+                let mut new = modify(&old.object)?;
+                if matches!(part, Part::Main | Part::Finalize) {
+                    // Earlier releases stored `0.5` as it came over gRPC. Spelling it `500m` changes no immutable field.
+                    old.object.normalize().map_err(status::internal_error)?;
+                    new.normalize().map_err(|error| super::undecodable(new.kind(), &error))?;
+                }
                 self.prepare_update(ctx, permit.target(), *part, &old, new)?
             }
             Ask::Delete { permit, options } => self.prepare_delete(ctx, permit, options)?,
@@ -245,7 +250,9 @@ impl Registry {
             return Ok(prepared);
         }
         let message = before.message(&prepared.object);
-        if message == *current.raw() || metadata::only_times(&*prepared.object, &**old) {
+        let by_user = part == Part::Main && !super::is_component(&ctx.identity);
+        let (new, same_bytes) = (&prepared.object, message == *current.raw());
+        if same_bytes || metadata::only_times(&**new, &**old) || (by_user && same_json(new, old)) {
             prepared.object = old.clone_box();
             prepared.keep(current);
         } else {
@@ -292,6 +299,18 @@ impl Registry {
         }
         Ok(prepared)
     }
+}
+
+/// Whether two versions have the same JSON, apart from when fields were set. A trip through JSON turns an absent message
+/// into an empty one (`"resources": {}`), which changes the stored bytes but not the object.
+fn same_json(new: &AnyObject, old: &AnyObject) -> bool {
+    let (mut new, before) = (new.clone_box(), old.metadata());
+    let meta = new.metadata_mut();
+    meta.resource_version.clone_from(&before.resource_version);
+    for (entry, before) in meta.managed_fields.iter_mut().zip(&before.managed_fields) {
+        entry.time = before.time;
+    }
+    new.json() == old.json()
 }
 
 /// The namespace controller ends a namespace by an ordinary update of its `spec.finalizers`; from it, that is `finalize`.

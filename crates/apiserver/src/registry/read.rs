@@ -45,15 +45,27 @@ impl Registry {
         permit: Permit<'_>,
         options: &ListOptions,
     ) -> Result<Listed, StatusError> {
+        self.list_within(ctx, permit, options, usize::MAX).await
+    }
+
+    /// As [`Registry::list`]. If the options have a limit, a page also ends before its objects exceed `bytes`.
+    pub(crate) async fn list_within(
+        &self,
+        ctx: &RequestContext,
+        permit: Permit<'_>,
+        options: &ListOptions,
+        bytes: usize,
+    ) -> Result<Listed, StatusError> {
+        let size = page::Size::new(options.limit, bytes);
         let target = permit.target();
         let filter = filter(target, options.labels.clone(), options.fields.clone())?;
         self.authorizer.require_all(&ctx.identity, &permit, &filter)?;
         if !options.continue_token.is_empty() {
             let token = page::Token::parse(&options.continue_token)?;
-            return self.page(target, &filter, options.limit, token).await;
+            return self.page(target, &filter, size, token).await;
         }
         if let Freshness::Exact(revision) = options.freshness {
-            return self.page(target, &filter, options.limit, page::Token::first(revision)).await;
+            return self.page(target, &filter, size, page::Token::first(revision)).await;
         }
         self.freshen(options.freshness).await?;
         let view = self.caches.kind(target.resource).view(target.namespace, self.caches.revision());
@@ -62,7 +74,7 @@ impl Registry {
             items.retain(|object| filter.wants(object));
         }
         let mut listed = Listed { items, revision: view.revision, ..Listed::default() };
-        page::cut(&mut listed, target, &filter, options.limit);
+        page::cut(&mut listed, target, &filter, size);
         Ok(listed)
     }
 
@@ -70,10 +82,30 @@ impl Registry {
         &self,
         target: Target<'_>,
         filter: &Filter,
-        limit: i64,
+        size: page::Size,
         token: page::Token,
     ) -> Result<Listed, StatusError> {
-        page::read(self.committer.storage(), target, filter, limit, token, self.caches.revision()).await
+        let mut listed =
+            page::read(self.committer.storage(), target, filter, size, token, self.caches.revision()).await?;
+        page::cut(&mut listed, target, filter, size);
+        Ok(listed)
+    }
+
+    /// Checks that a watch after `revision` would miss nothing. A revision that the store has not reached comes from another
+    /// cluster, or from before a restore.
+    ///
+    /// # Errors
+    /// 410 Expired, so that the client lists again; the store's errors.
+    pub(crate) async fn require_past(&self, revision: i64) -> Result<(), StatusError> {
+        if revision <= self.caches.revision() {
+            return Ok(());
+        }
+        match self.caches.store_revision().await? {
+            current if current >= revision => Ok(()),
+            current => Err(status::expired(format!(
+                "resource version {revision} is in the future, the current one is {current}; watch again without one"
+            ))),
+        }
     }
 
     /// Watches what [`Registry::list`] would list. The stream ends after an error item, or when the server drains.

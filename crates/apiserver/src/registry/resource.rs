@@ -3,6 +3,7 @@
 use api::kind::KindInfo;
 
 use super::StatusError;
+use crate::context::Identity;
 use crate::object::AnyObject;
 use crate::strategy::{self, Strategy};
 
@@ -40,15 +41,46 @@ impl Resource {
         self.strategy.decode_json(body)
     }
 
-    /// Decodes a protobuf message (without the `k8s\0` envelope).
+    /// Decodes a protobuf message (without the `k8s\0` envelope) under the rules of the JSON decoder.
     ///
     /// # Errors
     /// 400 BadRequest.
     pub fn decode_proto(&self, raw: &[u8]) -> Result<AnyObject, StatusError> {
+        normalized(self.decode_unchecked(raw)?)
+    }
+
+    /// Decodes a protobuf message that must still pass [`checked`].
+    pub(crate) fn decode_unchecked(&self, raw: &[u8]) -> Result<AnyObject, StatusError> {
         self.strategy.decode(raw).map_err(|error| {
             api::status::bad_request(format!("unable to decode a {} from protobuf: {error}", self.info.kind))
         })
     }
+}
+
+/// Applies the rules of the JSON decoder to an object that `sender` sent over gRPC.
+///
+/// Controllers and agents copy values from stored objects, which an older server hands out unrepaired. Their writes are
+/// repaired instead of rejected, because they would retry for ever.
+///
+/// # Errors
+/// 400 BadRequest, as for the same object in JSON.
+pub(crate) fn checked(sender: &Identity, mut object: AnyObject) -> Result<AnyObject, StatusError> {
+    if !super::is_component(sender) {
+        return normalized(object);
+    }
+    crate::cache::repair(&mut *object);
+    Ok(object)
+}
+
+fn normalized(mut object: AnyObject) -> Result<AnyObject, StatusError> {
+    object.normalize().map_err(|error| undecodable(object.kind(), &error))?;
+    Ok(object)
+}
+
+/// 400 for an object with a value that its field cannot hold.
+pub(crate) fn undecodable(info: &KindInfo, problem: &dyn std::fmt::Display) -> StatusError {
+    let (kind, version) = (info.kind, api::field::quote(info.version));
+    api::status::bad_request(format!("{kind} in version {version} cannot be handled as a {kind}: {problem}"))
 }
 
 impl std::fmt::Debug for Resource {

@@ -122,7 +122,8 @@ async fn what_a_watch_said_last_is_read_even_if_it_was_not_the_informers_turn() 
             // Five bytes of gRPC stand before each message.
             let sent = request.into_body().collect().await.unwrap().to_bytes();
             let request = WatchRequest::decode(&sent[5..]).unwrap();
-            let message = PodWatchResponse { revision: 9, events: vec![said(&request)] }.encode_to_vec();
+            let message =
+                PodWatchResponse { revision: 9, events: vec![said(&request)], partial: false }.encode_to_vec();
             asked.lock().push(request.resource_version);
             let length = u32::try_from(message.len()).unwrap().to_be_bytes();
             let trailers = http::HeaderMap::from_iter([(http::HeaderName::from_static("grpc-status"), 0.into())]);

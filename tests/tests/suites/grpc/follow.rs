@@ -1,0 +1,39 @@
+//! `JobService/Follow`: grpcurl's exit code is the Job's result.
+
+use serde_json::json;
+use tests::cluster::{Cluster, job};
+
+use super::{ABORTED, FAILED_PRECONDITION, NOT_FOUND, Stream, messages, rpc};
+
+const FOLLOW: &str = "raftsman.v1.JobService/Follow";
+
+#[test]
+fn the_status_tells_completed_from_deleted_and_missing() {
+    let client = Cluster::shared("grpc-follow");
+    let named = |name: &str| json!({"namespace": client.namespace, "name": name});
+    let spec = r#""suspend": true, "completions": 2, "parallelism": 2, "ttlSecondsAfterFinished": 0"#;
+    client.kubectl_with(&["create", "-f", "-"], &[job("good", "true", spec), job("gone", "true", spec)].concat()).ok();
+    let [mut good, mut gone] = ["good", "gone"].map(|name| Stream::open(&client, FOLLOW, &named(name)));
+    assert_eq!([&good.next()["completions"], &gone.next()["completions"]], ["0/2"; 2]);
+    client.kubectl(&["patch", "job", "good", "-p", r#"{"spec": {"suspend": false}}"#]).ok();
+    client.kubectl(&["delete", "job", "gone"]).ok();
+    // Its TTL deletes it right after it completes.
+    let last = messages(&good.end().ok()).pop().unwrap();
+    assert_eq!([&last["state"], &last["completions"]], ["Complete", "2/2"]);
+    assert!(gone.end().fails(ABORTED).contains("deleted"));
+    rpc(&client, "JobService/Follow", &named("gone")).fails(NOT_FOUND);
+}
+
+#[test]
+fn a_failed_job_is_an_error_until_its_retry_completes() {
+    let client = Cluster::shared("grpc-follow-retry");
+    let named = json!({"namespace": client.namespace, "name": "flaky"});
+    let script = "case $HOSTNAME in flaky-r1-*) exit 0;; *) exit 1;; esac";
+    client.kubectl_with(&["create", "-f", "-"], &job("flaky", script, r#""backoffLimit": 0"#)).ok();
+    let failed = Stream::open(&client, FOLLOW, &named).end();
+    assert_eq!(messages(&failed.stdout).pop().unwrap()["state"], "Failed", "{failed}");
+    assert!(failed.fails(FAILED_PRECONDITION).contains("BackoffLimitExceeded"));
+    rpc(&client, "JobService/Retry", &named).ok();
+    let last = messages(&Stream::open(&client, FOLLOW, &named).end().ok()).pop().unwrap();
+    assert_eq!([&last["name"], &last["state"]], ["flaky-r1", "Complete"]);
+}
