@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use manifest::{MAX_BYTES, MAX_DEPTH, Problem, read, read_one, read_one_untyped};
+use proptest::collection::vec;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -40,6 +41,12 @@ fn errors_say_where_and_what() {
         let error = read(input).expect_err(&shown).to_string();
         assert!(error.starts_with(expected), "{shown}: {error}");
     }
+}
+
+#[test]
+fn a_no_break_space_is_pointed_out() {
+    let error = read("a:\u{a0}1\nb: 2".as_bytes()).unwrap_err().to_string();
+    assert!(error.ends_with("line 1 contains a no-break space (U+00A0)"), "{error}");
 }
 
 #[test]
@@ -99,17 +106,18 @@ fn size_depth_and_expansion_are_bounded() {
     assert_eq!(problem(&format!("{}---\n", tenfold(4, "x")).repeat(30)), Problem::ExcessiveAliasing);
 }
 
+/// Pieces of YAML syntax, separated by `/`.
+const PIECES: &str = "-/?/:/,/[/]/{/}/#/&/*/!/|/>/'/\"/%/@/\\/ /\t/\n/\r/a/1/é/\u{85}/\u{2028}/\u{feff}/: /- /\n /<</---/.../\
+    !!str/%TAG /&a /*a/a: /[a/{\"a\":";
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn malformed_text_gives_a_position_and_never_panics(
-        texts in prop::collection::vec(
-            "([-?:,\\[\\]{}#&*!|>'\"%@\\\\ \t\n\ra1é\u{85}\u{2028}\u{feff}]|: |- |\n |<<|---|\\.\\.\\.|!!str|%TAG |&a |\\*a){0,14}",
-            20,
-        )
+        texts in vec(vec(prop::sample::select(PIECES.split('/').collect::<Vec<_>>()), 0..12), 20)
     ) {
-        for text in texts {
+        for text in texts.iter().map(|pieces| pieces.concat()) {
             if let Err(error) = read(text.as_bytes()) {
                 prop_assert!(error.position.is_some(), "{:?}", text);
             }

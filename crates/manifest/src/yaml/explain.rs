@@ -52,7 +52,11 @@ pub fn explain(error: &libyaml_safer::Error, text: &str, start: Position) -> Err
         }
         (problem, _) => (here, format!("invalid YAML: {problem}")),
     };
-    Problem::Syntax(message).at(at)
+    // A no-break space looks like a space, and the parser often notices it only on the next line.
+    let mut nearby = text.lines().zip(start.line..).filter(|(_, line)| (at.line - 1..=at.line).contains(line));
+    let hint = nearby.find(|(content, _)| content.contains('\u{a0}'));
+    let hint = hint.map(|(_, line)| format!("; line {line} contains a no-break space (U+00A0)")).unwrap_or_default();
+    Problem::Syntax(message + &hint).at(at)
 }
 
 /// libyaml gives no position for a character that YAML forbids.
