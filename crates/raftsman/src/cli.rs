@@ -13,6 +13,9 @@ use crate::failure::Failure;
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
+    /// What a daemon logs about its configuration file.
+    #[arg(skip)]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -37,7 +40,7 @@ pub enum Command {
     /// Submit, list, watch and steer Jobs
     #[command(subcommand)]
     Job(job::JobCommand),
-    /// List, foresee, run, backfill, pause and resume CronJobs
+    /// Manage CronJobs and preview their schedules
     #[command(subcommand)]
     Cron(cron::CronCommand),
     /// List and drain nodes
@@ -72,13 +75,27 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         return Err(Failure::failed("a TLS provider was installed twice"));
     }
     match cli.command {
-        Command::Dev(args) => daemon::run(&args.common.clone(), async |all| dev::run(*args, all).await),
-        Command::Server(args) => daemon::run(&args.common.clone(), async |all| server::run(*args, all).await),
-        Command::Store(args) => daemon::run(&args.common.clone(), async |all| store::run(*args, all).await),
-        Command::Apiserver(args) => daemon::run(&args.common.clone(), async |all| apiserver::run(*args, all).await),
-        Command::Controllers(args) => daemon::run(&args.common.clone(), async |all| controllers::run(args, all).await),
-        Command::Scheduler(args) => daemon::run(&args.common.clone(), async |all| scheduler::run(args, all).await),
-        Command::Agent(args) => daemon::run(&args.common.clone(), async |all| agent::run(*args, all).await),
+        Command::Dev(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, dev::run(*args, all)).await)
+        }
+        Command::Server(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, server::run(*args, all)).await)
+        }
+        Command::Store(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, store::run(*args, all)).await)
+        }
+        Command::Apiserver(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, apiserver::run(*args, all)).await)
+        }
+        Command::Controllers(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, controllers::run(args, all)).await)
+        }
+        Command::Scheduler(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, scheduler::run(args, all)).await)
+        }
+        Command::Agent(args) => {
+            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, agent::run(*args, all)).await)
+        }
         Command::Job(command) => person(job::run(command)),
         Command::Cron(command) => person(cron::run(command)),
         Command::Node(command) => person(node::run(command)),
@@ -90,6 +107,14 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Pki(command) => pki::run(command),
         Command::Token(command) => token::run(command),
     }
+}
+
+/// Logs the warnings before a daemon starts. By then logging has the format that the user chose.
+fn warned<F>(warnings: &[String], start: F) -> F {
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    start
 }
 
 /// Runs a command for people: one thread is enough, and it starts faster.

@@ -10,170 +10,148 @@
 //! max-pods = 500
 //! ```
 //!
-//! A key is a flag's name without its dashes. A key that no daemon knows is an error: a
-//! misspelt setting must not be a setting that silently does nothing.
+//! A key is a flag's name without its dashes. No key is ignored silently: one that no daemon knows is an error, and one
+//! that is for another daemon is logged as a warning.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use clap::{Arg, Command, CommandFactory, FromArgMatches};
-use toml::{Table, Value};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
 
 use crate::cli::Cli;
 use crate::failure::Failure;
+use file::{Error, File, Setting};
+
+mod file;
+mod path;
+#[cfg(test)]
+mod tests;
 
 /// Parses the command line over the environment, the file of `--config` and the defaults.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let mut command = Cli::command();
-    if let Some((daemon, path)) = named_file(&command, &args) {
-        let table = read(Path::new(&path))?;
-        command = with_file(command, &daemon, &table)
-            .map_err(|message| Failure::Failed(format!("{}: {message}", path.display())))?;
+    let mut command = path::expand_in(Cli::command());
+    let mut warnings = Vec::new();
+    // This parse only looks for the file. The real one reports the errors.
+    let given = command.clone().ignore_errors(true).try_get_matches_from(&args).ok();
+    if let Some((daemon, given)) = given.as_ref().and_then(ArgMatches::subcommand)
+        && let Ok(Some(path)) = given.try_get_one::<PathBuf>("config")
+    {
+        (command, warnings) = with_file(command, daemon, given, path)?;
     }
-    command
-        .try_get_matches_from(args)
-        .and_then(|matches| Cli::from_arg_matches(&matches))
-        .map_err(|error| Failure::Clap(Box::new(error)))
+    let cli = command.try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
+    Ok(Cli { warnings, ..cli.map_err(|error| Failure::Clap(Box::new(error)))? })
 }
 
-/// The daemon on the command line and the file that `--config` or the environment names for it.
-fn named_file(command: &Command, args: &[OsString]) -> Option<(String, std::path::PathBuf)> {
-    // Errors are told by the real parse; this one only looks for the file.
-    let matches = command.clone().ignore_errors(true).try_get_matches_from(args).ok()?;
-    let (daemon, matches) = matches.subcommand()?;
-    let path = matches.try_get_one::<std::path::PathBuf>("config").ok()??;
-    Some((daemon.to_owned(), path.clone()))
-}
-
-fn read(path: &Path) -> Result<Table, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::Failed(format!("cannot read {}: {error}; give --config the path of a TOML file", path.display()))
+/// Makes the file's values the defaults of `daemon`'s flags. Also returns warnings about the keys that it does not use.
+fn with_file(
+    command: Command,
+    daemon: &str,
+    given: &ArgMatches,
+    path: &Path,
+) -> Result<(Command, Vec<String>), Failure> {
+    let shown = path.display();
+    let bytes = file::read(path).map_err(|error| {
+        Failure::Failed(format!("cannot read {shown}: {error}; give --config the path of a TOML file"))
     })?;
-    text.parse().map_err(|error: toml::de::Error| {
-        let line = error.span().map_or(0, |span| text[..span.start].lines().count().max(1));
-        Failure::Failed(format!("{} line {line}: {}; correct the file", path.display(), error.message()))
-    })
+    let file = file::parse(&bytes).map_err(|error| Failure::Failed(format!("{shown} {error}")))?;
+    let (used, ignored) =
+        select(&command, daemon, file).map_err(|error| Failure::Failed(format!("{shown} {error}")))?;
+    let flags = command.find_subcommand(daemon).expect("the command line names this subcommand");
+    let defaults = defaults(flags, given, &used).map_err(|error| Failure::Usage(format!("{shown} {error}")))?;
+    let command = command.mut_subcommand(daemon, |flags| {
+        let set = |flags: Command, (id, values)| flags.mut_arg(id, |arg| arg.required(false).default_values(values));
+        defaults.into_iter().fold(flags, set)
+    });
+    Ok((command, ignored.iter().map(|warning| format!("{shown} {warning}")).collect()))
 }
 
-/// Makes the file's values the defaults of `daemon`'s flags.
-fn with_file(command: Command, daemon: &str, table: &Table) -> Result<Command, String> {
-    let mut values: Vec<(String, Vec<String>)> = Vec::new();
-    for (key, value) in table {
-        match value {
-            Value::Table(section) => {
-                let Some(named) = command.find_subcommand(key) else {
-                    return Err(format!(
-                        "[{key}] is no daemon; the sections are named dev, server, store, apiserver, controllers, scheduler and agent"
-                    ));
-                };
-                for (key, value) in section {
-                    known(named, key)?;
-                    if named.get_name() == daemon {
-                        values.push((key.clone(), texts(key, value)?));
-                    }
-                }
-            }
-            value => {
-                let mut daemons = command.get_subcommands();
-                if !daemons.any(|sub| known(sub, key).is_ok()) {
-                    return Err(format!(
-                        "no daemon has a setting {key:?}; see `raftsman {daemon} --help` for the names"
-                    ));
-                }
-                values.insert(0, (key.clone(), texts(key, value)?));
-            }
+/// Splits the settings into those for `daemon` and warnings about the others.
+fn select(command: &Command, daemon: &str, file: File) -> Result<(Vec<Setting>, Vec<Error>), Error> {
+    let daemons = || command.get_subcommands().filter(|sub| sub.get_arguments().any(|arg| arg.get_id() == "config"));
+    let names = || daemons().map(Command::get_name);
+    if let Some((name, line)) = file.sections.iter().find(|(name, _)| !names().any(|known| known == name)) {
+        let message = format!("unknown section [{name}]; the sections are {}", names().collect::<Vec<_>>().join(", "));
+        return Err(Error { line: *line, message });
+    }
+    let (mut used, mut ignored) = (Vec::<Setting>::new(), Vec::new());
+    for setting in file.settings {
+        let Setting { section, key, line, .. } = &setting;
+        let in_scope = daemons().filter(|sub| section.as_deref().is_none_or(|section| section == sub.get_name()));
+        let readers: Vec<&str> = in_scope.filter(|sub| flag(sub, key).is_some()).map(Command::get_name).collect();
+        if readers.is_empty() {
+            let owner = section.as_deref().unwrap_or(daemon);
+            let message = format!("unknown setting {key:?}; use the name of a flag from `raftsman {owner} --help`");
+            return Err(Error { line: *line, message });
         }
-    }
-    Ok(command.mut_subcommand(daemon, |mut sub| {
-        for (key, texts) in values {
-            if known(&sub, &key).is_ok() {
-                sub = sub.mut_arg(id_of(&key), |arg| default(arg, texts));
+        if readers.contains(&daemon) {
+            // A section wins over the top of the file.
+            match used.iter_mut().find(|earlier| earlier.key == *key) {
+                Some(earlier) if section.is_some() => *earlier = setting,
+                Some(_) => {}
+                None => used.push(setting),
             }
+            continue;
         }
-        sub
-    }))
-}
-
-fn default(arg: Arg, texts: Vec<String>) -> Arg {
-    arg.required(false).default_values(texts)
-}
-
-/// clap's id of a flag is the field's name.
-fn id_of(key: &str) -> String {
-    key.replace('-', "_")
-}
-
-/// Whether a daemon has this flag and a file may set it.
-fn known(daemon: &Command, key: &str) -> Result<(), String> {
-    let has = daemon.get_arguments().any(|arg| arg.get_long() == Some(key) && arg.get_id().as_str() == id_of(key));
-    match has && key != "config" {
-        true => Ok(()),
-        false => Err(format!(
-            "`raftsman {0}` has no setting {key:?}; see `raftsman {0} --help` for the names",
-            daemon.get_name()
-        )),
+        let reason = match section {
+            Some(section) => format!("[{section}] applies only to `raftsman {section}`, not to `raftsman {daemon}`"),
+            None => format!("it is a setting of {}, not of `raftsman {daemon}`", readers.join(", ")),
+        };
+        ignored.push(Error { line: *line, message: format!("{key} is ignored: {reason}") });
     }
+    Ok((used, ignored))
 }
 
-/// A value as the text that the flag would have been given, one per repetition.
-fn texts(key: &str, value: &Value) -> Result<Vec<String>, String> {
-    match value {
-        Value::String(text) => Ok(vec![text.clone()]),
-        Value::Integer(number) => Ok(vec![number.to_string()]),
-        Value::Boolean(truth) => Ok(vec![truth.to_string()]),
-        Value::Array(items) => {
-            let items: Result<Vec<_>, _> = items.iter().map(|item| texts(key, item)).collect();
-            Ok(items?.concat())
+/// The flag of a daemon that a file sets with `key`.
+fn flag<'a>(daemon: &'a Command, key: &str) -> Option<&'a Arg> {
+    daemon.get_arguments().find(|arg| arg.get_long() == Some(key) && key != "config")
+}
+
+/// The id and the checked values of each flag that only the file sets.
+fn defaults(daemon: &Command, given: &ArgMatches, used: &[Setting]) -> Result<Vec<(String, Vec<String>)>, Error> {
+    let overridden = |arg: &Arg| {
+        matches!(given.value_source(arg.get_id().as_str()), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
+    };
+    let flags = used.iter().filter_map(|setting| Some((flag(daemon, &setting.key)?, setting)));
+    let effective = flags.filter(|(arg, _)| !overridden(arg));
+    effective.map(|(arg, setting)| Ok((arg.get_id().to_string(), checked(arg, setting)?))).collect()
+}
+
+/// Runs the flag's own parser on each value, so that an error can name the line.
+fn checked(arg: &Arg, setting: &Setting) -> Result<Vec<String>, Error> {
+    let Setting { key, values, line, .. } = setting;
+    let fail = |message: String| Error { line: *line, message };
+    let takes_list = matches!(arg.get_action(), ArgAction::Append);
+    if values.len() != 1 && !takes_list {
+        return Err(fail(format!("{key} takes one value, not a list of {}", values.len())));
+    }
+    let parser = match arg.get_action() {
+        ArgAction::SetTrue | ArgAction::SetFalse => clap::builder::ValueParser::bool(),
+        _ => arg.get_value_parser().clone(),
+    };
+    let probe = Arg::new("value").long(key).value_parser(parser).value_delimiter(arg.get_value_delimiter());
+    let mut probe = Command::new("probe").no_binary_name(true).arg(probe);
+    let names_directory = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with("=DIR")));
+    let check = |value: &String| {
+        let invalid = |reason: &dyn std::fmt::Display| fail(format!("invalid value {value:?} for {key}: {reason}"));
+        probe.try_get_matches_from_mut([format!("--{key}={value}")]).map_err(|error| invalid(&reason(&error)))?;
+        match value.split_once('=').filter(|_| names_directory) {
+            Some((name, directory)) => {
+                Ok(format!("{name}={}", path::expand(directory.into()).map_err(|error| invalid(&error))?.display()))
+            }
+            None => Ok(value.clone()),
         }
-        other => Err(format!(
-            "{key} is a {}; it has to be a text, a number, true or false, or a list of these",
-            other.type_str()
-        )),
-    }
+    };
+    values.iter().map(check).collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn layered(table: &str, args: &[&str]) -> Result<clap::ArgMatches, String> {
-        let table: Table = table.parse().unwrap();
-        let command = Command::new("raftsman").subcommand(
-            Command::new("agent")
-                .arg(Arg::new("max_pods").long("max-pods").default_value("110"))
-                .arg(Arg::new("server").long("server").num_args(1..).required(true))
-                .arg(Arg::new("insecure").long("insecure").action(clap::ArgAction::SetTrue)),
-        );
-        let command = with_file(command, "agent", &table)?;
-        let mut matches = command.try_get_matches_from(args).map_err(|e| e.to_string())?;
-        Ok(matches.remove_subcommand().unwrap().1)
-    }
-
-    #[test]
-    fn the_file_lies_between_flag_and_default() {
-        let file = "max-pods = 5\n[agent]\nserver = [\"a\", \"b\"]\nmax-pods = 7\ninsecure = true";
-        let matches = layered(file, &["raftsman", "agent"]).unwrap();
-        assert_eq!(matches.get_one::<String>("max_pods").unwrap(), "7");
-        assert_eq!(matches.get_many::<String>("server").unwrap().count(), 2);
-        assert!(matches.get_flag("insecure"));
-        let matches = layered(file, &["raftsman", "agent", "--max-pods", "9"]).unwrap();
-        assert_eq!(matches.get_one::<String>("max_pods").unwrap(), "9");
-    }
-
-    #[test]
-    fn a_misspelt_key_is_told() {
-        let args = &["raftsman", "agent"];
-        let error = layered("[agent]\nmax-pod = 1", args).unwrap_err();
-        assert!(error.contains("no setting \"max-pod\""), "{error}");
-        let error = layered("max-pod = 1", args).unwrap_err();
-        assert!(error.contains("no daemon has a setting"), "{error}");
-        let error = layered("[agnet]\nx = 1", args).unwrap_err();
-        assert!(error.contains("[agnet] is no daemon"), "{error}");
-    }
-
-    #[test]
-    fn the_real_command_line_is_sound() {
-        Cli::command().debug_assert();
+/// Why a value parser failed, without clap's text about the command line.
+fn reason(error: &clap::Error) -> String {
+    let choices = error.get(clap::error::ContextKind::ValidValue).map(ToString::to_string);
+    match (std::error::Error::source(error), choices.filter(|choices| !choices.is_empty())) {
+        (Some(source), _) => source.to_string(),
+        (None, Some(choices)) => format!("expected one of {choices}"),
+        (None, None) => "a value is required".to_owned(),
     }
 }

@@ -1,0 +1,63 @@
+use super::*;
+
+/// The daemon's matches and the warnings, for a file and a command line.
+fn layered(text: impl AsRef<[u8]>, args: &[&str]) -> Result<(ArgMatches, Vec<String>), String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, text).unwrap();
+    let command = path::expand_in(Cli::command());
+    let line = [&["raftsman"], args].concat();
+    let given = command.clone().ignore_errors(true).get_matches_from(&line);
+    let (command, warnings) = with_file(command, args[0], given.subcommand().unwrap().1, file.path())
+        .map_err(|failure| failure.to_string())?;
+    Ok((command.try_get_matches_from(line).unwrap().remove_subcommand().unwrap().1, warnings))
+}
+
+#[test]
+fn the_file_lies_between_flag_and_default() {
+    let file = "\u{feff}agent.max-pods = 1_0\r\nmax-pods = 5\r\nserver = [\"a\", \"b,c\"]\r\nnodes = 0x10";
+    let (matches, warnings) = layered(file, &["agent"]).unwrap();
+    assert_eq!((matches.get_one("max_pods"), matches.get_one("nodes")), (Some(&10_u32), Some(&16_u32)));
+    assert_eq!(matches.get_many::<String>("server").unwrap().count(), 3);
+    assert!(warnings.is_empty(), "{warnings:?}");
+    let (matches, _) = layered(file, &["agent", "--max-pods", "9"]).unwrap();
+    assert_eq!(matches.get_one("max_pods"), Some(&9_u32));
+    assert!(layered("[apiserver]\ninsecure = true", &["apiserver"]).unwrap().0.get_flag("insecure"));
+}
+
+#[test]
+fn keys_for_other_daemons_cause_warnings() {
+    let (matches, warnings) = layered("pki-dir = \"p\"\n[agent]\nmax-pods = 5", &["dev"]).unwrap();
+    assert_eq!(matches.get_one("max_pods"), Some(&110_u32));
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings[0].contains("line 1: pki-dir is ignored: it is a setting of server"), "{warnings:?}");
+    assert!(warnings[1].contains("line 3: max-pods is ignored: [agent] applies only to"), "{warnings:?}");
+}
+
+#[test]
+fn errors_name_the_line() {
+    let cases: [(&[u8], &str); 14] = [
+        (b"name = \"a\"\ninsecure = true\ninsecure = false", "line 3: duplicate key"),
+        (b"\n[agent]\nmax-pod = 1", "line 3: unknown setting \"max-pod\""),
+        (b"\nmax_pods = 1", "line 2: unknown setting \"max_pods\""),
+        (b"json = true", "line 1: unknown setting \"json\""),
+        (b"config = \"other\"", "line 1: unknown setting \"config\""),
+        (b"\n[agnet]", "line 2: unknown section [agnet]"),
+        (b"[version]\njson = true", "line 1: unknown section [version]"),
+        (b"[server.more]\na = 1", "line 1: more must be a string"),
+        (b"\nname = 1.5", "line 2: name must be a string"),
+        (b"\nname = [\"a\", \"b\"]", "line 2: name takes one value"),
+        (b"\ninsecure = \"yes\"", "line 2: invalid value \"yes\" for insecure: expected one of true, false"),
+        (b"log-format = \"xml\"", "line 1: invalid value \"xml\" for log-format: expected one of text, json"),
+        (b"data-dir = \"$HOME/data\"", "line 1: invalid value \"$HOME/data\" for data-dir: ~USER and $VARIABLE"),
+        (b"\nname = \"\xe9\"", "line 2: the text is not valid UTF-8"),
+    ];
+    for (text, expected) in cases {
+        let error = layered(text, &["server"]).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_real_command_line_is_sound() {
+    path::expand_in(Cli::command()).debug_assert();
+}
