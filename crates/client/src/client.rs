@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::resource::Resource;
 use crate::servers::{Server, Servers};
-use crate::wire;
+use crate::{foreign, wire};
 
 /// A list of 10,000 Pods is one message; the server bounds what it sends.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -131,7 +131,7 @@ impl Client {
         Q: Message + Clone + Default + 'static,
         A: Message + Default + 'static,
     {
-        self.call_while(path, request, Error::is_servers_fault).await
+        self.call_while(path, request, Error::is_servers_fault).await.map(tonic::Response::into_inner)
     }
 
     /// A call that is sent once. Where it can't even be sent, the next server is tried.
@@ -140,26 +140,40 @@ impl Client {
         Q: Message + Clone + Default + 'static,
         A: Message + Default + 'static,
     {
-        self.call_while(path, request, Error::is_unsent).await
+        self.call_while(path, request, Error::is_unsent).await.map(tonic::Response::into_inner)
     }
 
     /// Tries server after server, each once, while the failure is one that `again` says yes to.
-    async fn call_while<Q, A>(&self, path: PathAndQuery, request: Q, again: fn(&Error) -> bool) -> Result<A, Error>
+    pub(crate) async fn call_while<Q, A>(
+        &self,
+        path: PathAndQuery,
+        request: Q,
+        again: fn(&Error) -> bool,
+    ) -> Result<tonic::Response<A>, Error>
     where
         Q: Message + Clone + Default + 'static,
         A: Message + Default + 'static,
     {
         for _ in 1..self.servers.all().len() {
-            match self.call_on(self.servers.current(), path.clone(), request.clone()).await {
+            match self.exchange(self.servers.current(), path.clone(), request.clone()).await {
                 Err(error) if again(&error) => {}
                 answer => return answer,
             }
         }
-        self.call_on(self.servers.current(), path, request).await
+        self.exchange(self.servers.current(), path, request).await
     }
 
     /// A call to one server, sent once.
     pub(crate) async fn call_on<Q, A>(&self, server: &Server, path: PathAndQuery, request: Q) -> Result<A, Error>
+    where
+        Q: Message + Default + 'static,
+        A: Message + Default + 'static,
+    {
+        self.exchange(server, path, request).await.map(tonic::Response::into_inner)
+    }
+
+    /// Like [`Client::call_on`], keeping the response's metadata.
+    async fn exchange<Q, A>(&self, server: &Server, path: PathAndQuery, request: Q) -> Result<tonic::Response<A>, Error>
     where
         Q: Message + Default + 'static,
         A: Message + Default + 'static,
@@ -175,7 +189,7 @@ impl Client {
         {
             self.servers.clock.follow(told, asked);
         }
-        Ok(answer.into_inner())
+        Ok(answer)
     }
 
     /// Opens a stream of answers, on the server in use.
@@ -201,6 +215,10 @@ impl Client {
     }
 
     fn failed(&self, server: &Server, status: tonic::Status) -> Error {
+        if let Some(error) = foreign::recognize(&server.url, &status) {
+            self.servers.move_on(server);
+            return error;
+        }
         let error = Error::from_grpc(&server.url, status);
         if error.is_servers_fault() {
             self.servers.move_on(server);

@@ -1,6 +1,6 @@
 //! Where the API servers are, and who is calling.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use transport::Line;
 
@@ -48,11 +48,11 @@ impl std::fmt::Debug for Identity {
 impl Config {
     /// Reads a kubeconfig file, by its current context.
     pub fn from_kubeconfig(path: impl AsRef<Path>) -> Result<Config, KubeconfigError> {
-        Config::from_context(path, None)
+        Config::from_kubeconfigs(&[path.as_ref().to_owned()], None)
     }
 
-    /// The same by the named context, if there is one.
-    pub fn from_context(path: impl AsRef<Path>, context: Option<&str>) -> Result<Config, KubeconfigError> {
-        kubeconfig::read(path.as_ref(), context)
+    /// Merges several files as kubectl merges `KUBECONFIG`, and follows `context` or else the current one.
+    pub fn from_kubeconfigs(paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
+        kubeconfig::read(paths, context)
     }
 }

@@ -1,96 +1,112 @@
-//! Reading manifests: YAML or JSON, several documents a file.
+//! Finds the files that `job submit` names and reads their objects.
 
+use std::fmt;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use proto::batch_v1::{CronJob, Job};
-use serde_json::Value;
+use manifest::Document;
 
-use crate::failure::Failure;
+const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 
-/// What `job submit` takes.
-#[derive(Debug)]
-pub enum Manifest {
-    Job(Box<Job>),
-    CronJob(Box<CronJob>),
+/// Where an object is written.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    pub file: String,
+    pub line: usize,
 }
 
-/// Reads the documents of a file, or of stdin where the path is `-`.
-pub fn read(path: &Path) -> Result<Vec<Manifest>, Failure> {
-    let mut text = String::new();
-    let done = match path.as_os_str() == "-" {
-        true => std::io::stdin().read_to_string(&mut text).map(|_| ()),
-        false => std::fs::read_to_string(path).map(|read| text = read),
-    };
-    let shown = path.display();
-    done.map_err(|error| Failure::Failed(format!("cannot read {shown}: {error}")))?;
-    parse(&text).map_err(|message| Failure::Failed(format!("{shown}: {message}")))
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: line {}", self.file, self.line)
+    }
 }
 
-fn parse(text: &str) -> Result<Vec<Manifest>, String> {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| error.to_string())?;
-    let mut manifests = Vec::new();
-    for document in documents.iter().filter(|document| !document.is_null()) {
-        let of_list = document["kind"] == "List" && document["items"].is_array();
-        match document["items"].as_array().filter(|_| of_list) {
-            Some(items) => {
-                for item in items {
-                    manifests.push(manifest(item)?);
-                }
+/// The objects of all files, in order.
+#[derive(Debug, Default)]
+pub struct Manifests {
+    pub documents: Vec<(Origin, Document)>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot read {file}: {source}")]
+    Read { file: String, source: std::io::Error },
+    #[error("{file}: {source}")]
+    Parse { file: String, source: manifest::Error },
+    #[error("{0}: URLs are not supported; download the file, or pipe it to `raftsman job submit -`")]
+    Url(String),
+    #[error("{0} has no .json, .yaml or .yml files; -R searches subdirectories too")]
+    NoFiles(String),
+    #[error("no objects in {0}")]
+    NoObjects(String),
+}
+
+/// Reads files, directories, and stdin for `-`.
+pub fn read(paths: &[PathBuf], recursive: bool) -> Result<Manifests, Error> {
+    let mut files = Vec::new();
+    for path in paths {
+        if !is_stdin(path) && path.is_dir() {
+            let before = files.len();
+            list(path, recursive, &mut files)?;
+            if files.len() == before {
+                return Err(Error::NoFiles(shown(path)));
             }
-            None => manifests.push(manifest(document)?),
+        } else if ["http://", "https://"].iter().any(|scheme| shown(path).starts_with(scheme)) {
+            return Err(Error::Url(shown(path)));
+        } else {
+            files.push(path.clone());
         }
     }
-    match manifests.is_empty() {
-        true => Err("no Job is in it".to_owned()),
-        false => Ok(manifests),
+    let mut manifests = Manifests::default();
+    for path in &files {
+        let file = shown(path);
+        let bytes = content(path).map_err(|source| Error::Read { file: file.clone(), source })?;
+        let documents = manifest::read(&bytes).map_err(|source| Error::Parse { file: file.clone(), source })?;
+        if documents.is_empty() {
+            manifests.warnings.push(format!("no objects in {file}"));
+        }
+        let located = |document: Document| (Origin { file: file.clone(), line: document.line }, document);
+        manifests.documents.extend(documents.into_iter().map(located));
     }
+    if manifests.documents.is_empty() {
+        return Err(Error::NoObjects(paths.iter().map(|path| shown(path)).collect::<Vec<_>>().join(", ")));
+    }
+    Ok(manifests)
 }
 
-fn manifest(document: &Value) -> Result<Manifest, String> {
-    let text = |field: &str| document[field].as_str().unwrap_or_default();
-    match (text("apiVersion"), text("kind")) {
-        ("batch/v1", "Job") => Ok(Manifest::Job(Box::new(decode(document)?))),
-        ("batch/v1", "CronJob") => Ok(Manifest::CronJob(Box::new(decode(document)?))),
-        (version, kind) => Err(format!(
-            "apiVersion {version:?}, kind {kind:?} is neither a Job nor a CronJob of batch/v1; submit other kinds with kubectl"
-        )),
+/// Appends the manifests of a directory in the order of their names. Like kubectl, it enters no linked subdirectory.
+fn list(directory: &Path, recursive: bool, files: &mut Vec<PathBuf>) -> Result<(), Error> {
+    let unreadable = |source| Error::Read { file: shown(directory), source };
+    let mut entries =
+        std::fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(unreadable)?;
+    entries.sort_by_key(std::fs::DirEntry::file_name);
+    for entry in entries {
+        let path = entry.path();
+        if entry.file_type().map_err(unreadable)?.is_dir() {
+            if recursive {
+                list(&path, recursive, files)?;
+            }
+        } else if path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known)) {
+            files.push(path);
+        }
     }
+    Ok(())
 }
 
-/// Decodes strictly: what would be dropped is an error, as `kubectl --validate=strict` has it.
-fn decode<K: proto::json::Json + Default>(document: &Value) -> Result<K, String> {
-    let bytes = serde_json::to_vec(document).map_err(|error| error.to_string())?;
-    let decoded = proto::json::decode::<K>(&bytes).map_err(|error| error.to_string())?;
-    match decoded.problems.first() {
-        Some(wrong) => Err(format!("strict decoding error: {wrong}")),
-        None => Ok(decoded.value),
-    }
+/// Reads one byte more than the reader accepts, so that an endless input ends in its size error.
+fn content(path: &Path) -> std::io::Result<Vec<u8>> {
+    let source: Box<dyn Read> =
+        if is_stdin(path) { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
+    let mut bytes = Vec::new();
+    source.take(manifest::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn is_stdin(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
 
-    const JOB: &str = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: a}\nspec:\n  backoffLimit: 4\n";
-
-    #[test]
-    fn documents_and_lists_are_read_in_order() {
-        let cron = "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: c}\n";
-        let read = parse(&format!("---\n{JOB}---\n{cron}")).unwrap();
-        assert!(matches!(&read[..], [Manifest::Job(_), Manifest::CronJob(_)]));
-    }
-
-    #[test]
-    fn an_unknown_field_is_an_error() {
-        let error = parse(&JOB.replace("backoffLimit", "backofLimit")).unwrap_err();
-        assert!(error.contains("unknown field \"spec.backofLimit\""), "{error}");
-    }
-
-    #[test]
-    fn other_kinds_are_sent_to_kubectl() {
-        let error = parse("apiVersion: v1\nkind: Pod\n").unwrap_err();
-        assert!(error.contains("kubectl"), "{error}");
-        assert!(parse("").is_err());
-    }
+fn shown(path: &Path) -> String {
+    if is_stdin(path) { "stdin".to_owned() } else { path.display().to_string() }
 }
