@@ -96,7 +96,7 @@ impl Containers {
         sources.files = self.volumes.read(facts.pod, container);
         let mut launch = launch(container, &sources, image, facts)?;
         let resolver = shim::disk::read_text(Path::new("/etc/resolv.conf")).unwrap_or_default();
-        launch.files = names::files(facts.pod, &launch.hostname, &facts.node.ip, peers.known(), &resolver);
+        launch.files = names::files(facts.pod, &launch.hostname, hosts(facts, peers), &resolver);
         launch.mounts = self.volumes.mounts(facts.pod, container, &launch.env)?;
         Ok(launch)
     }
@@ -123,7 +123,7 @@ impl Containers {
         loop {
             peers.change(&self.client, facts.pod).await;
             // From here on nothing waits, so nobody can drop this half-way.
-            let hosts = names::hosts(facts.pod, &facts.node.ip, peers.known());
+            let hosts = hosts(facts, peers);
             let uid = facts.pod.metadata.as_ref().map_or("", |metadata| &metadata.uid);
             if let Err(error) = self.runtime.rewrite(uid, names::HOSTS, &hosts) {
                 tracing::warn!(%error, "cannot tell a Pod's containers the names of its peers");
@@ -149,4 +149,11 @@ impl Containers {
         self.release(pod_uid).await?;
         self.runtime.remove(pod_uid).await
     }
+}
+
+/// The Pod's `/etc/hosts`. With `hostNetwork` it starts with the node's.
+fn hosts(facts: &Facts<'_>, peers: &Peers) -> String {
+    let of_node = spec(facts.pod).host_network.then(|| std::fs::read(names::HOSTS).ok()).flatten();
+    let of_node = of_node.as_deref().map(String::from_utf8_lossy);
+    names::hosts(facts.pod, &facts.node.ip, peers.known(), of_node.as_deref())
 }

@@ -36,6 +36,7 @@ pub mod worker;
 
 use std::collections::HashMap;
 use std::future::Future;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +76,11 @@ pub struct Config {
     pub nodes: Vec<String>,
     pub data_dir: PathBuf,
     pub runtime: RuntimeKind,
+    /// `None`: it is detected.
+    pub node_ip: Option<IpAddr>,
+    pub containers: runtime::Settings,
+    /// Whether containers run in images, rather than all on the node's own root.
+    pub needs_overlay: bool,
     pub max_pods: u32,
     /// What the node keeps for itself.
     pub reserved: Vec<Capacity>,
@@ -119,21 +125,20 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let lease_file = config.data_dir.join(directory::RENEWAL_FILE);
     let client = Client::connect(&config.client)?;
     let machine = machine(&config);
-    let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let (runtime, capacity): (Arc<dyn Runtime>, Capacity) = match config.runtime {
         RuntimeKind::Process => (
-            Arc::new(
-                ProcessRuntime::open(&config.data_dir, config.shim.clone())?.with_devices(machine.devices.clone()),
-            ),
+            Arc::new(process_runtime(&config)?.with_devices(machine.devices.clone())),
             Capacity::of_this_machine(&config.data_dir, config.max_pods).map_err(failed)?,
         ),
         RuntimeKind::Simulated => (Arc::new(SimulatedRuntime::default()), Capacity::simulated(config.max_pods)),
     };
+    let ip = node_ip(&config).to_string();
+    let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
     let watcher = Watcher::new(machine);
     let identity = Identity {
         names: config.nodes.clone(),
-        ip: node::own_address(config.client.servers.first().map_or("", String::as_str)).to_string(),
+        ip,
         capacity,
         allocatable,
         state: watcher.state(),
@@ -178,6 +183,22 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         volumes.empty_memory()?;
     }
     Ok(())
+}
+
+fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
+    let runtime = ProcessRuntime::open(&config.data_dir, config.shim.clone())?;
+    if config.needs_overlay {
+        runtime.check_overlay(&config.data_dir)?;
+    }
+    Ok(runtime.with_settings(config.containers))
+}
+
+fn node_ip(config: &Config) -> IpAddr {
+    let Some(address) = config.node_ip else { return node::address::detect(&config.client.servers) };
+    if !node::address::is_own(address) {
+        tracing::warn!(%address, "no interface of this machine has the address of --node-ip");
+    }
+    address
 }
 
 /// Simulated nodes are short of nothing, and have no devices.
@@ -239,7 +260,7 @@ const END_GRACE: Duration = Duration::from_secs(5);
 
 async fn end_all(runtime: &dyn Runtime) {
     let uids = runtime.recorded().await.unwrap_or_default();
-    let ends = uids.iter().map(|uid| runtime::end(runtime, uid, END_GRACE));
+    let ends = uids.iter().map(|uid| runtime::shut_down(runtime, uid, END_GRACE));
     for error in futures::future::join_all(ends).await.into_iter().filter_map(Result::err) {
         tracing::warn!(%error, "cannot end the containers of a Pod");
     }

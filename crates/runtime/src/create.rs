@@ -33,7 +33,8 @@ pub const RUN: &str = "run";
 pub const STATE: &str = "state";
 
 /// Makes the container whose `config.json` lies in `dir/run`. Tells the pid of its first process, or why there is none.
-pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<(), String> {
+/// Returns the exit code.
+pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<u8, String> {
     // SAFETY: the shim opened it for this program alone.
     let mut answer = unsafe { File::from_raw_fd(told) };
     let made = make(dir, AtTheGate { gate, told, terminal: None });
@@ -42,7 +43,7 @@ pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<(), String> {
         Err(error) => error.clone(),
     };
     answer.write_all(text.as_bytes()).map_err(|error| format!("the shim is gone: {error}"))?;
-    made.map(|_| ())
+    Ok(u8::from(made.is_err()))
 }
 
 fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<i32, String> {

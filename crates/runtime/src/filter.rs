@@ -16,6 +16,7 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde::Deserialize;
 
 use crate::create::annotation;
+use crate::enosys;
 
 /// The annotation of `config.json` with the container's filter: what [`work_out`] gave. A container without a profile may make all calls.
 const FILTER: &str = "raftsman.io/filter";
@@ -59,9 +60,20 @@ pub fn work_out(profile: &str) -> Result<String, String> {
     let program = program(&profile).map_err(|error| error.to_string())?;
     let mut file = File::from(memfd_create("filter", MFdFlags::MFD_CLOEXEC).map_err(|error| error.to_string())?);
     program.export_bpf(&file).map_err(|error| error.to_string())?;
-    let mut bytes = Vec::new();
+    let mut bytes = for_newer_calls(&profile);
     file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(|error| error.to_string())?;
     Ok(format!("{flags} {}", BASE64_STANDARD.encode(bytes)))
+}
+
+/// A profile that allows calls by default allows the newer ones too.
+fn for_newer_calls(profile: &Profile) -> Vec<u8> {
+    if matches!(profile.default_action.as_str(), "SCMP_ACT_ALLOW" | "SCMP_ACT_LOG" | "SCMP_ACT_TRACE") {
+        return Vec::new();
+    }
+    let listed = profile.architectures.iter().flatten().filter_map(|name| ScmpArch::from_str(name).ok());
+    let architectures: Vec<ScmpArch> = listed.chain([ScmpArch::native()]).collect();
+    let names: Vec<&str> = profile.syscalls.iter().flatten().flat_map(|rule| &rule.names).map(String::as_str).collect();
+    enosys::prelude(&architectures, &names)
 }
 
 fn flag_of(name: &str) -> Result<libc::c_ulong, String> {
@@ -91,7 +103,7 @@ fn program(profile: &Profile) -> Result<ScmpFilterContext, Box<dyn Error>> {
         let conditions = args.iter().map(compare).collect::<Result<Vec<_>, _>>()?;
         // All conditions of a rule must hold. Two about the same argument can't be in one rule, and either is enough.
         let is_one_rule = (1..args.len()).all(|at| args[..at].iter().all(|before| before.index != args[at].index));
-        // What this libseccomp does not know by name, this kernel hardly has.
+        // Calls that are too new for this libseccomp are left to `for_newer_calls`.
         for call in rule.names.iter().filter_map(|name| ScmpSyscall::from_name(name).ok()) {
             if is_one_rule {
                 filter.add_rule_conditional(action, call, &conditions)?;

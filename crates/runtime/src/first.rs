@@ -19,7 +19,7 @@ use libcontainer::validator::Validator;
 
 use crate::create::{AtTheGate, RUN, STATE, annotation, whole};
 use crate::mounts::Mounts;
-use crate::{groups, process, root};
+use crate::{groups, hooks, process, root};
 
 /// The annotation of `config.json` with the folders that the root consists of, the topmost first, one a line.
 const LAYERS: &str = "raftsman.io/layers";
@@ -36,6 +36,7 @@ pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, S
     // Hooks see the root, so it is mounted here then. The first process goes on in a copy of these mounts.
     let root = spec.hooks().as_ref().map(|_| mount_root(dir, &spec)).transpose()?;
     let mounts = Mounts::take(&mut spec);
+    hooks::wrap(&mut spec);
     let spec = Rc::new(spec);
     let (mut to_maker, mut from_first) = main_channel().map_err(|error| whole(&error))?;
     let (mut to_first, mut from_maker) = init_channel().map_err(|error| whole(&error))?;
@@ -49,8 +50,11 @@ pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, S
             mounts.mount(&root)?;
             become_container(&spec, &root, container.clone(), at_the_gate, line)
         });
-        if let Err(why) = became {
-            let _ = to_maker.exec_failed(why);
+        // After the container has been reported as ready, only its log is left to say why it does not start.
+        if let Err(why) = became
+            && to_maker.exec_failed(why.clone()).is_err()
+        {
+            eprintln!("raftsman-runtime: {why}");
         }
     })?;
     to_maker.close().map_err(|error| whole(&error))?;
@@ -60,19 +64,29 @@ pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, S
     };
     if let Some(hooks) = spec.hooks() {
         container.set_annotations(spec.annotations().clone());
-        from_first.wait_for_hook_request().map_err(|error| whole(&error))?;
+        from_first.wait_for_hook_request().map_err(failure)?;
         run_hooks(hooks.prestart(), &container)?;
         run_hooks(hooks.create_runtime(), &container)?;
         to_first.hook_done().map_err(|error| whole(&error))?;
     }
-    from_first.wait_for_init_ready().map_err(|error| match error {
-        ChannelError::ExecError(why) => why.trim_start_matches("error in executing process : ").to_owned(),
-        error => whole(&error),
-    })?;
+    from_first.wait_for_init_ready().map_err(failure)?;
     // Who joins the container later reads it.
     container.set_status(ContainerStatus::Running).save().map_err(|error| whole(&error))?;
     spec.hooks().as_ref().map_or(Ok(()), |hooks| run_hooks(hooks.poststart(), &container))?;
     Ok(pid)
+}
+
+/// Why the first process has failed, without libcontainer's wrapping.
+fn failure(error: ChannelError) -> String {
+    let why = match &error {
+        ChannelError::ExecError(why) => Some(why.trim_start_matches("error in executing process : ").to_owned()),
+        // libcontainer does not export the message's type.
+        ChannelError::UnexpectedMessage { received, .. } => {
+            serde_json::to_value(received).ok().and_then(|message| Some(message["ExecFailed"].as_str()?.to_owned()))
+        }
+        _ => None,
+    };
+    why.unwrap_or_else(|| whole(&error))
 }
 
 /// Sets in this process what the first one inherits.

@@ -45,12 +45,32 @@ pub fn join(spec: &Spec) -> Result<(), String> {
         let joined = if in_user_namespace { Ok(()) } else { join_old(&config.cgroup_path, resources) };
         return joined.map_err(|error| format!("the control group: {error}"));
     }
+    let group = Path::new(TREES).join(config.cgroup_path.strip_prefix("/").unwrap_or(&config.cgroup_path));
     let manager = create_cgroup_manager(config).map_err(|error| whole(&error))?.with_rootless(in_user_namespace);
     // This process, in the type that libcgroups takes.
     let this = Container::default().set_pid(std::process::id().cast_signed()).pid();
     this.map_or(Ok(()), |this| manager.add_task(this)).map_err(|error| whole(&error))?;
-    let limits = ControllerOpt { resources, disable_oom_killer: false, oom_score_adj: None, freezer_state: None };
-    manager.apply(&limits).map_err(|error| whole(&error))
+    let mut resources = resources.clone();
+    let files = resources.unified_mut().take().unwrap_or_default();
+    let limits =
+        ControllerOpt { resources: &resources, disable_oom_killer: false, oom_score_adj: None, freezer_state: None };
+    manager.apply(&limits).map_err(|error| whole(&error))?;
+    // A kernel without swap or without the memory controller lacks some of these files. libcgroups would fail on them.
+    let mut files = files.iter().map(|(name, value)| (group.join(name), value)).filter(|(file, _)| file.exists());
+    files.try_for_each(|(file, value)| fs::write(&file, value).map_err(|error| format!("{}: {error}", file.display())))
+}
+
+/// The cgroup v1 directories in which the container in `group` finds its limits, each with its name in `/sys/fs/cgroup`.
+pub fn visible(group: &Path) -> Vec<(&'static str, PathBuf)> {
+    let directory =
+        |tree: &str, group: &Path| Path::new(TREES).join(tree).join(group.strip_prefix("/").unwrap_or(group));
+    let own = ["cpu", "cpuacct", "cpu,cpuacct", "memory", "pids"].map(|tree| (tree, directory(tree, group)));
+    // The container stays in the agent's cpuset. The JVM ignores all limits unless that controller is mounted too.
+    let inherited = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let inherited = inherited.lines().find_map(|line| line.split_once(":cpuset:")).map_or("/", |(_, group)| group);
+    let cpuset =
+        [inherited, "/"].map(|group| directory("cpuset", Path::new(group))).into_iter().find(|path| path.is_dir());
+    own.into_iter().filter(|(_, path)| path.is_dir()).chain(cpuset.map(|path| ("cpuset", path))).collect()
 }
 
 /// As libcgroups names it.

@@ -6,10 +6,12 @@
 //! that nobody can write; a small program is copied fast.
 
 mod create;
+mod enosys;
 mod exec;
 mod filter;
 mod first;
 mod groups;
+mod hooks;
 mod mounts;
 mod process;
 mod program;
@@ -24,19 +26,26 @@ use std::process::ExitCode;
 
 const USAGE: &str = "usage: raftsman-runtime create DIRECTORY GATE TOLD (raftsman-shim starts it)
        raftsman-runtime exec DIRECTORY LINE pipes|terminal COMMAND... (the agent starts it)
+       raftsman-runtime poststop DIRECTORY (the agent starts it)
+       raftsman-runtime check [DIRECTORY] (the agent starts it)
        raftsman-runtime filter < PROFILE (the agent starts it)
        raftsman-runtime unpack DIRECTORY < LAYER (the agent starts it)";
 
 fn main() -> ExitCode {
+    // What this program creates, and the programs in a container, must not depend on how the agent was started.
+    nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o022));
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(|word| word.to_str().unwrap_or_default()).collect();
     let done = match words[..] {
         ["create", dir, gate, told] => match (gate.parse(), told.parse()) {
-            (Ok(gate), Ok(told)) => sealed().and_then(|()| create::create(Path::new(dir), gate, told)).map(|()| 0),
+            (Ok(gate), Ok(told)) => sealed().and_then(|()| create::create(Path::new(dir), gate, told)),
             _ => Err(USAGE.to_owned()),
         },
         // The agent asks before it takes Pods.
         ["check"] => user::become_root().map(|()| 0),
+        ["check", dir] => user::become_root().and_then(|()| root::check(Path::new(dir))).map(|()| 0),
+        ["hook", stage, hook] => Ok(hooks::run(stage, hook)),
+        ["poststop", dir] => hooks::poststop(Path::new(dir)),
         ["filter"] => {
             std::io::read_to_string(std::io::stdin()).map_err(|error| error.to_string()).and_then(|profile| {
                 println!("{}", filter::work_out(&profile)?);

@@ -18,10 +18,11 @@ use libcontainer::syscall::SyscallError;
 use libcontainer::syscall::linux::{self, MountAttr};
 use libcontainer::syscall::syscall::create_syscall;
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
 use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat};
 
-use crate::create::whole;
+use crate::create::{annotation, whole};
+use crate::groups;
 use crate::root::open;
 
 /// The option of a mount with the path in its source that is mounted instead of all of it.
@@ -31,6 +32,10 @@ const CLOSE_ON_EXEC: u32 = 1;
 const IN_ROOT: ResolveFlag = ResolveFlag::RESOLVE_IN_ROOT.union(ResolveFlag::RESOLVE_NO_MAGICLINKS);
 /// How often the kernel may ask to try a path again.
 const TRIES: usize = 100;
+/// How many dangling links are followed for one mount point. The kernel has the same limit for a path.
+const LINKS_MAX: usize = 40;
+/// The annotation with the image's `VOLUME` paths, as a JSON array.
+const IMAGE_VOLUMES: &str = "raftsman.io/image-volumes";
 
 pub struct Mounts {
     mounts: Vec<Mount>,
@@ -40,6 +45,9 @@ pub struct Mounts {
     working_dir: PathBuf,
     /// No volume may cover these folders. When all is mounted, libcontainer goes to them by their paths, and makes devices there.
     kept: BTreeSet<PathBuf>,
+    image_volumes: Vec<PathBuf>,
+    is_read_only: bool,
+    cgroup: PathBuf,
 }
 
 impl Mounts {
@@ -56,7 +64,11 @@ impl Mounts {
             matches!(namespace.typ(), LinuxNamespaceType::Ipc | LinuxNamespaceType::Cgroup)
         };
         let shown = namespaces.map(|namespaces| namespaces.extract_if(.., is_shown).collect()).unwrap_or_default();
-        Mounts { mounts, shown, working_dir, kept }
+        let image_volumes = annotation(spec, IMAGE_VOLUMES).and_then(|paths| serde_json::from_str(paths).ok());
+        let image_volumes = image_volumes.unwrap_or_default();
+        let is_read_only = spec.root().as_ref().is_some_and(|root| root.readonly() == Some(true));
+        let cgroup = groups::config(spec).cgroup_path;
+        Mounts { mounts, shown, working_dir, kept, image_volumes, is_read_only, cgroup }
     }
 
     /// For the container's first process.
@@ -71,6 +83,10 @@ impl Mounts {
         let root = open(root)?;
         place(&root, &self.working_dir, true)
             .map_err(|error| format!("the working directory {}: {}", self.working_dir.display(), whole(&*error)))?;
+        for path in &self.image_volumes {
+            self.image_volume(&root, path)
+                .map_err(|error| format!("the image's volume {}: {}", path.display(), whole(&*error)))?;
+        }
         self.mounts.iter().try_for_each(|mount| {
             let (source, target) = (mount.source().as_deref().unwrap_or(Path::new("")), mount.destination());
             self.mount_one(&root, mount, source)
@@ -78,7 +94,37 @@ impl Mounts {
         })
     }
 
+    /// Creates a `VOLUME` of the image. As a mount of its own, it stays writable when the root becomes read-only.
+    fn image_volume(&self, root: &File, path: &Path) -> Result<(), Box<dyn Error>> {
+        // A path that is a file in the image, or below one, is no volume.
+        let Ok(found) = place(root, path, true) else { return Ok(()) };
+        let is_kept = |path: &PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &found));
+        if self.is_read_only && !self.kept.iter().any(is_kept) {
+            attach(&copy(&found, true)?, &found)?;
+        }
+        Ok(())
+    }
+
+    /// Shows a container its own cgroup v1 directories, in a tmpfs.
+    fn mount_cgroups(&self, root: &File, mount: &Mount) -> Result<(), Box<dyn Error>> {
+        let mut tmpfs = mount.clone();
+        tmpfs.set_typ(Some("tmpfs".to_owned()));
+        let top = file_system(&tmpfs, Path::new("tmpfs"), &["mode=755".to_owned()])?;
+        attach(&top, &place(root, mount.destination(), true)?)?;
+        for (name, directory) in groups::visible(&self.cgroup) {
+            let place = place(root, &mount.destination().join(name), true)?;
+            attach(&copy(&open(&directory)?.into(), false)?, &place)?;
+        }
+        let attr_set = attributes(parse_mount(mount)?.flags.bits());
+        let attributes = MountAttr { attr_set, attr_clr: 0, propagation: 0, userns_fd: 0 };
+        let flags = linux::AT_EMPTY_PATH | linux::AT_RECURSIVE;
+        Ok(create_syscall().mount_setattr(top.as_fd(), Path::new(""), flags, &attributes, size_of::<MountAttr>())?)
+    }
+
     fn mount_one(&self, root: &File, mount: &Mount, source: &Path) -> Result<(), Box<dyn Error>> {
+        if mount.typ().as_deref() == Some("cgroup") {
+            return self.mount_cgroups(root, mount);
+        }
         let (options, target) = (parse_mount(mount)?, mount.destination());
         let (new, place) = if is_bind(mount) {
             let found = part_of_node(source, &options.data)?;
@@ -104,18 +150,37 @@ impl Mounts {
                 calls.mount_setattr(new.as_fd(), Path::new(""), flags, &attributes, size_of::<MountAttr>())?;
             }
         }
-        let by_descriptors = linux::MOVE_MOUNT_F_EMPTY_PATH | linux::MOVE_MOUNT_T_EMPTY_PATH;
-        Ok(calls.move_mount(new.as_fd(), None, place.as_fd(), None, by_descriptors)?)
+        Ok(attach(&new, &place)?)
     }
+}
+
+fn attach(mount: &OwnedFd, place: &OwnedFd) -> Result<(), SyscallError> {
+    let by_descriptors = linux::MOVE_MOUNT_F_EMPTY_PATH | linux::MOVE_MOUNT_T_EMPTY_PATH;
+    create_syscall().move_mount(mount.as_fd(), None, place.as_fd(), None, by_descriptors)
 }
 
 /// A folder or a file of the container. What is missing is made, as container engines do.
 fn place(root: &File, target: &Path, wants_folder: bool) -> Result<OwnedFd, Box<dyn Error>> {
+    let mut links_left = LINKS_MAX;
+    make_place(root, target, wants_folder, &mut links_left)
+}
+
+fn make_place(
+    root: &File,
+    target: &Path,
+    wants_folder: bool,
+    links_left: &mut usize,
+) -> Result<OwnedFd, Box<dyn Error>> {
     let target = Path::new("/").join(target);
     let found = match find(root, &target, IN_ROOT) {
         Err(Errno::ENOENT) => {
-            let (parent, name) = target.parent().zip(target.file_name()).ok_or("there is no such path")?;
-            let parent = place(root, parent, true)?;
+            let (parent_path, name) = target.parent().zip(target.file_name()).ok_or("there is no such path")?;
+            let parent = make_place(root, parent_path, true, links_left)?;
+            if let Ok(link) = readlinkat(&parent, name) {
+                // A dangling link: its target is created, within the root.
+                *links_left = links_left.checked_sub(1).ok_or(Errno::ELOOP)?;
+                return make_place(root, &parent_path.join(link), wants_folder, links_left);
+            }
             let made = match wants_folder {
                 true => mkdirat(&parent, name, Mode::from_bits_truncate(0o755)),
                 false => mknodat(&parent, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644), 0),

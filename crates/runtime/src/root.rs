@@ -6,8 +6,10 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use nix::mount::{MsFlags, mount as mount_now};
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount as mount_now, umount2};
 use nix::sched::{CloneFlags, unshare};
+use nix::sys::statfs::{NFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, statfs};
 
 use crate::user;
 
@@ -40,8 +42,35 @@ pub fn mount(dir: &Path, layers: &[PathBuf], is_volatile: bool) -> Result<PathBu
     std::env::set_current_dir("/proc/self/fd").map_err(|error| format!("/proc/self/fd: {error}"))?;
     let mounted = mount_now(Some("overlay"), &root, Some("overlay"), MsFlags::MS_NODEV, Some(options.as_str()));
     std::env::set_current_dir("/").map_err(|error| format!("/: {error}"))?;
-    mounted.map_err(during("an overlay over the image's layers"))?;
+    mounted.map_err(|error| unfit(dir, error))?;
     Ok(root)
+}
+
+/// Explains a failed overlay mount, for which the kernel gives little more than EINVAL.
+fn unfit(dir: &Path, error: Errno) -> String {
+    let file_system = match statfs(dir).map(|about| about.filesystem_type()) {
+        Ok(OVERLAYFS_SUPER_MAGIC) => "overlayfs",
+        Ok(NFS_SUPER_MAGIC) => "NFS",
+        _ => return format!("an overlay over the image's layers: {}", error.desc()),
+    };
+    format!("an overlay over the image's layers: {}: its upper layer cannot be on {file_system}", error.desc())
+}
+
+/// Tries whether containers' roots can be mounted in the agent's directory `data`.
+pub fn check(data: &Path) -> Result<(), String> {
+    let dir = data.join("overlay-check");
+    let _ = fs::remove_dir_all(&dir);
+    // A full disk says nothing about the file system, and must not keep the agent from starting and freeing space.
+    let is_prepared = ["lower", "root", "work"].iter().all(|name| folder(&dir, name).is_ok());
+    let mounted = is_prepared.then(|| mount(&dir, &[dir.join("lower")], true)).transpose();
+    if let Ok(Some(root)) = &mounted {
+        let _ = umount2(root, MntFlags::MNT_DETACH);
+    }
+    let _ = fs::remove_dir_all(&dir);
+    mounted.map(drop).map_err(|error| {
+        let advice = "Set --data-dir to a directory on ext4, XFS or Btrfs; in a container, mount a volume there";
+        format!("containers cannot run in {}: {error}. {advice}", data.display())
+    })
 }
 
 /// Goes on in a copy of the mounts that this process shares with its maker. So what happens to the root is not seen there.

@@ -179,6 +179,9 @@ pub fn take(socket: RawFd) -> io::Result<()> {
 
 /// Gives a pipe or terminal to the command's user. Otherwise `echo > /dev/stderr` fails for all but root. Other files (`/dev/null`)
 /// belong to the node.
+///
+/// A pipe is also opened to all users, because entrypoints often switch to another one. Only a process that may trace the
+/// container's processes has a path to it.
 pub fn own_stream(stream: RawFd, user: u32) {
     // SAFETY: an all-zero stat is valid, and the pointer is for the time of the call.
     unsafe {
@@ -186,6 +189,9 @@ pub fn own_stream(stream: RawFd, user: u32) {
         let is_pipe = libc::fstat(stream, &raw mut stat) == 0 && stat.st_mode & libc::S_IFMT == libc::S_IFIFO;
         if is_pipe || libc::isatty(stream) == 1 {
             libc::fchown(stream, user, libc::gid_t::MAX);
+        }
+        if is_pipe {
+            libc::fchmod(stream, 0o666);
         }
     }
 }

@@ -13,6 +13,7 @@
 //! | `start` | shim | durable before the container's program runs |
 //! | `output.N` | shim | what the container prints; N grows by one when a file is full |
 //! | `termination-log` | container | its last words; like its output, they are durable before `exit` |
+//! | `interruption` | agent | durable before the agent stops the container on its own initiative |
 //! | `exit` | shim | durable, last of all, when no process of the container is left |
 //!
 //! Beside them `raftsman-runtime` keeps the container's root (`root`, `work`), and in `run` its own `state`.
@@ -25,6 +26,7 @@
 pub mod clock;
 pub mod control;
 pub mod disk;
+pub mod oom;
 pub mod output;
 pub mod process;
 pub mod record;

@@ -1,4 +1,4 @@
-//! The records `start` and `exit`: lines `key=value`, in which a line break of a value is written as `\n` and a backslash as `\\`.
+//! The records `start`, `interruption` and `exit`: lines `key=value`, in which a line break of a value is written as `\n` and a backslash as `\\`.
 
 use std::io;
 use std::path::Path;
@@ -12,6 +12,9 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 
 /// The reason of a container that was stopped because its node's Lease expired.
 pub const FENCED: &str = "NodeUnreachable";
+
+/// The reason of a container that was stopped because `raftsman dev` or the machine shut down.
+pub const SHUTDOWN: &str = "NodeShutdown";
 
 /// What the shim knows at its container's start.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,9 +37,41 @@ pub struct Exit {
     pub signal: i32,
     pub started_ns: i64,
     pub finished_ns: i64,
-    /// `Completed`, `Error`, `OOMKilled`, `StartError`, `NodeUnreachable` or `ContainerStatusUnknown`.
+    /// `Completed`, `Error`, `OOMKilled`, `StartError`, `NodeUnreachable`, `NodeShutdown` or `ContainerStatusUnknown`.
     pub reason: String,
     pub message: String,
+}
+
+/// Why the node stops a container that has not finished. After its stop signal, exit code 0 no longer means that the work is done.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Interruption {
+    pub reason: String,
+    pub message: String,
+    /// The cause is the node's, so the Pod gets the condition `DisruptionTarget`.
+    pub is_disruption: bool,
+}
+
+impl Interruption {
+    pub fn write(&self, dir: &Path) -> io::Result<()> {
+        let Interruption { reason, message, is_disruption } = self;
+        let text = format!("reason={reason}\nmessage={}\ndisruption={is_disruption}\n", escaped(message));
+        write_durably(dir, "interruption", &text)
+    }
+
+    /// `None`: the container was not interrupted.
+    pub fn read(dir: &Path) -> io::Result<Option<Interruption>> {
+        read(dir, "interruption", |record| {
+            Some(Interruption {
+                reason: record.text("reason")?,
+                message: record.text("message")?,
+                is_disruption: record.value("disruption")? == "true",
+            })
+        })
+    }
+}
+
+fn escaped(message: &str) -> String {
+    message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].replace('\\', "\\\\").replace('\n', "\\n")
 }
 
 impl Start {
@@ -99,10 +134,22 @@ impl Start {
 }
 
 impl Exit {
+    /// The exit of a container in which a process was OOM-killed, as if the kernel had killed all of them.
+    #[must_use]
+    pub fn oom_killed(self) -> Exit {
+        Exit { code: 128 + libc::SIGKILL, signal: libc::SIGKILL, reason: "OOMKilled".to_owned(), ..self }
+    }
+
+    /// The exit of an interrupted container. The exit code stays. `reason` replaces `Completed`, and after a shutdown also `Error`.
+    #[must_use]
+    pub fn interrupted(self, reason: &str) -> Exit {
+        let is_replaced = self.reason == "Completed" || (self.reason == "Error" && reason == SHUTDOWN);
+        if is_replaced { Exit { reason: reason.to_owned(), ..self } } else { self }
+    }
+
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         let Exit { code, signal, started_ns, finished_ns, reason, message } = self;
-        let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
-        let message = message.replace('\\', "\\\\").replace('\n', "\\n");
+        let message = escaped(message);
         // Agents before 0.2.0 take `code=0` for success, and may read this record after a rollback.
         let code = if *code == 0 && reason == FENCED { "143\nfenced_code=0".to_owned() } else { code.to_string() };
         let text = format!(

@@ -22,6 +22,8 @@ pub struct Spec {
     pub stop_signal: Option<i32>,
     /// The file in which the kernel counts the processes that it killed for want of memory (a line `oom_kill N`).
     pub memory_events: Option<PathBuf>,
+    /// Whether an OOM kill of any process ends and fails the whole container. `None`: an agent before 0.2.0 wrote the file.
+    pub oom_group: Option<bool>,
     /// None: it may run for ever alone.
     pub silence: Option<Silence>,
 }
@@ -50,6 +52,7 @@ impl Spec {
             grace_ms: 30_000,
             stop_signal: None,
             memory_events: None,
+            oom_group: None,
             silence: None,
         }
     }
@@ -86,6 +89,7 @@ impl Spec {
             ("begin_within_ms", Some(self.begin_within_ms)),
             ("grace_ms", Some(self.grace_ms)),
             ("stop_signal", self.stop_signal.and_then(|signal| u64::try_from(signal).ok())),
+            ("oom_group", self.oom_group.map(u64::from)),
             ("fence_after_ms", silence.map(|silence| silence.after_ms)),
             ("fence_grace_ms", silence.map(|silence| silence.grace_ms)),
             ("tenure", silence.and_then(|silence| silence.tenure)),
@@ -120,6 +124,7 @@ impl Spec {
                 b"grace_ms" => spec.grace_ms = number("grace_ms", value)?,
                 b"stop_signal" => spec.stop_signal = i32::try_from(number("stop_signal", value)?).ok(),
                 b"memory_events" => spec.memory_events = Some(path(value)),
+                b"oom_group" => spec.oom_group = Some(number("oom_group", value)? != 0),
                 b"lease" => lease = Some(path(value)),
                 b"fence_after_ms" => after_ms = Some(number("fence_after_ms", value)?),
                 b"fence_grace_ms" => grace_ms = number("fence_grace_ms", value)?,
@@ -162,6 +167,7 @@ mod tests {
             grace_ms: 4,
             stop_signal: Some(3),
             memory_events: Some("/m".into()),
+            oom_group: Some(false),
             silence: Some(silence),
         };
         for spec in [plain, full] {

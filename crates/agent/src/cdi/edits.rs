@@ -37,9 +37,9 @@ pub fn apply(config: &mut Value, edits: &Edits) -> io::Result<()> {
 }
 
 fn add_node(config: &mut Value, node: &DeviceNode) -> io::Result<()> {
-    let (kind, numbers) = match node.r#type.as_str() {
-        kind if !kind.is_empty() && node.major != 0 => (kind.to_owned(), [node.major, node.minor]),
-        _ => on_this_node(node)?,
+    let (kind, numbers) = match node.source() {
+        None => (node.r#type.clone(), [node.major, node.minor]),
+        Some(path) => on_this_node(path)?,
     };
     let user = &config["process"]["user"];
     let owner = |own: Option<u32>, field: &str| own.map_or_else(|| user[field].clone(), |id| json!(id));
@@ -67,8 +67,7 @@ fn add_node(config: &mut Value, node: &DeviceNode) -> io::Result<()> {
 }
 
 /// Type and numbers of a device as the node has it.
-fn on_this_node(node: &DeviceNode) -> io::Result<(String, [i64; 2])> {
-    let path = if node.host_path.is_empty() { &node.path } else { &node.host_path };
+fn on_this_node(path: &str) -> io::Result<(String, [i64; 2])> {
     let about = std::fs::metadata(path)?;
     let kind = match about.file_type() {
         kind if kind.is_char_device() => "c",

@@ -26,7 +26,7 @@ const HELD: &str = "devices";
 
 /// The devices of this node.
 pub struct Devices {
-    /// Where vendors describe them. What a later folder says of a device counts.
+    /// Where vendors describe them. What a later folder says of a kind counts.
     descriptions: Vec<PathBuf>,
     /// The folders of the Pods, each with those of its containers and their starts.
     pods: PathBuf,
@@ -41,8 +41,21 @@ impl Devices {
 
     /// How many there are of each kind now, and what is wrong with the descriptions.
     pub fn count(&self) -> (BTreeMap<String, usize>, Vec<String>) {
-        let (kinds, problems) = spec::read(&self.descriptions);
+        let (kinds, problems) = self.usable();
         (kinds.into_iter().map(|(kind, devices)| (kind, devices.len())).collect(), problems)
+    }
+
+    /// The described devices whose files all exist, and why the others are left out.
+    fn usable(&self) -> (BTreeMap<String, Vec<Device>>, Vec<String>) {
+        let (mut kinds, mut problems) = spec::read(&self.descriptions);
+        for (kind, devices) in &mut kinds {
+            devices.retain(|device| {
+                let missing = device.own.missing_file().or_else(|| device.shared.missing_file());
+                problems.extend(missing.map(|path| format!("{kind}={}: {path} does not exist", device.names[0])));
+                missing.is_none()
+            });
+        }
+        (kinds, problems)
     }
 
     /// Gives the container that starts in this folder whole devices that no other has: what changes for it. Errors say what is
@@ -52,7 +65,7 @@ impl Devices {
             return Ok(Vec::new());
         }
         let _turn = self.turn.lock();
-        let (kinds, _) = spec::read(&self.descriptions);
+        let (kinds, _) = self.usable();
         let held = self.held(start).map_err(|error| format!("{}: {error}", self.pods.display()))?;
         let (mut given, mut edits) = (Vec::new(), Vec::<Edits>::new());
         for (kind, count) in wanted {

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+const HOOK_NAMES: [&str; 6] =
+    ["prestart", "createRuntime", "createContainer", "startContainer", "poststart", "poststop"];
+
 /// What changes for a container that gets a device.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
@@ -32,6 +35,29 @@ pub struct DeviceNode {
     pub permissions: String,
     pub uid: Option<u32>,
     pub gid: Option<u32>,
+}
+
+impl DeviceNode {
+    /// The file of the node from which its type and numbers are taken. `None`: the description has them.
+    pub fn source(&self) -> Option<&str> {
+        let path = if self.host_path.is_empty() { &self.path } else { &self.host_path };
+        (self.r#type.is_empty() || self.major == 0).then_some(path)
+    }
+}
+
+impl Edits {
+    /// A file that the node lacks, and without which no container with these edits can start.
+    pub fn missing_file(&self) -> Option<&str> {
+        let nodes = self.device_nodes.iter().filter_map(DeviceNode::source);
+        let is_bind = |mount: &&Mount| {
+            matches!(&*mount.r#type, "" | "bind")
+                || mount.options.iter().any(|option| option == "bind" || option == "rbind")
+        };
+        let mounts = self.mounts.iter().filter(is_bind).map(|mount| mount.host_path.as_str());
+        // The path of a startContainer hook is one in the container.
+        let hooks = self.hooks.iter().filter(|hook| hook.hook_name != "startContainer").map(|hook| hook.path.as_str());
+        nodes.chain(mounts).chain(hooks).find(|path| !Path::new(path).exists())
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
@@ -88,23 +114,28 @@ impl Device {
     }
 }
 
-/// All devices by their kind, and what is wrong with which file.
+/// All devices by their kind, and what is wrong with which file. A later directory replaces all devices of the kinds that it
+/// describes, because a stale file would otherwise hide the partitions of a device behind the whole.
 pub fn read(folders: &[PathBuf]) -> (BTreeMap<String, Vec<Device>>, Vec<String>) {
     let mut kinds: BTreeMap<String, Vec<Device>> = BTreeMap::new();
     let mut problems = Vec::new();
-    for path in folders.iter().flat_map(|folder| files(folder)) {
-        let description = match parse(&path) {
-            Ok(description) => description,
-            Err(problem) => {
-                problems.push(format!("{}: {problem}", path.display()));
-                continue;
+    for folder in folders {
+        let mut of_folder: BTreeMap<String, Vec<Device>> = BTreeMap::new();
+        for path in files(folder) {
+            let description = match parse(&path) {
+                Ok(description) => description,
+                Err(problem) => {
+                    problems.push(format!("{}: {problem}", path.display()));
+                    continue;
+                }
+            };
+            let devices = of_folder.entry(description.kind).or_default();
+            for Described { name, container_edits: own } in description.devices {
+                devices.retain(|device| device.names != [name.as_str()]);
+                devices.push(Device { names: vec![name], own, shared: description.container_edits.clone() });
             }
-        };
-        let devices = kinds.entry(description.kind).or_default();
-        for Described { name, container_edits: own } in description.devices {
-            devices.retain(|device| device.names != [name.as_str()]);
-            devices.push(Device { names: vec![name], own, shared: description.container_edits.clone() });
         }
+        kinds.extend(of_folder);
     }
     (kinds.into_iter().map(|(kind, devices)| (kind, whole(devices))).collect(), problems)
 }
@@ -131,6 +162,10 @@ fn parse(path: &Path) -> Result<Description, String> {
     let kind = &description.kind;
     if !kind.contains('/') || kind.contains("kubernetes.io/") || !api::names::label_key(kind).is_empty() {
         return Err(format!("the kind {kind:?} is none; expected one such as vendor.com/device"));
+    }
+    let edits = description.devices.iter().map(|device| &device.container_edits).chain([&description.container_edits]);
+    if let Some(hook) = edits.flat_map(|edits| &edits.hooks).find(|hook| !HOOK_NAMES.contains(&&*hook.hook_name)) {
+        return Err(format!("invalid hookName {:?}; expected one of {}", hook.hook_name, HOOK_NAMES.join(", ")));
     }
     Ok(description)
 }
@@ -195,11 +230,11 @@ containerEdits:
         assert_eq!(names(folder.path(), "nvidia.com/gpu"), ["0", "1=GPU-8f2"]);
         let (kinds, _) = read(std::slice::from_ref(&low));
         assert_eq!(kinds["nvidia.com/gpu"][0].shared.device_nodes[0].file_mode, Some(0o666));
-        // The later folder says more of a device, and adds another.
+        // The later directory replaces the kind.
         let json = r#"{"kind": "nvidia.com/gpu", "devices": [{"name": "0"}, {"name": "2"}]}"#;
         fs::write(high.join("more.json"), json).unwrap();
         fs::write(high.join("notes.txt"), "not for us").unwrap();
-        assert_eq!(names(folder.path(), "nvidia.com/gpu"), ["1=GPU-8f2", "0", "2"]);
+        assert_eq!(names(folder.path(), "nvidia.com/gpu"), ["0", "2"]);
     }
 
     #[test]
@@ -210,12 +245,13 @@ containerEdits:
             ("b.json", "{"),
             ("c.json", r#"{"kind": "cpu", "devices": []}"#),
             ("d.yaml", "kind: x.kubernetes.io/y\ndevices: []"),
+            ("e.yaml", "kind: x.com/y\ndevices: []\ncontainerEdits: {hooks: [{hookName: postStop}]}"),
         ] {
             fs::write(folder.path().join(name), text).unwrap();
         }
         let (kinds, problems) = read(&[folder.path().to_owned()]);
         assert_eq!(kinds.keys().collect::<Vec<_>>(), ["x.com/good"]);
-        assert_eq!(problems.len(), 3, "{problems:?}");
+        assert_eq!(problems.len(), 4, "{problems:?}");
         assert!(problems[1].ends_with(r#"the kind "cpu" is none; expected one such as vendor.com/device"#));
     }
 }

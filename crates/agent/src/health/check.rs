@@ -10,8 +10,10 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use super::question::{Answer, Asked};
 use super::tally::Tally;
 use super::{Cause, Condemned, Health, Listener};
+use crate::launch::expand::expand;
 use crate::runtime::StartId;
 use crate::worker::Shared;
+use crate::worker::life::LAST_GRACE;
 
 /// A container that is looked after, with all that is needed to do so.
 pub struct Check {
@@ -24,8 +26,6 @@ pub struct Check {
     pub started_at: DateTime<Utc>,
 }
 
-/// What a container has at least between its preStop hook and its end.
-const LAST_GRACE: Duration = Duration::from_secs(2);
 /// A postStart hook may take as long as it likes.
 const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -130,7 +130,7 @@ struct Course<'a> {
 impl Course<'_> {
     /// Asks until the answers say something else than `before`.
     async fn next_word(&mut self, check: &Check, before: Option<bool>) -> bool {
-        let how = self.probe.handler.clone().unwrap_or_default();
+        let how = expanded(self.probe.handler.clone().unwrap_or_default(), &check.container);
         let unhealthy = |message: String| check.shared.teller.unhealthy(&check.pod, &check.container, message);
         loop {
             self.turns.tick().await;
@@ -151,6 +151,20 @@ impl Course<'_> {
             }
         }
     }
+}
+
+/// A kubelet expands `$(NAME)` in a probe's command, from the variables that have a literal value in the spec.
+fn expanded(mut handler: ProbeHandler, container: &Container) -> ProbeHandler {
+    let literal = |name: &str| {
+        let variable = container.env.iter().rfind(|variable| variable.name == name)?;
+        variable.value_from.is_none().then_some(variable.value.as_str())
+    };
+    for text in handler.exec.iter_mut().flat_map(|exec| &mut exec.command) {
+        if let Some(expanded) = expand(text, literal) {
+            *text = expanded;
+        }
+    }
+    handler
 }
 
 fn seconds(count: i32) -> Duration {

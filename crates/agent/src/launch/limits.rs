@@ -52,7 +52,7 @@ pub fn limits(container: &Container) -> Limits {
             .map(|millis| (millis.saturating_mul(CPU_PERIOD_US) / 1000).max(CPU_QUOTA_US_MIN)),
         cpu_shares: (cpu_request.unwrap_or(0).saturating_mul(1024) / 1000).clamp(2, 262_144),
         pids: PIDS_MAX,
-        // Who promised nothing goes first. The agent itself stays at 0.
+        // Who promised nothing goes first. The agent and the shims stay below both.
         oom_score: if resources.requests.is_empty() && resources.limits.is_empty() { 1000 } else { 500 },
     }
 }

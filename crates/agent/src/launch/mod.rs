@@ -18,9 +18,10 @@ use std::path::PathBuf;
 use images::Image;
 use proto::core_v1::Container;
 
+use crate::worker::life::{Role, members};
 use downward::Facts;
 use env::{BYTES_MAX, Sources, Variables};
-use expand::expand;
+use expand::{TEXT_BYTES_MAX, expand};
 use limits::{Limits, limits};
 use security::{Security, security};
 use sharing::{Sharing, sharing};
@@ -47,6 +48,8 @@ pub struct Launch {
     /// Files that it finds at these paths, with their text.
     pub files: Vec<(&'static str, String)>,
     pub mounts: Vec<Mount>,
+    /// The image's `VOLUME` paths. They stay writable under a read-only root.
+    pub image_volumes: Vec<String>,
     /// Where it may leave a word about its end.
     pub termination_message_path: String,
     pub security: Security,
@@ -59,6 +62,8 @@ pub struct Launch {
     /// Whether it reads what somebody who attaches to it writes.
     pub stdin: bool,
     pub terminal: bool,
+    /// Its position among the Pod's containers, if it is a sidecar.
+    pub sidecar_index: Option<usize>,
 }
 
 /// A file or folder of the node that the container sees.
@@ -96,7 +101,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
     let error = |message| CannotLaunch { reason: "CreateContainerError", message };
     let own = env::variables(container, sources, facts).map_err(config_error)?;
     user::check_non_root(facts.pod, container, image).map_err(config_error)?;
-    let args = expanded(&command(container, image), &own).map_err(config_error)?;
+    let args = command(container, image, &own).map_err(config_error)?;
     if args.first().is_none_or(String::is_empty) {
         return Err(error("no command specified".to_owned()));
     }
@@ -128,6 +133,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         hostname,
         files: Vec::new(),
         mounts: Vec::new(),
+        image_volumes: image.config.volumes.clone(),
         termination_message_path: container.termination_message_path.clone(),
         security: security(spec, container, &facts.node.profiles).map_err(error)?,
         sharing: sharing(spec),
@@ -136,16 +142,21 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         stop_signal: stop_signal::number(&image.config.stop_signal),
         stdin: container.stdin,
         terminal: container.tty,
+        sidecar_index: members(spec)
+            .position(|member| member.role == Role::Sidecar && member.container.name == container.name),
     })
 }
 
-/// The command with the values of the variables that it names.
-fn expanded(command: &[String], variables: &Variables) -> Result<Vec<String>, String> {
-    let mut bytes = variables.bytes;
-    let mut args = Vec::with_capacity(command.len());
-    for text in command {
-        let arg =
-            expand(text, |name| variables.get(name)).ok_or("an argument of the command is longer than 128 KiB")?;
+/// `command` replaces the image's entry point and its arguments, `args` only the arguments. Variables are expanded in these two,
+/// and not in what the image contributes.
+fn command(container: &Container, image: &Image, variables: &Variables) -> Result<Vec<String>, String> {
+    let entrypoint = image.config.entrypoint.iter().flatten().filter(|_| container.command.is_empty());
+    let cmd = image.config.cmd.iter().flatten().filter(|_| container.command.is_empty() && container.args.is_empty());
+    let of_image = entrypoint.chain(cmd).map(|text| (text.len() <= TEXT_BYTES_MAX).then(|| text.clone()));
+    let of_pod = container.command.iter().chain(&container.args).map(|text| expand(text, |name| variables.get(name)));
+    let (mut args, mut bytes) = (Vec::new(), variables.bytes);
+    for arg in of_image.chain(of_pod) {
+        let arg = arg.ok_or("an argument of the command is longer than 128 KiB")?;
         bytes += arg.len() + 1;
         if bytes > BYTES_MAX {
             return Err("the command and the environment variables are longer than 2 MiB together".to_owned());
@@ -153,17 +164,6 @@ fn expanded(command: &[String], variables: &Variables) -> Result<Vec<String>, St
         args.push(arg);
     }
     Ok(args)
-}
-
-/// `command` replaces the image's entry point and its arguments, `args` only the arguments.
-fn command(container: &Container, image: &Image) -> Vec<String> {
-    let entrypoint = image.config.entrypoint.clone().unwrap_or_default();
-    let cmd = image.config.cmd.clone().unwrap_or_default();
-    match (container.command.is_empty(), container.args.is_empty()) {
-        (false, _) => [container.command.clone(), container.args.clone()].concat(),
-        (true, false) => [entrypoint, container.args.clone()].concat(),
-        (true, true) => [entrypoint, cmd].concat(),
-    }
 }
 
 #[cfg(test)]
@@ -181,8 +181,11 @@ mod tests {
     fn args(command: &[&str], args: &[&str]) -> Result<Vec<String>, CannotLaunch> {
         let env = vec![EnvVar { name: "A".into(), value: "1".into(), value_from: None }];
         let container = Container { command: strings(command), args: strings(args), env, ..Container::default() };
-        let config =
-            ImageConfig { entrypoint: Some(strings(&["e"])), cmd: Some(strings(&["c"])), ..ImageConfig::default() };
+        let config = ImageConfig {
+            entrypoint: Some(strings(&["e$$"])),
+            cmd: Some(strings(&["$(A)"])),
+            ..ImageConfig::default()
+        };
         let pod = Pod::default();
         let facts = Facts { pod: &pod, node: &NodeFacts::default() };
         launch(&container, &Sources::default(), &Image { config, ..Image::default() }, &facts).map(|launch| launch.args)
@@ -190,9 +193,9 @@ mod tests {
 
     #[test]
     fn command_and_args_follow_kubernetes_table() {
-        assert_eq!(args(&[], &[]), Ok(strings(&["e", "c"])));
+        assert_eq!(args(&[], &[]), Ok(strings(&["e$$", "$(A)"])), "the image's own are not expanded");
         assert_eq!(args(&["x"], &[]), Ok(strings(&["x"])));
-        assert_eq!(args(&[], &["y"]), Ok(strings(&["e", "y"])));
+        assert_eq!(args(&[], &["$(A)"]), Ok(strings(&["e$$", "1"])));
         assert_eq!(args(&["x"], &["y", "$(A)", "$$(A)"]), Ok(strings(&["x", "y", "1", "$(A)"])));
     }
 

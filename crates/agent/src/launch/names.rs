@@ -16,10 +16,10 @@ const HOSTNAME_MAX: usize = 63;
 const OWN_NAME_MAX: usize = 64;
 
 /// The files of a container that say so, by their paths. `resolver` is the node's own `/etc/resolv.conf`.
-pub fn files(pod: &Pod, own_name: &str, ip: &str, peers: &[PodPeer], resolver: &str) -> Vec<(&'static str, String)> {
+pub fn files(pod: &Pod, own_name: &str, hosts: String, resolver: &str) -> Vec<(&'static str, String)> {
     vec![
         ("/etc/hostname", format!("{own_name}\n")),
-        (HOSTS, hosts(pod, ip, peers)),
+        (HOSTS, hosts),
         ("/etc/resolv.conf", self::resolver(spec(pod), resolver)),
     ]
 }
@@ -53,8 +53,10 @@ fn namespace(pod: &Pod) -> &str {
 }
 
 /// `/etc/hosts`, with the Pod's own names, its aliases, and the names of its peers. The subdomain alone names them all.
-pub fn hosts(pod: &Pod, ip: &str, peers: &[PodPeer]) -> String {
-    let mut text = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n".to_owned();
+/// `of_node` is the node's own file, where the Pod gets its entries too.
+pub fn hosts(pod: &Pod, ip: &str, peers: &[PodPeer], of_node: Option<&str>) -> String {
+    let loopback = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback";
+    let mut text = format!("{}\n", of_node.unwrap_or(loopback).trim_end());
     let (spec, host, namespace) = (spec(pod), hostname(pod), namespace(pod));
     let subdomain = &spec.subdomain;
     match subdomain.as_str() {
@@ -142,7 +144,7 @@ mod tests {
         });
         let peer = |name: &str, ip: &str| PodPeer { hostname: name.into(), ip: ip.into() };
         let peers = [peer("h", "10.0.0.1"), peer("i", "10.0.0.2"), peer("", "10.0.0.2"), peer("", "10.0.0.3")];
-        let text = hosts(&pod, "10.0.0.1", &peers);
+        let text = hosts(&pod, "10.0.0.1", &peers, None);
         let all = "s.n.svc.cluster.local\ts.n.svc\ts.n\ts";
         let expected = format!(
             "

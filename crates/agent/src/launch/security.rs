@@ -120,13 +120,12 @@ pub fn security(spec: &PodSpec, container: &Container, profiles: &Path) -> Resul
     if privileged {
         capabilities = ALL.map(ToOwned::to_owned).into();
     } else if let Some(asked) = &own.capabilities {
-        let name = |text: &String| text.strip_prefix("CAP_").unwrap_or(text).to_owned();
+        let name = |text: &String| text.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
         let named = |list: &[String]| list.iter().map(name).collect::<BTreeSet<String>>();
         let (add, drop) = (named(&asked.add), named(&asked.drop));
         if drop.contains("ALL") {
             capabilities.clear();
-        }
-        if add.contains("ALL") {
+        } else if add.contains("ALL") {
             capabilities = ALL.map(ToOwned::to_owned).into();
         }
         if let Some(unknown) = add.iter().find(|name| *name != "ALL" && !ALL.contains(&name.as_str())) {
@@ -183,6 +182,8 @@ mod tests {
         let set = |names: &[&str]| Ok(names.iter().map(ToString::to_string).collect::<BTreeSet<_>>());
         assert_eq!(capabilities(&[], &["ALL"]), set(&[]));
         assert_eq!(capabilities(&["NET_ADMIN", "CAP_KILL"], &["ALL"]), set(&["KILL", "NET_ADMIN"]));
+        assert_eq!(capabilities(&["net_admin", "cap_Kill"], &["all"]), set(&["KILL", "NET_ADMIN"]));
+        assert_eq!(capabilities(&["ALL"], &["ALL"]), set(&[]), "dropping wins");
         assert_eq!(capabilities(&[], &["CHOWN"]).unwrap().len(), DEFAULT.len() - 1);
         assert_eq!(capabilities(&["ALL"], &["SYS_ADMIN"]).unwrap().len(), ALL.len() - 2, "and MKNOD never");
         assert_eq!(capabilities(&["FLY"], &[]), Err("unknown capability \"CAP_FLY\" to add".to_owned()));

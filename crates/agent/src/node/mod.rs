@@ -1,5 +1,6 @@
 //! The Node objects that this process stands for: registered, kept Ready, and alive by their leases.
 
+pub(crate) mod address;
 pub mod capacity;
 pub mod eviction;
 pub(crate) mod heartbeat;
@@ -13,7 +14,6 @@ pub mod watcher;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
 
 use api::time::to_time;
@@ -135,19 +135,6 @@ pub fn architecture() -> &'static str {
 fn os_image(os_release: &str) -> String {
     let name = os_release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
     name.map_or_else(|| "Linux".to_owned(), |name| name.trim_matches('"').to_owned())
-}
-
-/// The address by which this machine reaches the API server; no packet is sent to learn it.
-pub fn own_address(server_url: &str) -> IpAddr {
-    let host = server_url.rsplit("://").next().unwrap_or(server_url).trim_end_matches('/');
-    let found = || {
-        let server = host.to_socket_addrs().ok()?.next()?;
-        let any = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(server).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    found().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 /// Makes the Node objects where they are missing, and reports their status. Errors may pass: try again.

@@ -18,7 +18,7 @@ use super::leftovers::{RUN, Trash, clear, prune, remove_empty, undo};
 use super::namespaces::Joined;
 use super::process::running;
 use super::programs::Programs;
-use super::{RuntimeError, StartId};
+use super::{RuntimeError, Settings, StartId};
 use crate::cdi::Devices;
 use crate::launch::Launch;
 use crate::memory::Memory;
@@ -37,6 +37,7 @@ pub struct Beginning {
     pub devices: Arc<Devices>,
     pub memory: Memory,
     pub trash: Trash,
+    pub settings: Settings,
 }
 
 impl Beginning {
@@ -76,7 +77,7 @@ impl Beginning {
         made_from.and_then(|folder| symlink(folder, dir.join(RUN))).map_err(&failed)?;
         self.spec.write(dir).map_err(&failed)?;
         let edits = self.devices.hand_out(dir, &launch.limits.devices).map_err(RuntimeError::Devices)?;
-        fill(dir, id, launch, &self.joined, &edits, &self.programs).map_err(&failed)?;
+        fill(dir, id, launch, &self.joined, &edits, &self.programs, self.settings).map_err(&failed)?;
         let mut shim = self.shim(lock)?;
         let mut word = String::new();
         if let Some(mut stdout) = shim.stdout.take() {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use super::Settings;
 use super::namespaces::Joined;
 use crate::launch::security::Filter;
 use crate::launch::sharing::Circle;
@@ -16,10 +17,11 @@ pub struct Machine {
     /// The container's control group.
     pub cgroup: String,
     pub has_unified_cgroups: bool,
-    /// There is swap, and the kernel can limit it.
+    /// cgroup v1 can limit swap.
     pub limits_swap: bool,
     /// The most files that a process may open here, however much it asks for.
     pub open_files_max: u64,
+    pub settings: Settings,
     /// The node's devices, as an OCI runtime reads them; only a privileged container gets them.
     pub devices: Vec<Value>,
 }
@@ -41,9 +43,6 @@ const MASKED: [&str; 12] = [
 ];
 const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// Programs that know nothing of more go through all descriptors that they might have.
-const OPEN_FILES: u64 = 1024;
-
 /// `joined` are the namespaces that the container shares with its Pod.
 pub fn config(launch: &Launch, machine: &Machine, joined: &Joined) -> Value {
     let security = &launch.security;
@@ -64,7 +63,7 @@ pub fn config(launch: &Launch, machine: &Machine, joined: &Joined) -> Value {
         "capabilities": { "bounding": capabilities, "effective": held, "permitted": held },
         "rlimits": [{
             "type": "RLIMIT_NOFILE",
-            "soft": OPEN_FILES.min(machine.open_files_max),
+            "soft": machine.settings.open_files.min(machine.open_files_max),
             "hard": machine.open_files_max,
         }],
         "oomScoreAdj": launch.limits.oom_score,
@@ -73,7 +72,7 @@ pub fn config(launch: &Launch, machine: &Machine, joined: &Joined) -> Value {
     });
     let mut linux = json!({ "namespaces": namespaces(launch, machine, joined), "cgroupsPath": machine.cgroup });
     if machine.is_root {
-        linux["resources"] = resources(launch, machine.limits_swap);
+        linux["resources"] = resources(launch, machine);
     }
     if !security.privileged {
         linux["maskedPaths"] = json!(MASKED);
@@ -96,8 +95,18 @@ pub fn config(launch: &Launch, machine: &Machine, joined: &Joined) -> Value {
         "hostname": launch.hostname,
         "mounts": mounts(launch, machine),
         "linux": linux,
-        "annotations": { "raftsman.io/layers": layers.join("\n") },
+        "annotations": {
+            "raftsman.io/layers": layers.join("\n"),
+            "raftsman.io/image-volumes": json!(image_volumes(launch)).to_string(),
+        },
     })
+}
+
+/// Those that the Pod does not mount something at, which may be a file.
+fn image_volumes(launch: &Launch) -> Vec<&String> {
+    let is_mounted =
+        |path: &str| launch.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new("/").join(path));
+    launch.image_volumes.iter().filter(|path| !is_mounted(path)).collect()
 }
 
 /// Those that the container has for itself, or joins. What is missing here it shares with the node.
@@ -118,7 +127,7 @@ fn namespaces(launch: &Launch, machine: &Machine, joined: &Joined) -> Vec<Value>
     namespaces
 }
 
-fn resources(launch: &Launch, limits_swap: bool) -> Value {
+fn resources(launch: &Launch, machine: &Machine) -> Value {
     let limits = &launch.limits;
     let mut resources = json!({
         "devices": [{ "allow": launch.security.privileged, "access": "rwm" }],
@@ -131,10 +140,15 @@ fn resources(launch: &Launch, limits_swap: bool) -> Value {
     }
     if let Some(bytes) = limits.memory_bytes {
         resources["memory"] = json!({ "limit": bytes });
-        if limits_swap {
+        if machine.limits_swap {
             // Of both together: a container does not go on in swap.
             resources["memory"]["swap"] = json!(bytes);
         }
+    }
+    if machine.has_unified_cgroups {
+        // As under a kubelet, no container swaps, with or without a memory limit.
+        let oom_group = if machine.settings.single_process_oom_kill { "0" } else { "1" };
+        resources["unified"] = json!({ "memory.swap.max": "0", "memory.oom.group": oom_group });
     }
     resources
 }
@@ -155,6 +169,8 @@ fn mounts(launch: &Launch, machine: &Machine) -> Vec<Value> {
             true => json!({ "type": "bind", "source": "/sys/fs/cgroup", "destination": "/sys/fs/cgroup", "options": ["rbind"] }),
             false => system("cgroup2", "/sys/fs/cgroup", &["nosuid", "noexec", "nodev", "ro"]),
         });
+    } else if machine.is_root {
+        mounts.push(system("cgroup", "/sys/fs/cgroup", &["nosuid", "noexec", "nodev", changes]));
     }
     let mut terminals = vec!["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620"];
     if machine.is_root {
@@ -204,6 +220,7 @@ mod tests {
             has_unified_cgroups: false,
             limits_swap: false,
             open_files_max: 512,
+            settings: Settings::DEFAULT,
             devices: Vec::new(),
         };
         config(&Launch { layers: vec!["/a".into(), "/b".into()], ..launch }, &machine, &Joined::default())

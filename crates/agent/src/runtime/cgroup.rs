@@ -52,10 +52,9 @@ pub fn give_weight() {
     }
 }
 
-/// Whether there is swap, and a group can be kept from it.
+/// Whether cgroup v1 can limit swap. There need not be any yet: it may be added while a container runs.
 pub fn limits_swap() -> bool {
-    let has_swap = fs::read_to_string("/proc/swaps").is_ok_and(|table| table.lines().count() > 1);
-    has_swap && (is_unified() || Path::new(TREES).join("memory/memory.memsw.limit_in_bytes").exists())
+    Path::new(TREES).join("memory/memory.memsw.limit_in_bytes").exists()
 }
 
 /// Removes the group of a container that has ended. Blocking.

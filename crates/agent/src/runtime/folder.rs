@@ -11,13 +11,16 @@ use nix::unistd::{geteuid, mkfifo};
 use serde_json::json;
 use shim::output::LAST_WORDS;
 
-use super::leftovers::RUN;
+use super::leftovers::{POSTSTOP, RUN};
 use super::namespaces::Joined;
 use super::programs::Programs;
-use super::{StartId, bundle, cgroup, devices, own_files};
+use super::{Settings, StartId, bundle, cgroup, devices, own_files};
 use crate::cdi;
 use crate::launch::sharing::Circle;
 use crate::launch::{Access, Launch};
+
+/// The file with a sidecar's position among its Pod's containers. It orders a shutdown that has no Pod object at hand.
+pub const SIDECAR: &str = "sidecar";
 
 /// Writes what the container is made from: its files, and `config.json`, which names them. `edits` are those of its devices.
 pub fn fill(
@@ -27,6 +30,7 @@ pub fn fill(
     joined: &Joined,
     edits: &[cdi::Edits],
     programs: &Programs,
+    settings: Settings,
 ) -> io::Result<()> {
     if let Some(record) = &launch.image_record {
         match fs::hard_link(record, dir.join("image")) {
@@ -56,6 +60,9 @@ pub fn fill(
             mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR)?;
         }
     }
+    if let Some(index) = launch.sidecar_index {
+        fs::write(dir.join(SIDECAR), index.to_string())?;
+    }
     let (_, open_files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let is_root = geteuid().is_root();
     if !is_root {
@@ -69,6 +76,7 @@ pub fn fill(
         has_unified_cgroups: cgroup::is_unified(),
         limits_swap: cgroup::limits_swap(),
         open_files_max,
+        settings,
         devices: if launch.security.privileged { devices::all() } else { Vec::new() },
     };
     let mut config = bundle::config(&launch, &machine, joined);
@@ -80,6 +88,9 @@ pub fn fill(
         config["annotations"]["raftsman.io/user-namespace"] = namespace.into();
     }
     edits.iter().try_for_each(|edits| cdi::apply(&mut config, edits))?;
+    if config["hooks"]["poststop"].is_array() {
+        File::create(dir.join(RUN).join(POSTSTOP))?;
+    }
     config["root"]["path"] = json!(dir.join("root"));
     fs::write(dir.join(RUN).join("config.json"), config.to_string())
 }

@@ -7,17 +7,21 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use images::tree;
 use shim::output::LAST_WORDS;
 
+use super::programs::Programs;
 use super::{StartId, cgroup};
 use crate::memory::Memory;
 use crate::worker::last_words;
 
 /// In the folder of a start: the link to what its container is made from.
 pub const RUN: &str = "run";
-const KEPT: [&str; 5] = ["lock", "start", "exit", RUN, LAST_WORDS];
+/// In `RUN`: the container has `poststop` hooks that have not run yet.
+pub const POSTSTOP: &str = "poststop";
+const KEPT: [&str; 6] = ["lock", "start", "interruption", "exit", RUN, LAST_WORDS];
 /// The kernel makes this file for an overlay that is never synced.
 const OVERLAY_MARK: &str = "work/work/incompat/volatile/dirty";
 
@@ -27,16 +31,17 @@ pub struct Trash {
     /// On the same file system as the containers' folders.
     folder: PathBuf,
     memory: Memory,
+    programs: Arc<Programs>,
 }
 
 impl Trash {
     /// Empties what an agent before this one has left there.
-    pub fn open(folder: PathBuf, memory: Memory) -> io::Result<Trash> {
+    pub fn open(folder: PathBuf, memory: Memory, programs: Arc<Programs>) -> io::Result<Trash> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let left = fs::read_dir(&folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
         // One after the other: there may be thousands, and each would need a thread.
         std::thread::spawn(move || left.iter().for_each(|path| remove(path)));
-        Ok(Trash { folder, memory })
+        Ok(Trash { folder, memory, programs })
     }
 
     fn take(&self, folder: &Path, name: String) -> io::Result<()> {
@@ -60,7 +65,14 @@ pub fn clear(dir: &Path, id: &StartId, trash: &Trash) {
     // This link goes last, so that what a crash leaves is removed by the next look at the start.
     let run = dir.join(RUN);
     let Ok(made_from) = fs::read_link(&run) else { return };
-    let (group, files) = (cgroup::remove(id), clear_files(dir, id, trash));
+    let group = cgroup::remove(id);
+    // Before the files go, because with them the container's devices become free.
+    if fs::remove_file(run.join(POSTSTOP)).is_ok()
+        && let Err(error) = trash.programs.poststop(dir)
+    {
+        tracing::warn!(pod = id.pod_uid, container = id.container, %error, "a poststop hook failed");
+    }
+    let files = clear_files(dir, id, trash);
     if let Err(error) =
         group.and(files).and_then(|()| trash.memory.give_back(&made_from)).and_then(|()| fs::remove_file(run))
     {
@@ -117,7 +129,7 @@ pub fn prune(dir: &Path) {
     let Ok(entries) = fs::read_dir(dir.with_file_name(old.to_string())) else { return };
     for entry in entries.flatten() {
         let name = entry.file_name();
-        if name != "start" && name != "exit" {
+        if name != "start" && name != "interruption" && name != "exit" {
             // What can't be removed now goes with the Pod.
             let _ = fs::remove_file(entry.path());
         }

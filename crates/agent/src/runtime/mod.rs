@@ -5,6 +5,7 @@ mod bundle;
 mod cgroup;
 mod devices;
 pub mod exec;
+mod exits;
 mod folder;
 mod leftovers;
 mod mount_points;
@@ -13,6 +14,8 @@ mod own_files;
 pub mod process;
 mod programs;
 mod seccomp;
+mod settings;
+mod shutdown;
 pub mod simulated;
 
 use std::io;
@@ -20,11 +23,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::core_v1::Pod;
-use proto::meta_v1::ObjectMeta;
+use shim::record::Interruption;
 
 use crate::launch::Launch;
 use crate::worker::life::{Exit, Run};
 pub use cgroup::Usage;
+pub use settings::Settings;
+pub use shutdown::{end, shut_down};
 
 /// One start of one container, for ever: the same number never runs twice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -66,6 +71,9 @@ pub enum RuntimeError {
     Name(String),
     #[error("{0}")]
     Devices(String),
+    /// The node cannot run containers as it is set up.
+    #[error("{0}")]
+    Unfit(String),
 }
 
 impl RuntimeError {
@@ -102,6 +110,20 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Asks a start to end: SIGTERM, and SIGKILL after the grace. Returns at once; a start that has ended stays as it is.
     async fn stop(&self, id: &StartId, grace: Duration);
+
+    /// Durably records why a start is about to be stopped, unless it has ended or has such a record. Where that fails, the container
+    /// is killed, so that it cannot exit with 0.
+    async fn interrupt(&self, _id: &StartId, _interruption: &Interruption) {}
+
+    /// What [`Runtime::interrupt`] has recorded.
+    fn interruption(&self, _id: &StartId) -> Option<Interruption> {
+        None
+    }
+
+    /// The [`Launch::sidecar_index`] of a running start.
+    fn sidecar_index(&self, _id: &StartId) -> Option<usize> {
+        None
+    }
 
     /// Ends what only holds a Pod's containers together. None of them may run.
     async fn release(&self, _pod_uid: &str) -> Result<(), RuntimeError> {
@@ -163,19 +185,4 @@ pub trait Runtime: Send + Sync + 'static {
     ) -> io::Result<Option<exec::Process>> {
         Ok(None)
     }
-}
-
-/// Ends what runs of a Pod that has no worker, and waits for it.
-pub async fn end(runtime: &dyn Runtime, pod_uid: &str, grace: Duration) -> Result<(), RuntimeError> {
-    let metadata = ObjectMeta { uid: pod_uid.to_owned(), ..ObjectMeta::default() };
-    let pod = Pod { metadata: Some(metadata), ..Pod::default() };
-    let mut running = runtime.recover(&pod).await?;
-    running.retain(|(_, run)| matches!(run, Run::Running { .. }));
-    for (id, _) in &running {
-        runtime.stop(id, grace).await;
-    }
-    for (id, _) in &running {
-        runtime.wait(id).await;
-    }
-    runtime.release(pod_uid).await
 }

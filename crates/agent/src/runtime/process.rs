@@ -22,11 +22,12 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
 
 use super::beginning::Beginning;
+use super::folder::SIDECAR;
 use super::leftovers::{self, Trash};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined};
 use super::programs::Programs;
-use super::{Deadline, Runtime, RuntimeError, Start, StartId, Usage, cgroup, exec, own_files};
+use super::{Deadline, Runtime, RuntimeError, Settings, Start, StartId, Usage, cgroup, exec, exits, own_files};
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
 use crate::folders;
@@ -53,6 +54,7 @@ pub struct ProcessRuntime {
     starts: Semaphore,
     memory: Memory,
     trash: Trash,
+    settings: Settings,
 }
 
 impl ProcessRuntime {
@@ -64,12 +66,32 @@ impl ProcessRuntime {
         cgroup::give_weight();
         let memory = Memory::open(data).map_err(RuntimeError::at(data))?;
         let trash = data.join("trash");
-        let trash = Trash::open(trash.clone(), memory.clone()).map_err(RuntimeError::at(&trash))?;
+        let trash = Trash::open(trash.clone(), memory.clone(), programs.clone()).map_err(RuntimeError::at(&trash))?;
         let mount_points = data.join("mount-points");
         let mount_points = MountPoints::make(&mount_points).map_err(RuntimeError::at(&mount_points))?;
         let (lease, devices) = (data.join("lease"), Arc::new(Devices::new(Vec::new(), data)));
         let starts = Semaphore::new(STARTS_AT_ONCE);
-        Ok(ProcessRuntime { pods, lease, programs, devices, mount_points, starts, memory, trash })
+        Ok(ProcessRuntime {
+            pods,
+            lease,
+            programs,
+            devices,
+            mount_points,
+            starts,
+            memory,
+            trash,
+            settings: Settings::DEFAULT,
+        })
+    }
+
+    #[must_use]
+    pub fn with_settings(self, settings: Settings) -> ProcessRuntime {
+        ProcessRuntime { settings, ..self }
+    }
+
+    /// Fails if the file system of the data directory `data` cannot hold what containers write over their images.
+    pub fn check_overlay(&self, data: &Path) -> Result<(), RuntimeError> {
+        self.programs.check_overlay(data)
     }
 
     /// Containers may ask for these.
@@ -97,7 +119,7 @@ impl ProcessRuntime {
         let mut found = Vec::with_capacity(numbers.len());
         for number in numbers {
             let id = StartId { pod_uid: pod_uid.to_owned(), container: container.to_owned(), number };
-            if let Some(run) = recover_start(&dir.join(number.to_string()), &id, &self.trash).await? {
+            if let Some(run) = recover_start(&dir.join(number.to_string()), &id, &self.trash, self.settings).await? {
                 found.push((id, run));
             }
         }
@@ -150,6 +172,9 @@ impl ProcessRuntime {
         let spec = Spec {
             silence,
             memory_events: Some(cgroup::memory_events(id)),
+            oom_group: Some(!self.settings.single_process_oom_kill),
+            output_bytes_max: self.settings.log_max_bytes,
+            output_files_max: self.settings.log_max_files,
             stop_signal: launch.stop_signal,
             ..Spec::new(self.programs.runtime())
         };
@@ -163,6 +188,7 @@ impl ProcessRuntime {
             devices: self.devices.clone(),
             memory: self.memory.clone(),
             trash: self.trash.clone(),
+            settings: self.settings,
         };
         let mut work = tokio::task::spawn_blocking(move || beginning.begin(launch));
         let begun = match tokio::time::timeout(PLACE_FOR, &mut work).await {
@@ -207,7 +233,7 @@ impl Runtime for ProcessRuntime {
         let mut complaint = Complaint::default();
         loop {
             let ended = match self.start_dir(id) {
-                Ok(dir) => wait_for_end(&dir).await,
+                Ok(dir) => wait_for_end(&dir, self.settings).await,
                 Err(error) => Err(error),
             };
             match ended {
@@ -240,6 +266,23 @@ impl Runtime for ProcessRuntime {
         {
             started.kill_abandoned();
         }
+    }
+
+    async fn interrupt(&self, id: &StartId, interruption: &record::Interruption) {
+        let (Ok(dir), interruption) = (self.start_dir(id), interruption.clone()) else { return };
+        let work = move || exits::interrupt(&dir, &interruption);
+        if let Err(error) = tokio::task::spawn_blocking(work).await.expect("writing a file does not panic") {
+            tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot record a stop; killing the container");
+            self.stop(id, Duration::ZERO).await;
+        }
+    }
+
+    fn interruption(&self, id: &StartId) -> Option<record::Interruption> {
+        record::Interruption::read(&self.start_dir(id).ok()?).ok()?
+    }
+
+    fn sidecar_index(&self, id: &StartId) -> Option<usize> {
+        fs::read_to_string(self.start_dir(id).ok()?.join(SIDECAR)).ok()?.parse().ok()
     }
 
     async fn release(&self, pod_uid: &str) -> Result<(), RuntimeError> {
@@ -351,12 +394,17 @@ pub(crate) fn names(dir: &Path) -> Result<Vec<String>, RuntimeError> {
 }
 
 /// What became of a start that a former agent made; `None`: it was never made.
-async fn recover_start(dir: &Path, id: &StartId, trash: &Trash) -> Result<Option<Run>, RuntimeError> {
+async fn recover_start(
+    dir: &Path,
+    id: &StartId,
+    trash: &Trash,
+    settings: Settings,
+) -> Result<Option<Run>, RuntimeError> {
     let failed = RuntimeError::at(dir);
     loop {
         // The lock first: a shim writes its records before it lets go.
         let lock = try_lock(dir).map_err(&failed)?;
-        if let Some(exit) = record::Exit::read(dir).map_err(&failed)? {
+        if let Some(exit) = exits::read(dir, settings).map_err(&failed)? {
             clear(dir, id, trash).await;
             return Ok(Some(Run::Exited(exit.into())));
         }
@@ -412,7 +460,7 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
 }
 
 /// Sleeps until the shim is gone, and reads what it left.
-async fn wait_for_end(dir: &Path) -> Result<Exit, RuntimeError> {
+async fn wait_for_end(dir: &Path, settings: Settings) -> Result<Exit, RuntimeError> {
     let failed = RuntimeError::at(dir);
     let missing = || RuntimeError::Shim { path: dir.to_owned(), problem: "it was never started".to_owned() };
     let started = record::Start::read(dir).map_err(&failed)?.ok_or_else(missing)?;
@@ -427,7 +475,7 @@ async fn wait_for_end(dir: &Path) -> Result<Exit, RuntimeError> {
         // Takes it off the process table. A shim of a former agent is no child: that fails and changes nothing.
         let _ = waitpid(Pid::from_raw(started.shim_pid), Some(WaitPidFlag::WNOHANG));
     }
-    match record::Exit::read(dir).map_err(&failed)? {
+    match exits::read(dir, settings).map_err(&failed)? {
         Some(exit) => Ok(exit.into()),
         None => lost(dir, &started).map_err(failed),
     }

@@ -44,6 +44,25 @@ impl Programs {
         Ok(Programs { shim, sealed, filters: Mutex::default() })
     }
 
+    /// Has the runtime mount an overlay in `data`.
+    pub fn check_overlay(&self, data: &Path) -> Result<(), RuntimeError> {
+        self.run("check", data).map_err(|error| RuntimeError::Unfit(error.to_string()))
+    }
+
+    /// Runs the `poststop` hooks of the container in `dir`. Blocking.
+    pub fn poststop(&self, dir: &Path) -> io::Result<()> {
+        self.run("poststop", dir)
+    }
+
+    /// The error of a command that fails is what it has printed.
+    fn run(&self, command: &str, dir: &Path) -> io::Result<()> {
+        let output = Command::new(self.runtime()).arg(command).arg(dir).env_clear().output()?;
+        if output.status.success() {
+            return Ok(());
+        }
+        Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("raftsman-runtime: ")))
+    }
+
     /// `raftsman-runtime`, which makes containers and enters them, for as long as this agent lives.
     pub fn runtime(&self) -> PathBuf {
         format!("/proc/{}/fd/{}", std::process::id(), self.sealed.as_raw_fd()).into()

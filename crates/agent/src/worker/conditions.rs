@@ -4,7 +4,7 @@ use api::time::to_time;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{Pod, PodCondition, PodStatus};
 
-use super::life::{DISRUPTION, Life, Role, TURNED_OUT, is_terminal, members, spec};
+use super::life::{DISRUPTION, Exit, Life, Role, SHUT_DOWN, TURNED_OUT, is_terminal, members, spec};
 
 #[derive(Clone)]
 struct Verdict {
@@ -36,15 +36,24 @@ pub fn conditions(pod: &Pod, status: &PodStatus, lives: &[Life], over: bool, now
     let generation = status.observed_generation;
     let mut conditions: Vec<PodCondition> =
         own.iter().map(|(name, verdict)| condition(name, verdict, before, generation, now)).collect();
-    if over && lives.iter().any(Life::is_fenced) {
+    if over && let Some(message) = disruption(pod, lives) {
         // A Job's podFailurePolicy can tell it from a fault of the program.
-        let reason = Verdict { holds: true, reason: TURNED_OUT, message: CUT_OFF.to_owned() };
+        let reason = Verdict { holds: true, reason: TURNED_OUT, message: message.to_owned() };
         conditions.push(condition(DISRUPTION, &reason, before, generation, now));
     }
     let foreign = before.iter().filter(|before| conditions.iter().all(|own| own.r#type != before.r#type));
     let foreign: Vec<PodCondition> = foreign.cloned().collect();
     conditions.extend(foreign);
     conditions
+}
+
+/// Why the node has cut the Pod's work short, if it has. Sidecars alone do no work that could be cut short.
+fn disruption(pod: &Pod, lives: &[Life]) -> Option<&'static str> {
+    if lives.iter().any(Life::is_fenced) {
+        return Some(CUT_OFF);
+    }
+    let mut working = members(spec(pod)).filter(|member| member.role != Role::Sidecar);
+    working.any(|member| lives[member.index].exit().is_some_and(Exit::is_shut_down)).then_some(SHUT_DOWN)
 }
 
 pub const CUT_OFF: &str = "the node was cut off from the control plane for longer than the Pod tolerates";

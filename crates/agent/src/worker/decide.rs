@@ -5,7 +5,7 @@
 //!     │ code ≠ 0: again after its back-off (restartPolicy Never: the Pod has failed)
 //!
 //!  deleted, fenced, past its deadline, or made terminal by the control plane: nothing starts any more; main containers
-//!  are stopped, then sidecars, then it is over.
+//!  are stopped, then sidecars one by one in reverse order, then it is over.
 //! ```
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 
 use super::backoff;
-use super::life::{EVICTED, Life, Member, Role, is_terminal, members, spec};
+use super::life::{EVICTED, LAST_GRACE, Life, Member, Role, is_terminal, members, spec};
 
 /// One effect; `index` counts the Pod's containers, the init containers first.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,6 +44,8 @@ pub struct Circumstances {
     pub boot: Duration,
     /// Since when the Pod is this node's: what its activeDeadlineSeconds are counted from.
     pub since: DateTime<Utc>,
+    /// When, on the boot clock, the first container was stopped for the Pod's termination. All share one grace period from then.
+    pub stopping_since: Option<Duration>,
     pub silence: Silence,
 }
 
@@ -192,11 +194,30 @@ fn end(pod: &Pod, lives: &[Life], grace: TimeDelta, circumstances: Circumstances
     let running = |member: &Member| lives[member.index].is_running();
     let (sidecars, others): (Vec<_>, Vec<_>) =
         members(spec(pod)).filter(running).partition(|member| member.role == Role::Sidecar);
-    let stopped_now = if others.is_empty() { &sidecars } else { &others };
-    for member in stopped_now {
+    for member in &others {
         stop(*member, &lives[member.index], grace, circumstances, plan);
     }
+    if others.is_empty() {
+        stop_sidecars(&sidecars, lives, grace, circumstances, plan);
+    }
     plan.over = sidecars.is_empty() && others.is_empty();
+}
+
+/// Stops the last of the running sidecars with what is left of the grace period. When nothing is left, stops all of them.
+fn stop_sidecars(running: &[Member], lives: &[Life], grace: TimeDelta, circumstances: Circumstances, plan: &mut Plan) {
+    let delta = |duration: Duration| TimeDelta::from_std(duration).unwrap_or_default();
+    let used = circumstances.stopping_since.map(|since| circumstances.boot.saturating_sub(since));
+    let left = grace - delta(used.unwrap_or_default());
+    let waiting = if left > TimeDelta::zero() { running.len().saturating_sub(1) } else { 0 };
+    for member in &running[waiting..] {
+        let life = &lives[member.index];
+        // One that has been told keeps its time, unless the grace period itself has become shorter.
+        let own = if life.stop_by.is_some() { grace } else { left.max(delta(LAST_GRACE).min(grace)) };
+        stop(*member, life, own, circumstances, plan);
+    }
+    if let Some(at) = circumstances.now.checked_add_signed(left).filter(|_| waiting > 0) {
+        plan.wake_before(at);
+    }
 }
 
 /// Asks a container to end, where it was not asked to end as soon already: a grace can only become shorter. What has not ended

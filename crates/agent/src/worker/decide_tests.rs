@@ -52,7 +52,7 @@ fn plan(pod: &Pod, lives: &[Life], now: i64) -> Plan {
 }
 
 fn circumstances(now: i64, silence: Silence) -> Circumstances {
-    Circumstances { now: at(now), boot: boot(now), since: at(0), silence }
+    Circumstances { now: at(now), boot: boot(now), since: at(0), stopping_since: None, silence }
 }
 
 fn boot(now: i64) -> Duration {
@@ -127,6 +127,36 @@ fn sidecars_start_first_restart_and_end_last() {
     assert_eq!(starts(&plan(&pod, &[exited(1), running()], 9)), [0]);
     assert_eq!(stops(&plan(&pod, &[running(), exited(0)], 9)), [(0, 30)]);
     assert!(plan(&pod, &[exited(137), exited(0)], 9).over);
+}
+
+#[test]
+fn sidecars_stop_one_by_one_within_one_grace_period() {
+    let pod = pod("Never", &["sidecar-a", "sidecar-b", "sidecar-c"], &["main"]);
+    let after = |seconds, [a, b, c]: [Life; 3]| {
+        let circumstances =
+            Circumstances { stopping_since: Some(boot(0)), ..circumstances(seconds, Silence::TOLERATED) };
+        decide(&pod, &[a, b, c, exited(0)], circumstances)
+    };
+    assert_eq!(stops(&after(0, [running(), running(), running()])), [(2, 30)]);
+    let waits = after(5, [running(), running(), told(30)]);
+    assert_eq!((stops(&waits), waits.wake_at), (vec![], Some(at(30))));
+    assert_eq!(stops(&after(10, [running(), running(), exited(0)])), [(1, 20)]);
+    assert_eq!(stops(&after(29, [running(), exited(0), exited(0)])), [(0, 2)]);
+    assert_eq!(stops(&after(30, [running(), running(), told(30)])), [(0, 2), (1, 2)], "time is up");
+}
+
+#[test]
+fn nothing_builds_on_a_container_that_was_stopped_and_exited_with_zero() {
+    let stopped = |reason: &str| {
+        let exit = Exit { reason: reason.into(), ..exited(0).exit().unwrap().clone() };
+        Life { current: Some(Run::Exited(exit)), ..exited(0) }
+    };
+    for reason in ["NodeShutdown", "Unhealthy"] {
+        assert!(plan(&pod("Never", &["i"], &["a"]), &[stopped(reason), NEW], 9).over, "{reason}");
+        assert_eq!(starts(&plan(&pod("OnFailure", &["i"], &["a"]), &[stopped(reason), NEW], 9)), [0], "{reason}");
+    }
+    assert_eq!(starts(&plan(&pod("OnFailure", &[], &["a"]), &[stopped("Unhealthy")], 9)), [0]);
+    assert!(plan(&pod("OnFailure", &[], &["a"]), &[stopped("NodeShutdown")], 9).over);
 }
 
 #[test]

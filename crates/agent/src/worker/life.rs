@@ -9,7 +9,18 @@ use proto::core_v1::{
     PodSpec, PodStatus,
 };
 
+use shim::record::SHUTDOWN;
+
 use crate::health::Health;
+
+/// The reason of a container that exited with 0 after it was stopped for a failed probe or postStart hook.
+pub const UNHEALTHY: &str = "Unhealthy";
+/// The reason of a Pod that has outlived its `activeDeadlineSeconds`.
+pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
+/// The message of a Pod that was stopped by a shutdown.
+pub const SHUT_DOWN: &str = "The Pod was stopped because its node shut down";
+/// What a container has between its stop signal and SIGKILL when a preStop hook or other containers have used up the grace period.
+pub const LAST_GRACE: Duration = Duration::from_secs(2);
 
 /// The reason of an end without a beginning: what the container asks for can't be run.
 pub const CANNOT_RUN: &str = "StartError";
@@ -46,6 +57,17 @@ impl Exit {
     /// The node stopped it because its Lease expired. That is a failure of the whole Pod, whatever the exit code.
     pub fn is_fenced(&self) -> bool {
         self.reason == NODE_UNREACHABLE
+    }
+
+    /// The node stopped it while shutting down.
+    pub fn is_shut_down(&self) -> bool {
+        self.reason == SHUTDOWN
+    }
+
+    /// Whether the program finished its work: it exited with 0, and not because the node had told it to stop.
+    pub fn is_success(&self) -> bool {
+        let was_stopped = [NODE_UNREACHABLE, SHUTDOWN, UNHEALTHY, EVICTED, DEADLINE_EXCEEDED].contains(&&*self.reason);
+        self.code == 0 && !was_stopped
     }
 
     /// Of a container that is gone without a trace.
@@ -103,7 +125,7 @@ pub struct Life {
     pub previous: Option<Exit>,
     /// Restarts that count for the back-off: since the last run of ten minutes.
     pub crashes: u32,
-    /// Restarts that followed a non-zero exit, over all its life: what a Job with restartPolicy Always counts.
+    /// Restarts that followed a failure, over all its life: what a Job with restartPolicy Always counts.
     pub failures: u32,
     pub blocked: Option<Blocked>,
     /// Of the latest start; empty: an agent before this one made it.
@@ -136,7 +158,7 @@ impl Life {
     }
 
     pub fn succeeded(&self) -> bool {
-        self.exit().is_some_and(|exit| exit.code == 0 && !exit.is_fenced())
+        self.exit().is_some_and(Exit::is_success)
     }
 
     pub fn is_fenced(&self) -> bool {
@@ -147,7 +169,7 @@ impl Life {
     pub fn lay_aside(&mut self) {
         if let Some(Run::Exited(exit)) = self.current.take() {
             self.crashes = super::backoff::crashes_after(self.crashes, &exit);
-            self.failures += u32::from(exit.code != 0);
+            self.failures += u32::from(exit.code != 0 || exit.reason == UNHEALTHY);
             self.previous = Some(exit);
         }
     }
@@ -191,10 +213,10 @@ impl Restart {
         }
     }
 
-    fn after(self, exit: &Exit) -> bool {
+    fn after(self, has_failed: bool) -> bool {
         match self {
             Restart::Never => false,
-            Restart::OnFailure => exit.code != 0,
+            Restart::OnFailure => has_failed,
             Restart::Always => true,
         }
     }
@@ -217,7 +239,14 @@ impl Member<'_> {
             let is_listed = |codes: &ContainerRestartRuleOnExitCodes| codes.values.contains(&exit.code);
             rule.exit_codes.as_ref().is_some_and(|codes| is_listed(codes) == (codes.operator == "In"))
         };
-        !exit.is_fenced() && (self.container.restart_policy_rules.iter().any(applies) || self.restart.after(exit))
+        let has_failed = !self.is_complete(exit);
+        !exit.is_fenced() && (self.container.restart_policy_rules.iter().any(applies) || self.restart.after(has_failed))
+    }
+
+    /// Whether this exit counts toward the phase `Succeeded`. After a shutdown a main container's exit code decides, as under a
+    /// kubelet, and the condition `DisruptionTarget` tells the rest. Nothing may build on an init container that was cut short.
+    pub fn is_complete(&self, exit: &Exit) -> bool {
+        exit.is_success() || (self.role == Role::Main && exit.code == 0 && exit.is_shut_down())
     }
 }
 

@@ -20,6 +20,7 @@ pub mod mailbox;
 mod recovery;
 mod start;
 pub mod status;
+mod stop;
 mod sync;
 
 use std::future::Future;
@@ -99,6 +100,8 @@ struct Worker {
     checks: Checks,
     ends: FuturesUnordered<End>,
     since: DateTime<Utc>,
+    /// See [`Circumstances::stopping_since`].
+    stopping_since: Option<Duration>,
     /// A hash of the status last reported: equal ones are not sent again.
     reported: Option<u64>,
     /// The API lacks the current status, although it may have been reported before.
@@ -145,6 +148,7 @@ pub async fn run(
         checks: Checks::default(),
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
+        stopping_since: None,
         reported: None,
         must_report: false,
         is_accepted: started.is_some(),
@@ -199,7 +203,7 @@ impl Worker {
             ends_at: left
                 .and_then(|left| now.checked_add_signed(TimeDelta::from_std(left).ok()?.checked_add(&AFTER_SHIMS)?)),
         };
-        Circumstances { now, boot, since: self.since, silence }
+        Circumstances { now, boot, since: self.since, stopping_since: self.stopping_since, silence }
     }
 
     fn start_window(&self) -> Option<Duration> {
@@ -303,24 +307,7 @@ impl Worker {
                     Err(refused) => self.refuse(*index, refused),
                 }
             }
-            Step::Stop { index, grace } => {
-                let life = &mut self.lives[*index];
-                let (is_first, grace) = (life.stop_by.is_none(), grace.to_std().unwrap_or_default());
-                life.told_to_stop(Duration::from_nanos(boot_ns()).saturating_add(grace));
-                let id = self.start_id(*index, self.lives[*index].starts.saturating_sub(1));
-                let member = self.member(*index);
-                if is_first {
-                    self.shared.teller.killing(&self.pod, member, self.lives[*index].health.condemned);
-                }
-                let has_hook =
-                    member.container.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.pre_stop.is_some());
-                if is_first && has_hook && !grace.is_zero() {
-                    let check = self.check(*index, id);
-                    self.checks.take_leave(check, grace);
-                } else {
-                    self.shared.containers.runtime.stop(&id, grace).await;
-                }
-            }
+            Step::Stop { index, grace } => self.stop(*index, grace.to_std().unwrap_or_default()).await,
         }
         true
     }

@@ -46,6 +46,7 @@ impl Worker {
         if let Some(outcome) = self.load_outcome() {
             return self.conclude(outcome);
         }
+        self.resume_eviction();
         if is_inherited && !has_records {
             let why = "the Pod ran under an agent that stopped renewing the node's Lease and was replaced";
             self.disrupt(why);

@@ -78,6 +78,7 @@ impl Worker {
     fn started(&mut self, index: usize, id: StartId, image: &Image, run: Run) {
         self.shared.teller.started(&self.pod, self.member(index).container, &run);
         self.lives[index].started(run);
+        self.stopping_since = None;
         self.lives[index].image_id.clone_from(&image.id);
         if self.lives[index].is_running() {
             self.listen(index, id.clone());

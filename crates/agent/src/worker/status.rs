@@ -11,7 +11,7 @@ use proto::core_v1::{
 use super::backoff;
 use super::conditions::{CUT_OFF, conditions};
 use super::decide::{Circumstances, Overdue, overdue};
-use super::life::{EVICTED, Exit, Life, Member, Role, Run, is_terminal, members, spec};
+use super::life::{DEADLINE_EXCEEDED, EVICTED, Exit, Life, Member, Role, Run, is_terminal, members, spec};
 use crate::node::NodeFacts;
 
 /// The status to report. `over` says that nothing runs and nothing will: only then is the phase terminal.
@@ -35,7 +35,7 @@ pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: boo
     let ip = if has_address || !before.pod_ip.is_empty() { node.ip.clone() } else { String::new() };
     let (reason, message) = match overdue {
         Some(Overdue::End) => {
-            ("DeadlineExceeded".to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
+            (DEADLINE_EXCEEDED.to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
         }
         Some(Overdue::Start) => ("StartDeadlineExceeded".to_owned(), never_started(lives)),
         None if is_fenced && before.reason.is_empty() => (NODE_UNREACHABLE.to_owned(), CUT_OFF.to_owned()),
@@ -82,7 +82,8 @@ impl Context<'_> {
         let init_failed =
             all().any(|(member, life)| member.role == Role::Init && !member.will_restart(life) && life.has_failed());
         if self.over {
-            let succeeded = !init_failed && main().all(|(_, life)| life.succeeded());
+            let succeeded =
+                !init_failed && main().all(|(member, life)| life.exit().is_some_and(|exit| member.is_complete(exit)));
             return if succeeded { "Succeeded" } else { "Failed" };
         }
         let started = main().all(|(_, life)| life.current.is_some() || life.previous.is_some());

@@ -71,7 +71,13 @@ fn a_pod_that_waits_for_its_volumes_is_being_created() {
 }
 
 fn circumstances(now: i64) -> Circumstances {
-    Circumstances { now: at(now), boot: Duration::ZERO, since: at(0), silence: Silence::TOLERATED }
+    Circumstances {
+        now: at(now),
+        boot: Duration::ZERO,
+        since: at(0),
+        stopping_since: None,
+        silence: Silence::TOLERATED,
+    }
 }
 
 fn of(pod: &Pod, lives: &[Life], over: bool) -> PodStatus {
@@ -183,7 +189,8 @@ fn a_fenced_container_fails_its_pod_whatever_its_exit_code_and_role() {
                 (with_sidecar, vec![fenced(), exited(0)]),
             ] {
                 let silence = Silence::TOLERATED;
-                let circumstances = Circumstances { now: at(99), boot: Duration::ZERO, since: at(0), silence };
+                let circumstances =
+                    Circumstances { now: at(99), boot: Duration::ZERO, since: at(0), stopping_since: None, silence };
                 let plan = super::super::decide::decide(&pod, &lives, circumstances);
                 assert!(plan.over && plan.steps.is_empty(), "{policy} {code}: {plan:?}");
                 let status = of(&pod, &lives, true);

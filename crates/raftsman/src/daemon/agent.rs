@@ -1,11 +1,14 @@
 //! `raftsman agent`: a node.
 
-use std::path::PathBuf;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 
 use agent::node::capacity::Capacity;
 use agent::node::shortage::Threshold;
+use agent::runtime::Settings;
 use apiserver::Inside;
 use clap::{Args, ValueEnum};
+use nix::sys::stat::{Mode, umask};
 use rand::seq::SliceRandom;
 
 use super::components::Components;
@@ -34,6 +37,9 @@ pub struct NodeArgs {
     /// The node's name [default: this machine's host name]
     #[arg(long, value_name = "NAME", env = "RAFTSMAN_NODE_NAME")]
     pub node_name: Option<String>,
+    /// The IP address of the node and its Pods [default: the source address toward the API servers, else that of the default route]
+    #[arg(long, value_name = "IP", env = "RAFTSMAN_NODE_IP", value_parser = node_ip)]
+    pub node_ip: Option<IpAddr>,
     /// What runs the containers
     #[arg(long, value_enum, env = "RAFTSMAN_RUNTIME", default_value = "process")]
     pub runtime: Runtime,
@@ -53,7 +59,7 @@ pub struct NodeArgs {
     /// memory.available<100Mi,nodefs.available<10% and some more; `dev` only minds the last GiB of the disk]
     #[arg(long, value_name = "SIGNAL<AMOUNT", env = "RAFTSMAN_EVICTION_HARD", value_delimiter = ',')]
     pub eviction_hard: Vec<Threshold>,
-    /// Folders in which vendors describe devices (Container Device Interface); what the last one says counts
+    /// Directories with Container Device Interface files; the last one that describes a kind of device replaces the others
     #[arg(
         long,
         value_name = "DIR",
@@ -63,7 +69,47 @@ pub struct NodeArgs {
     )]
     pub cdi_spec_dir: Vec<PathBuf>,
     #[command(flatten)]
+    pub containers: ContainerArgs,
+    #[command(flatten)]
     pub registries: RegistryArgs,
+}
+
+/// Flags that apply to every container started from now on.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct ContainerArgs {
+    /// On an OOM kill, end only the process that the kernel chose instead of failing the whole container
+    #[arg(long, env = "RAFTSMAN_SINGLE_PROCESS_OOM_KILL")]
+    single_process_oom_kill: bool,
+    /// Soft limit on a container's open files, capped at the agent's hard limit
+    #[arg(long, value_name = "N", env = "RAFTSMAN_CONTAINER_OPEN_FILES", default_value_t = Settings::DEFAULT.open_files, value_parser = clap::value_parser!(u64).range(64..=1 << 30))]
+    container_open_files: u64,
+    /// Size at which a container's log file is rotated, from 1Ki to 1Ti
+    #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_CONTAINER_LOG_MAX_SIZE", default_value = "10Mi", value_parser = log_size)]
+    container_log_max_size: u64,
+    /// Log files kept for each run of a container, including the current one, from 2 to 1000
+    #[arg(long, value_name = "N", env = "RAFTSMAN_CONTAINER_LOG_MAX_FILES", default_value_t = Settings::DEFAULT.log_max_files, value_parser = clap::value_parser!(u64).range(2..=1000))]
+    container_log_max_files: u64,
+}
+
+impl ContainerArgs {
+    fn settings(self) -> Settings {
+        Settings {
+            single_process_oom_kill: self.single_process_oom_kill,
+            open_files: self.container_open_files,
+            log_max_bytes: self.container_log_max_size,
+            log_max_files: self.container_log_max_files,
+        }
+    }
+}
+
+fn log_size(text: &str) -> Result<u64, &'static str> {
+    let bytes = proto::quantity::parse(text).ok().and_then(|(nanos, _)| u64::try_from(nanos / 1_000_000_000).ok());
+    bytes.filter(|bytes| (1 << 10..=1 << 40).contains(bytes)).ok_or("expected a size from 1Ki to 1Ti, such as 10Mi")
+}
+
+fn node_ip(text: &str) -> Result<IpAddr, &'static str> {
+    let address = text.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified() && !address.is_multicast());
+    address.ok_or("expected a unicast IP address of this machine, such as 10.0.0.4")
 }
 
 impl NodeArgs {
@@ -185,6 +231,9 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
     }
     // Shims don't run where the agent was started.
     let data_dir = std::path::absolute(node.data_dir).map_err(Failure::failed)?;
+    // Containers run as any user, and must be able to read the files and directories that the agent creates for them. Everything
+    // private has an explicit mode.
+    umask(Mode::from_bits_truncate(0o022));
     let config = agent::Config {
         client,
         images: node.args.registries.clone().settings(&data_dir, node.args.image_root.clone())?,
@@ -194,6 +243,9 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
             Runtime::Process => agent::RuntimeKind::Process,
             Runtime::Simulated => agent::RuntimeKind::Simulated,
         },
+        node_ip: node.args.node_ip,
+        containers: node.args.containers.settings(),
+        needs_overlay: !node.args.image_root.iter().any(|(name, root)| name == "*" && root == Path::new("/")),
         max_pods: node.args.max_pods,
         reserved: node.args.reserve,
         thresholds: node.args.eviction_hard,

@@ -1,1 +1,59 @@
 //! Containers behave as under a kubelet: limits, processes, mounts and shutdown.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod devices;
+mod image_config;
+mod limits;
+mod process;
+mod settings;
+mod stopping;
+
+use serde_json::{Value, json};
+use tests::cluster::Client;
+use tests::patience::{eventually, seconds};
+
+/// `base` with the fields of `more`.
+fn with(mut base: Value, more: &Value) -> Value {
+    base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    base
+}
+
+/// A container that runs a shell script.
+fn container(name: &str, script: &str, more: &Value) -> Value {
+    with(json!({"name": name, "image": "any", "command": ["/bin/sh", "-c", script]}), more)
+}
+
+/// A Pod that is not restarted, unless `spec` says otherwise.
+fn pod(name: &str, main: &Value, spec: &Value) -> Value {
+    let spec = with(json!({"restartPolicy": "Never", "containers": [main]}), spec);
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+}
+
+/// Creates several objects with one kubectl.
+fn create_all(client: &Client, objects: &[Value]) {
+    client.create(&json!({"apiVersion": "v1", "kind": "List", "items": objects}));
+}
+
+/// Waits until the Pod has a value at this JSON pointer, and returns it.
+#[track_caller]
+fn wait_for_field(client: &Client, pod: &str, pointer: &str) -> Value {
+    eventually(seconds(60), || {
+        let pod = client.get("pod", pod);
+        pod.pointer(pointer).cloned().ok_or_else(|| pod["status"].to_string())
+    })
+}
+
+/// Waits until the Pod's default container has printed this.
+#[track_caller]
+fn wait_for_log(client: &Client, pod: &str, text: &str) {
+    eventually(seconds(60), || match client.kubectl(&["logs", pod]) {
+        logs if logs.stdout.contains(text) => Ok(()),
+        logs => Err(logs.to_string()),
+    });
+}
+
+/// The reason and exit code of a container state such as `state` or `lastState`.
+fn ending(state: &Value) -> (&str, i64) {
+    let terminated = &state["terminated"];
+    terminated["reason"].as_str().zip(terminated["exitCode"].as_i64()).unwrap_or_else(|| panic!("not ended: {state}"))
+}

@@ -61,16 +61,17 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting>
     let mut answer = [0; ANSWER_BYTES_MAX];
     let length = told.read(&mut answer)?;
     child.wait()?;
-    let mut answer = String::from_utf8_lossy(&answer[..length]).trim().to_owned();
+    let answer = String::from_utf8_lossy(&answer[..length]).trim().to_owned();
     if let Ok(pid) = answer.parse() {
         let (gate, stdout, stderr) = (gate_write.into(), out_read.into(), err_read.into());
         return Ok(Waiting { pid, gate, told, stdout, stderr, within_ms });
     }
-    if answer.is_empty() {
-        // What it could not even tell stands there.
-        File::from(err_read).read_to_string(&mut answer)?;
-    }
-    Err(io::Error::other(answer))
+    // A hook that has failed explains itself on stderr, and so does a runtime that could not answer.
+    let (mut stderr, mut printed) = (File::from(err_read), [0; ANSWER_BYTES_MAX]);
+    let length = if is_told(&stderr, 0)? { stderr.read(&mut printed)? } else { 0 };
+    let printed = String::from_utf8_lossy(&printed[..length]);
+    let parts: Vec<&str> = [answer.as_str(), printed.trim()].into_iter().filter(|part| !part.is_empty()).collect();
+    Err(io::Error::other(parts.join(": ")))
 }
 
 impl Waiting {

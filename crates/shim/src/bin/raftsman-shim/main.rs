@@ -9,7 +9,9 @@
 //! Everything that the agent knows of a container it reads from these files, never from memory.
 
 mod launch;
+mod oom_watch;
 mod reaper;
+mod shutdown;
 mod silence;
 mod supervise;
 
@@ -21,9 +23,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use shim::output::Files;
-use shim::record::{Exit, FENCED, Start};
+use shim::record::{Exit, FENCED, SHUTDOWN, Start};
 use shim::spec::Spec;
-use shim::{clock, control, disk};
+use shim::{clock, control, oom};
 
 use launch::Waiting;
 use silence::Deadline;
@@ -77,6 +79,9 @@ fn own(dir: &Path) -> Result<(), String> {
         Err(never) => Exit { started_ns: start.started_ns, ..never },
         Ok((stdout, stderr)) => {
             tell("started");
+            // First, so that the thread keeps SIGTERM blocked.
+            watch_memory(dir, &spec);
+            shutdown::handle(&signals, &control, spec.grace_ms).map_err(during("signals"))?;
             let stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
             let rules = Rules { first_pid, grace_ms: spec.grace_ms, stop_signal, deadline };
             let sources = Sources { stdout, stderr, input, control, signals };
@@ -91,6 +96,15 @@ fn own(dir: &Path) -> Result<(), String> {
     keep_exit(dir, &exit).map_err(during("exit"))?;
     tell("exited");
     Ok(())
+}
+
+fn watch_memory(dir: &Path, spec: &Spec) {
+    // Without the watch, the container still fails when it exits.
+    if let (Some(true), Some(events)) = (spec.oom_group, &spec.memory_events)
+        && let Err(error) = oom_watch::start(dir, events)
+    {
+        log(&format!("cannot watch for OOM kills: {error}"));
+    }
 }
 
 /// Into a file beside the records. Where the disk is full it is lost. `eprintln!` would end the shim then, and all that it knows.
@@ -159,26 +173,28 @@ fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64
         let separator = if message.is_empty() { "" } else { "; " };
         message += &format!("{separator}{lost} bytes of output could not be stored");
     }
+    let is_oom = !outcome.by_silence && spec.memory_events.as_deref().is_some_and(oom::has_killed);
     let reason = match outcome.ended.code {
         _ if outcome.by_silence => FENCED,
         0 => "Completed",
-        _ if spec.memory_events.as_deref().is_some_and(ran_out_of_memory) => "OOMKilled",
+        _ if is_oom => "OOMKilled",
         _ => "Error",
     };
-    Exit {
+    let exit = Exit {
         code: outcome.ended.code,
         signal: outcome.ended.signal,
         started_ns,
         finished_ns: outcome.finished_ns,
         reason: reason.to_owned(),
         message,
+    };
+    if is_oom && spec.oom_group == Some(true) {
+        exit.oom_killed()
+    } else if shutdown::was_requested() {
+        exit.interrupted(SHUTDOWN)
+    } else {
+        exit
     }
-}
-
-/// Whether the kernel killed a process of the container for want of memory.
-fn ran_out_of_memory(events: &Path) -> bool {
-    let killed = |line: &str| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0");
-    disk::read_text(events).is_ok_and(|text| text.lines().any(killed))
 }
 
 /// One word to the agent, which may be gone: the files say the same.

@@ -1,0 +1,23 @@
+//! The node's settings that apply to every container.
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Settings {
+    /// An OOM kill ends only the process that the kernel chose, and the exit code decides whether the container has failed.
+    pub single_process_oom_kill: bool,
+    /// The soft limit on open files. The agent's hard limit caps it.
+    pub open_files: u64,
+    /// The size at which a log file is rotated.
+    pub log_max_bytes: u64,
+    /// The log files kept for each run of a container, including the current one.
+    pub log_max_files: u64,
+}
+
+impl Settings {
+    pub const DEFAULT: Settings = Settings {
+        single_process_oom_kill: false,
+        // Enough for servers, and still quick for programs that close every possible descriptor.
+        open_files: 65_536,
+        log_max_bytes: 10 << 20,
+        log_max_files: 5,
+    };
+}

@@ -1,0 +1,73 @@
+//! Stops a container, after recording why if its exit code must not be taken for a success.
+
+use std::time::Duration;
+
+use shim::clock::boot_ns;
+use shim::record::Interruption;
+
+use super::Worker;
+use super::decide::{Overdue, overdue};
+use super::life::{DEADLINE_EXCEEDED, DISRUPTION, EVICTED, Role, TURNED_OUT, UNHEALTHY};
+use crate::node::residents::Notice;
+
+impl Worker {
+    pub(super) async fn stop(&mut self, index: usize, grace: Duration) {
+        let id = self.start_id(index, self.lives[index].starts.saturating_sub(1));
+        let is_first = self.lives[index].stop_by.is_none();
+        if is_first && let Some(interruption) = self.interruption(index) {
+            self.shared.containers.runtime.interrupt(&id, &interruption).await;
+        }
+        let now = Duration::from_nanos(boot_ns());
+        self.lives[index].told_to_stop(now.saturating_add(grace));
+        let condemned = self.lives[index].health.condemned;
+        if condemned.is_none() {
+            self.stopping_since.get_or_insert(now);
+        }
+        let member = self.member(index);
+        if is_first {
+            self.shared.teller.killing(&self.pod, member, condemned);
+        }
+        let has_hook = member.container.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.pre_stop.is_some());
+        if is_first && has_hook && !grace.is_zero() {
+            let check = self.check(index, id);
+            self.checks.take_leave(check, grace);
+        } else {
+            self.shared.containers.runtime.stop(&id, grace).await;
+        }
+    }
+
+    /// The node's own reason to stop a container. The API server already knows of a deletion, but not yet of these, and the agent
+    /// may be killed before it has reported them.
+    fn interruption(&self, index: usize) -> Option<Interruption> {
+        if self.member(index).role == Role::Sidecar {
+            return None;
+        }
+        if let Some(status) = self.pod.status.as_ref().filter(|status| status.reason == EVICTED) {
+            let mut conditions = status.conditions.iter();
+            let is_disruption = conditions.any(|known| known.r#type == DISRUPTION && known.reason == TURNED_OUT);
+            return Some(Interruption { reason: EVICTED.to_owned(), message: status.message.clone(), is_disruption });
+        }
+        let circumstances = self.circumstances(self.shared.renewals.standing());
+        let reason = if overdue(&self.pod, &self.lives, circumstances) == Some(Overdue::End) {
+            DEADLINE_EXCEEDED
+        } else {
+            self.lives[index].health.condemned.map(|_| UNHEALTHY)?
+        };
+        Some(Interruption { reason: reason.to_owned(), message: String::new(), is_disruption: false })
+    }
+
+    /// Goes on with an eviction that the previous agent began but did not report.
+    pub(super) fn resume_eviction(&mut self) {
+        if self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED) {
+            return;
+        }
+        let recorded = |index: usize| {
+            let id = self.start_id(index, self.lives[index].starts.checked_sub(1)?);
+            self.shared.containers.runtime.interruption(&id)
+        };
+        let eviction = (0..self.lives.len()).filter_map(recorded).find(|interruption| interruption.reason == EVICTED);
+        if let Some(Interruption { message, is_disruption, .. }) = eviction {
+            self.leave(Notice { why: message, for_the_node: is_disruption });
+        }
+    }
+}
