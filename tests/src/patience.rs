@@ -8,8 +8,11 @@ const LOOK_AFTER_MIN: Duration = Duration::from_millis(100);
 const LOOK_AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// Looks until `look` answers Ok, and returns that. After `limit`, panics with what was last seen.
+/// `RAFTSMAN_TEST_SLOWDOWN` multiplies the limit, for an emulated machine.
 #[track_caller]
 pub fn eventually<T>(limit: Duration, mut look: impl FnMut() -> Result<T, String>) -> T {
+    let limit =
+        limit * std::env::var("RAFTSMAN_TEST_SLOWDOWN").ok().and_then(|factor| factor.parse().ok()).unwrap_or(1);
     let begun = Instant::now();
     loop {
         match look() {

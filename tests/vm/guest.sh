@@ -1,0 +1,65 @@
+#!/bin/bash
+# Runs inside the guest of run.sh: installs Raftsman as deploy/README.md describes, and tests it. Its last line is the verdict.
+set -euo pipefail
+export PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root KUBECONFIG=/root/pki/admin.kubeconfig
+trap 'journalctl --no-pager --lines 60 --unit "raftsman-*"; echo "guest: failed"' EXIT
+
+expect() { # WHAT ACTUAL EXPECTED
+  [ "$2" = "$3" ] || { echo "$1 is '$2', expected '$3'"; exit 1; }
+  echo "$1: $2"
+}
+
+soon() { # COMMAND...
+  for _ in {1..150}; do "$@" >/dev/null 2>&1 && return; sleep 2; done
+  echo "still fails: $*"
+  exit 1
+}
+
+mkswap --quiet /dev/vdc
+swapon /dev/vdc
+expect "the cgroup file system" "$(stat --file-system --format %T /sys/fs/cgroup)" cgroup2fs
+expect "swap" "$(swapon --show=NAME --noheadings)" /dev/vdc
+expect "init" "$(cat /proc/1/comm)" systemd
+
+# The server's name resolves to 127.0.1.1, so the node has to take its address from the default route.
+address=10.0.0.1
+busybox ip address add "$address/32" dev lo
+busybox ip route add default dev lo
+
+ln -s /mnt/bin/kubectl /usr/local/bin/
+cp /mnt/bin/raftsman* /usr/local/bin/
+cp /mnt/*.service /etc/systemd/system/
+mkdir -p /etc/raftsman /srv/image/bin
+cp /bin/busybox /srv/image/bin/
+chroot /srv/image /bin/busybox --install -s /bin
+raftsman pki create --out /root/pki --server a=guest --node n1 >/dev/null
+cp -r /root/pki/a /etc/raftsman/pki
+cp /root/pki/node-n1.kubeconfig /etc/raftsman/
+cat >/etc/raftsman/server.toml <<TOML
+name = "a"
+data-dir = "/var/lib/raftsman"
+pki-dir = "/etc/raftsman/pki"
+initial-cluster = ["a=https://guest:2380"]
+initial-cluster-state = "new"
+TOML
+cat >/etc/raftsman/agent.toml <<TOML
+node-name = "n1"
+kubeconfig = "/etc/raftsman/node-n1.kubeconfig"
+image-root = ["*=/srv/image"]
+TOML
+useradd --system raftsman
+chown -R raftsman: /etc/raftsman
+systemctl daemon-reload
+systemctl start raftsman-server raftsman-agent
+soon kubectl wait --for=condition=Ready node/n1
+
+agent=$(systemctl show --property MainPID --value raftsman-agent)
+expect "the agent's HOME" "$(tr '\0' '\n' <"/proc/$agent/environ" | sed -n 's/^HOME=//p')" /root
+expect "the agent's OOM score" "$(cat "/proc/$agent/oom_score_adj")" -999
+expect "the node's address" "$(kubectl get node n1 -o 'jsonpath={.status.addresses[0].address}')" "$address"
+
+RAFTSMAN_BIN=/usr/local/bin RAFTSMAN_PEERS=/usr/local/bin RAFTSMAN_TEST_PKI=/root/pki RAFTSMAN_TEST_SLOWDOWN=5 \
+  /mnt/suites --test-threads 1 --color never containers::limits:: | tee /root/results
+grep -Eq '^test result: ok\. [1-9][0-9]* passed' /root/results || { echo "no test ran"; exit 1; }
+trap - EXIT
+echo "guest: passed"
