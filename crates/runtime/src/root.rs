@@ -28,6 +28,9 @@ pub fn mount(dir: &Path, layers: &[PathBuf], is_volatile: bool) -> Result<PathBu
         let source = if is_on_node { Path::new("/") } else { root.as_path() };
         mount_now(Some(source), &root, none, MsFlags::MS_BIND | MsFlags::MS_REC, none)
             .map_err(during("the container's root"))?;
+        // Even covered, the node's cgroup mounts would stay in mountinfo, and the JVM would look there for its limits. This fails
+        // for a normal user, who has no limits, and in an empty root.
+        let _ = umount2(&root.join("sys"), MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
         return Ok(root);
     }
     // The kernel takes 4 kB of options. Descriptors are short, however many layers there are and wherever they lie.

@@ -17,7 +17,7 @@ pub struct Machine {
     /// The container's control group.
     pub cgroup: String,
     pub has_unified_cgroups: bool,
-    /// cgroup v1 can limit swap.
+    /// There is swap, and cgroup v1 can limit it.
     pub limits_swap: bool,
     /// The most files that a process may open here, however much it asks for.
     pub open_files_max: u64,

@@ -52,9 +52,10 @@ pub fn give_weight() {
     }
 }
 
-/// Whether cgroup v1 can limit swap. There need not be any yet: it may be added while a container runs.
+/// Whether there is swap, and cgroup v1 can limit it.
 pub fn limits_swap() -> bool {
-    Path::new(TREES).join("memory/memory.memsw.limit_in_bytes").exists()
+    let has_swap = fs::read_to_string("/proc/swaps").is_ok_and(|table| table.lines().count() > 1);
+    has_swap && Path::new(TREES).join("memory/memory.memsw.limit_in_bytes").exists()
 }
 
 /// Removes the group of a container that has ended. Blocking.

@@ -32,14 +32,7 @@ pub fn fill(
     programs: &Programs,
     settings: Settings,
 ) -> io::Result<()> {
-    if let Some(record) = &launch.image_record {
-        match fs::hard_link(record, dir.join("image")) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(io::Error::other(format!("a link to {}: {error}", record.display())));
-            }
-            _ => {}
-        }
-    }
+    link_image(dir, &launch)?;
     // The root is thrown away at the end. Only what lies in a volume is worth a sync of the disk.
     let is_volatile = launch.mounts.iter().all(|volume| volume.access != Access::ReadWrite);
     let is_mounted = |target: &str| launch.mounts.iter().any(|mount| mount.target == target);
@@ -93,6 +86,17 @@ pub fn fill(
     }
     config["root"]["path"] = json!(dir.join("root"));
     fs::write(dir.join(RUN).join("config.json"), config.to_string())
+}
+
+/// Keeps the image on the node for as long as the container runs.
+fn link_image(dir: &Path, launch: &Launch) -> io::Result<()> {
+    let Some(record) = &launch.image_record else { return Ok(()) };
+    match fs::hard_link(record, dir.join("image")) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+            Err(io::Error::other(format!("a link to {}: {error}", record.display())))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// What an agent can't give that is not root itself is refused, or left out where it changes little.

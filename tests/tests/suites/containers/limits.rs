@@ -90,13 +90,13 @@ fn a_container_sees_its_limits_and_cannot_change_them() {
     let (files, expected) = if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
         ("memory.max memory.swap.max cpu.max pids.max", "67108864\n0\n50000 100000\n16384\n")
     } else {
-        let files =
-            "memory/memory.limit_in_bytes memory/memory.memsw.limit_in_bytes cpu/cpu.cfs_quota_us pids/pids.max";
-        (files, "67108864\n67108864\n50000\n16384\n")
+        let files = "memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us pids/pids.max";
+        (files, "67108864\n50000\n16384\n")
     };
-    // The JVM looks for the cpuset controller too.
+    // The JVM needs the cpuset controller too, and takes the first mount of the memory controller in mountinfo.
     let script = format!(
         "cd /sys/fs/cgroup && cat {files} && ls cpuset* > /dev/null || exit 1
+         [ $(grep -cE ' - (cgroup2 |cgroup .*memory)' /proc/self/mountinfo) = 1 ] || exit 1
          for file in {files} new; do (echo 99999999 > $file) 2> /dev/null && echo wrote $file; done; ulimit -Sn"
     );
     let resources = json!({"resources": {"limits": {"memory": "64Mi", "cpu": "500m"}, "requests": {"cpu": "1m"}}});
