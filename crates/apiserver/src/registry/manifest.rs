@@ -152,6 +152,10 @@ fn merged(
     let live = old.map_or_else(|| json!({}), |old| managed::writable(info, Part::Main, &served.json(old)));
     let known = old.map_or(&[][..], |old| &old.metadata().managed_fields);
     let (merged, managed_fields) = managed::applied(info, (&live, known), configuration, writer)?;
+    // An object that has only a name, such as a Namespace, has no field managers. Adding one would count as a change.
+    if let Some(old) = old.filter(|_| known.is_empty() && merged == live) {
+        return Ok(old.clone_box());
+    }
     let decoded = served.decode_json(merged.to_string().as_bytes());
     let mut object = decoded.map_err(|error| undecodable(info, &error))?.object;
     let metadata = object.metadata_mut();

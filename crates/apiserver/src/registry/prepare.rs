@@ -228,14 +228,13 @@ impl Registry {
             return Err(status::invalid(resource.info, target.name, &errors));
         }
         delete::end_grace_if_lost(&mut *new);
-        let warnings = if part == Part::Main { strategy.warnings(&*new, Some(&**old)) } else { Vec::new() };
         let key = keys::object(resource, target.namespace, target.name);
         let mut prepared = Prepared {
             conditions: vec![Condition { key: key.clone(), revision: current.revision() }],
             changes: Vec::new(),
             effect: Effect::Stored,
             unchanged: None,
-            warnings,
+            warnings: if part == Part::Main { strategy.warnings(&*new, Some(&**old)) } else { Vec::new() },
             retry: true,
             needs_fresh: false,
             object: new,
@@ -250,9 +249,7 @@ impl Registry {
             return Ok(prepared);
         }
         let message = before.message(&prepared.object);
-        let by_user = part == Part::Main && !super::is_component(&ctx.identity);
-        let (new, same_bytes) = (&prepared.object, message == *current.raw());
-        if same_bytes || metadata::only_times(&**new, &**old) || (by_user && same_json(new, old)) {
+        if message == *current.raw() || changes_nothing(&ctx.identity, part, &prepared.object, old) {
             prepared.object = old.clone_box();
             prepared.keep(current);
         } else {
@@ -299,6 +296,11 @@ impl Registry {
         }
         Ok(prepared)
     }
+}
+
+/// Whether an update whose bytes differ still changes nothing. Controllers write fractions of seconds that JSON does not show.
+fn changes_nothing(writer: &Identity, part: Part, new: &AnyObject, old: &AnyObject) -> bool {
+    metadata::only_times(&**new, &**old) || (part == Part::Main && !super::is_component(writer) && same_json(new, old))
 }
 
 /// Whether two versions have the same JSON, apart from when fields were set. A trip through JSON turns an absent message
