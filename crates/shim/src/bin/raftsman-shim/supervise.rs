@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use shim::clock;
 use shim::control::{self, Order};
-use shim::output::{Files, Stream};
+use shim::output::{Files, Stream, Timestamps};
 
 use crate::reaper::{self, Ended};
 use crate::silence::Deadline;
@@ -27,6 +27,10 @@ const READ_BYTES: usize = 16 * 1024;
 /// Reads of one stream in one round, about what a pipe holds: a container that writes without end must not keep the loop
 /// from its deadline and from who stops it.
 const READS_A_ROUND: usize = 4;
+/// Reads of one stream when [`DRAIN`] is over: more than the largest pipe holds. A slow disk may have used up that time.
+const LAST_READS: usize = 256;
+/// How long an unfinished line, such as a progress bar, stays in memory before readers can see it.
+const FLUSH_AFTER: Duration = Duration::from_millis(500);
 
 /// Everything that the loop listens to.
 pub struct Sources {
@@ -56,12 +60,28 @@ pub struct Outcome {
     pub by_silence: bool,
 }
 
+/// The container's stdout or stderr.
+struct Pipe {
+    /// `None` after its end.
+    file: Option<File>,
+    stream: Stream,
+    /// When its unfinished line is stored, on the boot clock.
+    flush_at: Option<u64>,
+}
+
+impl Pipe {
+    fn new(file: File, name: &'static str) -> Pipe {
+        Pipe { file: Some(file), stream: Stream::new(name), flush_at: None }
+    }
+}
+
 struct Loop<'a> {
     rules: Rules<'a>,
     /// When fencing begins unless the Lease is renewed, on the boot clock.
     silence_at: Option<u64>,
     files: &'a mut Files,
-    streams: [(Option<File>, Stream); 2],
+    streams: [Pipe; 2],
+    times: Timestamps,
     /// Somebody may wait for what is written, in order to answer it. It is stored at once, not line by line.
     is_watched: bool,
     ended: Option<(Ended, i64)>,
@@ -84,7 +104,8 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Resul
         rules,
         files,
         is_watched: input.is_some(),
-        streams: [(Some(stdout), Stream::new("stdout")), (Some(stderr), Stream::new("stderr"))],
+        streams: [Pipe::new(stdout, "stdout"), Pipe::new(stderr, "stderr")],
+        times: Timestamps::default(),
         ended: None,
         kill_at: None,
         killing: false,
@@ -93,7 +114,8 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Resul
     };
     let mut commands = Vec::new();
     loop {
-        state.read_streams();
+        state.read_streams(READS_A_ROUND);
+        state.flush_streams(clock::boot_ns());
         if state.drain_signals(&signals) {
             state.stop(state.rules.grace_ms);
         }
@@ -113,30 +135,45 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Resul
 
 impl Loop<'_> {
     /// Stores what the streams hold now, up to a bound: what is left makes the next wait return at once.
-    fn read_streams(&mut self) {
+    fn read_streams(&mut self, reads: usize) {
         let mut bytes = [0; READ_BYTES];
         let mut lines = Vec::new();
-        for (file, stream) in &mut self.streams {
-            for _ in 0..READS_A_ROUND {
+        for Pipe { file, stream, flush_at } in &mut self.streams {
+            for _ in 0..reads {
                 let Some(open) = file else { break };
-                match open.read(&mut bytes) {
-                    Ok(0) => {
-                        stream.finish(clock::wall_ns(), &mut lines);
-                        *file = None;
-                    }
-                    Ok(length) => {
-                        stream.feed(&bytes[..length], clock::wall_ns(), &mut lines);
-                        if self.is_watched {
-                            stream.finish(clock::wall_ns(), &mut lines);
-                        }
-                    }
+                let length = match open.read(&mut bytes) {
+                    Ok(length) => length,
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                     Err(_) => break,
+                };
+                self.times.advance_to(clock::wall_ns());
+                stream.feed(&bytes[..length], &mut self.times, &mut lines);
+                if length == 0 {
+                    *file = None;
+                }
+                if length == 0 || self.is_watched {
+                    stream.finish(&mut self.times, &mut lines);
                 }
                 if !lines.is_empty() {
                     self.files.append(&lines);
                     lines.clear();
+                    *flush_at = None;
                 }
+                if stream.has_partial() && flush_at.is_none() {
+                    *flush_at = Some(clock::boot_ns() + FLUSH_AFTER.as_nanos() as u64);
+                }
+            }
+        }
+    }
+
+    /// Stores the unfinished lines that are due.
+    fn flush_streams(&mut self, now_ns: u64) {
+        for pipe in &mut self.streams {
+            if pipe.flush_at.take_if(|at| *at <= now_ns).is_some() {
+                let mut lines = Vec::new();
+                self.times.advance_to(clock::wall_ns());
+                pipe.stream.flush(&mut self.times, &mut lines);
+                self.files.append(&lines);
             }
         }
     }
@@ -214,17 +251,16 @@ impl Loop<'_> {
     fn outcome(&mut self) -> Option<Outcome> {
         let (ended, finished_ns) = self.ended?;
         let deadline = self.drained_by?;
-        let open = self.streams.iter().any(|(file, _)| file.is_some());
+        let open = self.streams.iter().any(|pipe| pipe.file.is_some());
         if open && clock::boot_ns() < deadline {
             return None;
         }
+        self.read_streams(LAST_READS);
         let mut lines = Vec::new();
-        for (_, stream) in &mut self.streams {
-            stream.finish(clock::wall_ns(), &mut lines);
+        for pipe in &mut self.streams {
+            pipe.stream.finish(&mut self.times, &mut lines);
         }
-        if !lines.is_empty() {
-            self.files.append(&lines);
-        }
+        self.files.append(&lines);
         Some(Outcome { ended, finished_ns, by_silence: self.by_silence })
     }
 
@@ -233,7 +269,7 @@ impl Loop<'_> {
         let mut polled: Vec<libc::pollfd> = self
             .streams
             .iter()
-            .filter_map(|(file, _)| file.as_ref().map(AsRawFd::as_raw_fd))
+            .filter_map(|pipe| pipe.file.as_ref().map(AsRawFd::as_raw_fd))
             .chain([control, signals])
             .map(|fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 })
             .collect();
@@ -251,7 +287,8 @@ impl Loop<'_> {
     fn timeout_ms(&self, now_ns: u64) -> i32 {
         const LONGEST_MS: u64 = 5_000;
         let kill_at = self.kill_at.filter(|_| !self.killing);
-        let due = [kill_at, self.silence_at, self.drained_by].into_iter().flatten().min();
+        let flush_at = self.streams.iter().map(|pipe| pipe.flush_at);
+        let due = [kill_at, self.silence_at, self.drained_by].into_iter().chain(flush_at).flatten().min();
         match due {
             None => -1,
             Some(at) => {
