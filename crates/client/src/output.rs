@@ -1,6 +1,5 @@
 //! Reading what a container printed.
 
-use bytes::Bytes;
 use http::uri::PathAndQuery;
 use proto::raftsman_v1::{OutputChunk, OutputRequest};
 
@@ -21,8 +20,8 @@ impl Client {
 }
 
 impl Output {
-    /// The next bytes; None at the end.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        Ok(self.stream.next().await?.map(|chunk| Bytes::from(chunk.data)))
+    /// The next chunk; None at the end of the log.
+    pub async fn next(&mut self) -> Result<Option<OutputChunk>, Error> {
+        self.stream.next().await
     }
 }

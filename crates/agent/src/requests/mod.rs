@@ -65,7 +65,7 @@ async fn connect(
     runtime: &Arc<dyn Runtime>,
 ) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
-    let hello = Answer::Hello(Hello { nodes: nodes.to_vec() });
+    let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true });
     let _ = sender.send(AgentMessage { id: 0, message: Some(hello) }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(receiver));
     server.authorize(&mut request);

@@ -65,8 +65,8 @@ async fn printed(folder: &Path) -> String {
     let request = Request { tail: Some(OUTPUT_LINES), ..Request::default() };
     let Ok(mut reader) = Reader::open(folder.to_owned(), request) else { return String::new() };
     let mut bytes = Vec::new();
-    while let Ok(Some(more)) = reader.next().await {
-        bytes.extend(more);
+    while let Ok(Some(chunk)) = reader.next_chunk().await {
+        bytes.extend(chunk.data);
         bytes.drain(..bytes.len().saturating_sub(OUTPUT_BYTES));
     }
     String::from_utf8_lossy(&bytes).into_owned()

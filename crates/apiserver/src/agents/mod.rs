@@ -12,10 +12,12 @@
 //! nodes. An asker that goes away sends a Cancel. Either side sends as many pieces as the other has room for, so one that
 //! stands still (`kubectl logs -f | less`) holds up nobody else on the stream.
 
+pub mod log_request;
+mod logs;
 mod session;
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -23,14 +25,12 @@ use api::status::{self, StatusError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::raftsman_v1::{
-    AgentMessage, AgentOutputRequest, Cancel, NodeUsage, OutputRequest, ServerMessage, UsageRequest, agent_message,
-    server_message,
-};
+use proto::raftsman_v1::{AgentMessage, Cancel, NodeUsage, ServerMessage, UsageRequest, agent_message, server_message};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
+pub use logs::{LaterWarnings, Logs};
 pub use session::{Answer, Input, Piece, Session};
 
 /// Pieces of an answer on their way to one reader.
@@ -54,6 +54,8 @@ pub struct Agent {
     to_agent: mpsc::Sender<ServerMessage>,
     asked: Mutex<HashMap<u64, Asked>>,
     next: AtomicU64,
+    /// Whether it supports `AgentOutputRequest.chunks`.
+    output_chunks: AtomicBool,
 }
 
 /// A request that is not answered to its end.
@@ -72,7 +74,8 @@ impl Drop for Asked {
 impl Agents {
     /// A new stream that speaks for these nodes until the returned agent is dropped.
     pub fn connect(&self, nodes: &[String], to_agent: mpsc::Sender<ServerMessage>) -> Arc<Agent> {
-        let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next: AtomicU64::new(1) });
+        let (next, output_chunks) = (AtomicU64::new(1), AtomicBool::new(false));
+        let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks });
         let mut table = self.nodes.lock();
         table.retain(|_, agent| agent.strong_count() > 0);
         for node in nodes {
@@ -84,16 +87,6 @@ impl Agents {
     /// For how many nodes some agent speaks.
     pub fn connected(&self) -> usize {
         self.nodes.lock().values().filter(|agent| agent.strong_count() > 0).count()
-    }
-
-    /// Reads a container's output from the agent of its node.
-    ///
-    /// # Errors
-    /// 503 when no agent of that node is connected here.
-    pub async fn read_output(&self, node: &str, pod_uid: &str, request: OutputRequest) -> Result<Answer, StatusError> {
-        let (node_name, pod_uid) = (node.to_string(), pod_uid.to_string());
-        let request = AgentOutputRequest { node: node_name, pod_uid, request: Some(request), window: WINDOW };
-        Ok(self.ask(node, server_message::Message::ReadOutput(request)).await?.answer)
     }
 
     /// Begins a session: `asked` is one of exec, attach and forward.
@@ -123,11 +116,19 @@ impl Agents {
         NodeUsage::decode(piece.data).ok()
     }
 
+    fn agent(&self, node: &str) -> Result<Arc<Agent>, StatusError> {
+        self.nodes.lock().get(node).and_then(Weak::upgrade).ok_or_else(|| not_connected(node))
+    }
+
     async fn ask(&self, node: &str, message: server_message::Message) -> Result<Session, StatusError> {
-        let agent = self.nodes.lock().get(node).and_then(Weak::upgrade);
-        let away =
-            || status::service_unavailable(format!("the agent of node {node} is not connected to this API server"));
-        let agent = agent.ok_or_else(away)?;
+        Self::ask_agent(self.agent(node)?, node, message).await
+    }
+
+    async fn ask_agent(
+        agent: Arc<Agent>,
+        node: &str,
+        message: server_message::Message,
+    ) -> Result<Session, StatusError> {
         // One place more, so that an error can always be told.
         let (reader, pieces) = mpsc::channel(WINDOW as usize + 1);
         let room = Arc::new(Semaphore::new(0));
@@ -137,9 +138,13 @@ impl Agents {
         let answer = Answer { pieces, agent: weak.clone(), id, taken: 0 };
         match agent.send(id, message).await {
             true => Ok(Session { answer, input: Input { agent: weak, id, room } }),
-            false => Err(away()),
+            false => Err(not_connected(node)),
         }
     }
+}
+
+fn not_connected(node: &str) -> StatusError {
+    status::service_unavailable(format!("the agent of node {node} is not connected to this API server"))
 }
 
 impl Agent {
@@ -162,7 +167,10 @@ impl Agent {
                     asked.reader.try_send(Err(StatusError::from_status(status))).ok();
                 }
             }
-            Some(agent_message::Message::Hello(_)) | None => {}
+            Some(agent_message::Message::Hello(hello)) => {
+                self.output_chunks.store(hello.output_chunks, Ordering::Relaxed)
+            }
+            None => {}
         }
     }
 
@@ -212,7 +220,7 @@ impl Drop for Agent {
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
-    use proto::raftsman_v1::{Credit, ExecRequest};
+    use proto::raftsman_v1::{AgentOutputRequest, Credit, ExecRequest};
 
     use super::session::CREDIT_EACH;
     use super::*;
@@ -221,6 +229,11 @@ mod tests {
 
     fn piece(id: u64) -> AgentMessage {
         AgentMessage { id, message: Some(agent_message::Message::Output(PIECE.to_vec())) }
+    }
+
+    async fn read_output(agents: &Agents) -> Answer {
+        let request = AgentOutputRequest { window: WINDOW, ..AgentOutputRequest::default() };
+        agents.ask("n", server_message::Message::ReadOutput(request)).await.expect("connected").answer
     }
 
     async fn asked(outbox: &mut mpsc::Receiver<ServerMessage>) -> (u64, server_message::Message) {
@@ -234,8 +247,8 @@ mod tests {
         let agents = Agents::default();
         let (to_agent, mut outbox) = mpsc::channel(64);
         let agent = agents.connect(&["n".to_owned()], to_agent);
-        let _still = agents.read_output("n", "u", OutputRequest::default()).await.expect("connected");
-        let mut other = agents.read_output("n", "u", OutputRequest::default()).await.expect("connected");
+        let _still = read_output(&agents).await;
+        let mut other = read_output(&agents).await;
         let (first, server_message::Message::ReadOutput(request)) = asked(&mut outbox).await else { panic!() };
         let (second, _) = asked(&mut outbox).await;
         for _ in 0..request.window {
@@ -251,7 +264,7 @@ mod tests {
         let (to_agent, mut outbox) = mpsc::channel(1);
         let agent = agents.connect(&["n".to_owned()], to_agent);
         // The request itself fills the queue.
-        let mut output = agents.read_output("n", "u", OutputRequest::default()).await.expect("connected");
+        let mut output = read_output(&agents).await;
         for _ in 0..CREDIT_EACH {
             agent.receive(piece(1));
             output.next().await.expect("a piece").expect("no error");
@@ -268,7 +281,7 @@ mod tests {
         let agents = Agents::default();
         let (to_agent, mut outbox) = mpsc::channel(64);
         let agent = agents.connect(&["n".to_owned()], to_agent);
-        let still = agents.read_output("n", "u", OutputRequest::default()).await.expect("connected");
+        let still = read_output(&agents).await;
         for _ in 0..100 {
             agent.receive(piece(1));
         }

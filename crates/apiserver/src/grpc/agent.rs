@@ -35,15 +35,16 @@ impl AgentService for Service {
         let (to_agent, outbox) = mpsc::channel(AGENT_QUEUE);
         // The answer's headers must not wait for the agent's first message, so the greeting is read in the task.
         tokio::spawn(async move {
-            let nodes = match messages.message().await {
-                Ok(Some(AgentMessage { message: Some(agent_message::Message::Hello(hello)), .. })) => hello.nodes,
+            let hello = match messages.message().await {
+                Ok(Some(AgentMessage { message: Some(agent_message::Message::Hello(hello)), .. })) => hello,
                 _ => return,
             };
-            if let Some(node) = nodes.iter().find(|node| !speaks_for(&identity, node)) {
+            if let Some(node) = hello.nodes.iter().find(|node| !speaks_for(&identity, node)) {
                 tracing::warn!(user = identity.name, node, "refused an agent that speaks for a node of another");
                 return;
             }
-            let agent = agents.connect(&nodes, to_agent);
+            let agent = agents.connect(&hello.nodes, to_agent);
+            agent.receive(AgentMessage { id: 0, message: Some(agent_message::Message::Hello(hello)) });
             while let Some(Ok(Some(message))) = draining.run_until_cancelled(messages.message()).await {
                 agent.receive(message);
             }

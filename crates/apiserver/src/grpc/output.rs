@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use proto::raftsman_v1::output_service_server::OutputService;
 use proto::raftsman_v1::{OutputChunk, OutputRequest};
 use tonic::{Request, Response, Status};
 
 use super::{context, grpc};
+use crate::agents::LaterWarnings;
 use crate::registry::{Registry, Target, pods};
 
 pub(super) struct Service(pub Arc<Registry>);
@@ -23,11 +24,9 @@ impl OutputService for Service {
         let (namespace, name) = (asked.namespace.clone(), asked.pod.clone());
         let target = Target { resource: pods(), namespace: &namespace, name: &name };
         let permit = self.0.permit(&ctx, "get", target, "log").map_err(grpc)?;
-        let output = self.0.read_output(&ctx, permit, asked).await.map_err(grpc)?;
-        let chunks = output.map(|chunk| match chunk {
-            Ok(piece) => Ok(OutputChunk { data: piece.data.into() }),
-            Err(error) => Err(grpc(error)),
-        });
+        let logs = self.0.read_output(&ctx, permit, asked, LaterWarnings::Separate).await.map_err(grpc)?;
+        let opening = Some(logs.opening).filter(|chunk| *chunk != OutputChunk::default());
+        let chunks = futures::stream::iter(opening.map(Ok)).chain(logs.chunks.map_err(grpc));
         Ok(Response::new(chunks.boxed()))
     }
 }

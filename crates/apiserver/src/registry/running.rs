@@ -11,7 +11,7 @@ use proto::raftsman_v1::server_message::Message;
 use proto::raftsman_v1::{AttachRequest, ExecRequest, ForwardRequest, NodeUsage, OutputRequest};
 
 use super::{Freshness, Registry, StatusError, Target};
-use crate::agents::{Answer, Session, WINDOW};
+use crate::agents::{LaterWarnings, Logs, Session, WINDOW, log_request};
 use crate::auth::Permit;
 use crate::context::RequestContext;
 use crate::subdomains::Names;
@@ -30,17 +30,19 @@ impl Registry {
     /// `pods/log`: what a container of the Pod printed. An empty container name means the only one.
     ///
     /// # Errors
-    /// 400 for a container that is not named or does not exist, or a Pod without a node; 403; 404; 503 when the agent of
-    /// the Pod's node is not connected to this API server.
+    /// 400 for a container that is not named, does not exist or has not started, or a Pod without a node; 403; 404; 410 when the
+    /// node has deleted the log; 422 for invalid options; 503 when the agent of the Pod's node is not connected to this API server.
     pub async fn read_output(
         &self,
         ctx: &RequestContext,
         permit: Permit<'_>,
         mut request: OutputRequest,
-    ) -> Result<Answer, StatusError> {
+        warnings: LaterWarnings,
+    ) -> Result<Logs, StatusError> {
+        log_request::validate(&request)?;
         let pod = self.pod(ctx, permit).await?;
         request.container = container(&pod, &request.container)?;
-        self.agents.read_output(node(&pod)?, uid(&pod), request).await
+        self.agents.read_logs(node(&pod)?, &pod, request, warnings).await
     }
 
     /// `pods/exec`: runs a command in a container of the Pod.

@@ -1,31 +1,26 @@
 //! `pods/NAME/log`: what a container printed, as a stream of plain text.
 
-use api::field::{Error as FieldError, Path};
 use api::status::{self, StatusError};
 use axum::body::Body;
 use axum::response::Response;
-use futures::StreamExt;
+use futures::TryStreamExt;
 use proto::raftsman_v1::OutputRequest;
 
 use super::query::Query;
 use super::{Call, answer};
+use crate::agents::LaterWarnings;
 use crate::auth::Permit;
 
 pub async fn serve(call: Call, permit: Permit<'_>) -> Result<Response, StatusError> {
     let request = options(&call.query, permit.target().namespace, permit.target().name)?;
-    let output = call.registry().read_output(&call.ctx, permit, request).await?;
-    // The answer has begun, so an error later on can only end it.
-    let chunks = output.take_while(|chunk| {
-        if let Err(error) = chunk {
-            tracing::info!(%error, "reading output ended early");
-        }
-        std::future::ready(chunk.is_ok())
-    });
-    let chunks = chunks.map(|chunk| chunk.map(|piece| piece.data));
-    Ok(answer::bytes(200, "text/plain", Body::from_stream(chunks)))
+    let logs = call.registry().read_output(&call.ctx, permit, request, LaterWarnings::Inline).await?;
+    // An error aborts the response: HTTP/2 resets the stream, and HTTP/1.1 closes the connection without the last chunk.
+    let data = logs.chunks.map_ok(|chunk| chunk.data).inspect_err(|error| tracing::info!(%error, "a log was cut off"));
+    let response = answer::bytes(200, "text/plain", Body::from_stream(data));
+    Ok(answer::with_warnings(response, &[logs.opening.warning]))
 }
 
-/// The options of `kubectl logs`, refused as Kubernetes refuses them.
+/// The options of `kubectl logs`.
 fn options(query: &Query, namespace: &str, name: &str) -> Result<OutputRequest, StatusError> {
     let since_time = match query.get("sinceTime") {
         "" => None,
@@ -33,7 +28,7 @@ fn options(query: &Query, namespace: &str, name: &str) -> Result<OutputRequest, 
             status::bad_request(format!("parsing time {} as RFC 3339 failed", api::field::quote(text)))
         })?),
     };
-    let request = OutputRequest {
+    Ok(OutputRequest {
         namespace: namespace.to_string(),
         pod: name.to_string(),
         container: query.get("container").to_string(),
@@ -44,28 +39,8 @@ fn options(query: &Query, namespace: &str, name: &str) -> Result<OutputRequest, 
         since_seconds: query.number("sinceSeconds")?,
         since_time: since_time.map(api::time::to_time),
         limit_bytes: query.number("limitBytes")?,
-    };
-    let mut errors = Vec::new();
-    let at_least = |field: &'static str, value: Option<i64>, least: i64, errors: &mut Vec<FieldError>| {
-        if let Some(value) = value.filter(|value| *value < least) {
-            let detail = match least {
-                0 => "must be greater than or equal to 0",
-                _ => "must be greater than 0",
-            };
-            errors.push(FieldError::invalid(&Path::new(field), value, detail));
-        }
-    };
-    at_least("tailLines", request.tail_lines, 0, &mut errors);
-    at_least("limitBytes", request.limit_bytes, 1, &mut errors);
-    at_least("sinceSeconds", request.since_seconds, 1, &mut errors);
-    if request.since_seconds.is_some() && request.since_time.is_some() {
-        let detail = "at most one of `sinceTime` or `sinceSeconds` may be specified";
-        errors.push(FieldError::forbidden(&Path::new(""), detail));
-    }
-    match errors.is_empty() {
-        true => Ok(request),
-        false => Err(status::invalid_kind("", "PodLogOptions", name, &errors)),
-    }
+        ..OutputRequest::default()
+    })
 }
 
 #[cfg(test)]
@@ -82,7 +57,10 @@ mod tests {
 
     #[test]
     fn refusals() {
-        let refused = |text: &str| options(&Query::parse(text), "default", "p1").expect_err("refused");
+        let refused = |text: &str| {
+            let request = options(&Query::parse(text), "default", "p1");
+            request.and_then(|request| crate::agents::log_request::validate(&request)).expect_err("refused")
+        };
         assert_eq!(
             refused("tailLines=-1").message(),
             "PodLogOptions \"p1\" is invalid: tailLines: Invalid value: -1: must be greater than or equal to 0"

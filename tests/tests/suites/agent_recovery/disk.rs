@@ -20,9 +20,9 @@ fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&SmallDisk)) {
         site.client.wait_for_pod(name, "Succeeded");
     }
     fill(&disk);
-    eventually(seconds(60), || match site.client.kubectl(&["logs", "--tail=1", "oldest"]).ok() {
-        logs if logs.starts_with("unable to retrieve container logs") && logs.contains("reclaimed") => Ok(()),
-        logs => Err(logs),
+    eventually(seconds(60), || match site.client.kubectl(&["logs", "--tail=1", "oldest"]) {
+        ran if ran.code == Some(1) && ran.stderr.contains("(Gone): unable to retrieve container logs") => Ok(()),
+        ran => Err(ran.to_string()),
     });
     assert_eq!(site.client.kubectl(&["logs", "--tail=1", "newest"]).ok(), "end\n");
     assert_eq!(site.client.get("pod", "oldest")["status"]["phase"], "Succeeded");

@@ -1,8 +1,9 @@
 //! The position in a container's log, so that `job logs --follow` can continue at another server.
 //!
-//! The log is always requested with timestamps. Lines that were written together share one, so a timestamp alone is not a
-//! position. The cursor remembers the latest run of lines with the same timestamp. After a reconnect it reads the log from
-//! the start, and skips everything up to the end of that run.
+//! It is the fallback for servers and agents that do not support `OutputRequest.resume`. A followed log is always requested with
+//! timestamps. With those versions, lines that were written together share one, so a timestamp alone is not a position. The cursor
+//! remembers the latest run of lines with the same timestamp. After a reconnect it reads the log from the start,
+//! and skips everything up to the end of that run.
 
 /// Bytes of a run that are kept to recognize it.
 const HEAD_MAX: usize = 64 << 10;
