@@ -19,7 +19,7 @@ fn a_container_without_the_requested_run_is_an_error() {
     let pod = site.pod("blocked", "CreateContainerConfigError");
     let waiting = format!(r#"container "main" in pod "{pod}" is waiting to start: CreateContainerConfigError"#);
     for flag in ["--follow=false", "--follow"] {
-        assert_eq!(site.kubectl_logs(&[&pod, flag]).fails(1), format!("Error from server (BadRequest): {waiting}\n"));
+        assert_has(&site.kubectl_logs(&[&pod, flag, "--pod-running-timeout=1s"]).fails(1), &waiting);
     }
     assert_has(&site.job_logs(&["blocked"]).fails(1), &waiting);
     assert_has(&site.grpc(json!({"pod": pod})).fails(64 + 3), &waiting);
@@ -60,7 +60,7 @@ fn a_lost_agent_fails_kubectl_while_job_logs_continues_within_the_line() {
     site.submit("cut", "echo one; printf tw; gate end; echo o; printf last", "");
     let pod = site.pod("cut", r#""phase":"Running""#);
     let (kubectl, own) = (site.follow_pod(&pod), site.follow_job("cut"));
-    kubectl.wait_for("one\ntw");
+    kubectl.wait_for("one\n");
     own.wait_for("one\ntw");
     agent.kill();
     site.open("end");

@@ -74,6 +74,12 @@ impl Site {
         self.follow(format!("job-{job}"), command)
     }
 
+    /// Over plain HTTP, because `kubectl logs -f` prints only finished lines.
+    fn follow_raw(&self, pod: &str) -> Follower<'_> {
+        let path = format!("/api/v1/namespaces/{}/pods/{pod}/log?follow=true", self.client.namespace);
+        self.follow(format!("raw-{pod}"), self.client.kubectl_command(&["get", "--raw", &path]))
+    }
+
     fn follow_pod(&self, pod: &str) -> Follower<'_> {
         self.follow(format!("pod-{pod}"), self.client.kubectl_command(&["logs", "-f", pod]))
     }
