@@ -97,7 +97,7 @@ impl Authority {
     }
 }
 
-/// A private key of the kind that every file of ours holds: ECDSA P-256, PKCS#8.
+/// A private key of the kind that every file of ours holds: ECDSA P-256. Key files have it in PKCS#8, kubeconfigs in SEC1.
 pub fn new_key() -> Result<KeyPair, Error> {
     Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }

@@ -113,10 +113,10 @@ pub fn ensure_node(files: &MemberFiles, node: &Node<'_>, server: &str, now: Date
     Ok(path)
 }
 
-/// Writes the API's present URL into a kubeconfig of ours.
+/// Writes the API's present URL into a kubeconfig of ours, and converts a key that version 0.1.0 has written.
 pub fn point_at(path: &Path, server: &str) -> Result<(), Error> {
     let text = files::read(path)?;
-    let changed = kubeconfig::with_server(&text, server);
+    let changed = kubeconfig::with_sec1_keys(&kubeconfig::with_server(&text, server));
     if changed == text {
         return Ok(());
     }

@@ -3,6 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::authority::Identity;
+use super::sec1;
 
 /// The cluster and the user that a kubeconfig names.
 ///
@@ -58,7 +59,7 @@ impl Kubeconfig<'_> {
 "
             ));
         }
-        format!(
+        with_sec1_keys(&format!(
             "apiVersion: v1
 kind: Config
 clusters:
@@ -70,8 +71,18 @@ users:
     client-certificate-data: {certificate}
     client-key-data: {key}
 "
-        )
+        ))
     }
+}
+
+/// The same kubeconfig with its inline P-256 keys in SEC1, which Java clients need. Version 0.1.0 wrote PKCS#8.
+pub fn with_sec1_keys(text: &str) -> String {
+    let convert = |line: &str| {
+        let data = line.trim().strip_prefix("client-key-data:")?.trim();
+        let key = sec1::from_pkcs8(&STANDARD.decode(data).ok()?)?;
+        Some(line.replace(data, &STANDARD.encode(key)))
+    };
+    text.split_inclusive('\n').map(|line| convert(line).unwrap_or_else(|| line.to_owned())).collect()
 }
 
 /// The same kubeconfig with another server in place of all: `dev` on port 0 has a new one at each start.

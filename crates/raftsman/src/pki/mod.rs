@@ -16,6 +16,7 @@ pub mod cluster;
 pub mod files;
 pub mod kubeconfig;
 pub mod member;
+mod sec1;
 pub mod token;
 
 /// The group whose members may do everything.
