@@ -41,6 +41,19 @@ pub struct KindInfo {
     pub columns: &'static [Column],
     /// What the agents of nodes may do with it; nothing, where it is empty.
     pub agents: &'static [Right],
+    /// What a REST DELETE returns when it removes the object at once.
+    pub delete_response: DeleteResponse,
+}
+
+/// The body of the response to a DELETE that has removed the object. Kubernetes chooses it for each kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeleteResponse {
+    /// A Status that names the object.
+    Status,
+    /// The object as it was stored.
+    Stored,
+    /// The object with its deletionTimestamp, for kinds that always pass through a terminating state.
+    Terminating,
 }
 
 /// What the agent of a node may do with objects of a kind.
@@ -93,6 +106,7 @@ impl KindInfo {
         fields: &[],
         columns: &[columns::NAME, columns::AGE],
         agents: &[],
+        delete_response: DeleteResponse::Status,
     };
 
     /// `batch/v1`; `v1` for core.

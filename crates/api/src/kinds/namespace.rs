@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::columns::{AGE, NAME, age, column, name};
 use crate::field::{Errors, Path};
-use crate::kind::{Kind, KindInfo, Objects, Right, Subresource};
+use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right, Subresource};
 use crate::meta::Object;
 use crate::names;
 use crate::time::Instant;
@@ -27,6 +27,7 @@ impl Kind for Namespace {
         fields: &["status.phase"],
         columns: &[NAME, column("Status", "string", "Active, or Terminating while it is being emptied."), AGE],
         agents: &[Right { subresource: "", verbs: &["get"], objects: Objects::All }],
+        delete_response: DeleteResponse::Terminating,
         ..KindInfo::CORE
     };
     type List = NamespaceList;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::columns::{self, AGE, NAME, column};
 use crate::field::{Errors, Path};
-use crate::kind::{Kind, KindInfo};
+use crate::kind::{DeleteResponse, Kind, KindInfo};
 use crate::meta::Object;
 use crate::time::Instant;
 use crate::validate::pod_spec::{self, Owner};
@@ -22,6 +22,7 @@ impl Kind for PodTemplate {
             column("Pod Labels", "string", "Labels of Pods made from it."),
             AGE,
         ],
+        delete_response: DeleteResponse::Stored,
         ..KindInfo::CORE
     };
     type List = PodTemplateList;

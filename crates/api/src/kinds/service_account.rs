@@ -4,7 +4,7 @@ use proto::core_v1::{ObjectReference, ServiceAccount, ServiceAccountList};
 use serde_json::{Value, json};
 
 use crate::columns::{AGE, NAME, age, column, name};
-use crate::kind::{Kind, KindInfo, Objects, Right, Subresource};
+use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right, Subresource};
 use crate::meta::Object;
 use crate::time::Instant;
 
@@ -21,6 +21,7 @@ impl Kind for ServiceAccount {
         }],
         columns: &[NAME, column("Secrets", "string", "How many secrets it may use."), AGE],
         agents: &[Right { subresource: "token", verbs: &["create"], objects: Objects::OfNode }],
+        delete_response: DeleteResponse::Stored,
         ..KindInfo::CORE
     };
     type List = ServiceAccountList;

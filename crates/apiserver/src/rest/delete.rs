@@ -1,16 +1,19 @@
 //! DELETE of an object and of a collection. Options come in the body (JSON, YAML,
 //! protobuf) or, without a body, in the query.
 
+use api::kind::DeleteResponse;
 use api::status::{self, StatusError};
 use axum::response::Response;
 use http::header::CONTENT_TYPE;
 use prost::Message;
 use proto::meta_v1;
 
+use super::answer::Wanted;
 use super::query::{Query, list_options};
 use super::served::Served;
 use super::{Call, answer, body, review};
 use crate::auth::Permit;
+use crate::object::AnyObject;
 use crate::registry::{DeleteOptions, Deleted};
 
 pub async fn one(call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
@@ -19,18 +22,36 @@ pub async fn one(call: Call, served: Served, permit: Permit<'_>) -> Result<Respo
     let content_type = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or_default();
     let message = options(content_type, &query, sent).await?;
     let options = DeleteOptions::parse(&message)?;
-    let response = match &face.registry.delete(&ctx, permit, &options).await {
+    let response = match face.registry.delete(&ctx, permit, &options).await {
         // What is told of the options is told of a delete that fails, too.
-        Err(error) => answer::error(error),
-        Ok(Deleted::Gone(object)) => {
-            let metadata = object.metadata();
-            let mut success = status::success(served.info, &metadata.name, &metadata.uid);
-            success.code = 0;
-            answer::status(200, &success)
+        Err(error) => answer::error(&error),
+        Ok(Deleted::Gone(object)) => removed(&wanted, served, object),
+        Ok(Deleted::Pending(object)) => {
+            // Kubernetes keeps 202 for the clients of this deprecated option.
+            let code = if message.orphan_dependents == Some(false) { 202 } else { 200 };
+            answer::object(&wanted, served, code, &object)
         }
-        Ok(Deleted::Pending(object)) => answer::object(&wanted, served, 200, object),
     };
     Ok(answer::with_warnings(response, &warnings(served, &message)))
+}
+
+/// The response for an object that was removed at once. Typed clients fail on any other than the one of its kind.
+fn removed(wanted: &Wanted, served: Served, mut object: AnyObject) -> Response {
+    let metadata = object.metadata_mut();
+    match served.info.delete_response {
+        DeleteResponse::Status => {
+            let mut success = status::success(served.info, &metadata.name, &metadata.uid);
+            success.code = 0;
+            return answer::status(200, &success);
+        }
+        DeleteResponse::Stored => {
+            // The registry marks every object as terminating before it removes it.
+            (metadata.deletion_timestamp, metadata.deletion_grace_period_seconds) = (None, None);
+            metadata.generation -= i64::from(metadata.generation > 1);
+        }
+        DeleteResponse::Terminating => {}
+    }
+    answer::object(wanted, served, 200, &object)
 }
 
 /// Jobs alone leave their dependents by default, which surprises.

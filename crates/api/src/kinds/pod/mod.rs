@@ -10,7 +10,7 @@ use proto::core_v1::{Pod, PodCondition, PodList, PodSpec, PodStatus, Toleration}
 use serde_json::Value;
 
 use crate::field::{Errors, Path};
-use crate::kind::{Kind, KindInfo, Objects, Right, Subresource};
+use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right, Subresource};
 use crate::meta::{Object, same_content};
 use crate::silence::UNREACHABLE;
 use crate::time::Instant;
@@ -64,6 +64,7 @@ impl Kind for Pod {
             Right { subresource: "peers", verbs: &["get"], objects: Objects::OfNode },
             Right { subresource: "status", verbs: &["update", "patch"], objects: Objects::OfNode },
         ],
+        delete_response: DeleteResponse::Terminating,
         ..KindInfo::CORE
     };
     type List = PodList;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::defaults::text;
 use crate::field::{Errors, Path};
-use crate::kind::{Kind, KindInfo, Objects, Right};
+use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right};
 use crate::time::Instant;
 use crate::validate::Name;
 
@@ -23,6 +23,7 @@ impl Kind for Service {
         fields: &["spec.clusterIP", "spec.type"],
         columns: columns::COLUMNS,
         agents: &[Right { subresource: "", verbs: &["get", "list", "watch"], objects: Objects::All }],
+        delete_response: DeleteResponse::Stored,
         ..KindInfo::CORE
     };
     type List = ServiceList;
