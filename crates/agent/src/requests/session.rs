@@ -80,15 +80,24 @@ impl Inlet {
         self.outlet.tell(Answer::Credit(Credit { pieces: WINDOW })).await;
     }
 
-    /// The next piece; `None`: no more will come.
+    /// The next piece; `None`: no more will come. Call it when the previous piece has been passed on: at the end all credit is
+    /// returned, which tells the server that cancelling the session loses no input.
     pub async fn next(&mut self) -> Option<Vec<u8>> {
         if self.taken >= CREDIT_EACH {
-            let credit = Credit { pieces: std::mem::take(&mut self.taken) };
-            self.outlet.tell(Answer::Credit(credit)).await;
+            self.credit().await;
         }
-        let piece = self.pieces.recv().await.filter(|piece| !piece.is_empty())?;
+        let piece = self.pieces.recv().await?;
         self.taken += 1;
+        if piece.is_empty() {
+            self.credit().await;
+            return None;
+        }
         Some(piece)
+    }
+
+    async fn credit(&mut self) {
+        let credit = Credit { pieces: std::mem::take(&mut self.taken) };
+        self.outlet.tell(Answer::Credit(credit)).await;
     }
 }
 
@@ -141,6 +150,9 @@ mod tests {
             assert!(inlet.next().await.is_some());
         }
         assert_eq!(inlet.next().await, None);
-        assert_eq!(credit().await, CREDIT_EACH);
+        for _ in 0..WINDOW / CREDIT_EACH {
+            assert_eq!(credit().await, CREDIT_EACH);
+        }
+        assert_eq!(credit().await, 1, "the end is confirmed");
     }
 }

@@ -69,6 +69,8 @@ struct Face {
     openapi: document::Documents,
     /// Places for sessions, see `session/`.
     sessions: Arc<Semaphore>,
+    /// The same for watches and logs over a WebSocket.
+    relays: Arc<Semaphore>,
 }
 
 /// The REST face of `registry`. Requests carry `Arc<Identity>` in their extensions;
@@ -76,7 +78,8 @@ struct Face {
 pub(crate) fn router(registry: Arc<Registry>, requests: Requests, metrics: SharedRegistry) -> Router {
     let openapi = document::Documents::default();
     let sessions = Arc::new(Semaphore::new(session::SESSIONS_MAX));
-    let face = Arc::new(Face { registry, requests, metrics, openapi, sessions });
+    let relays = Arc::new(Semaphore::new(session::RELAYS_MAX));
+    let face = Arc::new(Face { registry, requests, metrics, openapi, sessions, relays });
     Router::new().fallback(handle).with_state(face)
 }
 
@@ -106,6 +109,12 @@ impl Call {
 
     fn header(&self, name: header::HeaderName) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
+    /// Whether the client requests an upgrade to a WebSocket.
+    fn is_websocket(&self) -> bool {
+        self.header(header::UPGRADE).eq_ignore_ascii_case("websocket")
+            && self.header(header::CONNECTION).to_ascii_lowercase().contains("upgrade")
     }
 
     fn accept(&self) -> &str {

@@ -22,6 +22,7 @@ pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: 
     }
     let permit = call.permit(target, subresource)?;
     match (subresource, &call.method) {
+        ("log", &Method::GET) if call.is_websocket() => session::log(call, permit).await,
         ("log", &Method::GET) => log::serve(call, permit).await,
         ("exec", &(Method::GET | Method::POST)) => session::exec(call, permit).await,
         ("attach", &(Method::GET | Method::POST)) => session::attach(call, permit).await,

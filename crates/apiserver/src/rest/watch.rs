@@ -1,4 +1,4 @@
-//! Watches: one JSON object a line for as long as the client listens.
+//! Watches: one JSON object a line for as long as the client listens. Over a WebSocket each event is one message.
 //!
 //! ```text
 //! {"type":"ADDED","object":{"kind":"Job",...}}
@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use super::answer::Wanted;
 use super::negotiate::{Encoding, View};
 use super::served::Served;
+use super::session::Relay;
 use super::table::{self, TableMeta};
 use super::{Call, answer, envelope, query};
 use crate::auth::Permit;
@@ -28,7 +29,7 @@ use crate::registry::{WatchEvent, WatchItem};
 /// A watch without a time limit ends after this long, and up to as long again.
 const DEFAULT_SECONDS: u64 = 1_800;
 
-pub async fn serve(call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
+pub async fn serve(mut call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = call.wanted()?;
     let options = query::watch_options(&call.query, served.info)?;
     let mark_end = options.mark_initial_end;
@@ -37,16 +38,22 @@ pub async fn serve(call: Call, served: Served, permit: Permit<'_>) -> Result<Res
     // Spread, so that a thousand watches of one restart do not end together.
     let spread = u64::from(call.ctx.now.timestamp_subsec_micros()) % DEFAULT_SECONDS;
     let limit = asked.filter(|seconds| *seconds > 0).unwrap_or(DEFAULT_SECONDS + spread);
+    let relay = Relay::requested(&mut call)?;
     let stream = call.registry().watch(&call.ctx, permit, options).await?.into_stream();
+    let stream = stream.take_until(tokio::time::sleep(Duration::from_secs(limit)));
     let mut writer = Writer { served, wanted, mark_end, bookmarks, first: true };
+    if let Some(relay) = relay {
+        let is_text = !writer.protobuf();
+        let messages = stream.flat_map(move |item| futures::stream::iter(writer.messages(&item)));
+        return Ok(relay.send(is_text, messages.map(Ok)));
+    }
     let content_type = match writer.protobuf() {
         true => "application/vnd.kubernetes.protobuf;stream=watch",
         false => "application/json",
     };
     let lines = stream
         .map(move |item| Ok::<Bytes, std::convert::Infallible>(writer.write(&item)))
-        .filter(|chunk| std::future::ready(chunk.as_ref().is_ok_and(|bytes| !bytes.is_empty())))
-        .take_until(tokio::time::sleep(Duration::from_secs(limit)));
+        .filter(|chunk| std::future::ready(chunk.as_ref().is_ok_and(|bytes| !bytes.is_empty())));
     Ok(answer::bytes(200, content_type, Body::from_stream(lines)))
 }
 
@@ -63,6 +70,23 @@ struct Writer {
 impl Writer {
     fn protobuf(&self) -> bool {
         self.wanted.form.encoding == Encoding::Protobuf && self.wanted.form.view == View::Object
+    }
+
+    /// One message for each event. A message has its own length, so protobuf needs no length prefix.
+    fn messages(&mut self, item: &WatchItem) -> Vec<Vec<u8>> {
+        let frames = match item {
+            WatchItem::Initial(events) | WatchItem::Events { events, .. } => {
+                let frame = |event| {
+                    let mut out = BytesMut::new();
+                    self.event(&mut out, event);
+                    out.freeze()
+                };
+                events.iter().map(frame).collect()
+            }
+            _ => vec![self.write(item)],
+        };
+        let prefix = if self.protobuf() { size_of::<u32>() } else { 0 };
+        frames.into_iter().filter(|frame| !frame.is_empty()).map(|frame| frame.slice(prefix..).into()).collect()
     }
 
     fn write(&mut self, item: &WatchItem) -> Bytes {

@@ -1,24 +1,51 @@
 //! `pods/exec` and `pods/attach`: the streams of a program in a container.
+//!
+//! ```text
+//!  client ──▶ receive ──▶ buffer ──▶ deliver ──▶ agent      the buffer is delivered also after a disconnect
+//!  client ◀──────────── send_output ◀─────────── agent      output is discarded then, see `abandoned.rs`
+//! ```
+
+use std::time::Duration;
 
 use api::status::{self, StatusError};
 use axum::response::Response;
 use futures::StreamExt;
-use proto::meta_v1::{ListMeta, Status};
+use futures::future::maybe_done;
 use proto::raftsman_v1::{AttachRequest, ExecRequest};
 use serde::Deserialize;
-use tokio::sync::mpsc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 
 use super::super::Call;
-use super::super::answer::status_json;
 use super::super::query::Query;
+use super::abandoned::{self, DISCARD_MAX, GRACE, Killed, RUN_MAX, Recorder};
 use super::streams::{self, Reader, SIZE, STATUS, STDERR, STDIN, STDOUT, Sent, Writer};
-use super::upgrade::Upgrade;
-use super::wire::Incoming;
+use super::upgrade::{MESSAGE_MAX, NO_PROTOCOL, Protocols, Upgrade};
+use super::wire::{End, Wire};
 use crate::agents::{Answer, Input, Session};
 use crate::auth::Permit;
 
-/// The protocols in which the status is a Status. Since v5 a client of WebSockets can end stdin.
-const PROTOCOLS: [&str; 2] = ["v5.channel.k8s.io", "v4.channel.k8s.io"];
+/// Since v4 the exit status is a Status. Since v5 a WebSocket client can end stdin.
+const WITH_STATUS: [&str; 3] = ["v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"];
+const PROTOCOLS: Protocols = Protocols::Only {
+    websocket: &[
+        WITH_STATUS[0],
+        WITH_STATUS[1],
+        WITH_STATUS[2],
+        "channel.k8s.io",
+        "base64.channel.k8s.io",
+        NO_PROTOCOL,
+    ],
+    spdy: &[WITH_STATUS[0], WITH_STATUS[1]],
+};
+
+/// How much stdin is read ahead of a slow command. What is still in the client's socket when it closes may be lost.
+const READ_AHEAD: usize = 16 << 20;
+const PIECE_BYTES: usize = 64 << 10;
+/// How long the reply to a Close frame waits for the command, so that an uploaded file is complete when the client's `close()`
+/// returns. Python's client waits 3 seconds for that reply.
+const CLOSE_DELAY: Duration = Duration::from_secs(2);
 
 pub async fn exec(mut call: Call, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = Wanted::parse(&call.query)?;
@@ -29,18 +56,26 @@ pub async fn exec(mut call: Call, permit: Permit<'_>) -> Result<Response, Status
     let container = call.query.get("container").to_string();
     let request =
         ExecRequest { container, command, stdin: wanted.stdin, terminal: wanted.terminal, ..Default::default() };
-    let upgrade = Upgrade::asked(&mut call, &PROTOCOLS)?;
+    let upgrade = Upgrade::session(&mut call, PROTOCOLS)?;
     let session = call.registry().exec(&call.ctx, permit, request).await?;
-    Ok(serve(upgrade, wanted, session))
+    let recorder = Recorder::new(call.face.registry.clone(), &call.ctx, permit.target());
+    Ok(serve(upgrade, wanted, session, Mode::Exec(Box::new(recorder))))
 }
 
 pub async fn attach(mut call: Call, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = Wanted::parse(&call.query)?;
     let container = call.query.get("container").to_string();
     let request = AttachRequest { container, stdin: wanted.stdin, ..Default::default() };
-    let upgrade = Upgrade::asked(&mut call, &PROTOCOLS)?;
+    let upgrade = Upgrade::session(&mut call, PROTOCOLS)?;
     let session = call.registry().attach(&call.ctx, permit, request).await?;
-    Ok(serve(upgrade, wanted, session))
+    Ok(serve(upgrade, wanted, session, Mode::Attach))
+}
+
+enum Mode {
+    /// The end of the session kills the command.
+    Exec(Box<Recorder>),
+    /// The container runs on without the session.
+    Attach,
 }
 
 /// The streams that the client asks for.
@@ -72,69 +107,150 @@ impl Wanted {
     }
 }
 
-fn serve(upgrade: Upgrade, wanted: Wanted, session: Session) -> Response {
-    let is_spdy = upgrade.is_bare();
-    upgrade.accept(move |mut incoming, out| async move {
-        let streams = match is_spdy {
-            true => streams::opened(&wanted.streams(), &mut incoming, &out).await,
-            false => Some((Reader::Channels, Writer::Channels)),
+fn serve(upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> Response {
+    let (is_spdy, has_status) = (upgrade.is_bare(), WITH_STATUS.contains(&upgrade.protocol()));
+    let framing = upgrade.channel_framing();
+    upgrade.accept(framing, move |mut wire| async move {
+        let streams = if is_spdy {
+            streams::opened(&wanted.streams(), &mut wire.incoming, &wire.out).await
+        } else {
+            Some((Reader::Channels, Writer::Channels { has_status }))
         };
-        if let Some((reader, writer)) = streams {
-            let Session { answer, input } = session;
-            tokio::select! {
-                () = tell(answer, wanted, &writer, &out) => {}
-                () = listen(reader, &mut incoming, &input, &out) => {}
-            }
+        let Some((reader, writer)) = streams else { return wire.close().await };
+        let streams = Streams { wanted, is_attach: matches!(mode, Mode::Attach), writer, input: session.input };
+        if let (Some(killed), Mode::Exec(recorder)) = (streams.run(wire, reader, session.answer).await, mode) {
+            recorder.record(killed).await;
         }
-        incoming
     })
 }
 
-/// Hands on what the program writes, and how it ended.
-async fn tell(mut answer: Answer, wanted: Wanted, writer: &Writer, out: &mpsc::Sender<Vec<u8>>) {
-    let status = loop {
-        match answer.next().await {
-            Some(Ok(piece)) => {
-                // What can't be run is told as an error also where there is a terminal.
-                let is_error = piece.is_error && !wanted.terminal;
-                let (is_wanted, stream) = if is_error { (wanted.stderr, STDERR) } else { (wanted.stdout, STDOUT) };
-                let frame = writer.data(stream, &piece.data).filter(|_| is_wanted);
-                if let Some(frame) = frame
-                    && out.send(frame).await.is_err()
-                {
-                    return;
-                }
-            }
-            Some(Err(error)) => break error.into_status(),
-            None => {
-                break Status { metadata: Some(ListMeta::default()), status: "Success".into(), ..Status::default() };
-            }
-        }
-    };
-    for frame in writer.data(STATUS, &status_json(&status)).into_iter().chain(writer.ends()) {
-        // A client that has gone needs no end.
-        out.send(frame).await.ok();
-    }
+struct Streams {
+    wanted: Wanted,
+    is_attach: bool,
+    writer: Writer,
+    input: Input,
 }
 
-/// Hands on what the client writes. Returns when the client has gone.
-async fn listen(mut reader: Reader, incoming: &mut Incoming, input: &Input, out: &mpsc::Sender<Vec<u8>>) {
-    while let Some(Sent { stream, data, is_last }) = reader.next(incoming, out).await {
-        match stream {
-            STDIN => {
-                // What a program does not take any more is lost. How it ended is told all the same.
-                input.send(&data).await;
-                if is_last {
-                    input.end().await;
-                }
+impl Streams {
+    /// Runs the session to its end, which may come after the client's. Dropping `output` ends it on the agent.
+    async fn run(&self, mut wire: Wire, reader: Reader, output: Answer) -> Option<Killed> {
+        let (stdin, buffered) = tokio::io::duplex(READ_AHEAD);
+        let (client_ends, client_ended) = oneshot::channel();
+        let (out, disconnected) = (wire.out.clone(), wire.disconnected());
+        let mut running = Box::pin(maybe_done(async move {
+            let overdue = async {
+                disconnected.cancelled().await;
+                tokio::time::sleep(RUN_MAX).await;
+            };
+            tokio::select! {
+                killed = self.send_output(output, out, &disconnected) => killed,
+                killed = self.deliver(buffered, client_ended) => killed,
+                () = overdue => Some(Killed::Time(RUN_MAX)),
             }
-            SIZE => {
-                if let Ok(Size { width, height }) = serde_json::from_slice(&data) {
-                    input.resize(width, height);
-                }
+        }));
+        let end = tokio::select! {
+            () = &mut running => None,
+            end = self.receive(reader, &mut wire, stdin) => Some(end),
+        };
+        if end == Some(End::Invalid) {
+            // The input is cut short, and the command must not take that for its end.
+            drop(running);
+            let why = format!("received a malformed frame, or a message of more than {} MiB", MESSAGE_MAX >> 20);
+            for frame in self.writer.exit(Err(status::bad_request(why))) {
+                wire.out.send(frame).await.ok();
             }
-            _ => {}
+            wire.close().await;
+            return None;
         }
+        if let Some(end) = end
+            && client_ends.send(end).is_ok()
+            && self.wanted.stdin
+        {
+            tokio::time::timeout(CLOSE_DELAY, &mut running).await.ok();
+        }
+        tokio::join!(wire.close(), &mut running);
+        running.as_mut().take_output().flatten()
+    }
+
+    /// Sends what the program writes, and how it ended.
+    async fn send_output(
+        &self,
+        mut output: Answer,
+        out: mpsc::Sender<Vec<u8>>,
+        disconnected: &CancellationToken,
+    ) -> Option<Killed> {
+        let Wanted { stdout, stderr, terminal, .. } = self.wanted;
+        let mut discarded = 0;
+        let ended = loop {
+            let piece = match output.next().await {
+                Some(Ok(piece)) => piece,
+                Some(Err(error)) => break Err(error),
+                None => break Ok(()),
+            };
+            if disconnected.is_cancelled() {
+                discarded += piece.data.len();
+                if discarded > DISCARD_MAX {
+                    return Some(Killed::Output);
+                }
+                continue;
+            }
+            // What can't be run is told as an error also where there is a terminal.
+            let (is_wanted, stream) = if piece.is_error && !terminal { (stderr, STDERR) } else { (stdout, STDOUT) };
+            if let Some(frame) = self.writer.data(stream, &piece.data).filter(|_| is_wanted) {
+                disconnected.run_until_cancelled(out.send(frame)).await;
+            }
+        };
+        for frame in self.writer.exit(ended) {
+            disconnected.run_until_cancelled(out.send(frame)).await;
+        }
+        None
+    }
+
+    /// Buffers what the client writes, until it writes nothing more.
+    async fn receive(&self, mut reader: Reader, wire: &mut Wire, mut stdin: DuplexStream) -> End {
+        while let Some(Sent { stream, data, is_last }) = reader.next(&mut wire.incoming, &wire.out).await {
+            match stream {
+                STDIN if self.wanted.stdin => {
+                    // Writes fail only after the end of stdin.
+                    stdin.write_all(&data).await.ok();
+                    if is_last {
+                        stdin.shutdown().await.ok();
+                    }
+                }
+                SIZE => {
+                    if let Ok(Size { width, height }) = serde_json::from_slice(&data) {
+                        self.input.resize(width, height);
+                    }
+                }
+                _ => {}
+            }
+        }
+        wire.incoming.end()
+    }
+
+    /// Delivers all of stdin. Returns when the client has disconnected and the session is not to wait for the program's end.
+    async fn deliver(&self, mut buffered: DuplexStream, client_ended: oneshot::Receiver<End>) -> Option<Killed> {
+        if self.wanted.stdin {
+            let receipt = self.input.receipt();
+            let mut piece = vec![0; PIECE_BYTES];
+            while let Ok(length @ 1..) = buffered.read(&mut piece).await {
+                // Input that a program no longer takes is dropped. Its exit status is still sent.
+                self.input.send(&piece[..length]).await;
+            }
+            self.input.end().await;
+            if self.is_attach {
+                receipt.await;
+            }
+        }
+        let end = client_ended.await.unwrap_or(End::Lost);
+        if self.is_attach {
+            return None;
+        }
+        if abandoned::may_finish(self.wanted.stdin, self.wanted.terminal, end) {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(GRACE).await;
+        Some(Killed::Time(GRACE))
     }
 }
 

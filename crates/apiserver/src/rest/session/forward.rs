@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::field::quote;
 use api::status::{self, StatusError};
@@ -17,37 +18,61 @@ use tokio::task::JoinSet;
 use super::super::Call;
 use super::super::query::Query;
 use super::spdy::{self, Decoder, Frame, Replies};
-use super::upgrade::Upgrade;
-use super::wire::Incoming;
+use super::upgrade::{NO_PROTOCOL, Protocols, Upgrade};
+use super::wire::{Incoming, Wire};
 use crate::agents::{Answer, Input, Session};
 use crate::auth::Permit;
 use crate::registry::{Ports, Registry};
 
-/// SPDY within a WebSocket, SPDY alone, and channels.
-const PROTOCOLS: [&str; 3] = ["SPDY/3.1+portforward.k8s.io", "portforward.k8s.io", CHANNELS];
-const CHANNELS: &str = "v4.channel.k8s.io";
+const TUNNELED_SPDY: &str = "SPDY/3.1+portforward.k8s.io";
+const SPDY: &str = "portforward.k8s.io";
+/// All but the two with SPDY use channels.
+const PROTOCOLS: Protocols = Protocols::Only {
+    websocket: &[TUNNELED_SPDY, SPDY, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", NO_PROTOCOL],
+    spdy: &[TUNNELED_SPDY, SPDY],
+};
+/// How long the Pod has to read what a client has sent before it disconnected.
+const DELIVER_MAX: Duration = Duration::from_secs(30);
 /// Pieces of data on their way to one connection.
 const PIECES: usize = 4;
 /// A client may have so many connections open, over one session.
 const CONNECTIONS_MAX: usize = 1000;
 
 pub async fn forward(mut call: Call, permit: Permit<'_>) -> Result<Response, StatusError> {
-    let upgrade = Upgrade::asked(&mut call, &PROTOCOLS)?;
+    let upgrade = Upgrade::session(&mut call, PROTOCOLS)?;
     let ports = call.registry().ports(&call.ctx, permit).await?;
     let pod = Arc::new(Pod { registry: call.face.registry.clone(), ports });
-    if upgrade.protocol() != CHANNELS {
-        return Ok(upgrade.accept(move |mut incoming, out| async move {
+    let has_channels = ![TUNNELED_SPDY, SPDY].contains(&upgrade.protocol());
+    let channel_ports = has_channels.then(|| named(&call.query)).transpose()?;
+    let framing = upgrade.channel_framing();
+    Ok(upgrade.accept(framing, move |wire| async move {
+        let disconnected = wire.disconnected();
+        let overdue = async {
+            disconnected.cancelled().await;
+            tokio::time::sleep(DELIVER_MAX).await;
+        };
+        tokio::select! {
+            () = serve(pod, channel_ports, wire) => {}
+            () = overdue => tracing::warn!("a Pod did not read all that was forwarded to it before the client disconnected"),
+        }
+    }))
+}
+
+async fn serve(pod: Arc<Pod>, channel_ports: Option<Vec<u16>>, mut wire: Wire) {
+    let (mut connections, out) = (JoinSet::new(), wire.out.clone());
+    match channel_ports {
+        Some(ports) => channels(&pod, &ports, &mut wire.incoming, out, &mut connections).await,
+        None => {
             let mut tunnel =
                 Tunnel { pod, out, replies: Replies::default(), waiting: HashMap::new(), open: HashMap::new() };
-            tunnel.serve(&mut incoming).await;
-            incoming
-        }));
+            tunnel.serve(&mut wire.incoming, &mut connections).await;
+        }
     }
-    let asked = named(&call.query)?;
-    Ok(upgrade.accept(move |mut incoming, out| async move {
-        channels(&pod, &asked, &mut incoming, out).await;
-        incoming
-    }))
+    if !connections.is_empty() {
+        // They only deliver what the client has sent.
+        wire.disconnected().cancel();
+    }
+    tokio::join!(wire.close(), async { while connections.join_next().await.is_some() {} });
 }
 
 /// The Pod whose ports are reached.
@@ -129,21 +154,22 @@ async fn carry(pod: Arc<Pod>, connection: Connection, out: mpsc::Sender<Vec<u8>>
 
 async fn from_pod(mut answer: Answer, lane: Lane, out: &mpsc::Sender<Vec<u8>>) -> Result<(), StatusError> {
     while let Some(piece) = answer.next().await {
-        if out.send(lane.data(&piece?.data)).await.is_err() {
-            break;
-        }
+        // A client that has gone needs no data, but what it has sent is still being delivered.
+        out.send(lane.data(&piece?.data)).await.ok();
     }
     Ok(())
 }
 
+/// Returns when the client wants nothing more and the agent has passed on all its data.
 async fn to_pod(input: Input, mut data: mpsc::Receiver<Bytes>) {
-    while let Some(piece) = data.recv().await {
+    let receipt = input.receipt();
+    while let Some(piece) = data.recv().await.filter(|piece| !piece.is_empty()) {
         // Where the Pod takes nothing more, its answer still counts.
-        match piece.is_empty() {
-            true => input.end().await,
-            false => _ = input.send(&piece).await,
-        }
+        input.send(&piece).await;
     }
+    input.end().await;
+    while data.recv().await.is_some() {}
+    tokio::time::timeout(DELIVER_MAX, receipt).await.ok();
 }
 
 /// The connections of a client that speaks SPDY.
@@ -158,9 +184,8 @@ struct Tunnel {
 }
 
 impl Tunnel {
-    /// Returns when the client has gone. Its connections end then.
-    async fn serve(&mut self, incoming: &mut Incoming) {
-        let mut connections = JoinSet::new();
+    /// Returns when the client has gone.
+    async fn serve(&mut self, incoming: &mut Incoming, connections: &mut JoinSet<()>) {
         let mut decoder = Decoder::default();
         while let Some(frame) = decoder.read(incoming).await {
             let (answer, begun) = match frame {
@@ -226,8 +251,13 @@ impl Tunnel {
 }
 
 /// One connection to each port, over numbered channels. Each channel begins with its port.
-async fn channels(pod: &Arc<Pod>, ports: &[u16], incoming: &mut Incoming, out: mpsc::Sender<Vec<u8>>) {
-    let mut connections = JoinSet::new();
+async fn channels(
+    pod: &Arc<Pod>,
+    ports: &[u16],
+    incoming: &mut Incoming,
+    out: mpsc::Sender<Vec<u8>>,
+    connections: &mut JoinSet<()>,
+) {
     let mut open = Vec::new();
     for (number, port) in (0..).step_by(2).zip(ports.iter().copied()) {
         for channel in [number, number + 1] {

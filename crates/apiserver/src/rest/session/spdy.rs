@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::wire::Incoming;
+use super::wire::{End, Incoming};
 
 /// A client sends what it has read at once, and that is less. Nobody may make us hold more.
 const FRAME_MAX: usize = 1 << 20;
@@ -66,13 +66,20 @@ impl Decoder {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next frame that a client sends; `None`: it has gone, or does not speak SPDY.
+    /// The next frame that a client sends; `None`: it has left or does not speak SPDY, and `incoming` says which.
     pub async fn read(&mut self, incoming: &mut Incoming) -> Option<Frame> {
         loop {
-            match self.next().ok()? {
-                Some(frame) => return Some(frame),
-                None => self.feed(&incoming.next().await?),
-            }
+            let end = match self.next() {
+                Ok(Some(Frame::Leave)) => End::Closed,
+                Ok(Some(frame)) => return Some(frame),
+                Ok(None) => {
+                    self.feed(&incoming.next().await?);
+                    continue;
+                }
+                Err(Malformed) => End::Invalid,
+            };
+            incoming.stop(end);
+            return None;
         }
     }
 

@@ -4,15 +4,19 @@
 //! |---|---|---|
 //! | 0 | stdin | the client |
 //! | 1, 2 | stdout and stderr | us |
-//! | 3 | how it ended, as a Status | us |
+//! | 3 | how it ended: a Status, or before v4 the text of an error | us |
 //! | 4 | the size of the terminal, `{"Width":80,"Height":24}` | the client |
 //! | 255 | the number of a stream that ends (since v5) | the client |
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use api::status::StatusError;
 use bytes::Bytes;
+use proto::meta_v1::{ListMeta, Status};
 use tokio::sync::mpsc;
 
+use super::super::answer::status_json;
 use super::spdy::{self, Decoder, Frame, Replies};
 use super::wire::Incoming;
 
@@ -25,6 +29,8 @@ const END: u8 = 255;
 
 /// A client has this long to open all streams of SPDY.
 const OPEN_MAX: Duration = Duration::from_secs(30);
+/// How many frames of data it may send before that.
+const EARLY_MAX: usize = 32;
 
 /// What a client sends.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,12 +43,13 @@ pub struct Sent {
 /// The client's side of the streams.
 pub enum Reader {
     Channels,
-    Spdy(Box<Decoder>, Streams),
+    /// With the frames that came before all streams were open.
+    Spdy(Box<Decoder>, Streams, VecDeque<Frame>),
 }
 
 /// Ours.
 pub enum Writer {
-    Channels,
+    Channels { has_status: bool },
     Spdy(Streams),
 }
 
@@ -53,6 +60,7 @@ type Streams = Vec<(u8, u32)>;
 pub async fn opened(wanted: &[u8], incoming: &mut Incoming, out: &mpsc::Sender<Vec<u8>>) -> Option<(Reader, Writer)> {
     let open = async {
         let (mut decoder, mut replies, mut streams) = (Decoder::default(), Replies::default(), Streams::new());
+        let mut early = VecDeque::new();
         while !wanted.iter().all(|number| streams.iter().any(|(known, _)| known == number)) {
             match decoder.read(incoming).await? {
                 Frame::Open { stream, headers } => {
@@ -68,10 +76,11 @@ pub async fn opened(wanted: &[u8], incoming: &mut Incoming, out: &mpsc::Sender<V
                     out.send(replies.accept(stream)).await.ok()?;
                 }
                 Frame::Ping { id } => out.send(spdy::ping(id)).await.ok()?,
-                _ => {}
+                frame if early.len() < EARLY_MAX => early.push_back(frame),
+                _ => return None,
             }
         }
-        Some((Reader::Spdy(Box::new(decoder), streams.clone()), Writer::Spdy(streams)))
+        Some((Reader::Spdy(Box::new(decoder), streams.clone(), early), Writer::Spdy(streams)))
     };
     tokio::time::timeout(OPEN_MAX, open).await.ok()?
 }
@@ -85,17 +94,22 @@ impl Reader {
                     return Some(sent);
                 }
             },
-            Reader::Spdy(decoder, streams) => loop {
-                let (stream, data, is_last) = match decoder.read(incoming).await? {
+            Reader::Spdy(decoder, streams, early) => loop {
+                let frame = match early.pop_front() {
+                    Some(frame) => frame,
+                    None => decoder.read(incoming).await?,
+                };
+                let (stream, data, is_last) = match frame {
                     Frame::Data { stream, data, is_last } => (stream, data, is_last),
                     Frame::Reset { stream } => (stream, Bytes::new(), true),
                     Frame::Ping { id } => {
-                        out.send(spdy::ping(id)).await.ok()?;
+                        // Waiting for a client that does not read would hold up its input.
+                        out.try_send(spdy::ping(id)).ok();
                         continue;
                     }
                     Frame::Leave => return None,
                     Frame::Open { stream, .. } => {
-                        out.send(spdy::reset(stream)).await.ok()?;
+                        out.send(spdy::reset(stream)).await.ok();
                         continue;
                     }
                 };
@@ -121,7 +135,7 @@ impl Writer {
     /// A piece of one of our streams; `None`: the client did not open it.
     pub fn data(&self, stream: u8, data: &[u8]) -> Option<Vec<u8>> {
         match self {
-            Writer::Channels => Some([&[stream], data].concat()),
+            Writer::Channels { .. } => Some([&[stream], data].concat()),
             Writer::Spdy(streams) => {
                 let (_, stream) = streams.iter().find(|(known, _)| *known == stream)?;
                 Some(spdy::data(*stream, data))
@@ -129,12 +143,18 @@ impl Writer {
         }
     }
 
-    /// Ends all streams. A WebSocket's end with their connection.
-    pub fn ends(&self) -> Vec<Vec<u8>> {
-        match self {
-            Writer::Channels => Vec::new(),
-            Writer::Spdy(streams) => streams.iter().map(|(_, stream)| spdy::end(*stream)).collect(),
+    /// The last frames: how the program ended, and the ends of all streams. Those of a WebSocket end with the connection.
+    pub fn exit(&self, ended: Result<(), StatusError>) -> Vec<Vec<u8>> {
+        let success = || Status { metadata: Some(ListMeta::default()), status: "Success".into(), ..Status::default() };
+        let status = match self {
+            Writer::Channels { has_status: false } => ended.err().map(|error| error.message().as_bytes().to_vec()),
+            _ => Some(status_json(&ended.map_or_else(StatusError::into_status, |()| success()))),
+        };
+        let mut frames: Vec<Vec<u8>> = status.and_then(|status| self.data(STATUS, &status)).into_iter().collect();
+        if let Writer::Spdy(streams) = self {
+            frames.extend(streams.iter().map(|(_, stream)| spdy::end(*stream)));
         }
+        frames
     }
 }
 
@@ -150,7 +170,7 @@ mod tests {
         assert_eq!(message(Bytes::from_static(b"\x00")), sent(STDIN, b"", false));
         assert_eq!(message(Bytes::from_static(b"\xff\x00")), sent(STDIN, b"", true));
         assert_eq!(message(Bytes::new()), None);
-        assert_eq!(Writer::Channels.data(STDOUT, b"hi"), Some(b"\x01hi".to_vec()));
+        assert_eq!(Writer::Channels { has_status: true }.data(STDOUT, b"hi"), Some(b"\x01hi".to_vec()));
         let spdy = Writer::Spdy(vec![(STATUS, 1), (STDOUT, 3)]);
         assert_eq!(spdy.data(STDOUT, b"hi"), Some(spdy::data(3, b"hi")));
         assert_eq!(spdy.data(STDERR, b"hi"), None);

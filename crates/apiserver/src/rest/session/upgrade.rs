@@ -1,6 +1,7 @@
 //! How a connection stops speaking HTTP, and for how long it may go on.
 
 use std::future::Future;
+use std::sync::Arc;
 
 use api::status::{self, StatusError};
 use axum::body::Body;
@@ -10,44 +11,76 @@ use base64::prelude::BASE64_STANDARD;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::super::Call;
-use super::wire::{Incoming, converse};
+use super::wire::{Framing, Wire};
 use crate::lasting::Standing;
 
 /// SPDY's name in `Upgrade`, and the header that says what is spoken in it.
 const SPDY: &str = "SPDY/3.1";
 const SPOKEN_IN_SPDY: HeaderName = HeaderName::from_static("x-stream-protocol-version");
 
+/// In a list of protocols: a WebSocket client may name none.
+pub const NO_PROTOCOL: &str = "";
+/// The largest message of a session's client, as in Kubernetes. Some send a whole file as one.
+pub const MESSAGE_MAX: usize = 32 << 20;
+/// The same for a relay, whose client has nothing to send.
+const IGNORED_MESSAGE_MAX: usize = 64 << 10;
+
+/// The subprotocols that an endpoint accepts.
+#[derive(Clone, Copy)]
+pub enum Protocols {
+    /// The first of these that the client offers.
+    Only { websocket: &'static [&'static str], spdy: &'static [&'static str] },
+    /// The first that the client offers, or none.
+    Any,
+}
+
 /// A connection that will speak something else than HTTP.
 pub struct Upgrade {
     connection: OnUpgrade,
     handshake: Handshake,
+    message_max: usize,
     standing: Option<Standing>,
     draining: CancellationToken,
     place: OwnedSemaphorePermit,
 }
 
 impl Upgrade {
-    /// What the client wants to speak, if it is one of `ours`: the first of them that it names.
+    /// Negotiates the protocol of an exec, attach or port-forward request.
     ///
     /// # Errors
     /// 400 in Kubernetes' words; 429 where too many sessions are open.
-    pub fn asked(call: &mut Call, ours: &[&'static str]) -> Result<Upgrade, StatusError> {
+    pub fn session(call: &mut Call, ours: Protocols) -> Result<Upgrade, StatusError> {
+        let places = call.face.sessions.clone();
+        Upgrade::new(call, ours, (places, "too many sessions are open; end some"), MESSAGE_MAX)
+    }
+
+    /// The same for a watch or a log.
+    pub fn relay(call: &mut Call, ours: Protocols) -> Result<Upgrade, StatusError> {
+        let places = call.face.relays.clone();
+        let full = "too many WebSocket watches and logs are open; close some, or use plain HTTP";
+        Upgrade::new(call, ours, (places, full), IGNORED_MESSAGE_MAX)
+    }
+
+    fn new(
+        call: &mut Call,
+        ours: Protocols,
+        (places, full): (Arc<Semaphore>, &str),
+        message_max: usize,
+    ) -> Result<Upgrade, StatusError> {
         let handshake = Handshake::read(&call.headers, ours)?;
         let connection = call.extensions.remove::<OnUpgrade>().ok_or_else(no_upgrade)?;
-        let place = call.face.sessions.clone().try_acquire_owned();
-        let place = place.map_err(|_| status::too_many_requests("too many sessions are open; end some", 1))?;
+        let place = places.try_acquire_owned().map_err(|_| status::too_many_requests(full, 1))?;
         let (standing, draining) = (call.extensions.remove::<Standing>(), call.registry().caches.draining.clone());
-        Ok(Upgrade { connection, handshake, standing, draining, place })
+        Ok(Upgrade { connection, handshake, message_max, standing, draining, place })
     }
 
     /// What will be spoken.
-    pub fn protocol(&self) -> &'static str {
-        self.handshake.protocol
+    pub fn protocol(&self) -> &str {
+        &self.handshake.protocol
     }
 
     /// Whether it is SPDY on the bare connection, not within a WebSocket.
@@ -55,15 +88,23 @@ impl Upgrade {
         self.handshake.key.is_none()
     }
 
-    /// Answers 101 and lets `talk` have the connection. It ends with `talk`, with the client, with the client's credential and
-    /// with this server.
-    pub fn accept<F>(self, talk: impl FnOnce(Incoming, mpsc::Sender<Vec<u8>>) -> F + Send + 'static) -> Response
+    /// The framing that the protocol of a session calls for.
+    pub fn channel_framing(&self) -> Framing {
+        match self.protocol() {
+            _ if self.is_bare() => Framing::Bare,
+            protocol if protocol.ends_with("base64.channel.k8s.io") => Framing::Base64Channels,
+            _ => Framing::Binary,
+        }
+    }
+
+    /// Responds with 101 and gives the connection to `talk`, which is cancelled when the client's credential expires or this
+    /// server shuts down.
+    pub fn accept<F>(self, framing: Framing, talk: impl FnOnce(Wire) -> F + Send + 'static) -> Response
     where
-        F: Future<Output = Incoming> + Send,
+        F: Future<Output = ()> + Send,
     {
         let response = self.handshake.answer();
-        let is_bare = self.is_bare();
-        let Upgrade { connection, standing, draining, place, .. } = self;
+        let Upgrade { connection, message_max, standing, draining, place, .. } = self;
         tokio::spawn(async move {
             let ended = async {
                 match standing {
@@ -73,8 +114,9 @@ impl Upgrade {
             };
             // A client that has gone before it was answered is no news.
             let Ok(connection) = connection.await else { return };
+            let wire = Wire::open(connection, framing, message_max).await;
             tokio::select! {
-                () = converse(TokioIo::new(connection), is_bare, talk) => {}
+                () = talk(wire) => {}
                 () = ended => {}
                 () = draining.cancelled() => {}
             }
@@ -86,7 +128,7 @@ impl Upgrade {
 
 /// What was agreed on.
 struct Handshake {
-    protocol: &'static str,
+    protocol: String,
     /// Of a WebSocket, whose client wants it answered.
     key: Option<HeaderValue>,
 }
@@ -96,7 +138,7 @@ fn no_upgrade() -> StatusError {
 }
 
 impl Handshake {
-    fn read(headers: &HeaderMap, ours: &[&'static str]) -> Result<Handshake, StatusError> {
+    fn read(headers: &HeaderMap, ours: Protocols) -> Result<Handshake, StatusError> {
         let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok()).unwrap_or_default();
         let upgrade = text(header::UPGRADE);
         let (key, spoken) = match headers.get(header::SEC_WEBSOCKET_KEY) {
@@ -107,25 +149,38 @@ impl Handshake {
             _ => return Err(no_upgrade()),
         };
         let theirs = headers.get_all(spoken).iter().filter_map(|value| value.to_str().ok());
-        let theirs: Vec<&str> = theirs.flat_map(|value| value.split(',')).map(str::trim).collect();
-        let protocol = ours.iter().copied().find(|protocol| theirs.contains(protocol)).ok_or_else(|| {
+        let theirs = theirs.flat_map(|value| value.split(',')).map(str::trim);
+        let mut theirs: Vec<&str> = theirs.filter(|protocol| !protocol.is_empty()).collect();
+        if theirs.is_empty() {
+            theirs.push(NO_PROTOCOL);
+        }
+        let ours: &[&str] = match ours {
+            Protocols::Only { websocket, .. } if key.is_some() => websocket,
+            Protocols::Only { spdy, .. } => spdy,
+            Protocols::Any => &theirs,
+        };
+        let protocol = ours.iter().find(|protocol| theirs.contains(protocol)).ok_or_else(|| {
             let (theirs, ours) = (theirs.join(" "), ours.join(" "));
+            let ours = ours.trim_end();
             let why = format!("unable to negotiate protocol: client supports [{theirs}], server accepts [{ours}]");
             status::bad_request(why)
         })?;
-        Ok(Handshake { protocol, key })
+        Ok(Handshake { protocol: (*protocol).to_owned(), key })
     }
 
     fn answer(&self) -> Response {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        let (protocol, headers) = (HeaderValue::from_static(self.protocol), response.headers_mut());
+        let protocol = HeaderValue::from_str(&self.protocol).expect("the client has sent it in a header");
+        let headers = response.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         match &self.key {
             Some(key) => {
                 headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
                 headers.insert(header::SEC_WEBSOCKET_ACCEPT, accepted(key));
-                headers.insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
+                if self.protocol != NO_PROTOCOL {
+                    headers.insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
+                }
             }
             None => {
                 headers.insert(header::UPGRADE, HeaderValue::from_static(SPDY));
@@ -156,9 +211,10 @@ mod tests {
 
     #[test]
     fn a_protocol_that_both_speak_is_found() {
-        let read = |pairs: &[(&'static str, &'static str)], ours: &[&'static str]| {
+        let read = |pairs: &[(&'static str, &'static str)], ours: &'static [&'static str]| {
             let pairs =
                 pairs.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+            let ours = Protocols::Only { websocket: ours, spdy: ours };
             Handshake::read(&pairs.collect(), ours).map(|handshake| (handshake.protocol, handshake.key.is_some()))
         };
         let websocket = [
@@ -167,10 +223,15 @@ mod tests {
             ("sec-websocket-version", "13"),
             ("sec-websocket-protocol", "v5.channel.k8s.io, v4.channel.k8s.io"),
         ];
-        assert_eq!(read(&websocket, &["v4.channel.k8s.io"]).expect("known"), ("v4.channel.k8s.io", true));
+        assert_eq!(read(&websocket, &["v4.channel.k8s.io"]).expect("known"), ("v4.channel.k8s.io".into(), true));
+        assert_eq!(
+            read(&websocket[..3], &["v4.channel.k8s.io", NO_PROTOCOL]).expect("optional"),
+            (String::new(), true)
+        );
+        assert_eq!(read(&websocket, &[NO_PROTOCOL]).expect_err("it names others").code(), 400);
         assert_eq!(read(&websocket, &["v9.channel.k8s.io"]).expect_err("unknown").code(), 400);
         let spdy = [("upgrade", "SPDY/3.1"), ("x-stream-protocol-version", "v4.channel.k8s.io")];
-        assert_eq!(read(&spdy, &["v4.channel.k8s.io"]).expect("known"), ("v4.channel.k8s.io", false));
+        assert_eq!(read(&spdy, &["v4.channel.k8s.io"]).expect("known"), ("v4.channel.k8s.io".into(), false));
         for pairs in [vec![], vec![("upgrade", "h2c")], vec![("upgrade", "websocket")]] {
             assert_eq!(read(&pairs, &["v4.channel.k8s.io"]).expect_err("none").message(), "Upgrade request required");
         }

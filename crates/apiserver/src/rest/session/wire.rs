@@ -1,8 +1,9 @@
-//! What is sent over a connection that speaks HTTP no more: messages of a WebSocket, or the bare bytes of SPDY.
+//! An upgraded connection: WebSocket messages, or the bare bytes of SPDY.
 
-use std::future::Future;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
@@ -11,116 +12,240 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::socket::Socket;
 use super::spdy;
 
-/// The largest message of a client, as in Kubernetes. Some send a whole file as one.
-const MESSAGE_MAX: usize = 32 << 20;
 const READ_BYTES: usize = 32 << 10;
 /// Frames on their way to the client.
 const FRAMES: usize = 8;
-/// So often the client gets a sign of life. kubectl wants one at least once a minute, also while it waits to send.
+/// The heartbeat interval. kubectl needs one at least once a minute, also while it waits to send.
 const BEAT: Duration = Duration::from_secs(10);
 /// Servers count in even numbers.
 const OWN_PING: u32 = 2;
-/// How long we read on after our last word. Who closes with something unread cuts off what the client has not read yet.
+/// How long we keep reading after our last frame. Closing with unread data resets the connection, and the client loses what it
+/// has not read yet.
 const LINGER: Duration = Duration::from_secs(2);
 
-type Io = TokioIo<Upgraded>;
+type Io = Socket<TokioIo<Upgraded>>;
 
-/// Sends what `talk` has to say while it reads what it wants to hear.
-pub async fn converse<F>(io: Io, is_bare: bool, talk: impl FnOnce(Incoming, mpsc::Sender<Vec<u8>>) -> F)
-where
-    F: Future<Output = Incoming>,
-{
-    let (incoming, outgoing) = match is_bare {
-        false => {
+/// How frames are written to the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    /// As they are, without a WebSocket.
+    Bare,
+    /// As binary messages.
+    Binary,
+    /// As text messages.
+    Text,
+    /// As text messages: the first byte, a channel number, as a digit, and the rest in base64.
+    Base64Channels,
+}
+
+/// Why nothing more comes from the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It sent a WebSocket Close frame or SPDY's GOAWAY.
+    Closed,
+    /// The connection ended without one.
+    Lost,
+    /// It sent a frame that is malformed or too large.
+    Invalid,
+}
+
+/// Both directions of a connection.
+pub struct Wire {
+    pub incoming: Incoming,
+    /// Frames for the client.
+    pub out: mpsc::Sender<Vec<u8>>,
+    sending: AbortOnDropHandle<Outgoing>,
+}
+
+impl Wire {
+    /// Starts sending frames and heartbeats. A WebSocket message of the client may have `message_max` bytes.
+    pub async fn open(connection: Upgraded, framing: Framing, message_max: usize) -> Wire {
+        let disconnected = CancellationToken::new();
+        let io = Socket::new(TokioIo::new(connection), disconnected.clone());
+        let (source, outgoing) = if framing == Framing::Bare {
+            let (read, write) = tokio::io::split(io);
+            (Source::Bytes(read), Outgoing::Bytes(write))
+        } else {
             let config =
-                WebSocketConfig::default().max_message_size(Some(MESSAGE_MAX)).max_frame_size(Some(MESSAGE_MAX));
+                WebSocketConfig::default().max_message_size(Some(message_max)).max_frame_size(Some(message_max));
             let config = config.read_buffer_size(READ_BYTES);
             let (sink, stream) = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await.split();
-            (Incoming::Messages(stream), Outgoing::Messages(sink))
-        }
-        true => {
-            let (read, write) = tokio::io::split(io);
-            (Incoming::Bytes(read), Outgoing::Bytes(write))
-        }
-    };
-    let (out, frames) = mpsc::channel(FRAMES);
-    let sending = outgoing.send_all(frames);
-    tokio::pin!(sending);
-    let mut incoming = tokio::select! {
-        incoming = talk(incoming, out) => incoming,
-        // The client takes nothing more.
-        () = &mut sending => return,
-    };
-    sending.await;
-    let read_on = async { while incoming.next().await.is_some() {} };
-    // Who goes on to talk is cut off.
-    tokio::time::timeout(LINGER, read_on).await.ok();
+            (Source::Messages(stream, framing), Outgoing::Messages(sink, framing))
+        };
+        let (out, frames) = mpsc::channel(FRAMES);
+        let sending = AbortOnDropHandle::new(tokio::spawn(outgoing.send_all(frames)));
+        Wire { incoming: Incoming { source, end: None, disconnected }, out, sending }
+    }
+
+    /// Cancelled once the client receives nothing more. `incoming` may still have data then.
+    pub fn disconnected(&self) -> CancellationToken {
+        self.incoming.disconnected.clone()
+    }
+
+    /// Sends the remaining frames and closes normally. A Close frame of the client is not answered before this call.
+    pub async fn close(self) {
+        self.close_with(CloseFrame { code: CloseCode::Normal, reason: "".into() }).await;
+    }
+
+    /// The same with the close code 1011, which tells the client that the data is incomplete.
+    pub async fn fail(self, reason: &'static str) {
+        self.close_with(CloseFrame { code: CloseCode::Error, reason: reason.into() }).await;
+    }
+
+    async fn close_with(self, frame: CloseFrame) {
+        let Wire { mut incoming, out, sending } = self;
+        drop(out);
+        let flush = async {
+            if let Ok(outgoing) = sending.await {
+                outgoing.close(frame).await;
+            }
+        };
+        incoming.disconnected.run_until_cancelled(flush).await;
+        // Reading also sends the reply to the client's Close frame.
+        let read_on = async { while incoming.source.next().await.is_ok() {} };
+        tokio::time::timeout(LINGER, read_on).await.ok();
+    }
 }
 
 /// What comes from the client.
-pub enum Incoming {
-    Messages(SplitStream<WebSocketStream<Io>>),
-    Bytes(ReadHalf<Io>),
+pub struct Incoming {
+    source: Source,
+    end: Option<End>,
+    disconnected: CancellationToken,
 }
 
 impl Incoming {
-    /// The next message, or the next bytes as they come; `None`: the client has gone, or speaks something else.
+    /// The next message, or the next bytes as they come; `None`: see [`Incoming::end`].
     pub async fn next(&mut self) -> Option<Bytes> {
+        if self.end.is_some() {
+            return None;
+        }
+        // After a write timeout the socket may never report an end.
+        let silent = async {
+            self.disconnected.cancelled().await;
+            tokio::time::sleep(LINGER).await;
+        };
+        let read = tokio::select! {
+            biased;
+            read = self.source.next() => read,
+            () = silent => Err(End::Lost),
+        };
+        read.map_err(|end| self.stop(end)).ok()
+    }
+
+    /// Records why nothing more is read. A client that has sent an invalid frame can still be told so.
+    pub fn stop(&mut self, end: End) {
+        self.end = Some(end);
+        if end != End::Invalid {
+            self.disconnected.cancel();
+        }
+    }
+
+    /// Why [`Incoming::next`] has returned `None`.
+    pub fn end(&self) -> End {
+        self.end.unwrap_or(End::Lost)
+    }
+}
+
+enum Source {
+    Messages(SplitStream<WebSocketStream<Io>>, Framing),
+    Bytes(ReadHalf<Io>),
+}
+
+impl Source {
+    async fn next(&mut self) -> Result<Bytes, End> {
         match self {
-            Incoming::Messages(stream) => loop {
-                match stream.next().await?.ok()? {
-                    Message::Binary(message) => return Some(message),
+            Source::Messages(stream, framing) => loop {
+                let message: Bytes = match stream.next().await.ok_or(End::Lost)?.map_err(|error| cause(&error))? {
+                    Message::Binary(message) => message,
                     // Python's client sends what is text as text.
-                    Message::Text(message) => return Some(message.into()),
+                    Message::Text(message) => message.into(),
                     // Pongs are sent by the library.
-                    Message::Ping(_) | Message::Pong(_) => {}
-                    Message::Close(_) | Message::Frame(_) => return None,
-                }
+                    Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => continue,
+                    Message::Close(_) => return Err(End::Closed),
+                };
+                return match framing {
+                    Framing::Base64Channels => from_base64(&message).ok_or(End::Invalid),
+                    _ => Ok(message),
+                };
             },
-            Incoming::Bytes(read) => {
+            Source::Bytes(read) => {
                 let mut bytes = Vec::with_capacity(READ_BYTES);
                 match read.read_buf(&mut bytes).await {
-                    Ok(1..) => Some(bytes.into()),
-                    _ => None,
+                    Ok(1..) => Ok(bytes.into()),
+                    _ => Err(End::Lost),
                 }
             }
         }
     }
 }
 
+fn cause(error: &Error) -> End {
+    match error {
+        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::Lost,
+        Error::Protocol(_) | Error::Capacity(_) | Error::Utf8(_) => End::Invalid,
+        _ => End::Lost,
+    }
+}
+
+fn from_base64(message: &[u8]) -> Option<Bytes> {
+    let mut text = std::str::from_utf8(message).ok()?.chars();
+    let Some(digit) = text.next() else { return Some(Bytes::new()) };
+    let mut frame = vec![u8::try_from(u32::from(digit).checked_sub(u32::from(b'0'))?).ok()?];
+    BASE64_STANDARD.decode_vec(text.as_str(), &mut frame).ok()?;
+    Some(frame.into())
+}
+
+fn to_base64(frame: &[u8]) -> String {
+    let Some((channel, data)) = frame.split_first() else { return String::new() };
+    let mut text: String = char::from_u32(u32::from(b'0') + u32::from(*channel)).into_iter().collect();
+    BASE64_STANDARD.encode_string(data, &mut text);
+    text
+}
+
 enum Outgoing {
-    Messages(SplitSink<WebSocketStream<Io>, Message>),
+    Messages(SplitSink<WebSocketStream<Io>, Message>, Framing),
     Bytes(WriteHalf<Io>),
 }
 
 impl Outgoing {
-    /// Sends frames until there are no more, and then says goodbye. Returns early when the client takes nothing more.
-    async fn send_all(mut self, mut frames: mpsc::Receiver<Vec<u8>>) {
-        let mut beat = tokio::time::interval(BEAT);
+    /// Sends frames until there are no more, or until the client has sent a Close frame.
+    async fn send_all(mut self, mut frames: mpsc::Receiver<Vec<u8>>) -> Outgoing {
+        let mut beat = tokio::time::interval_at(tokio::time::Instant::now() + BEAT, BEAT);
         loop {
             let sent = tokio::select! {
                 frame = frames.recv() => match frame {
                     Some(frame) => self.send(frame).await,
-                    None => break,
+                    None => false,
                 },
                 _ = beat.tick() => self.beat().await,
             };
             if !sent {
-                return;
+                return self;
             }
         }
-        self.close().await;
     }
 
     async fn send(&mut self, frame: Vec<u8>) -> bool {
         match self {
-            Outgoing::Messages(sink) => sink.send(Message::Binary(frame.into())).await.is_ok(),
+            Outgoing::Messages(sink, framing) => {
+                let message = match framing {
+                    Framing::Bare | Framing::Binary => Message::Binary(frame.into()),
+                    Framing::Text => Message::text(String::from_utf8_lossy(&frame).into_owned()),
+                    Framing::Base64Channels => Message::text(to_base64(&frame)),
+                };
+                sink.send(message).await.is_ok()
+            }
             Outgoing::Bytes(write) => write.write_all(&frame).await.is_ok(),
         }
     }
@@ -128,21 +253,36 @@ impl Outgoing {
     /// The client's own pings are answered only when they are read, and we do not read on while a command takes no input.
     async fn beat(&mut self) -> bool {
         match self {
-            Outgoing::Messages(sink) => sink.send(Message::Pong(Bytes::new())).await.is_ok(),
+            Outgoing::Messages(sink, _) => sink.send(Message::Pong(Bytes::new())).await.is_ok(),
             Outgoing::Bytes(write) => write.write_all(&spdy::ping(OWN_PING)).await.is_ok(),
         }
     }
 
-    /// A client that does not hear it has gone already.
-    async fn close(self) {
+    /// A client that does not receive it has gone already.
+    async fn close(self, frame: CloseFrame) {
         match self {
-            Outgoing::Messages(mut sink) => {
-                let goodbye = CloseFrame { code: CloseCode::Normal, reason: "".into() };
-                sink.send(Message::Close(Some(goodbye))).await.ok();
+            Outgoing::Messages(mut sink, _) => {
+                sink.send(Message::Close(Some(frame))).await.ok();
             }
             Outgoing::Bytes(mut write) => {
                 write.shutdown().await.ok();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base64_channels_round_trip() {
+        assert_eq!(to_base64(b"\x01hi"), "1aGk=");
+        for channel in 0..=u8::MAX {
+            let frame = [channel, 0, 255];
+            assert_eq!(from_base64(to_base64(&frame).as_bytes()).as_deref(), Some(&frame[..]));
+        }
+        assert_eq!(from_base64(b"0not base64"), None);
+        assert_eq!(from_base64(b"!aGk="), None);
     }
 }
