@@ -18,3 +18,6 @@ checked() { find crates deploy scripts tests -name "*.$1" | grep -vxFf scripts/l
 checked sh | xargs shellcheck --external-sources
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet
 checked py | grep -vE '(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
+# The ecosystem checks are typed too. The tools that they import are not installed here.
+checked py | grep '^tests/ecosystem/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null \
+  --explicit-package-bases --ignore-missing-imports --allow-untyped-decorators

@@ -5,6 +5,7 @@
 #   needs.sh test    python with venv, for the suite of the Python client; docker, for that of the containers; ip, to cut
 #                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark; and what demo needs
 #   needs.sh verify  shellcheck, and python with venv for the other linters
+#   needs.sh ecosystem  python with venv, a JDK with Maven, and Node with npm, for tests/ecosystem
 #   needs.sh images  what `make images` needs where no docker registry is reached
 set -euo pipefail
 
@@ -44,10 +45,11 @@ venv() {
 case "${1:-}" in
   build) build ;;
   demo) build; demo ;;
-  test) build; demo; containers; registry; command -v ip >/dev/null || want iproute2; command -v strace >/dev/null || want strace; venv ;;
+  test) build; demo; containers; registry; command -v ip >/dev/null || want iproute2; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; venv ;;
+  ecosystem) venv; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|test|verify|images" >&2; exit 2 ;;
+  *) echo "usage: needs.sh build|demo|test|verify|ecosystem|images" >&2; exit 2 ;;
 esac
 
 [ ${#packages[@]} -gt 0 ] || exit 0

@@ -1,0 +1,3 @@
+#!/usr/bin/env bash
+set -euo pipefail
+exec java -XX:TieredStopAtLevel=1 -cp "$PREFIX/lib/*" "$SOURCE/Check.java"

@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# The life of a release: install, upgrade, a failing hook, rollback, test and uninstall.
+set -euxo pipefail
+export HELM_NAMESPACE=$NAMESPACE
+k() { kubectl --namespace "$NAMESPACE" "$@"; }
+greeting() { k get configmap report -o 'jsonpath={.data.greeting}'; }
+
+helm install report "$SOURCE/chart" --wait --wait-for-jobs
+[ "$(k logs job/report-hello)" = hello ]
+helm upgrade report "$SOURCE/chart" --wait --wait-for-jobs --set greeting=ahoy
+[ "$(k logs job/report-ahoy)" = ahoy ]
+
+if helm upgrade report "$SOURCE/chart" --set-string greeting=ahoy,migration=false 2>error; then exit 1; fi
+grep 'pre-upgrade hooks failed' error
+[ "$(greeting)" = ahoy ]
+
+helm rollback report 1 --wait --wait-for-jobs
+[ "$(greeting)" = hello ]
+helm test report --logs >tested
+grep 'tested hello' tested
+helm uninstall report --wait
+left=$(k get jobs,configmaps,serviceaccounts,secrets -o name)
+[[ $left != *report* ]]
