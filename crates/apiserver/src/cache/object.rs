@@ -2,12 +2,12 @@
 //!
 //! The decoded struct is not kept (a decoded Pod is several times its message); it was decoded once, on arrival, to
 //! read the selectable fields. The stored message has no resourceVersion, for the store's revision is it. Readers of
-//! protobuf get it without a new encoding: protobuf merges repeated occurrences of a message field, so the stored message
-//! followed by `metadata { resource_version }` is the object with its version.
+//! protobuf get it without a new encoding: the version is appended to the stored metadata. A second `metadata` field would be
+//! valid protobuf too, but protobuf.js (Node) keeps only the last one.
 //!
 //! ```text
-//!   0a 52 ....metadata....  12 .. ..spec..  1a .. ..status..  | 0a 04 32 02 '4' '1'
-//!   ------------- raw, shared by all readers --------------   | suffix, made on the spot
+//!   0a 56 | ....metadata.... | 32 02 '4' '1' | 12 .. ..spec..  1a .. ..status..
+//!   new   | raw              | suffix        | raw, shared by all readers
 //! ```
 
 use std::collections::BTreeMap;
@@ -170,13 +170,12 @@ impl CachedObject {
 
     /// Length of what [`CachedObject::put_message`] writes.
     pub fn message_len(&self) -> usize {
-        self.raw.len() + Suffix::new(self.revision).len()
+        Suffix::new(self.revision).message_len(&self.raw)
     }
 
     /// Writes the message with its resourceVersion; see the module's picture.
     pub fn put_message(&self, buffer: &mut impl BufMut) {
-        buffer.put_slice(&self.raw);
-        Suffix::new(self.revision).put(buffer);
+        Suffix::new(self.revision).put_message(&self.raw, buffer);
     }
 
     /// The message with its resourceVersion.
@@ -201,7 +200,20 @@ impl AsRef<[u8]> for Shared {
     }
 }
 
-/// `metadata { resource_version: "N" }` as bytes: field 1, a message of field 6, a string.
+/// The key of field 1, which is `metadata` in every kind and is encoded first.
+const METADATA: u8 = 0x0a;
+
+/// The contents of a stored message's metadata, and the fields after it.
+fn split_metadata(raw: &[u8]) -> (&[u8], &[u8]) {
+    let split = || {
+        let mut rest = raw.strip_prefix(&[METADATA])?;
+        let length = prost::decode_length_delimiter(&mut rest).ok()?;
+        rest.split_at_checked(length)
+    };
+    split().unwrap_or((&[], raw))
+}
+
+/// `resource_version: "N"` as bytes: field 6 of the metadata, a string.
 struct Suffix {
     digits: [u8; 20],
     start: usize,
@@ -222,14 +234,25 @@ impl Suffix {
     }
 
     fn len(&self) -> usize {
-        4 + self.digits.len() - self.start
+        2 + self.digits.len() - self.start
     }
 
-    fn put(&self, buffer: &mut impl BufMut) {
+    fn message_len(&self, raw: &[u8]) -> usize {
+        let (metadata, rest) = split_metadata(raw);
+        let length = metadata.len() + self.len();
+        1 + prost::length_delimiter_len(length) + length + rest.len()
+    }
+
+    fn put_message(&self, raw: &[u8], buffer: &mut impl BufMut) {
+        let (metadata, rest) = split_metadata(raw);
+        buffer.put_u8(METADATA);
+        prost::encoding::encode_varint((metadata.len() + self.len()) as u64, buffer);
+        buffer.put_slice(metadata);
         let digits = &self.digits[self.start..];
         let length = u8::try_from(digits.len()).expect("at most 20");
-        buffer.put_slice(&[0x0a, length + 2, 0x32, length]);
+        buffer.put_slice(&[0x32, length]);
         buffer.put_slice(digits);
+        buffer.put_slice(rest);
     }
 }
 
@@ -246,12 +269,11 @@ mod tests {
                 data: [("k".to_string(), "v".to_string())].into(),
                 ..Default::default()
             };
-            let mut bytes = stored.encode_to_vec();
-            let suffix = Suffix::new(revision);
-            let before = bytes.len();
-            suffix.put(&mut bytes);
-            assert_eq!(bytes.len() - before, suffix.len());
+            let (raw, suffix, mut bytes) = (stored.encode_to_vec(), Suffix::new(revision), Vec::new());
+            suffix.put_message(&raw, &mut bytes);
+            assert_eq!(bytes.len(), suffix.message_len(&raw));
             let read = ConfigMap::decode(&bytes[..]).expect("a message");
+            assert_eq!(bytes, read.encode_to_vec(), "there is one metadata field");
             let metadata = read.metadata.expect("metadata");
             assert_eq!((metadata.name.as_str(), metadata.resource_version), ("a", revision.to_string()));
             assert_eq!(read.data, stored.data);
