@@ -18,7 +18,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, UPGRADE};
+use http::header::{CONTENT_TYPE, UPGRADE};
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::service::service_fn;
@@ -195,7 +195,7 @@ impl Port {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let (mut head, body) = request.into_parts();
-        let authorization = head.headers.get(AUTHORIZATION).map(|value| value.to_str().unwrap_or_default().to_owned());
+        let authorization = crate::auth::authorization(&mut head.headers);
         let credential = Credential { authorization, certificate: visitor.certificate.clone() };
         let known = credential.is_shown() || self.listen.everybody;
         // Held until the answer begins.

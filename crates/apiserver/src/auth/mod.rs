@@ -5,6 +5,7 @@ mod authorizer;
 mod certificate;
 mod nodes;
 mod service_account;
+mod subprotocol;
 mod tokens;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ pub use authorizer::{Authorizer, Permit};
 pub(crate) use authorizer::{everything, readable};
 pub use certificate::Certificate;
 pub use service_account::{Account, Claims, ISSUER, KeyError, Named, ServiceAccountKeys};
+pub(crate) use subprotocol::authorization;
 pub use tokens::{TokenFile, TokenFileError};
 
 use crate::cache::Caches;

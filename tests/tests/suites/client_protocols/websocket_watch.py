@@ -1,5 +1,6 @@
 """Watches over a WebSocket: one event in each message."""
 
+import base64
 import json
 import unittest
 
@@ -90,3 +91,15 @@ class WebSocketWatch(unittest.TestCase):
         self.assert_rejected(400, f"{MAPS}?watch=true&labelSelector=%21%21")
         self.assert_rejected(401, named("none"), token="wrong")
         self.assert_rejected(403, named("none"), token=None)
+
+    def test_a_bearer_token_in_a_subprotocol(self):
+        def bearer(token):
+            return "base64url.bearer.authorization.k8s.io." + base64.urlsafe_b64encode(token.encode()).decode().rstrip("=")
+
+        api.create(MAPS, "bearer")
+        good, other = bearer(api.TOKEN), "base64.binary.k8s.io"
+        connection = self.connect(named("bearer"), good, other, token=None)
+        self.assertEqual(connection.getsubprotocol(), other)
+        self.assertEqual(self.event(connection)["type"], "ADDED")
+        for subprotocols in [[bearer("wrong"), other], [good], [good, good, other], [good + "!", other]]:
+            self.assert_rejected(401, named("bearer"), *subprotocols, token=None)
