@@ -56,7 +56,9 @@ impl Keepers {
             (true, Ok(Answer { username, secret })) => {
                 Ok(Some(Login { user: username, password: secret, identity_token: None }))
             }
-            (true, Err(_)) => Err(format!("{program}: its output is no JSON object with Username and Secret")),
+            (true, Err(_)) => {
+                Err(format!("{program}: invalid output: expected a JSON object with Username and Secret"))
+            }
             (false, _) => match String::from_utf8_lossy(&said) {
                 said if said.contains(UNKNOWN) => Ok(None),
                 said => Err(format!("{program}: {:.500}", said.trim())),

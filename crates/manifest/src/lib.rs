@@ -31,8 +31,8 @@ pub const MAX_DEPTH: usize = 100;
 /// How many values the anchors and aliases of one input may copy.
 pub const MAX_COPIED_VALUES: usize = 400_000;
 
-/// How much text the anchors and aliases of one input may copy.
-pub const MAX_COPIED_BYTES: usize = 64 << 20;
+/// How much text the anchors and aliases of one input may copy. A tiny request body can make the server allocate this much.
+pub const MAX_COPIED_BYTES: usize = 8 << 20;
 
 /// The objects of a manifest, in order. Empty documents are skipped, and a `List` is replaced by its items.
 ///

@@ -1,4 +1,4 @@
-//! Answers ENOSYS to system calls that are newer than a seccomp profile, or than the libseccomp in this binary.
+//! Returns ENOSYS to system calls that are newer than a seccomp profile, or than the libseccomp in this binary.
 //!
 //! They would get the profile's default action, usually EPERM. Programs fall back to an older call only on ENOSYS. libseccomp cannot
 //! express a range of calls, so these instructions run before its program.

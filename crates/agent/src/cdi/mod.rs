@@ -26,7 +26,7 @@ const HELD: &str = "devices";
 
 /// The devices of this node.
 pub struct Devices {
-    /// Where vendors describe them. What a later folder says of a kind counts.
+    /// Where vendors describe them. What a later directory says of a kind counts.
     descriptions: Vec<PathBuf>,
     /// The folders of the Pods, each with those of its containers and their starts.
     pods: PathBuf,

@@ -198,7 +198,7 @@ impl Lines {
 /// One nanosecond later.
 fn successor(mut time: Timestamp) -> Option<Timestamp> {
     let last_digit = &mut time[28];
-    if (b'0'..b'9').contains(last_digit) {
+    if (b'0'..=b'8').contains(last_digit) {
         *last_digit += 1;
         return Some(time);
     }

@@ -28,7 +28,7 @@ pub async fn answer(
     }
     let AgentOutputRequest { pod_uid, request, chunks, inline_warnings, .. } = request;
     let asked = request.unwrap_or_default();
-    let resume = resume(&asked)?;
+    let resume = resume(&asked).map_err(|why| bad_request(why.to_owned()))?;
     let number = match resume.map(|(number, _)| number).or(asked.run) {
         Some(number) => number,
         None => select_run(&asked, &pod_uid, runtime, client).await?,
@@ -79,10 +79,10 @@ fn warning(asked: &OutputRequest, losses: &[Loss]) -> String {
 }
 
 /// The run and the place in it at which an interrupted read continues.
-fn resume(asked: &OutputRequest) -> Result<Option<(u32, Bookmark)>, Status> {
+fn resume(asked: &OutputRequest) -> Result<Option<(u32, Bookmark)>, &'static str> {
     let Some(text) = asked.resume.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
     let parsed = text.split_once('.').and_then(|(number, rest)| number.parse().ok().zip(Bookmark::parse(rest)));
-    parsed.map(Some).ok_or_else(|| bad_request("invalid resume: it must be the position of a chunk".to_owned()))
+    parsed.map(Some).ok_or("invalid resume: it must be the position of a chunk")
 }
 
 /// The run that a request without a run number means.

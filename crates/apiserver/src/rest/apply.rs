@@ -22,7 +22,7 @@ pub const MEDIA_TYPE: &str = "application/apply-patch+yaml";
 pub async fn serve(call: Call, served: Served, permit: Permit<'_>, part: Part) -> Result<Response, StatusError> {
     let wanted = call.wanted()?;
     // Fields that don't exist are refused in any case.
-    let (options, _) = query::write_options(&call.query, "PatchOptions")?;
+    let (options, validation) = query::write_options(&call.query, "PatchOptions")?;
     if options.field_manager.is_empty() {
         let error = FieldError::required(&Path::new("fieldManager"), "is required for apply patch");
         return Err(status::invalid_kind("meta.k8s.io", "PatchOptions", "", &[error]));
@@ -31,7 +31,8 @@ pub async fn serve(call: Call, served: Served, permit: Permit<'_>, part: Part) -
     let Call { face, ctx, body: sent, .. } = call;
     let sent = body::read(sent).await?;
     let (target, bytes) = (permit.target(), sent.len());
-    let mut content = body::work_on(bytes, || parse(&sent))?;
+    let (mut content, duplicates) = body::work_on(bytes, || parse(&sent))?;
+    let warnings = body::validate_fields(served.info, duplicates, validation)?;
     require_kind(served, &content)?;
     managed::leave_writable(served.info, part, &mut content);
     let configuration = Configuration { content: &content, force };
@@ -42,21 +43,22 @@ pub async fn serve(call: Call, served: Served, permit: Permit<'_>, part: Part) -
         |old: Option<&AnyObject>| body::work_on(bytes, || merged(served, target, part, old, &configuration, &writer));
     let applied = face.registry.apply(&ctx, permit, part, &merge, &options).await;
     let code = if matches!(applied, Ok((_, true))) { 201 } else { 200 };
-    Ok(told(&wanted, served, code, applied.map(|(written, _)| written), Vec::new()))
+    Ok(told(&wanted, served, code, applied.map(|(written, _)| written), warnings))
 }
 
-fn parse(sent: &Bytes) -> Result<Value, StatusError> {
+/// The configuration, and the keys that its YAML repeats.
+fn parse(sent: &Bytes) -> Result<(Value, Vec<String>), StatusError> {
     let refused = |problem: String| status::bad_request(format!("error decoding patch: {problem}"));
     // JSON is YAML, too; kubectl sends it, and it is read faster as what it is.
-    let json = match serde_json::from_slice::<Document>(sent) {
-        Ok(_) => sent.clone(),
-        Err(_) => body::to_json(Encoding::Yaml, sent).map_err(refused)?,
+    let body::Converted { json, duplicates } = match serde_json::from_slice::<Document>(sent) {
+        Ok(_) => body::Converted { json: sent.clone(), duplicates: Vec::new() },
+        Err(_) => body::convert(Encoding::Yaml, sent).map_err(refused)?,
     };
     if body::depth(&json) > MAX_DEPTH {
         return Err(refused("exceeded max depth".to_string()));
     }
     match serde_json::from_slice(&json) {
-        Ok(Document(value @ Value::Object(_))) => Ok(value),
+        Ok(Document(value @ Value::Object(_))) => Ok((value, duplicates)),
         Ok(_) => Err(refused("a configuration is an object".to_string())),
         Err(error) => Err(refused(error.to_string())),
     }

@@ -161,15 +161,23 @@ pub fn decode(
         convert(encoding, body).map_err(|problem| refused(info, info.kind, &problem))?;
     let decoded = served.decode_json(&json).map_err(|problem| refused(info, info.kind, &problem.to_string()))?;
     check_kind(info, &decoded.api_version, &decoded.kind)?;
-    let minded = [duplicates, decoded.problems].concat();
-    let warnings = match validation {
-        FieldValidation::Strict if !minded.is_empty() => {
-            return Err(refused(info, info.kind, &format!("strict decoding error: {}", minded.join(", "))));
-        }
-        FieldValidation::Warn => minded,
-        FieldValidation::Ignore | FieldValidation::Strict => Vec::new(),
-    };
+    let warnings = validate_fields(info, [duplicates, decoded.problems].concat(), validation)?;
     Ok(Decoded { object: decoded.object, warnings })
+}
+
+/// Turns unknown and repeated fields into warnings, or into 400, as `fieldValidation` says.
+pub fn validate_fields(
+    info: &KindInfo,
+    problems: Vec<String>,
+    validation: FieldValidation,
+) -> Result<Vec<String>, StatusError> {
+    match validation {
+        FieldValidation::Strict if !problems.is_empty() => {
+            Err(refused(info, info.kind, &format!("strict decoding error: {}", problems.join(", "))))
+        }
+        FieldValidation::Warn => Ok(problems),
+        FieldValidation::Ignore | FieldValidation::Strict => Ok(Vec::new()),
+    }
 }
 
 /// Whether a body's apiVersion and kind, where it has them, are those of its path.

@@ -1,4 +1,4 @@
-//! Answers a host's authentication challenge with the credentials for that host.
+//! Responds to a host's authentication challenge with the credentials for that host.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -126,15 +126,19 @@ pub struct Route<'a> {
 impl Route<'_> {
     pub const REDIRECTS_MAX: usize = 10;
 
-    /// Follows redirects. `request` builds each request anew, so that it carries only the credentials for its own host.
+    /// Follows redirects. `request` builds each request again, so that it carries only the credentials for its own host.
     pub async fn send(
         &self,
         mut url: Url,
         request: impl Fn(&Client, Url) -> RequestBuilder,
     ) -> Result<Response, Problem> {
+        let mut from = self.registry.clone();
         for _ in 0..=Self::REDIRECTS_MAX {
-            let sent = timeout(self.timeout, request(self.client(&url)?, url.clone()).send()).await;
+            let sent = timeout(self.timeout, request(self.client(&from, &url)?, url.clone()).send()).await;
             let response = sent.map_err(|_| Problem::timeout(&url, self.timeout))??;
+            if !is_near(&url) {
+                from = url.clone();
+            }
             let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
             match location.and_then(|location| url.join(location.to_str().ok()?).ok()) {
                 Some(next) => url = next,
@@ -145,15 +149,15 @@ impl Route<'_> {
     }
 
     /// Only a registry on this machine may lead to another service on it, which may trust all local clients, or to plain HTTP.
-    fn client(&self, url: &Url) -> Result<&Client, Problem> {
+    fn client(&self, from: &Url, url: &Url) -> Result<&Client, Problem> {
         if !is_near(url) && url.scheme() == "https" {
             return Ok(&self.http.far);
         }
-        if is_near(self.registry) {
+        if is_near(from) {
             return Ok(&self.http.near);
         }
         let why = if is_near(url) { "is an address of this machine" } else { "is not encrypted" };
-        Err(Problem::lasting(format!("{} leads to {}, which {why}", super::host(self.registry), without_query(url))))
+        Err(Problem::lasting(format!("{} leads to {}, which {why}", super::host(from), without_query(url))))
     }
 }
 
@@ -240,7 +244,7 @@ mod tests {
         let http = Http::new(&[]).unwrap();
         let may = |registry: &str, url: &str| {
             let route = Route { http: &http, registry: &registry.parse().unwrap(), timeout: Duration::ZERO };
-            route.client(&url.parse().unwrap()).is_ok()
+            route.client(route.registry, &url.parse().unwrap()).is_ok()
         };
         let urls = ["https://b.example", "http://b.example", "https://127.0.0.1:1", "http://localhost"];
         assert_eq!(urls.map(|url| may("https://a.example", url)), [true, false, false, false]);

@@ -165,6 +165,8 @@ impl Repository {
                 let sent_password = sent.is_some_and(|header| header.as_bytes().starts_with(b"Basic "));
                 return if sent_password { Err(unauthorized(&url, login.as_ref())) } else { Ok(response) };
             }
+            // A remote host gains nothing from having been reached through a local mirror.
+            let route = Route { registry: if is_near(&url) { base } else { &url }, ..route };
             let challenge =
                 Challenge { route: &route, response: &response, login: login.as_ref(), path: &self.place.path };
             let authorization = challenge.answer().await?;

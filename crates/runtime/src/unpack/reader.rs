@@ -95,7 +95,7 @@ impl<R: Read> Reader<R> {
         // Some old writers summed signed bytes.
         let sums: [i64; 2] = [summed().map(i64::from).sum(), summed().map(|byte| i64::from(byte.cast_signed())).sum()];
         if !stated.is_some_and(|stated| sums.contains(&stated)) {
-            return Err(invalid("a header has a wrong checksum; this may be no tar archive"));
+            return Err(invalid("a header has a wrong checksum; this may not be a tar archive"));
         }
         Ok(Some(Header::from_byte_slice(&block).clone()))
     }

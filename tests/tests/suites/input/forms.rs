@@ -94,6 +94,8 @@ fn duplicate_keys_follow_field_validation() {
     assert!(strict.body.contains(duplicate), "{}", strict.body);
     assert!(warn.warnings.contains(duplicate), "{}", warn.warnings);
     assert!(ignore.warnings.is_empty(), "{}", ignore.warnings);
+    let applied = rest(&client, "PATCH", "/a?fieldManager=a&fieldValidation=Strict", APPLY, text.as_bytes());
+    assert!(applied.code == 400 && applied.body.contains(duplicate), "{}", applied.body);
 
     let submitted = submit(&client, &text, &[]);
     assert!(submitted.stderr.starts_with(&format!("Warning: {}", duplicate.replace('\\', ""))), "{submitted}");

@@ -66,7 +66,7 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting>
         let (gate, stdout, stderr) = (gate_write.into(), out_read.into(), err_read.into());
         return Ok(Waiting { pid, gate, told, stdout, stderr, within_ms });
     }
-    // A hook that has failed explains itself on stderr, and so does a runtime that could not answer.
+    // A hook that has failed explains itself on stderr, and so does a runtime that could not respond.
     let (mut stderr, mut printed) = (File::from(err_read), [0; ANSWER_BYTES_MAX]);
     let length = if is_told(&stderr, 0)? { stderr.read(&mut printed)? } else { 0 };
     let printed = String::from_utf8_lossy(&printed[..length]);

@@ -83,7 +83,7 @@ fn own(dir: &Path) -> Result<(), String> {
             watch_memory(dir, &spec);
             shutdown::handle(&signals, &control, spec.grace_ms).map_err(during("signals"))?;
             let stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
-            let rules = Rules { first_pid, grace_ms: spec.grace_ms, stop_signal, deadline };
+            let rules = Rules { first_pid, stop_signal, deadline };
             let sources = Sources { stdout, stderr, input, control, signals };
             let outcome = supervise::supervise(sources, rules, &mut files).map_err(during("supervise"))?;
             exit_of(&outcome, start.started_ns, &spec, files.lost_bytes)

@@ -39,14 +39,13 @@ pub struct Sources {
     /// The container's stdin, which ends when this is closed.
     pub input: Option<File>,
     pub control: File,
-    /// SIGCHLD and SIGTERM arrive here.
+    /// SIGCHLD arrives here.
     pub signals: OwnedFd,
 }
 
 /// What the loop holds the container to.
 pub struct Rules<'a> {
     pub first_pid: i32,
-    pub grace_ms: u64,
     pub stop_signal: i32,
     /// As it was when the container began.
     pub deadline: Option<Deadline<'a>>,
@@ -116,9 +115,7 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Resul
     loop {
         state.read_streams(READS_A_ROUND);
         state.flush_streams(clock::boot_ns());
-        if state.drain_signals(&signals) {
-            state.stop(state.rules.grace_ms);
-        }
+        drain_signals(&signals);
         control::read_orders(&mut control, &mut commands, |order| match order {
             Order::Stop(grace_ms) => state.stop(grace_ms),
             Order::EndInput => input = None,
@@ -175,23 +172,6 @@ impl Loop<'_> {
                 pipe.stream.flush(&mut self.times, &mut lines);
                 self.files.append(&lines);
             }
-        }
-    }
-
-    /// True when the shim itself is asked to end.
-    fn drain_signals(&self, signals: &OwnedFd) -> bool {
-        let mut asked = false;
-        let size = size_of::<libc::signalfd_siginfo>();
-        loop {
-            // SAFETY: an all-zero signalfd_siginfo is valid, and the kernel writes at most its size.
-            let (read, info) = unsafe {
-                let mut info: libc::signalfd_siginfo = std::mem::zeroed();
-                (libc::read(signals.as_raw_fd(), (&raw mut info).cast(), size), info)
-            };
-            if usize::try_from(read) != Ok(size) {
-                return asked;
-            }
-            asked |= info.ssi_signo == libc::SIGTERM as u32;
         }
     }
 
@@ -306,6 +286,13 @@ fn set_nonblocking(file: &File) -> io::Result<()> {
         libc::fcntl(file.as_raw_fd(), libc::F_SETFL, flags | libc::O_NONBLOCK)
     };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Empties the signalfd. The loop reaps in every round, so the signals themselves do not matter.
+fn drain_signals(signals: &OwnedFd) {
+    let mut info = [0u8; size_of::<libc::signalfd_siginfo>()];
+    // SAFETY: the kernel writes at most the buffer's length.
+    while unsafe { libc::read(signals.as_raw_fd(), info.as_mut_ptr().cast(), info.len()) } > 0 {}
 }
 
 /// Blocks SIGCHLD and SIGTERM and gives the descriptor on which they arrive instead.
