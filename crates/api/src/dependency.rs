@@ -29,6 +29,10 @@ pub const ANNOTATION: &str = "raftsman.io/depends-on";
 pub const CONDITION: &str = "raftsman.io/DependenciesMet";
 /// What that message begins with while it waits.
 pub const WAITING_FOR: &str = "Waiting for ";
+/// In that message, what precedes each note on Jobs that do not exist or have ended otherwise than required.
+pub const NOTE: &str = "; ";
+/// The condition of a Job that runs without outputs of its dependencies, because they were not kept. It is never True.
+pub const OUTPUTS_CONDITION: &str = "raftsman.io/OutputsComplete";
 /// The finalizer of a Job that others wait for, until they have recorded how it ended.
 pub const FINALIZER: &str = "raftsman.io/dependents";
 /// Before the name of a CronJob in the annotation.
@@ -121,6 +125,16 @@ pub fn cron_jobs(cron_job: &CronJob) -> Vec<String> {
         template.map_or_else(Vec::new, |template| asked(template.spec.as_ref(), template.metadata.as_ref()));
     let names = dependencies.into_iter().map(|on| on.cron_job);
     names.filter(|name| !name.is_empty()).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The name under which Pods get the outputs of a dependency. Each run of a CronJob has another name, so the CronJob's counts.
+pub fn output_name(on: &JobDependency) -> &str {
+    if on.cron_job.is_empty() { &on.name } else { &on.cron_job }
+}
+
+/// The environment variable that holds the outputs of a dependency.
+pub fn output_variable(on: &JobDependency) -> String {
+    format!("OUTPUT_{}", output_name(on).to_ascii_uppercase().replace(['-', '.'], "_"))
 }
 
 /// Fills in what a dependency leaves out: condition `Complete`, whenFailed `Fail`.

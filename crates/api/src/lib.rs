@@ -1,6 +1,6 @@
 //! The meaning of the kinds: names, metadata, selectors, quantities, defaults, validation, schedules and dependencies.
 //!
-//! Everything here but [`clock`] is pure and synchronous; time and randomness come in as arguments. The API server, the controllers, the
+//! Everything here but [`clock`] and [`schedule::tzdb`] is pure and synchronous; time and randomness come in as arguments. The API server, the controllers, the
 //! scheduler and the agent all decide with these functions, so a rule is written once.
 
 pub mod clock;
@@ -32,12 +32,18 @@ pub mod validate;
 pub mod version;
 pub mod warnings;
 
+/// The results of a CronJob's runs.
+pub use kinds::cron_job::records as cron_records;
 /// The Jobs of a CronJob.
 pub use kinds::cron_job::run as cron_run;
+/// How manual runs share a CronJob's concurrency limit.
+pub use kinds::cron_job::slot as cron_slot;
 /// How a failed Job is run again.
 pub use kinds::job::retry;
 /// What state a Job is in.
 pub use kinds::job::state as job_state;
+/// What dependents need of a finished Job.
+pub use kinds::job::summary as job_summary;
 pub use kinds::node::readiness as node_readiness;
 pub use kinds::pod::default_tolerations;
 /// The messages themselves, for crates that depend on this one only.

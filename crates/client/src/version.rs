@@ -2,6 +2,7 @@
 
 use http::{Method, Request};
 use http_body_util::BodyExt;
+use proto::raftsman_v1::{ProgressRequest, ProgressResponse};
 use serde::Deserialize;
 use tonic::body::Body;
 use tonic::client::GrpcService;
@@ -18,6 +19,13 @@ pub struct ServerVersion {
 }
 
 impl Client {
+    /// The cluster version in effect: which fields may be stored, and which features all servers have.
+    pub async fn cluster_version(&self) -> Result<u32, Error> {
+        let path = http::uri::PathAndQuery::from_static("/raftsman.v1.WatchService/Progress");
+        let response: ProgressResponse = self.read(path, ProgressRequest::default()).await?;
+        Ok(response.cluster_version.max(1))
+    }
+
     /// The version of the server in use, and that server's URL.
     pub async fn version(&self) -> Result<(ServerVersion, String), Error> {
         let server = self.server().clone();

@@ -229,7 +229,10 @@ mod tests {
             _request: Request<ProgressRequest>,
         ) -> Result<Response<ProgressResponse>, tonic::Status> {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            Ok(Response::new(ProgressResponse { revision: self.0.fetch_add(1, Ordering::SeqCst) + 1 }))
+            Ok(Response::new(ProgressResponse {
+                revision: self.0.fetch_add(1, Ordering::SeqCst) + 1,
+                cluster_version: 1,
+            }))
         }
     }
 

@@ -15,6 +15,7 @@ use client::watch::{Metadata, Watched};
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
+use crate::cluster_version::ClusterVersion;
 use crate::job;
 use crate::object_view::{ObjectView, View};
 use crate::packed::PackedCronJob;
@@ -28,6 +29,8 @@ pub const NAMESPACE: &str = "namespace";
 pub const NODE: &str = "node";
 /// Index: the Pods of this node that have ended and wait for its agent to finish their deletion.
 pub const UNFINISHED_DELETIONS: &str = "unfinished deletions";
+/// Index: the CronJobs whose runs depend on those of the CronJob with this key.
+pub const AWAITING: &str = "awaiting";
 
 /// Where the Leases of nodes lie.
 pub const NODE_LEASES: &str = "kube-node-lease";
@@ -42,6 +45,7 @@ pub struct Informers {
     pub leases: Informer<Lease>,
     /// All informers, those above included.
     pub all: Vec<(&'static KindInfo, Box<dyn AnyInformer>)>,
+    pub cluster_version: ClusterVersion,
 }
 
 impl Informers {
@@ -53,7 +57,8 @@ impl Informers {
             .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
         let pods = start.informer(job::indexed_pods(pods));
         let jobs = start.informer(job::indexed_jobs(Builder::<Job, Job>::whole()));
-        let cron_jobs = start.informer(Builder::of_kind(CronJob::INFO, PackedCronJob::new));
+        let cron_jobs = Builder::of_kind(CronJob::INFO, PackedCronJob::new);
+        let cron_jobs = start.informer(cron_jobs.index(AWAITING, |cron_job| cron_job.awaits.to_vec()));
         let nodes = start.informer(Builder::<Node, Node>::whole());
         let namespaces = start.informer(Builder::<Namespace, Namespace>::whole());
         let leases = start.informer(Builder::<Lease, Lease>::whole());
@@ -72,11 +77,21 @@ impl Informers {
                 all.push((kind, Box::new(start.informer(Builder::of_kind(kind, view)))));
             }
         }
-        Self { pods, jobs, cron_jobs, nodes, namespaces, leases, all }
+        Self {
+            pods,
+            jobs,
+            cron_jobs,
+            nodes,
+            namespaces,
+            leases,
+            all,
+            cluster_version: ClusterVersion::follow(client, shutdown),
+        }
     }
 
     /// Waits until all know everything up to `revision`; 1: until all have their first list.
     pub async fn reached(&self, revision: i64) {
+        self.cluster_version.known().await;
         join_all(self.all.iter().map(|(_, informer)| informer.progress().reached(revision))).await;
     }
 

@@ -10,6 +10,7 @@
 //! controllers only the one that has the claim `controllers` decides. The others follow all objects, up to two seconds late,
 //! and read the rest when they take over.
 
+pub mod cluster_version;
 pub mod cronjob;
 pub mod driver;
 pub mod footing;
@@ -77,6 +78,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
             stop.cancel();
         }
     });
+    tracing::info!(version = api::schedule::tzdb::version(), "time zone database; all servers should have the same");
     let candidacy = Candidacy { claim: CLAIM.to_owned(), holder: config.holder.clone(), lease_seconds: LEASE_SECONDS };
     // Claim and informers are kept until the drivers have finished what is under way.
     let release = CancellationToken::new();

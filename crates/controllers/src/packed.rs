@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use api::kind::Kind;
+use api::meta::key_of;
 use api::proto::batch_v1::CronJob;
 use api::proto::meta_v1::ObjectMeta;
 use client::watch::Watched;
@@ -61,6 +62,8 @@ impl Watched for Packed {
 
 pub struct PackedCronJob {
     pub view: ObjectView,
+    /// The keys of the CronJobs on whose runs its own depend.
+    pub awaits: Box<[String]>,
     message: Box<[u8]>,
 }
 
@@ -69,7 +72,10 @@ impl PackedCronJob {
     pub fn new(mut cron_job: Packed) -> Self {
         let metadata = cron_job.metadata.get_or_insert_default();
         metadata.managed_fields = Vec::new();
-        PackedCronJob { view: ObjectView::new(CronJob::INFO, metadata), message: cron_job.encode_to_vec().into() }
+        let view = ObjectView::new(CronJob::INFO, metadata);
+        let mut packed = PackedCronJob { view, awaits: Box::default(), message: cron_job.encode_to_vec().into() };
+        packed.awaits = packed.read().awaits().iter().map(|name| key_of(&packed.view.namespace, name)).collect();
+        packed
     }
 
     pub fn read(&self) -> CronJob {

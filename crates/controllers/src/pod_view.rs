@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
 
+use api::job_state::INTERRUPTED;
 use api::kind::Kind;
 use api::proto::core_v1::{ContainerStatus, Pod, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
@@ -18,7 +19,7 @@ use crate::object_view::{ObjectView, View};
 
 pub use api::job_state::JOB_TRACKING;
 
-/// Bytes of an output: as many as an agent reads of a termination message.
+/// An agent keeps at most this many bytes of a termination message, so a message of this length may have been cut.
 const OUTPUT_MAX: usize = 4096;
 
 /// Where a Pod is in its life. The last two are final.
@@ -85,6 +86,10 @@ pub struct PodView {
     pub failed_restarts: i32,
     /// What its containers have left as termination message, for the Jobs that wait for its own. Only until its Job has counted it.
     pub output: Option<Box<str>>,
+    /// That message is cut, or is not text. `output` is `None` then.
+    pub output_damaged: bool,
+    /// It was told to stop before it had finished, so an exit code of 0 does not prove that its work is done.
+    pub interrupted: bool,
     /// When its last container ended; else when it stopped being ready, or was asked to end.
     pub finished: Option<Instant>,
 }
@@ -138,6 +143,9 @@ impl PodView {
             counted: number(indexes::FAILURES).unwrap_or_default(),
             ignored: number(indexes::IGNORED_FAILURES).unwrap_or_default(),
         };
+        let message = message(&status).filter(|_| object.has_finalizer(JOB_TRACKING));
+        let output_damaged = message.is_some_and(is_damaged);
+        let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         PodView {
             created: time::opt(&meta.creation_timestamp),
             in_grace: meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0),
@@ -155,7 +163,9 @@ impl PodView {
             restarts: sum(containers().map(|container| container.restart_count)),
             failed_restarts: sum(containers().map(|container| container.failed_restarts)),
             finished,
-            output: output(&status).filter(|_| object.has_finalizer(JOB_TRACKING)),
+            output: message.filter(|_| !output_damaged).map(|message| message.trim_end().into()),
+            output_damaged,
+            interrupted: was_deleted || was_stopped_by_agent(&status),
             conditions: conditions(status),
             labels: labels(meta.labels),
             object,
@@ -250,13 +260,20 @@ fn exits(status: &PodStatus) -> Vec<(String, i32)> {
 }
 
 /// What the first container has left that has left anything, if all succeeded.
-fn output(status: &PodStatus) -> Option<Box<str>> {
-    let message = |container: &ContainerStatus| {
-        let message = &container.state.as_ref()?.terminated.as_ref()?.message;
-        Some(meta::cut(message, OUTPUT_MAX).trim_end()).filter(|text| !text.is_empty()).map(Box::from)
-    };
+fn message(status: &PodStatus) -> Option<&str> {
     let succeeded = Phase::of(&status.phase) == Phase::Succeeded;
-    status.container_statuses.iter().filter(|_| succeeded).find_map(message)
+    let ended = status.container_statuses.iter().filter_map(|container| container.state.as_ref()?.terminated.as_ref());
+    ended.map(|ended| ended.message.as_str()).find(|message| succeeded && !message.trim_end().is_empty())
+}
+
+/// The agent replaces bytes that are not UTF-8, and an environment variable cannot hold NUL.
+fn is_damaged(message: &str) -> bool {
+    message.len() >= OUTPUT_MAX || message.contains(['\0', char::REPLACEMENT_CHARACTER])
+}
+
+fn was_stopped_by_agent(status: &PodStatus) -> bool {
+    let disruption = condition::find(&status.conditions, "DisruptionTarget");
+    disruption.is_some_and(|disruption| disruption.status == "True" && disruption.reason == "TerminationByKubelet")
 }
 
 /// The containers that run until their Pod ends: sidecars, but no other init containers.

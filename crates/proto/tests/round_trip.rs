@@ -117,6 +117,7 @@ const NEWER: &[&str] = &[
     "JobStatus.retryOf",
     "JobStatus.outputs",
     "JobStatus.outputsLeftOut",
+    "JobStatus.indexFailures",
     "CronJobSpec.clockChange",
     "CronJobSpec.catchUp",
     "CronJobSpec.catchUpLimit",

@@ -46,6 +46,8 @@ const DAY_OF_WEEK: Bounds = Bounds { min: 0, max: 7, names: &DAYS, hash_max: 6, 
 pub(super) struct Crontab {
     parts: Vec<Part>,
     real_time: bool,
+    times_per_day: usize,
+    differs_from_kubernetes: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -75,7 +77,8 @@ impl Crontab {
             let shown = fields.join(" ");
             return Err(format!("expected exactly 5 fields, found {}: [{shown}]", fields.len()));
         };
-        let head = format!("0 {} {}", list(set(minute, &MINUTE, key)?, 60), list(set(hour, &HOUR, key)?, 24));
+        let (minutes, hours) = (set(minute, &MINUTE, key)?, set(hour, &HOUR, key)?);
+        let head = format!("0 {} {}", list(minutes, 60), list(hours, 24));
         let days = set(day, &DAY_OF_MONTH, key)?;
         let months = list(set(month, &MONTH, key)?, 12);
         let weekdays = set(weekday, &DAY_OF_WEEK, key)?;
@@ -95,7 +98,25 @@ impl Crontab {
         if either {
             parts.push(Part::new(&format!("{head} * {months} {weekdays}"), false)?);
         }
-        Ok(Crontab { parts, real_time: minute.starts_with(['*', '?']) || hour.starts_with(['*', '?']) })
+        // For Kubernetes a star with a step is a restriction like any other, so either day field may match.
+        let unrestricted = |field: &str| field.split(',').any(|part| ["*", "?", "*/1", "?/1"].contains(&part));
+        let is_every_day = list(days & !LAST_DAY, 31) == "*" && weekdays == "*";
+        Ok(Crontab {
+            parts,
+            real_time: minute.starts_with(['*', '?']) || hour.starts_with(['*', '?']),
+            times_per_day: (minutes.count_ones() * hours.count_ones()) as usize,
+            differs_from_kubernetes: !either && !unrestricted(day) && !unrestricted(weekday) && !is_every_day,
+        })
+    }
+
+    /// How often it fires on a matching day without a clock change.
+    pub(super) fn times_per_day(&self) -> usize {
+        self.times_per_day
+    }
+
+    /// Whether Kubernetes would pick other days.
+    pub(super) fn differs_from_kubernetes(&self) -> bool {
+        self.differs_from_kubernetes
     }
 
     /// Whether it runs by real time through clock changes, rather than at fixed times of the day.
@@ -159,11 +180,15 @@ pub(super) fn period(text: &str) -> Result<TimeDelta, String> {
 /// The values that a field names.
 fn set(field: &str, bounds: &Bounds, key: &str) -> Result<u64, String> {
     let mut values = 0;
-    for part in field.split(',') {
+    // Kubernetes ignores empty parts, as in `9,17,`.
+    for part in field.split(',').filter(|part| !part.is_empty()) {
         values |= match part {
             "L" if bounds.name == DAY_OF_MONTH.name => LAST_DAY,
             _ => range(part, bounds, key)?,
         };
+    }
+    if values == 0 {
+        return Err(format!("the {} field has no value: {field}", bounds.name));
     }
     Ok(values)
 }

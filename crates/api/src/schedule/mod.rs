@@ -16,17 +16,19 @@
 mod clock;
 mod crontab;
 mod spread;
+pub mod tzdb;
+mod zone;
 
 use chrono::TimeDelta;
-use chrono_tz::Tz;
 use proto::batch_v1::CronJob;
 
 use crate::meta::Object;
 use crate::time::{self, Instant};
 use crontab::Crontab;
 use spread::spread;
+pub use zone::Zone;
 
-/// Passed times are counted up to this.
+/// The most passed times that are listed.
 pub const PASSED_MAX: usize = 1_000;
 /// The begin of 2100, the last year that the crate `cron` knows.
 const CALENDAR_END: i64 = 4_102_444_800;
@@ -35,7 +37,7 @@ const CALENDAR_END: i64 = 4_102_444_800;
 #[derive(Clone, Debug)]
 pub struct Schedule {
     rule: Rule,
-    zone: Tz,
+    zone: Zone,
 }
 
 #[derive(Clone, Debug)]
@@ -64,7 +66,7 @@ pub enum ScheduleError {
 pub struct Passed {
     /// The last of them, the earliest first.
     pub times: Vec<Instant>,
-    /// How many there were, up to [`PASSED_MAX`].
+    /// How many there were.
     pub count: usize,
 }
 
@@ -72,8 +74,8 @@ pub struct Passed {
 ///
 /// # Errors
 /// When no such zone is known. `Local` is none: it would mean another on each machine.
-pub fn zone(name: Option<&str>) -> Result<Tz, ScheduleError> {
-    name.map_or(Ok(Tz::UTC), |name| name.parse().map_err(|_| ScheduleError::Zone(name.to_string())))
+pub fn zone(name: Option<&str>) -> Result<Zone, ScheduleError> {
+    name.map_or(Ok(Zone::UTC), |name| tzdb::zone(name).ok_or_else(|| ScheduleError::Zone(name.to_string())))
 }
 
 /// Up to this time all times of the schedule are settled: started, or given up.
@@ -133,8 +135,17 @@ impl Schedule {
     }
 
     /// The zone in which it is read.
-    pub fn zone(&self) -> Tz {
-        self.zone
+    pub fn zone(&self) -> &Zone {
+        &self.zone
+    }
+
+    /// The warning for a schedule that fires on other days than it would on Kubernetes.
+    pub fn day_warning(&self) -> Option<&'static str> {
+        let (Rule::Fixed(crontab) | Rule::Real(crontab)) = &self.rule else { return None };
+        crontab.differs_from_kubernetes().then_some(
+            "a day field with */N makes it run only on days that match both day fields, as crontab does; Kubernetes runs it \
+             on days that match either. To match either, write a range, such as 1-31/2 for */2",
+        )
     }
 
     /// Whether it can fire twice in a minute.
@@ -149,8 +160,8 @@ impl Schedule {
                 let steps = (at.timestamp() - from.timestamp()).div_euclid(period.num_seconds()) + 1;
                 from.checked_add_signed(TimeDelta::try_seconds(steps.checked_mul(period.num_seconds())?)?)
             }
-            Rule::Real(crontab) => clock::next_real(crontab, self.zone, at),
-            Rule::Fixed(crontab) => clock::next_fixed(crontab, self.zone, at),
+            Rule::Real(crontab) => clock::next_real(crontab, &self.zone, at),
+            Rule::Fixed(crontab) => clock::next_fixed(crontab, &self.zone, at),
         }
     }
 
@@ -165,12 +176,31 @@ impl Schedule {
         // No calendar goes back for ever.
         let since = since.max(Instant::UNIX_EPOCH);
         let mut times: Vec<Instant> = self.between(since, now).take(PASSED_MAX).collect();
-        let count = times.len();
+        let mut count = times.len();
         if count == PASSED_MAX {
+            count = self.count(since, now);
             times = self.last(since, now, keep);
         }
         times.drain(..times.len().saturating_sub(keep));
         Passed { times, count }
+    }
+
+    /// The number of times in `(since, now]`. Whole days are counted at once.
+    fn count(&self, since: Instant, now: Instant) -> usize {
+        let crontab = match &self.rule {
+            Rule::Fixed(crontab) | Rule::Real(crontab) => crontab,
+            Rule::Every { period, from } => {
+                let steps = |at: Instant| (at.timestamp() - from.timestamp()).div_euclid(period.num_seconds());
+                return usize::try_from(steps(now) - steps(since)).unwrap_or_default();
+            }
+        };
+        let (mut at, mut count) = (since, 0);
+        while let Some(next) = self.next_after(at).filter(|next| *next <= now) {
+            let day = clock::end_of_plain_day(&self.zone, at, next).filter(|end| *end <= now);
+            count += day.map_or(1, |_| crontab.times_per_day());
+            at = day.unwrap_or(next);
+        }
+        count
     }
 
     /// The latest time that is not after `at`.

@@ -1,6 +1,6 @@
 use std::str::FromStr;
 
-use chrono::{Datelike, MappedLocalTime, TimeZone, Utc};
+use chrono::{Datelike, MappedLocalTime, Utc};
 use proptest::prelude::*;
 use proto::batch_v1::CronJobSpec;
 use proto::meta_v1::ObjectMeta;
@@ -15,7 +15,7 @@ fn at(text: &str) -> Instant {
 /// The next times after `from`, as local wall-clock time with its offset.
 fn times(text: &str, zone: &str, from: &str, count: usize) -> Vec<String> {
     let schedule = Schedule::parse(text, Some(zone)).expect("a schedule");
-    let local = |time: Instant| time.with_timezone(&schedule.zone()).format("%m-%d %H:%M%:z").to_string();
+    let local = |time: Instant| schedule.zone().local(time).format("%m-%d %H:%M%:z").to_string();
     schedule.times_after(at(from)).take(count).map(local).collect()
 }
 
@@ -157,7 +157,7 @@ fn passed_times_are_counted_and_the_last_are_found() {
     assert_eq!(last("* * * * *", None, now, now), (vec![], 0));
     let two = ["2026-05-31T23:59:00Z", "2026-06-01T00:00:00Z"].map(str::to_owned).to_vec();
     assert_eq!(last("* * * * *", None, "2026-05-31T23:57:00Z", now), (two.clone(), 3));
-    assert_eq!(last("* * * * *", None, "1990-01-01T00:00:00Z", now), (two, PASSED_MAX));
+    assert_eq!(last("* * * * *", None, "1990-01-01T00:00:00Z", now), (two, 13_300 * 1_440));
     let nightly = last("* 0 * * *", Some(BERLIN), "2025-01-01T00:00:00Z", "2026-06-01T20:00:00Z");
     assert_eq!(nightly.0, ["2026-05-31T22:58:00Z", "2026-05-31T22:59:00Z"]);
     let steps = last("@every 10m", None, "2026-01-01T00:05:00Z", now);
@@ -165,6 +165,32 @@ fn passed_times_are_counted_and_the_last_are_found() {
     // Since before all calendars.
     let every_minute = Schedule::parse("* * * * *", None).expect("a schedule");
     assert_eq!(every_minute.passed(Instant::MIN_UTC, at(now), 1).times, [at("2026-06-01T00:00:00Z")]);
+}
+
+#[test]
+fn counting_by_days_gives_the_number_of_times() {
+    let (since, now) = (at("2025-09-17T10:07:13Z"), at("2026-05-02T03:31:00Z"));
+    for text in ["*/20 * * * *", "10,40 0-3 * * *", "0 0,23 1-20 * mon", "30 2 L,3 * *", "@every 77m"] {
+        for zone in ZONES.into_iter().chain(["UTC", "America/Havana"]) {
+            let schedule = Schedule::parse(text, Some(zone)).expect("a schedule");
+            assert_eq!(schedule.count(since, now), schedule.between(since, now).count(), "{text} in {zone}");
+        }
+    }
+}
+
+#[test]
+fn a_warning_says_where_kubernetes_picks_other_days() {
+    let warns = |text: &str| Schedule::parse(text, None).expect("a schedule").day_warning().is_some();
+    assert_eq!(["0 3 */14 * 0", "0 3 1 * */2", "0 3 */2 * */2", "0 3 1,*/5 * 1"].map(warns), [true; 4]);
+    assert_eq!(["0 3 */2 * *", "0 3 * * */2", "0 3 1-31/2 * 0", "0 3 */1 * 0", "*/5 * 1 * 1"].map(warns), [false; 5]);
+}
+
+#[test]
+fn empty_parts_of_a_list_are_ignored() {
+    let from = "2026-06-01T00:00:00Z";
+    assert_eq!(times("0 ,9,,17, * * *", "UTC", from, 2), times("0 9,17 * * *", "UTC", from, 2));
+    let error = Schedule::parse("0 , * * *", None).expect_err("no hour");
+    assert_eq!(error.to_string(), "the hour field has no value: ,");
 }
 
 fn field(min: u32, max: u32) -> impl Strategy<Value = String> {
@@ -205,8 +231,8 @@ const ZONES: [&str; 10] = [
 ];
 
 /// The next change of the zone's clock within a year after `at`, to the minute; `at` itself where there is none.
-fn next_change(zone: Tz, at: Instant) -> Instant {
-    let offset = |at: Instant| at.with_timezone(&zone).naive_local() - at.naive_utc();
+fn next_change(zone: &Zone, at: Instant) -> Instant {
+    let offset = |at: Instant| zone.local(at).naive_local() - at.naive_utc();
     let steps = |from: Instant, step: TimeDelta, count: i32| (1..=count).map(move |n| from + step * n);
     let before = offset(at);
     let Some(day) = steps(at, TimeDelta::days(1), 366).find(|later| offset(*later) != before) else { return at };
@@ -215,7 +241,7 @@ fn next_change(zone: Tz, at: Instant) -> Instant {
 }
 
 /// The times in `(from, to]`, minute by minute: `croner` says which wall-clock times match, and crontab's rule is applied to each.
-fn by_hand(text: &str, zone: Tz, from: Instant, to: Instant) -> Vec<Instant> {
+fn by_hand(text: &str, zone: &Zone, from: Instant, to: Instant) -> Vec<Instant> {
     let oracle = croner::Cron::from_str(text).expect("croner reads it");
     let matches = |wall: Instant| oracle.is_time_matching(&wall).expect("a time");
     let minutes = |from: Instant, to: Instant| {
@@ -223,17 +249,17 @@ fn by_hand(text: &str, zone: Tz, from: Instant, to: Instant) -> Vec<Instant> {
     };
     let follows_real_time = text.split(' ').take(2).any(|field| field.starts_with('*'));
     let mut times: Vec<Instant> = if follows_real_time {
-        minutes(from, to).filter(|at| matches(at.with_timezone(&zone).naive_local().and_utc())).collect()
+        minutes(from, to).filter(|at| matches(zone.local(*at).naive_local().and_utc())).collect()
     } else {
         // No clock is set by more than this in these years.
         let margin = TimeDelta::hours(2);
-        let wall = |at: Instant| at.with_timezone(&zone).naive_local().and_utc();
-        let instant = |wall: Instant| match zone.from_local_datetime(&wall.naive_utc()) {
+        let wall = |at: Instant| zone.local(at).naive_local().and_utc();
+        let instant = |wall: Instant| match zone.instants(wall.naive_utc()) {
             MappedLocalTime::Single(at) => at.to_utc(),
             MappedLocalTime::Ambiguous(a, b) => a.to_utc().min(b.to_utc()),
             // The first minute that the clock shows again.
             MappedLocalTime::None => minutes(wall, wall + margin)
-                .find_map(|wall| zone.from_local_datetime(&wall.naive_utc()).earliest())
+                .find_map(|wall| zone.instants(wall.naive_utc()).earliest())
                 .expect("within hours")
                 .to_utc(),
         };
@@ -257,11 +283,11 @@ proptest! {
         minute in 26_297_280i64..34_712_640,
         before in 1i64..300,
     ) {
-        let zone: Tz = zone.parse().expect("a zone");
+        let zone = &super::zone(Some(zone)).expect("a zone");
         let change = next_change(zone, Instant::from_timestamp(minute * 60, 0).expect("in range"));
         let from = change - TimeDelta::minutes(before);
         let to = from + TimeDelta::hours(8);
-        let schedule = Schedule::parse(&text, Some(zone.name())).expect("a schedule");
+        let schedule = Schedule::parse(&text, Some(&zone.to_string())).expect("a schedule");
         let ours: Vec<Instant> = schedule.times_after(from).take_while(|at| *at <= to).collect();
         prop_assert_eq!(ours, by_hand(&text, zone, from, to), "{} in {} after {}", text, zone, from);
     }

@@ -37,6 +37,6 @@ impl WatchService for Service {
         if let Some(connection) = request.extensions().get::<Connection>() {
             connection.progress.send_replace(revision);
         }
-        Ok(Response::new(ProgressResponse { revision }))
+        Ok(Response::new(ProgressResponse { revision, cluster_version: crate::version::current(&self.0.caches) }))
     }
 }

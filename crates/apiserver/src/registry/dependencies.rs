@@ -7,6 +7,8 @@
 //!
 //! Two API servers that each see half of a cycle both write the guard: one of them loses, looks again, and sees the whole.
 
+use std::cell::LazyCell;
+
 use api::field::{Error, Path};
 use api::job_state::{JobState, other_manager};
 use api::kind::Kind;
@@ -69,16 +71,34 @@ impl Registry {
         Ok(())
     }
 
-    /// Gives a Job's dependencies on runs of CronJobs the names of these runs.
+    /// Gives a new manual run its scheduled time, and a Job's dependencies on runs of CronJobs the names of these runs.
     pub(super) fn name_runs(&self, target: Target<'_>, old: Option<&dyn Object>, now: Instant, new: &mut dyn Object) {
         let Some(job) = new.downcast_mut::<Job>() else { return };
-        let at = cron_run::scheduled_time(job).unwrap_or(now);
-        dependency::name_runs(job, old.and_then(|old| old.downcast_ref()), |name| {
+        let cron_job = |name: &str| {
             let resource = resource::find("batch", "v1", "cronjobs").expect("CronJobs are served");
-            let cron_job = self.cached(Target { resource, name, ..target });
-            let cron_job = cron_job.and_then(|cron_job| cron_job.decode().downcast::<CronJob>());
-            cron_run::latest(name, cron_job.as_ref(), at)
+            self.cached(Target { resource, name, ..target })?.decode().downcast::<CronJob>()
+        };
+        let scheduled = cron_run::scheduled_time(job);
+        let manual_runs = LazyCell::new(|| self.manual_runs(target));
+        dependency::name_runs(job, old.and_then(|old| old.downcast_ref()), |name| {
+            let cron_job = cron_job(name);
+            // A scheduled run belongs with scheduled runs, whatever users have tried out in between.
+            let manual = cron_job.as_ref().filter(|_| scheduled.is_none());
+            let manual = manual.and_then(|cron_job| cron_run::latest_manual(cron_job, &manual_runs, now));
+            manual.unwrap_or_else(|| cron_run::latest(name, cron_job.as_ref(), scheduled.unwrap_or(now)))
         });
+        if old.is_none() && scheduled.is_none() && cron_run::is_manual(job) {
+            let owner = api::meta::Object::controller(job).and_then(|owner| cron_job(&owner.name));
+            cron_run::stamp(job, &owner.unwrap_or_default(), now);
+        }
+    }
+
+    /// The manual runs in the target's namespace. Only Jobs whose bytes contain the annotation are decoded.
+    fn manual_runs(&self, target: Target<'_>) -> Vec<Job> {
+        let mark = cron_run::INSTANTIATE.as_bytes();
+        let jobs = self.caches.kind(target.resource).view(target.namespace, 0).objects;
+        let marked = jobs.iter().filter(|job| job.raw().windows(mark.len()).any(|bytes| bytes == mark));
+        marked.filter_map(|job| job.decode().downcast::<Job>()).filter(cron_run::is_manual).collect()
     }
 
     /// `at`: the field that names them.

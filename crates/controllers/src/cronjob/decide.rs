@@ -3,19 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::cron_run;
-use api::job_state::JobState;
+use api::job_state::{self, JobState};
 use api::kind::Kind;
 use api::meta::{Object, object_reference};
 use api::proto::batch_v1::{CronJob, CronJobCounts, CronJobSpec, CronJobStatus, Job};
 use api::proto::core_v1::ObjectReference;
 use api::proto::meta_v1::{DeleteOptions, Preconditions};
 use api::schedule::{self, Schedule, ScheduleError};
-use api::{retry, time};
+use api::{cron_records, cron_run, cron_slot, job_summary, retry, time};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::due::{self, Due};
-use super::history;
+use super::{history, slots};
 use crate::plan::{EventDraft, Plan, Write};
 use crate::rejected::Rejected;
 
@@ -35,57 +34,64 @@ pub struct Snapshot {
     /// A new uid, for a Job that may be started.
     pub uid: String,
     pub rejected: Rejected,
+    /// Another CronJob depends on its runs.
+    pub is_awaited: bool,
+    /// Status fields above this version must not be set.
+    pub cluster_version: u32,
 }
 
-/// First notes which Jobs run, have ended or are gone, then deletes old ones, then starts the Job that is due.
-pub fn decide(snapshot: &Snapshot) -> Plan {
+/// First notes which Jobs run, have ended or are gone, then deletes old ones, then starts the Job that is due. `exists` tells
+/// whether a Job that is not the CronJob's has a name.
+pub fn decide(snapshot: &Snapshot, exists: &dyn Fn(&str) -> bool) -> Plan {
     let Some(spec) = &snapshot.cron_job.spec else { return Plan::nothing("it has no spec") };
     let status = snapshot.cron_job.status.clone().unwrap_or_default();
-    let mut decision = Decision { snapshot, spec, status, plan: Plan::default(), deletes: 0 };
+    let mut decision = Decision { snapshot, exists, spec, status, plan: Plan::default(), deletes: 0 };
     decision.settle_active();
     if snapshot.cron_job.is_deleting() {
         return decision.finish("it is being deleted");
     }
     decision.clear_history();
     let why = decision.start();
+    decision.grant_slots(None);
     decision.finish(why)
 }
 
 struct Decision<'s> {
     snapshot: &'s Snapshot,
+    exists: &'s dyn Fn(&str) -> bool,
     spec: &'s CronJobSpec,
     status: CronJobStatus,
     plan: Plan,
     deletes: usize,
 }
 
-impl Decision<'_> {
+impl<'s> Decision<'s> {
     /// Takes from `status.active` what has ended or is gone, and notes the last success.
     fn settle_active(&mut self) {
         let jobs = &self.snapshot.jobs;
         for job in jobs {
             let listed = self.status.active.iter().position(|active| active.name == job.name());
             let state = JobState::of(job);
+            // Without finish times, an old Job that was recorded again would push out newer ones.
+            if state.is_finished() && (listed.is_some() || self.is_detailed()) {
+                self.remember(job);
+            }
             match listed {
                 Some(index) if state.is_finished() => {
                     self.status.active.remove(index);
-                    cron_run::remember(&mut self.status.runs, job);
                     let message = format!("Saw completed job: {}, condition: {}", job.name(), state.word());
                     self.tell("SawCompletedJob", message);
                 }
                 // The uid that we proposed may not be the one that the Job got.
                 Some(index) => job.uid().clone_into(&mut self.status.active[index].uid),
-                // Somebody runs again what this CronJob started.
-                None if !state.is_finished() && !job.is_deleting() && retry::known_as(job) != job.name() => {
-                    self.status.active.push(object_reference(&**job));
-                }
-                // `cron run`, `cron backfill` and `kubectl create job --from` start Jobs that the CronJob does not list.
-                None if job.annotation(cron_run::INSTANTIATE).is_some() => {}
-                None if !state.is_finished() && !job.is_deleting() => {
+                None if state.is_finished() || job.is_deleting() => {}
+                // It needed no slot: `kubectl create job --from` starts at once, as on Kubernetes.
+                None if is_started_by_user(job) => self.status.active.push(object_reference(&**job)),
+                None if is_by_user(job) => {}
+                None => {
                     let message = format!("Saw a job that the controller did not create or forgot: {}", job.name());
                     self.warn("UnexpectedJob", message);
                 }
-                None => {}
             }
             self.note_success(job);
         }
@@ -93,6 +99,15 @@ impl Decision<'_> {
         for missing in self.status.active.extract_if(.., is_gone).collect::<Vec<_>>() {
             self.tell("MissingJob", format!("Active job went missing: {}", missing.name));
         }
+    }
+
+    fn is_detailed(&self) -> bool {
+        self.snapshot.cluster_version >= job_summary::SINCE
+    }
+
+    fn remember(&mut self, job: &Job) {
+        let detailed = self.is_detailed();
+        cron_records::remember(&mut self.status.runs, job, detailed);
     }
 
     fn note_success(&mut self, job: &Job) {
@@ -107,9 +122,11 @@ impl Decision<'_> {
 
     fn clear_history(&mut self) {
         let (successful, failed) = (self.spec.successful_jobs_history_limit, self.spec.failed_jobs_history_limit);
-        for job in history::expired(&self.snapshot.jobs, successful, failed) {
-            cron_run::remember(&mut self.status.runs, &job);
-            self.delete(job.name(), job.uid());
+        let snapshot = self.snapshot;
+        for job in history::expired(&snapshot.jobs, successful, failed) {
+            if self.delete(job, "Background") {
+                self.remember(job);
+            }
         }
     }
 
@@ -135,17 +152,29 @@ impl Decision<'_> {
                 "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew",
             );
         }
+        let is_blocked = due.at.is_some() && self.is_blocked();
+        if let Some(last) = due.last_given_up {
+            self.give_up(due.given_up, last, is_blocked);
+        }
         match due {
-            Due { at: Some(at), .. } if self.is_full() => self.wait(at, &due, is_new_time),
-            Due { at: Some(at), .. } => self.start_at(at, &schedule, due.given_up, now),
-            Due { last_given_up: Some(missed), .. } => {
-                self.counts().missed += due.given_up as i64;
-                self.status.settled_time = Some(time::to_time(missed));
-                let message = format!("Missed scheduled time to start a job: {}", time::rfc1123z(missed));
-                self.warn("MissSchedule", message);
-                "the start is too late"
-            }
+            Due { at: Some(at), .. } => self.start_at(at, &schedule, now, is_new_time),
+            Due { last_given_up: Some(_), .. } => "the start is too late",
             _ => "waits for the next time",
+        }
+    }
+
+    /// Settles `count` times up to `last` without a Job. `is_skipped`: because other runs still ran.
+    fn give_up(&mut self, count: usize, last: DateTime<Utc>, is_skipped: bool) {
+        self.status.settled_time = Some(time::to_time(last));
+        let counts = self.counts();
+        let counter = if is_skipped { &mut counts.skipped } else { &mut counts.missed };
+        *counter = counter.saturating_add(i64::try_from(count).unwrap_or(i64::MAX));
+        if !is_skipped {
+            let earlier = if count > 1 { format!(", and {} before it", count - 1) } else { String::new() };
+            self.warn(
+                "MissSchedule",
+                format!("Missed scheduled time to start a job: {}{earlier}", time::rfc1123z(last)),
+            );
         }
     }
 
@@ -189,33 +218,42 @@ impl Decision<'_> {
         self.status.counts.get_or_insert_default()
     }
 
-    /// How many Jobs may run at once.
-    fn runs_max(&self) -> usize {
-        match self.spec.max_concurrent_runs {
-            Some(max) => usize::try_from(max).unwrap_or(1),
-            None if self.spec.concurrency_policy == "Allow" => usize::MAX,
-            None => 1,
+    fn is_full(&self) -> bool {
+        cron_slot::limit(self.spec).is_some_and(|limit| self.status.active.len() >= limit)
+    }
+
+    /// The next start must wait for the end of another run.
+    fn is_blocked(&self) -> bool {
+        self.is_full() && self.replaceable().is_none()
+    }
+
+    /// With the policy Replace: the oldest active Job that the schedule started. Nothing would repeat a manual run or a retry.
+    fn replaceable(&self) -> Option<&'s Job> {
+        let jobs = &self.snapshot.jobs;
+        let active = self.status.active.iter().filter(|_| self.spec.concurrency_policy == "Replace");
+        let mut active = active.filter_map(|active| jobs.iter().find(|job| job.name() == active.name));
+        active.find(|job| !is_by_user(job)).map(|job| &**job)
+    }
+
+    /// Gives free slots to the Jobs that wait for one; with `before`, only to those that have waited since before that time.
+    fn grant_slots(&mut self, before: Option<DateTime<Utc>>) {
+        for (since, job) in slots::queue(&self.snapshot.jobs, &self.status) {
+            if self.is_full() || (before.is_some() && since >= before) {
+                return;
+            }
+            self.status.active.push(object_reference(job));
         }
     }
 
-    /// The next start must wait for the end of another.
-    fn is_full(&self) -> bool {
-        self.spec.concurrency_policy != "Replace" && self.status.active.len() >= self.runs_max()
-    }
-
-    /// So many Jobs run that `at` can't be started yet. It is kept until one ends; those before it are not.
-    fn wait(&mut self, at: DateTime<Utc>, due: &Due, is_new_time: bool) -> &'static str {
-        let (skipped, last) = match self.spec.catch_up.as_deref() {
-            Some("None") => (due.given_up + 1, Some(at)),
-            _ => (due.given_up, due.last_given_up),
-        };
-        if let Some(last) = last {
-            self.counts().skipped += skipped as i64;
-            self.status.settled_time = Some(time::to_time(last));
+    /// So many Jobs run that `at` can't be started yet. It is kept until one ends.
+    fn wait(&mut self, at: DateTime<Utc>, is_new_time: bool) -> &'static str {
+        if self.spec.catch_up.as_deref() == Some("None") {
+            self.give_up(1, at, true);
         }
         if is_new_time {
             let why = match self.spec.max_concurrent_runs {
                 Some(max) => format!("{max} executions are running, and maxConcurrentRuns allows no more"),
+                None if self.spec.concurrency_policy == "Replace" => "a manual run or a retry is running".to_owned(),
                 None => "prior execution is running and concurrency policy is Forbid".to_owned(),
             };
             self.tell("JobAlreadyActive", format!("Not starting job because {why}"));
@@ -227,58 +265,79 @@ impl Decision<'_> {
         &mut self,
         scheduled: DateTime<Utc>,
         schedule: &Schedule,
-        given_up: usize,
         now: DateTime<Utc>,
+        is_new_time: bool,
     ) -> &'static str {
         let name = cron_run::name(&self.snapshot.cron_job, schedule, scheduled);
-        let job = self.snapshot.jobs.iter().find(|job| job.name() == name);
-        if job.is_some() || self.status.runs.iter().any(|run| run.name == name) {
-            // It was started by a backfill, or by us, and somebody has emptied the status. If it has ended, it may be deleted already.
-            self.status.last_schedule_time = Some(time::to_time(scheduled));
-            let is_listed = self.status.active.iter().any(|active| active.name == name);
-            if let Some(job) = job.filter(|job| !JobState::of(job).is_finished() && !is_listed) {
-                self.status.active.push(object_reference(&**job));
-            }
-            return "it was started already";
+        if let Some(why) = self.settle_existing(&name, scheduled) {
+            return why;
         }
         if !self.snapshot.rejected.allows_create(Job::INFO) {
             return "waits to retry the rejected Job";
         }
-        while self.status.active.len() >= self.runs_max() {
-            let replaced = self.status.active[0].clone();
-            if !self.delete(&replaced.name, &replaced.uid) {
+        self.grant_slots(Some(scheduled));
+        while self.is_full() {
+            let Some(replaced) = self.replaceable() else { return self.wait(scheduled, is_new_time) };
+            if !self.delete(replaced, job_state::stopping_propagation(replaced)) {
                 return "replaces the Jobs before, part by part";
             }
-            self.status.active.remove(0);
+            self.status.active.retain(|active| active.name != replaced.name());
+            self.grant_slots(Some(scheduled));
         }
         let mut job = cron_run::scheduled(&self.snapshot.cron_job, schedule, scheduled);
         // The group that creates the Job also names it in the CronJob's status, so we propose its uid.
         job.metadata.get_or_insert_default().uid.clone_from(&self.snapshot.uid);
         self.status.active.push(object_reference(&job));
-        self.status.last_schedule_time = Some(time::to_time(scheduled));
-        self.status.settled_time = None;
-        let counts = self.counts();
-        counts.started += 1;
-        counts.late += i64::from(now - scheduled > LATE);
-        counts.missed += given_up as i64;
+        self.count_start(scheduled, now - scheduled > LATE);
         self.plan.writes.push(Write::create(job));
         self.tell("SuccessfulCreate", format!("Created job {name}"));
         "starts"
     }
 
+    fn count_start(&mut self, scheduled: DateTime<Utc>, is_late: bool) {
+        self.status.last_schedule_time = Some(time::to_time(scheduled));
+        self.status.settled_time = None;
+        let counts = self.counts();
+        counts.started = counts.started.saturating_add(1);
+        counts.late = counts.late.saturating_add(is_late.into());
+    }
+
+    /// Settles a time whose name is in use. `None`: the name is free.
+    fn settle_existing(&mut self, name: &str, scheduled: DateTime<Utc>) -> Option<&'static str> {
+        let job = self.snapshot.jobs.iter().find(|job| job.name() == name);
+        if job.is_some() || self.status.runs.iter().any(|run| run.name == name) {
+            // It was started by a backfill, or by us, and somebody has emptied the status. If it has ended, it may be deleted already.
+            self.count_start(scheduled, false);
+            let is_listed = self.status.active.iter().any(|active| active.name == name);
+            let is_ours = |job: &&Arc<Job>| !JobState::of(job).is_finished() && !cron_run::is_manual(job);
+            if let Some(job) = job.filter(|job| is_ours(job) && !is_listed) {
+                self.status.active.push(object_reference(&**job));
+            }
+            return Some("it was started already");
+        }
+        (self.exists)(name).then(|| {
+            self.warn(
+                "FailedCreate",
+                format!("Error creating job: {name} exists, and does not belong to this CronJob"),
+            );
+            self.give_up(1, scheduled, false);
+            "another Job has its name"
+        })
+    }
+
     /// False: the delete is left to a later group, because this one is full or the API has rejected it.
-    fn delete(&mut self, name: &str, uid: &str) -> bool {
-        let Snapshot { rejected, cron_job, .. } = self.snapshot;
-        if self.deletes == DELETES_MAX || !rejected.allows_named(Job::INFO, cron_job.namespace(), name) {
+    fn delete(&mut self, job: &Job, propagation: &str) -> bool {
+        let name = job.name();
+        if self.deletes == DELETES_MAX || !self.snapshot.rejected.allows_named(Job::INFO, job.namespace(), name) {
             return false;
         }
         self.deletes += 1;
         let options = DeleteOptions {
-            propagation_policy: Some("Background".to_owned()),
-            preconditions: Some(Preconditions { uid: Some(uid.to_owned()), resource_version: None }),
+            propagation_policy: Some(propagation.to_owned()),
+            preconditions: Some(Preconditions { uid: Some(job.uid().to_owned()), resource_version: None }),
             ..Default::default()
         };
-        self.plan.writes.push(Write::delete(Job::INFO, self.snapshot.cron_job.namespace(), name, options));
+        self.plan.writes.push(Write::delete(Job::INFO, job.namespace(), name, options));
         self.tell("SuccessfulDelete", format!("Deleted job {name}"));
         true
     }
@@ -290,7 +349,8 @@ impl Decision<'_> {
     }
 
     /// If anything is written, the CronJob is written too, under the resourceVersion that was seen.
-    fn finish(self, why: &str) -> Plan {
+    fn finish(mut self, why: &str) -> Plan {
+        cron_records::trim(&mut self.status.runs, self.snapshot.is_awaited);
         let has_news = self.has_news();
         let Self { snapshot, status, mut plan, deletes, .. } = self;
         why.clone_into(&mut plan.why);
@@ -314,6 +374,15 @@ impl Decision<'_> {
         let object = object_reference(&*self.snapshot.cron_job);
         self.plan.events.push(EventDraft::warning(object, reason, message));
     }
+}
+
+/// A manual run or a retry.
+fn is_by_user(job: &Job) -> bool {
+    cron_run::is_manual(job) || retry::known_as(job) != job.name()
+}
+
+pub(super) fn is_started_by_user(job: &Job) -> bool {
+    is_by_user(job) && job.status.as_ref().is_some_and(|status| status.start_time.is_some())
 }
 
 fn until(now: DateTime<Utc>, next: DateTime<Utc>) -> Duration {

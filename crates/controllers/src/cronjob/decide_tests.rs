@@ -12,7 +12,7 @@ use api::{meta, time};
 use chrono::{DateTime, TimeDelta, Utc};
 use proptest::prelude::*;
 
-use super::{Snapshot, decide};
+use super::Snapshot;
 use crate::plan::Plan;
 use crate::rejected::Target;
 
@@ -85,7 +85,13 @@ fn snapshot(cron_job: &CronJob, jobs: &[Job], now: i64) -> Snapshot {
         now: at(now),
         uid: "fresh".into(),
         rejected: Default::default(),
+        is_awaited: false,
+        cluster_version: api::proto::CLUSTER_VERSION,
     }
+}
+
+fn decide(snapshot: &Snapshot) -> Plan {
+    super::decide(snapshot, &|_| false)
 }
 
 fn plan(cron_job: &CronJob, jobs: &[Job], now: i64) -> Plan {
@@ -128,6 +134,16 @@ fn written(plan: &Plan) -> Vec<String> {
         lines.push(format!("again in {} s", after.as_secs_f64()));
     }
     lines
+}
+
+#[test]
+fn replace_waits_for_a_retry() {
+    let mut cron_job = every_minute();
+    spec(&mut cron_job).concurrency_policy = "Replace".into();
+    let mut retry = job(&cron_job, "hello-29999999-r1", 0, None);
+    retry.status.get_or_insert_default().retry_of = "hello-29999999".into();
+    let jobs = [retry];
+    assert_eq!(plan(&running(cron_job, 0, &jobs), &jobs, 60).why, "the Job before is still running");
 }
 
 #[test]
@@ -179,7 +195,8 @@ fn a_time_zone_moves_the_schedule_and_the_annotation() {
 fn of_all_missed_times_only_the_latest_is_started() {
     let lines = written(&plan(&every_minute(), &[], 10 * 60 + 7));
     assert_eq!(lines[1], "create hello-30000010");
-    assert_eq!(lines.len(), 4);
+    assert!(lines[2].starts_with("Warning MissSchedule") && lines[2].ends_with("08:09:00 +0000, and 8 before it"));
+    assert_eq!(lines.len(), 5);
 }
 
 #[test]
@@ -300,7 +317,7 @@ fn a_start_is_decided_ahead_of_its_time_unless_it_replaces_another() {
         let first = [job(&cron_job, "hello-30000001", 60, None)];
         let cron_job = running(cron_job, 60, &first);
         let cron_job = noted(&cron_job, &plan(&cron_job, &first, 61));
-        let ahead = super::ahead(snapshot(&cron_job, &first, 117));
+        let ahead = super::ahead(snapshot(&cron_job, &first, 117), &|_| false);
         assert_eq!((ahead.not_before, ahead.writes.is_empty()), (not_before, not_before.is_none()), "{policy}");
     }
 }
@@ -351,7 +368,7 @@ fn a_wiped_status_starts_no_minute_twice() {
 #[test]
 fn what_a_backfill_has_run_is_not_run_again() {
     let mut cron_job = every_minute();
-    let run = CronJobRun { name: "hello-30000001".into(), result: "Complete".into() };
+    let run = CronJobRun { name: "hello-30000001".into(), result: "Complete".into(), ..Default::default() };
     cron_job.status.get_or_insert_default().runs.push(run);
     assert_eq!(written(&plan(&cron_job, &[], 70)), ["status active=[] last=Some(60)", "again in 50 s"]);
 }

@@ -1,27 +1,50 @@
 //! Which finished Jobs a CronJob keeps.
+//!
+//! A run and its retries count as one, with the result of the latest, and are deleted together. Otherwise the run's name would
+//! come to mean a failed try again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::Job;
-use api::time;
+use api::{cron_records, cron_slot, retry, time};
 
-/// The finished Jobs beyond the limits, oldest start first. No limit: all are kept.
-pub fn expired(jobs: &[Arc<Job>], successful_limit: Option<i32>, failed_limit: Option<i32>) -> Vec<Arc<Job>> {
-    let mut expired = beyond(jobs, JobState::Complete, successful_limit);
-    expired.extend(beyond(jobs, JobState::Failed, failed_limit));
-    expired
+/// The finished Jobs beyond the limits, oldest start first. No limit: all are kept. Failed runs of backfills have a limit of
+/// their own, so that each can be inspected and retried.
+pub fn expired(jobs: &[Arc<Job>], successful_limit: Option<i32>, failed_limit: Option<i32>) -> Vec<&Job> {
+    let jobs = || jobs.iter().map(|job| &**job);
+    let limit = |limit: Option<i32>| limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    let (mut complete, mut failed, mut failed_backfills) = (Vec::new(), Vec::new(), Vec::new());
+    for job in retry::by_name(jobs()).into_values().filter(|job| !job.is_deleting()) {
+        match JobState::of(job) {
+            JobState::Complete => complete.push(job),
+            JobState::Failed if cron_slot::backfill(job).is_some() => failed_backfills.push(job),
+            JobState::Failed => failed.push(job),
+            _ => {}
+        }
+    }
+    let mut earlier: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
+    for job in jobs().filter(|job| !job.is_deleting() && JobState::of(job).is_finished()) {
+        earlier.entry(retry::known_as(job)).or_default().push(job);
+    }
+    let runs = beyond(complete, limit(successful_limit))
+        .chain(beyond(failed, limit(failed_limit)))
+        .chain(beyond(failed_backfills, cron_records::MANY));
+    let tries = runs.flat_map(|latest| {
+        let earlier = earlier.remove(retry::known_as(latest)).unwrap_or_default();
+        earlier.into_iter().filter(|job| job.name() != latest.name()).chain([latest])
+    });
+    tries.collect()
 }
 
-fn beyond(jobs: &[Arc<Job>], ended: JobState, limit: Option<i32>) -> Vec<Arc<Job>> {
-    let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return Vec::new() };
-    let mut kept: Vec<&Arc<Job>> = jobs.iter().filter(|job| JobState::of(job) == ended && !job.is_deleting()).collect();
+fn beyond(mut jobs: Vec<&Job>, limit: usize) -> impl Iterator<Item = &Job> {
     // Never started counts as newest; equal starts go by name.
-    kept.sort_by_key(|job| {
+    jobs.sort_by_key(|&job| {
         let started = job.status.as_ref().and_then(|status| time::opt(&status.start_time));
-        (started.is_none(), started, job.name().to_owned())
+        (started.is_none(), started, job.name())
     });
-    let surplus = kept.len().saturating_sub(limit);
-    kept.into_iter().take(surplus).cloned().collect()
+    let surplus = jobs.len().saturating_sub(limit);
+    jobs.into_iter().take(surplus)
 }

@@ -16,6 +16,7 @@
 mod decide;
 mod due;
 mod history;
+mod slots;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ use client::WorkQueue;
 
 use crate::driver::Controller;
 use crate::footing::Footing;
-use crate::informers::{Informers, OWNER};
+use crate::informers::{AWAITING, Informers, OWNER};
 use crate::plan::{EventDraft, Plan};
 use crate::rejected::Rejected;
 
@@ -47,6 +48,9 @@ impl CronJobs {
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
         let wake = queue.clone();
         informers.cron_jobs.on_change(move |delta| wake.add(&*delta.key));
+        // Records get their finish times, for which the TTL controller waits.
+        let (cron_jobs, wake) = (informers.cron_jobs.clone(), queue.clone());
+        informers.cluster_version.on_rise(move || cron_jobs.keys().iter().for_each(|key| wake.add(&**key)));
         informers.jobs.on_change(move |delta| {
             let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
             if old.map(matters) != new.map(matters) {
@@ -67,7 +71,14 @@ impl Controller for CronJobs {
         // It may be an owner among others, which doesn't manage the Job.
         jobs.retain(|job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid()));
         let uid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
-        ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone() })
+        let is_awaited = !self.informers.cron_jobs.by_index(AWAITING, key).is_empty();
+        let cluster_version = self.informers.cluster_version.get();
+        let namespace = cron_job.namespace().to_owned();
+        // A Job of its own that has appeared since `jobs` was read makes the create conflict, and is seen next time.
+        let owner = cron_job.uid().to_owned();
+        let is_foreign = |job: Arc<Job>| job.controller().is_none_or(|controller| controller.uid != owner);
+        let exists = |name: &str| self.informers.jobs.get(&namespace, name).is_some_and(is_foreign);
+        ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone(), is_awaited, cluster_version }, &exists)
     }
 
     fn footing(&self, key: &str) -> Option<Footing> {
@@ -84,14 +95,14 @@ impl Controller for CronJobs {
 }
 
 /// Decides on a start shortly before its time, so that nothing is left to do then but to commit it.
-fn ahead(snapshot: Snapshot) -> Plan {
-    let mut plan = decide(&snapshot);
+fn ahead(snapshot: Snapshot, exists: &dyn Fn(&str) -> bool) -> Plan {
+    let mut plan = decide(&snapshot, exists);
     let Some(wait) = plan.requeue_after else { return plan };
     if wait > AHEAD {
         plan.requeue_after = Some(wait - AHEAD);
     } else if plan.writes.is_empty() {
         let at = snapshot.now + wait;
-        let start = decide(&Snapshot { now: at, ..snapshot });
+        let start = decide(&Snapshot { now: at, ..snapshot }, exists);
         // Nothing but a start: a Job that is to be replaced may end until then, and would be deleted before its end is noted.
         if let [_, job] = &start.writes[..]
             && job.is_create()
@@ -103,9 +114,11 @@ fn ahead(snapshot: Snapshot) -> Plan {
     plan
 }
 
-/// What a CronJob looks at in a Job: whose it is, whether it has ended, and whether it goes. Its counters change far more often.
-fn matters(job: &Job) -> (Option<String>, String, bool, bool) {
-    (owner_key(job), job.uid().to_owned(), JobState::of(job).is_finished(), job.is_deleting())
+/// What a CronJob looks at in a Job: whose it is, whether it has ended, whether it goes, and whether it wants or takes a slot.
+/// Its counters change far more often.
+fn matters(job: &Job) -> (Option<String>, String, [bool; 4]) {
+    let (has_ended, wants_slot) = (JobState::of(job).is_finished(), slots::request(job).is_some());
+    (owner_key(job), job.uid().to_owned(), [has_ended, job.is_deleting(), wants_slot, decide::is_started_by_user(job)])
 }
 
 fn owner_key(job: &Job) -> Option<String> {

@@ -52,13 +52,18 @@ impl World {
     /// Looks until nothing is left to do. Answers when it wants to look again.
     fn look(&mut self) -> Option<DateTime<Utc>> {
         loop {
-            let plan = decide(&Snapshot {
-                cron_job: Arc::new(self.cron_job.clone()),
-                jobs: self.jobs.iter().cloned().map(Arc::new).collect(),
-                now: self.now,
-                uid: "fresh".into(),
-                rejected: Default::default(),
-            });
+            let plan = decide(
+                &Snapshot {
+                    cron_job: Arc::new(self.cron_job.clone()),
+                    jobs: self.jobs.iter().cloned().map(Arc::new).collect(),
+                    now: self.now,
+                    uid: "fresh".into(),
+                    rejected: Default::default(),
+                    is_awaited: false,
+                    cluster_version: api::proto::CLUSTER_VERSION,
+                },
+                &|_| false,
+            );
             if plan.writes.is_empty() {
                 return plan.requeue_after.map(|after| self.now + TimeDelta::from_std(after).unwrap());
             }

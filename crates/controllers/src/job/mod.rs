@@ -58,12 +58,27 @@ impl Controller for JobController {
         let Some(job) = job else { return Plan::nothing("there is no such Job") };
         let parent = |on: &JobDependency| Some((on.name.clone(), observe::parent(&self.informers, &job, on)?));
         let parents: BTreeMap<_, _> = dependency::of(&job).iter().filter_map(parent).collect();
-        let waited_for = observe::is_waited_for(jobs, &job);
+        let waited_for = observe::is_waited_for(&self.informers, &job);
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));
         let namespace = job.namespace().to_owned();
         let is_taken = |name: &str| all_pods.get(&namespace, name).is_some();
         let (seed, rejected) = (rand::random(), rejected.clone());
-        let snapshot = Snapshot { now, seed, group_max, job, pods, unowned, failed, parents, waited_for, rejected };
+        let (has_slot, cluster_version) =
+            (observe::has_slot(&self.informers, &job), self.informers.cluster_version.get());
+        let snapshot = Snapshot {
+            now,
+            seed,
+            group_max,
+            job,
+            pods,
+            unowned,
+            failed,
+            parents,
+            waited_for,
+            has_slot,
+            cluster_version,
+            rejected,
+        };
         decide(&snapshot, &is_taken)
     }
 

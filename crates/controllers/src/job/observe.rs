@@ -1,5 +1,6 @@
 //! Which Pods belong to a Job, and which changes of Jobs and Pods call for a look at which Job.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +10,13 @@ use api::kind::Kind;
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
 use api::proto::core_v1::Pod;
-use api::{cron_run, retry};
+use api::{cron_records, cron_slot, retry};
 use client::informer::{Builder, Delta};
 use client::{Informer, WorkQueue};
 
 use super::decide::dependencies::awaits;
 use crate::informers::Informers;
+use crate::packed::PackedCronJob;
 use crate::plan::{Plan, Write};
 use crate::pod_view::{JOB_TRACKING, Phase, PodView};
 
@@ -29,6 +31,8 @@ const UNOWNED: &str = "unowned";
 const JOBS_BY_PARENT: &str = "parent";
 /// The index of Jobs by the keys of the CronJobs whose runs they depend on.
 const JOBS_BY_CRON_JOB: &str = "cron job";
+/// The index of Jobs by the key of the CronJob from which they need a slot.
+const NEEDING_SLOT: &str = "slot";
 /// The index of Jobs by the key of the one that they run again.
 const RETRIES: &str = "retries";
 /// The index of the Jobs whose users select their Pods themselves, by namespace.
@@ -48,7 +52,7 @@ pub fn indexed_pods(builder: Builder<Pod, PodView>) -> Builder<Pod, PodView> {
 /// The indices that this controller needs of Jobs.
 pub fn indexed_jobs(builder: Builder<Job, Job>) -> Builder<Job, Job> {
     let builder = builder.index(JOBS_BY_PARENT, jobs_by_parent).index(JOBS_BY_CRON_JOB, jobs_by_cron_job);
-    builder.index(RETRIES, retries).index(SELECTING_JOBS, selecting_jobs)
+    builder.index(NEEDING_SLOT, needing_slot).index(RETRIES, retries).index(SELECTING_JOBS, selecting_jobs)
 }
 
 /// The values of [`PODS_BY_JOB`]. A Pod that has lost its owner may still be held to be counted. It has the key of the Job that its
@@ -84,8 +88,28 @@ fn jobs_by_parent(job: &Job) -> Vec<String> {
 /// The values of [`JOBS_BY_CRON_JOB`]: a Job that has ended waits for nothing.
 fn jobs_by_cron_job(job: &Job) -> Vec<String> {
     let on = if JobState::of(job).is_finished() { Vec::new() } else { dependency::of(job) };
-    let runs = on.iter().filter(|on| !on.cron_job.is_empty());
+    let runs = on.iter().filter(|on| needs_record(job, on));
     runs.map(|on| meta::key_of(job.namespace(), &on.cron_job)).collect()
+}
+
+/// Whether the dependency is on a run of a CronJob whose record may still matter.
+fn needs_record(job: &Job, on: &JobDependency) -> bool {
+    let is_final = |known: &JobDependencyStatus| match on.condition == dependency::INDEX_COMPLETE {
+        true => !known.result.is_empty(),
+        false => dependency::is_settled(known),
+    };
+    !on.cron_job.is_empty() && !dependencies(Some(job)).iter().any(|known| known.name == on.name && is_final(known))
+}
+
+/// The values of [`NEEDING_SLOT`].
+fn needing_slot(job: &Job) -> Vec<String> {
+    cron_slot::needed_from(job).map(|name| meta::key_of(job.namespace(), name)).into_iter().collect()
+}
+
+/// Whether a Job that needs a slot of its CronJob has one.
+pub(super) fn has_slot(informers: &Informers, job: &Job) -> bool {
+    let cron_job = cron_slot::needed_from(job).and_then(|name| informers.cron_jobs.get(job.namespace(), name));
+    cron_slot::is_granted(cron_job.map(|cron_job| cron_job.read()).as_ref(), job)
 }
 
 /// The values of [`RETRIES`].
@@ -102,8 +126,9 @@ fn known_key(job: &Job) -> String {
 /// The Job that `dependent` depends on, or what is known of it where it is gone.
 pub(super) fn parent(informers: &Informers, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
     meant(&informers.jobs, dependent, &on.name).or_else(|| {
-        let cron_job = informers.cron_jobs.get(dependent.namespace(), &on.cron_job)?;
-        cron_run::recalled(&cron_job.read(), &on.name).map(Arc::new)
+        let cron_job = informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
+        let cron_job = cron_job.filter(|_| needs_record(dependent, on))?;
+        cron_records::recall(&cron_job.read(), &on.name).map(Arc::new)
     })
 }
 
@@ -123,10 +148,11 @@ fn meant(jobs: &Informer<Job>, dependent: &Job, name: &str) -> Option<Arc<Job>> 
 }
 
 /// Whether some Job still has to record how this one ends.
-pub(super) fn is_waited_for(jobs: &Informer<Job>, job: &Job) -> bool {
+pub(super) fn is_waited_for(informers: &Informers, job: &Job) -> bool {
+    let (jobs, version) = (&informers.jobs, informers.cluster_version.get());
     let name = retry::known_as(job);
     let waits = |other: &Arc<Job>| {
-        awaits(other, name, job) && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
+        awaits(other, name, job, version) && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
     };
     jobs.by_index(JOBS_BY_PARENT, &known_key(job)).iter().any(waits)
 }
@@ -189,10 +215,20 @@ pub(super) fn enqueue_changes(informers: &Informers, queue: &WorkQueue) {
     });
     informers.cron_jobs.on_change({
         let (jobs, queue) = (informers.jobs.clone(), queue.clone());
-        move |delta| jobs.visit_index(JOBS_BY_CRON_JOB, &delta.key, |job| queue.add(job.key()))
+        move |delta| cron_job_changed(&jobs, &queue, delta)
     });
     let (jobs, queue) = (informers.jobs.clone(), queue.clone());
     informers.pods.on_change(move |delta| pod_changed(&jobs, &queue, delta));
+}
+
+fn cron_job_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<PackedCronJob>) {
+    jobs.visit_index(JOBS_BY_CRON_JOB, &delta.key, |job| queue.add(job.key()));
+    let cron_job = LazyCell::new(|| delta.new.as_ref().map(|cron_job| cron_job.read()));
+    jobs.visit_index(NEEDING_SLOT, &delta.key, |job| {
+        if cron_slot::is_granted(cron_job.as_ref(), job) {
+            queue.add(job.key());
+        }
+    });
 }
 
 fn job_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<Job>) {

@@ -5,10 +5,12 @@
 //!  terminationMessage                                                                      annotation output.raftsman.io/extract
 //!                                                                                          variable   OUTPUT_EXTRACT
 //! ```
+//!
+//! A Pod gets the whole output of a dependency or none of it.
 
 use std::collections::BTreeSet;
 
-use api::dependency::INDEX_COMPLETE;
+use api::dependency::{self, INDEX_COMPLETE};
 use api::indexes::{Indexes, is_indexed};
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobOutput, JobSpec};
 use api::proto::core_v1::Pod;
@@ -44,45 +46,91 @@ fn size(outputs: &[JobOutput]) -> usize {
     outputs.iter().map(|output| output.text.len() + BESIDE).sum()
 }
 
-/// Takes over what a Job has left that is waited for; of single indexes, those that are `open`.
-pub(super) fn take_over(known: &mut JobDependencyStatus, parent: Option<&Job>, open: Option<&Indexes>) {
-    let outputs = parent.and_then(|parent| parent.status.as_ref()).map_or(&[][..], |status| &status.outputs);
-    let is_open = |index: Option<i32>| open.is_none_or(|open| index.is_some_and(|index| open.contains(index)));
-    let taken: BTreeSet<Option<i32>> = known.outputs.iter().map(|output| output.index).collect();
-    let new = outputs.iter().filter(|output| is_open(output.index) && !taken.contains(&output.index));
-    known.outputs.extend(new.cloned());
+/// The bytes that remain for the outputs of further dependencies.
+pub(super) fn room<'a>(known: impl Iterator<Item = &'a JobDependencyStatus>) -> usize {
+    BYTES_MAX.saturating_sub(known.map(|known| size(&known.outputs)).sum())
 }
 
-/// Leaves out the outputs for which one status has no room; answers how many.
-pub(super) fn fit(dependencies: &mut [JobDependencyStatus]) -> usize {
-    let (mut room, mut left_out) = (BYTES_MAX, 0);
-    for known in dependencies {
-        known.outputs.retain(|output| {
-            let size = output.text.len() + BESIDE;
-            let fits = size <= room;
-            room -= if fits { size } else { 0 };
-            left_out += usize::from(!fits);
-            fits
-        });
+/// Why outputs do not reach a dependent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Missing {
+    #[error(
+        "they were not kept (an output must be UTF-8 text shorter than 4 KiB, a Job keeps 64 KiB if it is Indexed or has one \
+         completion, and a CronJob keeps 256 KiB of its deleted runs)"
+    )]
+    NotKept,
+    #[error("the outputs of all dependencies exceed 64 KiB")]
+    NoRoom,
+}
+
+/// Copies all outputs of a finished Job, or none.
+pub(super) fn take_all(known: &mut JobDependencyStatus, parent: &Job, room: &mut usize) -> Result<(), Missing> {
+    let Some(status) = &parent.status else { return Ok(()) };
+    if status.outputs_left_out > 0 {
+        return Err(Missing::NotKept);
     }
-    left_out
+    *room = room.checked_sub(size(&status.outputs)).ok_or(Missing::NoRoom)?;
+    known.outputs.clone_from(&status.outputs);
+    Ok(())
+}
+
+/// Copies the outputs for the indexes that have just `opened`. A Job that is not Indexed has one output for all of them.
+pub(super) fn take_indexes(
+    known: &mut JobDependencyStatus,
+    parent: &Job,
+    opened: &Indexes,
+    room: &mut usize,
+) -> Result<(), Missing> {
+    let Some(status) = parent.status.as_ref().filter(|_| !opened.is_empty()) else { return Ok(()) };
+    let Some(completions) = parent.spec.as_ref().filter(|spec| is_indexed(spec)).and_then(|spec| spec.completions)
+    else {
+        return if known.outputs.is_empty() { take_all(known, parent, room) } else { Ok(()) };
+    };
+    let mut taken: BTreeSet<i32> = known.outputs.iter().filter_map(|output| output.index).collect();
+    let mut result = Ok(());
+    for output in &status.outputs {
+        if output.index.is_some_and(|index| opened.contains(index) && taken.insert(index)) {
+            match room.checked_sub(output.text.len() + BESIDE) {
+                Some(rest) => {
+                    *room = rest;
+                    known.outputs.push(output.clone());
+                }
+                None => result = Err(Missing::NoRoom),
+            }
+        }
+    }
+    // The status does not say which were left out, so any index without an output may be one of them.
+    let shared = opened.common(&Indexes::between(0, completions));
+    if status.outputs_left_out > 0 && shared.iter().any(|index| !taken.contains(&index)) {
+        return Err(Missing::NotKept);
+    }
+    result
+}
+
+/// Whether the Pod template names the variable or the annotation that holds the outputs of a dependency.
+pub(super) fn is_used(spec: &JobSpec, on: &JobDependency) -> bool {
+    let Some(template) = &spec.template else { return false };
+    let text = api::proto::json::to_string(template);
+    let mentions = |name: &str, goes_on: fn(char) -> bool| {
+        text.match_indices(name).any(|(at, _)| !text[at + name.len()..].starts_with(goes_on))
+    };
+    mentions(&dependency::output_variable(on), |next| next.is_ascii_alphanumeric() || next == '_')
+        || mentions(&format!("{ANNOTATION}{}'", dependency::output_name(on)), |_| false)
 }
 
 /// Gives a new Pod the outputs of the Jobs for which its own has waited.
 pub(super) fn give(pod: &mut Pod, dependencies: &[JobDependency], known: &[JobDependencyStatus], index: Option<i32>) {
     for (on, known) in dependencies.iter().zip(known) {
         let by_index = on.condition == INDEX_COMPLETE;
-        let mut own: Vec<_> = known.outputs.iter().filter(|output| !by_index || output.index == index).collect();
+        let is_own = |output: &&JobOutput| !by_index || output.index.is_none() || output.index == index;
+        let mut own: Vec<_> = known.outputs.iter().filter(is_own).collect();
         own.sort_by_key(|output| output.index);
         let texts: Vec<&str> = own.into_iter().map(|output| output.text.as_str()).collect();
         if texts.is_empty() {
             continue;
         }
-        // Each run of a CronJob has another name.
-        let from = if on.cron_job.is_empty() { &on.name } else { &on.cron_job };
-        let annotation = format!("{ANNOTATION}{from}");
-        let name = format!("OUTPUT_{}", from.to_ascii_uppercase().replace(['-', '.'], "_"));
-        let variable = variable(&name, format!("metadata.annotations['{annotation}']"));
+        let annotation = format!("{ANNOTATION}{}", dependency::output_name(on));
+        let variable = variable(&dependency::output_variable(on), format!("metadata.annotations['{annotation}']"));
         pod.metadata.get_or_insert_default().annotations.insert(annotation, texts.join("\n"));
         tell(pod.spec.get_or_insert_default(), &variable);
     }

@@ -1,15 +1,18 @@
 //! The Pod that a Job makes.
 
-use api::indexes;
 use api::meta::{self, Object};
 use api::proto::batch_v1::Job;
 use api::proto::core_v1::{Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod, PodSpec, PodTemplateSpec};
 use api::proto::meta_v1::ObjectMeta;
+use api::{cron_run, indexes};
+use chrono::{DateTime, SecondsFormat};
 
 use crate::pod_view::{Failures, JOB_TRACKING};
 
 /// The variable that tells a container of an Indexed Job its index.
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
+/// The variable that tells a container of a CronJob's run the time for which it runs.
+const TIME_VARIABLE: &str = "CRONJOB_SCHEDULED_TIME";
 
 /// What the names of its Pods begin with: `pi-`, or `pi-3-` for those of an index. A long name is cut before the index.
 pub(super) fn name_base(job: &Job, index: Option<i32>) -> String {
@@ -47,6 +50,11 @@ pub(super) fn pod(job: &Job, name: String, index: Option<i32>, failures: Option<
         pod.hostname = format!("{}-{index}", job.name());
         tell(&mut pod, &variable(INDEX_VARIABLE, format!("metadata.labels['{}']", indexes::INDEX)));
     }
+    let key = cron_run::SCHEDULED_TIMESTAMP;
+    if let Some(scheduled) = job.annotation(key).and_then(|text| DateTime::parse_from_rfc3339(text).ok()) {
+        metadata.annotations.insert(key.to_owned(), scheduled.to_rfc3339_opts(SecondsFormat::Secs, true));
+        tell(&mut pod, &variable(TIME_VARIABLE, format!("metadata.annotations['{key}']")));
+    }
     if let Some(Failures { counted, ignored }) = failures {
         metadata.annotations.insert(indexes::FAILURES.to_owned(), counted.to_string());
         if ignored > 0 {
@@ -63,10 +71,11 @@ pub(super) fn variable(name: &str, field_path: String) -> EnvVar {
     EnvVar { name: name.to_owned(), value_from, ..Default::default() }
 }
 
-/// Gives each container a variable, unless the user has set one of that name.
+/// Gives each container a variable, unless the user has set one of that name. It comes first, because `$(NAME)` in the
+/// value of a variable expands only those before it.
 pub(super) fn tell(pod: &mut PodSpec, variable: &EnvVar) {
     let lacks = |container: &&mut Container| container.env.iter().all(|known| known.name != variable.name);
     for container in pod.init_containers.iter_mut().chain(&mut pod.containers).filter(lacks) {
-        container.env.push(variable.clone());
+        container.env.insert(0, variable.clone());
     }
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use api::job_state;
 use api::kind::Kind;
 use api::meta::Object;
-use api::proto::batch_v1::{CronJob, Job};
+use api::proto::batch_v1::Job;
 use api::proto::meta_v1::{DeleteOptions, Preconditions};
+use api::{cron_records, job_state, job_summary};
 use chrono::{DateTime, TimeDelta, Utc};
 use client::WorkQueue;
 
@@ -41,18 +41,18 @@ impl Controller for Ttl {
     /// A Plan has one write, so there is nothing to leave out.
     fn plan(&self, key: &str, now: DateTime<Utc>, _rejected: &Rejected) -> Plan {
         let Some(job) = self.informers.jobs.get_key(key) else { return Plan::nothing("it is gone") };
-        let owner = job.controller().and_then(|owner| self.informers.cron_jobs.get(job.namespace(), &owner.name));
-        match owner.is_some_and(|cron_job| lists(&cron_job.read(), &job)) {
-            true => Plan::nothing("its CronJob has not noted its end"),
-            false => decide(&job, now),
+        let plan = decide(&job, now);
+        let owner = job.controller().filter(|_| !plan.writes.is_empty());
+        let cron_job = owner.and_then(|owner| {
+            self.informers.cron_jobs.get(job.namespace(), &owner.name).filter(|cron_job| cron_job.view.uid == owner.uid)
+        });
+        let detailed = self.informers.cluster_version.get() >= job_summary::SINCE;
+        // If the Job went before that, nobody would know how that run has ended.
+        if cron_job.is_some_and(|cron_job| !cron_records::has_seen(&cron_job.read(), &job, detailed)) {
+            return Plan::nothing("its CronJob has not noted its end");
         }
+        plan
     }
-}
-
-/// Whether the CronJob still lists the Job as active. If the Job went now, nobody would know how that run has ended.
-fn lists(cron_job: &CronJob, job: &Job) -> bool {
-    let mut active = cron_job.status.iter().flat_map(|status| &status.active);
-    job.controller().is_some_and(|owner| owner.uid == cron_job.uid()) && active.any(|active| active.name == job.name())
 }
 
 /// Deletes the Job when its time has come, in the foreground as Kubernetes does; else says when that is.
@@ -86,12 +86,10 @@ fn ttl(job: &Job) -> Option<TimeDelta> {
 
 #[cfg(test)]
 mod tests {
-    use api::proto::batch_v1::{CronJobStatus, JobSpec, JobStatus};
+    use api::proto::batch_v1::{JobSpec, JobStatus};
     use api::proto::meta_v1::ObjectMeta;
     use api::{condition, time};
     use std::time::Duration;
-
-    use api::meta;
 
     use super::*;
 
@@ -120,19 +118,6 @@ mod tests {
             let plan = decide(&job(ttl, ended), now);
             assert_eq!((!plan.writes.is_empty(), plan.requeue_after), (deletes, again), "{ttl:?} {ended:?} {now}");
         }
-    }
-
-    #[test]
-    fn a_run_stays_until_its_cron_job_has_noted_its_end() {
-        let metadata = |uid: &str| Some(ObjectMeta { name: "c".into(), uid: uid.into(), ..Default::default() });
-        let mut job = job(Some(0), Some(at(0)));
-        let active = vec![meta::object_reference(&job)];
-        let status = Some(CronJobStatus { active, ..Default::default() });
-        let cron_job = CronJob { metadata: metadata("cron"), status, ..Default::default() };
-        job.metadata.as_mut().unwrap().owner_references = vec![meta::controller_reference(&cron_job)];
-        assert!(lists(&cron_job, &job));
-        assert!(!lists(&CronJob { status: None, ..cron_job.clone() }, &job));
-        assert!(!lists(&CronJob { metadata: metadata("another"), ..cron_job }, &job));
     }
 
     #[test]

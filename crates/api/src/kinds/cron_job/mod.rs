@@ -1,7 +1,9 @@
 //! CronJobs.
 
 mod columns;
+pub mod records;
 pub mod run;
+pub mod slot;
 mod validate;
 
 use proto::batch_v1::{CronJob, CronJobList, CronJobSpec, CronJobStatus};
@@ -13,7 +15,7 @@ use crate::field::{Errors, Path};
 use crate::kind::{Kind, KindInfo};
 use crate::kinds::job;
 use crate::meta::{Object, same_content};
-use crate::schedule::Schedule;
+use crate::schedule::{self, Schedule};
 use crate::time::{self, Instant};
 
 impl Kind for CronJob {
@@ -49,10 +51,16 @@ impl Kind for CronJob {
         self.status = old.status.clone();
     }
 
-    /// What another schedule would have started before it was set is not missed.
+    /// What another schedule would have started before it was set is not missed. What the old one has not started yet is.
     fn note_change(&mut self, old: &Self, now: Instant) {
-        if times(&self.spec) != times(&old.spec) {
-            self.status.get_or_insert_default().settled_time = Some(time::to_time(now));
+        if times(&self.spec) == times(&old.spec) {
+            return;
+        }
+        let status = self.status.get_or_insert_default();
+        status.settled_time = Some(time::to_time(now));
+        if let missed @ 1.. = unsettled(old, now).unwrap_or_default() {
+            let counts = status.counts.get_or_insert_default();
+            counts.missed = counts.missed.saturating_add(i64::try_from(missed).unwrap_or(i64::MAX));
         }
     }
 
@@ -82,6 +90,10 @@ impl Kind for CronJob {
         if Schedule::of(self).is_ok_and(|schedule| schedule.next_after(Instant::UNIX_EPOCH).is_none()) {
             warnings.push(format!("spec.schedule: no date fits {:?}, so it never starts a Job", spec.schedule));
         }
+        let days = Schedule::of(self).ok().and_then(|schedule| schedule.day_warning());
+        warnings.extend(days.map(|warning| format!("spec.schedule: {warning}")));
+        warnings
+            .extend(validate::run_metadata(spec).iter().map(|error| format!("every run will be rejected: {error}")));
         if old.is_some() && spec.schedule.contains("TZ") {
             warnings.push("cannot use TZ or CRON_TZ in spec.schedule, use timeZone instead".to_string());
         }
@@ -95,6 +107,12 @@ impl Kind for CronJob {
     fn cells(&self, now: Instant) -> Vec<Value> {
         columns::cells(self, now)
     }
+}
+
+/// How many times of the schedule have passed, and are neither started nor given up.
+fn unsettled(cron_job: &CronJob, now: Instant) -> Option<usize> {
+    let until = time::opt(&cron_job.spec.as_ref()?.stop_after).map_or(now, |stop| stop.min(now));
+    Some(Schedule::of(cron_job).ok()?.passed(schedule::settled(cron_job)?, until, 0).count)
 }
 
 /// All that says when a CronJob fires.

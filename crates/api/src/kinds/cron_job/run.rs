@@ -1,22 +1,19 @@
-//! The Job of one run of a CronJob, and what is known of a run without it.
+//! The Job of one run of a CronJob, and which run a dependency means.
 
 use chrono::SecondsFormat;
-use proto::batch_v1::{CronJob, CronJobRun, Job, JobStatus};
+use proto::batch_v1::{CronJob, Job};
 use proto::meta_v1::ObjectMeta;
 
-use crate::condition;
+use super::slot;
 use crate::kinds::job::retry;
-use crate::kinds::job::state::JobState;
 use crate::meta::{Object, controller_reference};
-use crate::schedule::{self, Schedule};
+use crate::schedule::{self, Schedule, Zone};
 use crate::time::{self, Instant};
 
 /// The annotation that says for which time a Job was started.
 pub const SCHEDULED_TIMESTAMP: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 /// The annotation of a Job that somebody started by hand. Its value is `manual`, as kubectl writes it.
 pub const INSTANTIATE: &str = "cronjob.kubernetes.io/instantiate";
-/// So many runs that have ended are remembered.
-const REMEMBERED: usize = 20;
 /// Smaller numbers in the names of runs are minutes, others are seconds. Both count from 1970.
 const FIRST_SECOND: i64 = 1_000_000_000;
 
@@ -29,13 +26,27 @@ pub fn name(cron_job: &CronJob, schedule: &Schedule, scheduled: Instant) -> Stri
 
 /// The Job for `scheduled`.
 pub fn scheduled(cron_job: &CronJob, schedule: &Schedule, scheduled: Instant) -> Job {
-    let local = scheduled.with_timezone(&schedule.zone()).to_rfc3339_opts(SecondsFormat::Secs, true);
+    let local = schedule.zone().local(scheduled).to_rfc3339_opts(SecondsFormat::Secs, true);
     job(cron_job, name(cron_job, schedule, scheduled), (SCHEDULED_TIMESTAMP, local))
 }
 
 /// A Job that somebody wants now.
 pub fn by_hand(cron_job: &CronJob, name: String) -> Job {
-    job(cron_job, name, (INSTANTIATE, "manual".to_owned()))
+    let mut job = job(cron_job, name, (INSTANTIATE, "manual".to_owned()));
+    slot::require(&mut job);
+    job
+}
+
+/// Whether a user started this run, or backfilled it.
+pub fn is_manual(job: &Job) -> bool {
+    job.annotation(INSTANTIATE).is_some()
+}
+
+/// Gives a new manual run the present as its scheduled time. The milliseconds order runs that follow each other closely.
+pub fn stamp(job: &mut Job, cron_job: &CronJob, now: Instant) {
+    let zone = schedule::zone(cron_job.spec.as_ref().and_then(|spec| spec.time_zone.as_deref()));
+    let local = zone.unwrap_or(Zone::UTC).local(now).to_rfc3339_opts(SecondsFormat::Millis, true);
+    job.metadata.get_or_insert_default().annotations.insert(SCHEDULED_TIMESTAMP.to_owned(), local);
 }
 
 /// The Job for `at`, when somebody starts it after that time.
@@ -52,12 +63,30 @@ pub fn scheduled_time(job: &Job) -> Option<Instant> {
 
 /// The name of a CronJob's latest run that is not later than `at`. `cron_job` is that CronJob, where there is one already.
 pub fn latest(cron_job_name: &str, cron_job: Option<&CronJob>, at: Instant) -> String {
-    let known = cron_job.and_then(|cron_job| Some((cron_job, Schedule::of(cron_job).ok()?)));
-    let named = known.and_then(|(cron_job, schedule)| {
-        let latest = schedule.latest(at)?;
-        Some(name(cron_job, &schedule, before_edit(cron_job, latest, at).unwrap_or(latest)))
-    });
-    named.unwrap_or_else(|| format!("{cron_job_name}-{}", at.timestamp().div_euclid(60)))
+    let named = cron_job.and_then(|cron_job| latest_scheduled(cron_job, at));
+    named.map_or_else(|| format!("{cron_job_name}-{}", at.timestamp().div_euclid(60)), |(_, name)| name)
+}
+
+fn latest_scheduled(cron_job: &CronJob, at: Instant) -> Option<(Instant, String)> {
+    let schedule = Schedule::of(cron_job).ok()?;
+    let latest = schedule.latest(at)?;
+    let latest = before_edit(cron_job, latest, at).unwrap_or(latest);
+    Some((latest, name(cron_job, &schedule, latest)))
+}
+
+/// The name of a CronJob's latest manual run, if that is later than its latest scheduled run. `jobs` are the manual runs of
+/// the namespace that still exist.
+pub fn latest_manual(cron_job: &CronJob, jobs: &[Job], now: Instant) -> Option<String> {
+    let owned = jobs.iter().filter(|job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid()));
+    let live = owned.filter_map(|job| Some((scheduled_time(job).or(job.created_at())?, retry::known_as(job))));
+    let records = cron_job.status.iter().flat_map(|status| &status.runs);
+    let recorded = records.filter_map(|run| Some((time::from_micro_time(run.manual_time.as_ref()?)?, &*run.name)));
+    let (at, name) = live.chain(recorded).max()?;
+    // While a CronJob is paused, the latest time of its schedule has no run.
+    let is_paused = cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
+    let has_passed = |scheduled: Instant| !is_paused || Some(scheduled) <= schedule::settled(cron_job);
+    let scheduled = latest_scheduled(cron_job, now).filter(|(scheduled, _)| has_passed(*scheduled));
+    scheduled.is_none_or(|(scheduled, _)| scheduled < at).then(|| name.to_owned())
 }
 
 /// The last run before the schedule was edited, if `latest` lies before that edit: the new schedule has started nothing then.
@@ -68,44 +97,13 @@ fn before_edit(cron_job: &CronJob, latest: Instant, at: Instant) -> Option<Insta
     edited.and(time::opt(&status.last_schedule_time)).filter(|last| *last <= at)
 }
 
-/// Notes how a run has ended. The run of the latest time stays the last, so a backfill of old ones does not push it out.
-pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job) {
-    let (name, result) = (retry::known_as(job), JobState::of(job).word().to_owned());
-    match runs.iter_mut().find(|run| run.name == name) {
-        // Only what has failed is run again. So this is about an earlier try.
-        Some(run) if run.result == JobState::Complete.word() => {}
-        Some(run) => run.result = result,
-        None => {
-            let is_older = runs.last().is_some_and(|last| started_by(name) < started_by(&last.name));
-            runs.insert(runs.len() - usize::from(is_older), CronJobRun { name: name.to_owned(), result });
-        }
-    }
-    runs.drain(..runs.len().saturating_sub(REMEMBERED));
-}
-
-/// A Job in place of one that is gone. It tells how that run has ended, or that it failed, if nothing is known of it. `None`: the run is
-/// still to come, or has just begun.
-pub fn recalled(cron_job: &CronJob, name: &str) -> Option<Job> {
-    let status = cron_job.status.clone().unwrap_or_default();
-    if status.active.iter().any(|active| active.name == name) {
-        return None;
-    }
-    let (result, reason) = match status.runs.iter().find(|run| run.name == name) {
-        Some(run) => (run.result.as_str(), "Deleted"),
-        None if started_by(name)? <= schedule::settled(cron_job)? => ("Failed", "NotFound"),
-        None => return None,
-    };
-    let ended = condition::job(result, true, reason, "", Instant::default());
-    let metadata = ObjectMeta { name: name.to_owned(), ..Default::default() };
-    Some(Job {
-        metadata: Some(metadata),
-        spec: None,
-        status: Some(JobStatus { conditions: vec![ended], ..Default::default() }),
-    })
+/// The time of the scheduled run with this name; `None` if `cron_job` does not name its runs so.
+pub fn time_of(cron_job: &CronJob, name: &str) -> Option<Instant> {
+    time_in(name).filter(|_| name.rsplit_once('-').is_some_and(|(base, _)| base == cron_job.name()))
 }
 
 /// The time that the name of a run tells.
-fn started_by(name: &str) -> Option<Instant> {
+pub fn time_in(name: &str) -> Option<Instant> {
     let number: i64 = name.rsplit_once('-')?.1.parse().ok()?;
     Instant::from_timestamp(if number < FIRST_SECOND { number.checked_mul(60)? } else { number }, 0)
 }
@@ -128,7 +126,6 @@ fn job(cron_job: &CronJob, name: String, (annotation, value): (&str, String)) ->
 #[cfg(test)]
 mod tests {
     use proto::batch_v1::{CronJobSpec, CronJobStatus};
-    use proto::core_v1::ObjectReference;
 
     use super::*;
 
@@ -157,22 +154,19 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_known_when_its_job_is_gone() {
-        let mut cron_job = extract("0 0 * * *", 30 * DAY);
-        let run = |day: i64| format!("extract-{}", day * 24 * 60);
-        let how = |cron_job: &CronJob, day| recalled(cron_job, &run(day)).map(|job| JobState::of(&job));
-        let status = cron_job.status.get_or_insert_default();
-        status.active.push(ObjectReference { name: run(30), ..Default::default() });
-        for day in 0..30 {
-            let ended = condition::job(if day == 29 { "Failed" } else { "Complete" }, true, "", "", at(0));
-            let metadata = ObjectMeta { name: run(day), ..Default::default() };
-            let job_status = JobStatus { conditions: vec![ended], ..Default::default() };
-            remember(&mut status.runs, &Job { metadata: Some(metadata), spec: None, status: Some(job_status) });
-        }
-        assert_eq!(status.runs.len(), REMEMBERED);
-        assert_eq!((how(&cron_job, 28), how(&cron_job, 29)), (Some(JobState::Complete), Some(JobState::Failed)));
-        assert_eq!((how(&cron_job, 30), how(&cron_job, 31)), (None, None), "one runs, the other is to come");
-        assert_eq!(how(&cron_job, 5), Some(JobState::Failed), "nothing is known of it");
+    fn a_manual_run_counts_until_the_next_scheduled_one() {
+        let mut night = extract("0 2 * * *", 100 * DAY + 2 * 3_600);
+        let run = |name: &str, hour: i64| {
+            let mut job = by_hand(&night, name.to_owned());
+            stamp(&mut job, &night, at(100 * DAY + hour * 3_600));
+            job
+        };
+        let jobs = [run("early", 1), run("second", 4), run("first", 3)];
+        let named = |cron_job: &CronJob, jobs, hour: i64| latest_manual(cron_job, jobs, at(100 * DAY + hour * 3_600));
+        assert_eq!(named(&night, &jobs, 5).as_deref(), Some("second"));
+        assert_eq!([named(&night, &jobs[..1], 5), named(&night, &jobs, 26)], [None, None]);
+        night.spec.get_or_insert_default().suspend = Some(true);
+        assert_eq!(named(&night, &jobs, 26).as_deref(), Some("second"));
     }
 
     #[test]
@@ -190,32 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_is_complete_stays_so_and_the_latest_is_never_pushed_out() {
-        let ended = |name: &str, retry_of: &str, how: &str| {
-            let metadata = ObjectMeta { name: name.into(), ..Default::default() };
-            let conditions = vec![condition::job(how, true, "", "", at(0))];
-            let status = JobStatus { conditions, retry_of: retry_of.into(), ..Default::default() };
-            Job { metadata: Some(metadata), spec: None, status: Some(status) }
-        };
-        let mut runs = Vec::new();
-        remember(&mut runs, &ended("extract-5000", "", "Failed"));
-        remember(&mut runs, &ended("extract-5000-r1", "extract-5000", "Complete"));
-        // The first try is deleted after its retry.
-        remember(&mut runs, &ended("extract-5000", "", "Failed"));
-        assert_eq!((runs.len(), runs[0].result.as_str()), (1, "Complete"));
-        for minute in 1000..1030 {
-            remember(&mut runs, &ended(&format!("extract-{minute}"), "", "Complete"));
-        }
-        let names: Vec<&str> = runs.iter().map(|run| run.name.as_str()).collect();
-        assert_eq!((names.len(), names[0], names[19]), (REMEMBERED, "extract-1011", "extract-5000"));
-    }
-
-    #[test]
     fn a_name_tells_its_time() {
         for (text, time) in [("* * * * *", 30 * DAY), ("@every 5s", 20_000 * DAY + 5)] {
             let cron_job = extract(text, time);
             let schedule = Schedule::of(&cron_job).expect("a schedule");
-            assert_eq!(started_by(&name(&cron_job, &schedule, at(time))), Some(at(time)), "{text}");
+            assert_eq!(time_of(&cron_job, &name(&cron_job, &schedule, at(time))), Some(at(time)), "{text}");
         }
     }
 }

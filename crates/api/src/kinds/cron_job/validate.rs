@@ -4,12 +4,15 @@ use std::ops::RangeInclusive;
 
 use proto::batch_v1::{CronJob, CronJobSpec};
 
-use crate::dependency;
+use super::run;
 use crate::field::{Error, Errors, Omitted, Path};
+use crate::indexes::is_indexed;
 use crate::kinds::job::job_spec;
 use crate::meta::Object;
 use crate::schedule::{self, PASSED_MAX, Schedule};
-use crate::validate::{non_negative, one_of};
+use crate::time::Instant;
+use crate::validate::{meta, non_negative, one_of};
+use crate::{dependency, names};
 
 /// A Job's name may have 63 bytes; `-` and the minute of its run take eleven.
 const NAME_MAX: usize = 52;
@@ -25,7 +28,34 @@ pub(super) fn cron_job(cron_job: &CronJob, old: Option<&CronJob>, errors: &mut E
     if old.is_none() && cron_job.name().len() > NAME_MAX {
         let detail = format!("must be no more than {NAME_MAX} characters");
         errors.push(Error::invalid(&Path::new("metadata.name"), cron_job.name(), &detail));
+    } else if old.is_none_or(|old| hostname_problem(old).is_none()) {
+        // A CronJob that is stored with this problem stays writable.
+        let problem = hostname_problem(cron_job);
+        errors.extend(problem.map(|detail| Error::invalid(&Path::new("metadata.name"), cron_job.name(), &detail)));
     }
+}
+
+/// The Pods of an Indexed Job have the hostname `<job>-<index>`, and a Job for which that is invalid is rejected.
+fn hostname_problem(cron_job: &CronJob) -> Option<String> {
+    let job = cron_job.spec.as_ref()?.job_template.as_ref()?.spec.as_ref().filter(|job| is_indexed(job))?;
+    let last = job.completions.filter(|completions| *completions > 0)? - 1;
+    // Run names have this length from 2001 to 2160.
+    let run = run::name(cron_job, &Schedule::of(cron_job).ok()?, Instant::from_timestamp(1_800_000_000, 0)?);
+    let hostname = format!("{run}-{last}");
+    let problem = names::dns_label(&hostname).into_iter().next()?;
+    Some(format!(
+        "the Pods of its Indexed Jobs would have hostnames such as {hostname}, which {problem}; choose another name"
+    ))
+}
+
+/// What is wrong with the labels and annotations that each run gets. Kubernetes accepts such a CronJob.
+pub(super) fn run_metadata(spec: &CronJobSpec) -> Errors {
+    let mut errors = Errors::new();
+    if let Some(metadata) = spec.job_template.as_ref().and_then(|template| template.metadata.as_ref()) {
+        meta::labels(&metadata.labels, &Path::new("spec.jobTemplate.metadata.labels"), &mut errors);
+        meta::annotations(&metadata.annotations, &Path::new("spec.jobTemplate.metadata.annotations"), &mut errors);
+    }
+    errors
 }
 
 fn spec(spec: &CronJobSpec, old: Option<&CronJobSpec>, errors: &mut Errors) {

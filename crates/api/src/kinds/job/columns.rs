@@ -7,7 +7,7 @@ use super::state::{self, JobState};
 use crate::columns::{self, AGE, Column, NAME, column, wide};
 use crate::meta::Object;
 use crate::time::{self, Instant};
-use crate::{condition, dependency};
+use crate::{condition, cron_slot, dependency};
 
 pub const COLUMNS: &[Column] = &[
     NAME,
@@ -43,7 +43,9 @@ pub fn cells(job: &Job, now: Instant) -> Vec<Value> {
 fn waits_for(job: &Job) -> &str {
     let conditions = job.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let waits = condition::find(conditions, dependency::CONDITION).filter(|_| JobState::of(job) == JobState::Waiting);
-    waits.and_then(|waits| waits.message.strip_prefix(dependency::WAITING_FOR)).unwrap_or(columns::NONE)
+    let waits = waits.filter(|waits| waits.status == "False").or_else(|| cron_slot::request(job));
+    let list = waits.and_then(|waits| waits.message.split(dependency::NOTE).next());
+    list.and_then(|list| list.strip_prefix(dependency::WAITING_FOR)).unwrap_or(columns::NONE)
 }
 
 fn duration(job: &Job, now: Instant) -> String {

@@ -6,6 +6,7 @@ mod policy;
 pub mod retry;
 pub mod state;
 mod status;
+pub mod summary;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -34,7 +35,7 @@ impl Kind for Job {
         categories: &["all"],
         status: true,
         subresources: &[Subresource { name: "retry", group_version: None, kind: "JobList", verbs: &["create"] }],
-        fields: &["status.successful"],
+        fields: &["status.successful", "status.retryOf"],
         columns: columns::COLUMNS,
         ..KindInfo::CORE
     };
@@ -106,8 +107,11 @@ impl Kind for Job {
         if JobState::of(self).is_finished() { Vec::new() } else { dependency::awaited(self) }
     }
 
-    fn field(&self, _name: &str) -> String {
-        self.status.as_ref().map_or(0, |status| status.succeeded).to_string()
+    fn field(&self, name: &str) -> String {
+        match name {
+            "status.retryOf" => self.status.as_ref().map(|status| status.retry_of.clone()).unwrap_or_default(),
+            _ => self.status.as_ref().map_or(0, |status| status.succeeded).to_string(),
+        }
     }
 
     fn cells(&self, now: Instant) -> Vec<Value> {

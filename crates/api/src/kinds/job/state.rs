@@ -5,18 +5,21 @@ use proto::batch_v1::{Job, JobCondition, JobSpec, JobStatus};
 
 pub use super::generated::{CONTROLLER_UID, JOB_NAME};
 
-use crate::condition;
 use crate::dependency::STATE_WAITING;
 use crate::meta::Object;
 use crate::time::{self, Instant};
+use crate::{condition, cron_slot};
 
 /// The finalizer that holds a Pod until its Job has counted it.
 pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
 
+/// The annotation of a Job's Pod that was deleted before it had finished.
+pub const INTERRUPTED: &str = "raftsman.io/interrupted";
+
 /// What a Job is doing, or how it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobState {
-    /// Other Jobs must end first; it has no Pods yet.
+    /// Other Jobs must end first, or its CronJob has no free slot; it has no Pods yet.
     Waiting,
     /// Its Pods run, or are about to.
     Running,
@@ -49,7 +52,7 @@ impl JobState {
             JobState::Terminating => job.is_deleting(),
             JobState::Waiting => {
                 let mut dependencies = status.iter().flat_map(|status| &status.dependencies);
-                dependencies.any(|dependency| dependency.state == STATE_WAITING)
+                dependencies.any(|dependency| dependency.state == STATE_WAITING) || cron_slot::request(job).is_some()
             }
             _ => status.is_some_and(|status| state.condition(status).is_some()),
         };
@@ -97,6 +100,18 @@ const CONTROLLER: &str = "kubernetes.io/job-controller";
 /// Who runs the Job, where it is not our Job controller. That one leaves it alone.
 pub fn other_manager(spec: &JobSpec) -> Option<&str> {
     spec.managed_by.as_deref().filter(|manager| *manager != CONTROLLER)
+}
+
+/// The propagation policy with which a deletion stops the Job's Pods. In the background they would run on for as long as a
+/// finalizer holds the Job.
+pub fn stopping_propagation(job: &Job) -> &'static str {
+    let is_held = job.meta().finalizers.iter().any(|finalizer| finalizer != crate::dependency::FINALIZER);
+    if is_held { "Foreground" } else { "Background" }
+}
+
+/// Whether the Job has begun its work. A suspension clears its start time, but not its successes.
+pub fn has_started(status: &JobStatus) -> bool {
+    status.start_time.is_some() || status.succeeded > 0
 }
 
 /// When the Job ended, well or badly.

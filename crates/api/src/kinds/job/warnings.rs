@@ -1,11 +1,13 @@
 //! What is odd about a Job without being wrong.
 
+use std::collections::BTreeSet;
+
 use proto::batch_v1::{Job, JobSpec};
 
 use super::state::other_manager;
 use crate::field::{Path, quote};
 use crate::meta::Object;
-use crate::warnings;
+use crate::{dependency, warnings};
 
 /// What to tell of a new Job (`old` is `None`) or of a new version of one.
 pub(super) fn job(new: &Job, old: Option<&Job>) -> Vec<String> {
@@ -39,6 +41,13 @@ pub(in crate::kinds) fn job_spec(spec: &JobSpec, path: &Path<'_>, warnings: &mut
     }
     if let Some(pod) = pod {
         warnings::pod_spec(pod, &path.child("template.spec"), warnings);
+    }
+    let mut variables = BTreeSet::new();
+    let shared = spec.depends_on.iter().map(dependency::output_variable).find(|name| !variables.insert(name.clone()));
+    if let Some(name) = shared {
+        warnings.push(format!(
+            "{path}.dependsOn: several dependencies share the variable {name}, which gets only one output"
+        ));
     }
     if let Some(other) = other_manager(spec) {
         warnings.push(format!("{path}.managedBy: the Job is left to {}", quote(other)));

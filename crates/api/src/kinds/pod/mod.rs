@@ -10,6 +10,7 @@ use proto::core_v1::{Pod, PodCondition, PodList, PodSpec, PodStatus, Toleration}
 use serde_json::Value;
 
 use crate::field::{Errors, Path};
+use crate::job_state::{INTERRUPTED, JOB_TRACKING};
 use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right, Subresource};
 use crate::meta::{Object, same_content};
 use crate::silence::UNREACHABLE;
@@ -143,10 +144,17 @@ impl Kind for Pod {
     }
 
     /// Nobody would report the end of a Pod that has no node. Whoever holds it by a finalizer may wait for that.
+    ///
+    /// Any other unfinished Pod of a Job is marked, because it may exit 0 before the Job controller has seen the deletion.
     fn on_delete(&mut self) {
+        if status::terminal(status::phase(self)) {
+            return;
+        }
         let is_bound = self.spec.as_ref().is_some_and(|spec| !spec.node_name.is_empty());
-        if !is_bound && !self.meta().finalizers.is_empty() && !status::terminal(status::phase(self)) {
+        if !is_bound && !self.meta().finalizers.is_empty() {
             self.status.get_or_insert_default().phase = "Failed".to_string();
+        } else if crate::meta::has_finalizer(self.meta(), JOB_TRACKING) {
+            self.metadata.get_or_insert_default().annotations.insert(INTERRUPTED.to_owned(), "true".to_owned());
         }
     }
 

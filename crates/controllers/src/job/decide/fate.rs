@@ -4,7 +4,7 @@
 //!                  held for its Job (not counted yet)                      released
 //!  runs            active                                                  stray: to be deleted
 //!  being deleted   ended as failed; leaving where only ended Pods count    leaving
-//!  Succeeded       ended                                                   (counted: of no more interest)
+//!  Succeeded       ended; as failed if it was told to stop first           (counted: of no more interest)
 //!  Failed          ended                                                   (the same)
 //! ```
 
@@ -115,7 +115,8 @@ impl<'a> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
         let outcome = if is_indexed(spec) && !pod.index.is_some_and(exists) {
             Outcome::Void
-        } else if pod.phase == Phase::Succeeded {
+        } else if pod.phase == Phase::Succeeded && (!pod.interrupted || only_replace_failed(spec)) {
+            // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.
             Outcome::Succeeded
         } else {
             Outcome::Failed(failure(pod, spec))

@@ -254,7 +254,7 @@ fn look(world: &mut World) -> String {
         writeln!(out, "  condition {kind}={status} {reason}: {}", condition.message).unwrap();
     }
     for dependency in after.dependencies.iter().filter(|dependency| !before.dependencies.contains(dependency)) {
-        let JobDependencyStatus { name, uid, state, indexes, outputs } = dependency;
+        let JobDependencyStatus { name, uid, state, indexes, outputs, .. } = dependency;
         let line = format!("  dependency {name} {state} {uid} {indexes} {}", texts(outputs));
         writeln!(out, "{}", line.trim_end()).unwrap();
     }

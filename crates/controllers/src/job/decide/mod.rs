@@ -33,8 +33,11 @@
 
 mod backoff;
 mod belong;
+mod by_index;
 pub(super) mod dependencies;
 mod fate;
+mod gate;
+mod index_failures;
 mod ledger;
 mod policy;
 mod scale;
@@ -87,6 +90,10 @@ pub struct Snapshot {
     pub parents: BTreeMap<String, Arc<Job>>,
     /// Another Job waits for this one and has not recorded its end.
     pub waited_for: bool,
+    /// Where the Job needs a slot of its CronJob: it has one.
+    pub has_slot: bool,
+    /// Status fields above this version must not be set.
+    pub cluster_version: u32,
     /// A Pod whose write was rejected is not released, so it is not counted either, and the Job does not finish without it.
     pub rejected: Rejected,
 }
@@ -141,7 +148,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     let state = match end {
         Some(end) => end,
         None if spec.suspend == Some(true) => JobState::Suspended,
-        None if gate.waits => JobState::Waiting,
+        None if gate.waits || turn.waits_for_slot() => JobState::Waiting,
         None => JobState::Running,
     };
     turn.start(state);

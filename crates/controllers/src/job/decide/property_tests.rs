@@ -164,7 +164,9 @@ impl Course {
             Op::Metadata(write) if !write.remove_finalizers.is_empty() => before.pods.get(&write.name),
             _ => None,
         });
-        let (well, other): (Vec<_>, Vec<_>) = released.partition(|pod| pod.phase == Phase::Succeeded);
+        let (well, other): (Vec<_>, Vec<_>) = released.partition(|pod| {
+            pod.phase == Phase::Succeeded && (!pod.interrupted || spec.pod_replacement_policy.is_some())
+        });
         let ended = JobState::of(&before.job).is_finished();
         if !is_indexed(&spec) && !ended {
             prop_assert_eq!(new.succeeded - old.succeeded, count(well.len()));

@@ -108,7 +108,8 @@ pub(super) fn create(
             turn.why(format!("created {created} of {}", due.len()));
             return turn.more();
         }
-        let failures = turn.counted.lost().map(|_| before.as_ref().map(failures_after).unwrap_or_default());
+        let saved = turn.counted.lost().and(*index).map(|index| turn.index_failures.get(index));
+        let failures = saved.map(|saved| saved.max(before.as_ref().map(failures_after).unwrap_or_default()));
         let job = &turn.snapshot.job;
         let base = template::name_base(job, *index);
         let name = free_name(base, &mut random, |name| names.contains(name) || is_taken(name));
@@ -169,6 +170,7 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
             break;
         }
         release(turn, pod);
+        turn.index_failures.save(pod);
         turn.active_change -= 1;
     }
     if !surplus.is_empty() {

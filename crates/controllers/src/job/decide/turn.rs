@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use api::condition;
-use api::dependency;
 use api::job_state::JobState;
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobSpec, JobStatus, UncountedTerminatedPods};
 use api::proto::meta_v1::Time;
 use api::time::{self, Instant, to_time};
+use api::{condition, cron_slot, dependency};
 
 use super::Snapshot;
 use super::fate::{Ended, Outcome, Pods};
+use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
 use super::scale;
 use crate::job::outputs;
 use crate::plan::{EventDraft, Plan, Write};
-use crate::pod_view::PodView;
+use crate::pod_view::{Phase, PodView};
 
 pub(super) struct Turn<'a> {
     pub snapshot: &'a Snapshot,
@@ -24,6 +24,7 @@ pub(super) struct Turn<'a> {
     /// The status that will be written; its counters are in `counted`.
     pub status: JobStatus,
     pub counted: Ledger,
+    pub index_failures: IndexFailures,
     /// Active Pods that this turn created, less those that it released.
     pub active_change: i32,
     /// Pods that run were released; the next look deletes them.
@@ -39,6 +40,7 @@ impl<'a> Turn<'a> {
         Turn {
             spec,
             counted: Ledger::of(&status, spec),
+            index_failures: IndexFailures::of(&status),
             status,
             active_change: 0,
             strays: false,
@@ -98,23 +100,61 @@ impl<'a> Turn<'a> {
         scale::release(self, ended.pod);
         self.counted.add(ended);
         self.keep_output(ended);
+        self.report_interruption(ended);
+        if ended.outcome == Outcome::Void {
+            self.index_failures.save(ended.pod);
+        }
         if !ended.pod.is_terminal() && ended.pod.deletion.is_none() {
             self.strays = true;
             self.more();
         }
     }
 
-    /// Keeps what a Pod that succeeded has left for others.
+    /// Keeps what a Pod that succeeded has left for others, or counts it as left out.
     fn keep_output(&mut self, ended: &Ended<'_>) {
-        let counts = ended.outcome == Outcome::Succeeded && outputs::keeps(self.spec);
-        let Some(text) = ended.pod.output.as_deref().filter(|_| counts) else { return };
-        if outputs::add(&mut self.status.outputs, ended.pod.index, text) {
+        let pod = ended.pod;
+        if ended.outcome != Outcome::Succeeded || (pod.output.is_none() && !pod.output_damaged) {
             return;
         }
-        if self.status.outputs_left_out == 0 {
-            self.warning("OutputLeftOut", "The outputs of its Pods have more than 64 KiB together; some are left out");
+        let why = match pod.output.as_deref() {
+            // Most such Jobs have no dependents. Those that exist report it.
+            _ if !outputs::keeps(self.spec) => None,
+            Some(text) if outputs::add(&mut self.status.outputs, pod.index, text) => return,
+            Some(_) => Some("The outputs of its Pods have more than 64 KiB together; some are left out".to_owned()),
+            None => {
+                Some(format!("The output of pod {} is left out: it must be UTF-8 text shorter than 4 KiB", pod.name))
+            }
+        };
+        if let Some(why) = why.filter(|_| self.status.outputs_left_out == 0) {
+            self.warning("OutputLeftOut", &why);
         }
         self.status.outputs_left_out = self.status.outputs_left_out.saturating_add(1);
+    }
+
+    /// Explains how a Pod counts that was told to stop and then exited 0.
+    fn report_interruption(&mut self, ended: &Ended<'_>) {
+        let how = match ended.outcome {
+            _ if !ended.pod.interrupted || ended.pod.phase != Phase::Succeeded => return,
+            Outcome::Succeeded => "as succeeded because podReplacementPolicy is Failed, but its work may be incomplete",
+            Outcome::Failed(_) => "as failed",
+            Outcome::Void => return,
+        };
+        let name = &ended.pod.name;
+        self.warning("PodInterrupted", &format!("Pod {name} was told to stop and then exited 0. It counts {how}"));
+    }
+
+    /// Asks for a slot of the Job's CronJob, or notes that it has one. Returns whether the Job must wait.
+    pub(super) fn waits_for_slot(&mut self) -> bool {
+        let job = &self.snapshot.job;
+        if let Some(cron_job) = cron_slot::needed_from(job).filter(|_| !self.snapshot.has_slot) {
+            let message = format!("{}a free slot of the CronJob {cron_job}", dependency::WAITING_FOR);
+            self.set_condition(cron_slot::CONDITION, false, "WaitingForSlot", &message);
+            return true;
+        }
+        if cron_slot::request(job).is_some() {
+            self.set_condition(cron_slot::CONDITION, true, "SlotGranted", "The CronJob has a free slot");
+        }
+        false
     }
 
     /// No new Pod for so long.
@@ -208,6 +248,12 @@ impl<'a> Turn<'a> {
     pub(super) fn write_counters(&mut self) {
         let succeeded = self.status.succeeded;
         self.counted.write(&mut self.status);
+        let completions = self.spec.completions.unwrap_or_default();
+        // An index that scaling has removed runs again if it comes back.
+        self.status.outputs.retain(|output| output.index.is_none_or(|index| index < completions));
+        if self.counted.lost().is_some() && self.snapshot.cluster_version >= index_failures::SINCE {
+            self.index_failures.write(&mut self.status, self.counted.settled().missing(completions));
+        }
         if self.spec.completions != self.spec.parallelism {
             // An Indexed Job was made smaller, and its parallelism has changed since. Then the API takes no lower counter.
             self.status.succeeded = self.status.succeeded.max(succeeded);

@@ -8,8 +8,8 @@ use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
 use chrono::TimeDelta;
 
-use super::dependencies::Gate;
 use super::fate::Pods;
+use super::gate::Gate;
 use super::ledger::Ledger;
 use super::policy;
 use crate::pod_view::sum;
@@ -39,7 +39,7 @@ pub(super) struct End {
 
 type Rule = fn(&Facts<'_>) -> Option<End>;
 
-const RULES: [Rule; 8] = [
+const RULES: [Rule; 9] = [
     dependency_failed,
     pod_fails_job,
     past_backoff_limit,
@@ -47,6 +47,7 @@ const RULES: [Rule; 8] = [
     too_many_failed_indexes,
     failed_indexes,
     success_policy,
+    only_stranded_indexes,
     completions_reached,
 ];
 
@@ -115,6 +116,13 @@ fn success_policy(facts: &Facts<'_>) -> Option<End> {
     let none = Indexes::default();
     let rule = policy::success(facts.spec, facts.all.done().unwrap_or(&none))?;
     succeeds("SuccessPolicy", format!("Matched rules at index {rule}"))
+}
+
+/// All indexes that could run have done so, and the others never will.
+fn only_stranded_indexes(facts: &Facts<'_>) -> Option<End> {
+    let (stranded, why) = facts.gate.stranded.as_ref()?;
+    let open = facts.all.settled().missing(facts.spec.completions?);
+    fails("DependencyFailed", why).filter(|_| !open.is_empty() && open.common(stranded) == open)
 }
 
 /// With completions: so many succeeded, and none is active. Without (a work queue): one succeeded, and none is active. The active

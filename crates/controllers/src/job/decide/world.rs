@@ -82,6 +82,8 @@ impl World {
             failed: pods(&|pod| !failed_by_job(pod).is_empty()),
             parents: self.parents.clone(),
             waited_for: self.waited_for,
+            has_slot: true,
+            cluster_version: api::proto::CLUSTER_VERSION,
             rejected: self.rejected.clone(),
         }
     }
@@ -193,6 +195,7 @@ impl World {
         let now = self.now;
         if let Some(pod) = self.pods.get_mut(name) {
             pod.object.deletion = pod.deletion.or(Some(now));
+            pod.interrupted |= pod.is_tracked() && !pod.is_terminal();
             pod.object.resource_version = self.revision.to_string();
             pod.finished = pod.finished.or(Some(now));
             if pod.node.is_empty() && pod.is_tracked() && !pod.is_terminal() {

@@ -1,15 +1,12 @@
 //! `raftsman cron backfill`: the Jobs of times that have passed.
 //!
-//! All Jobs are created at once, and each waits for the end of an earlier one. So the cluster does the rest, and this command need
-//! not stay. The last is created first, so that no Job can end and be deleted before the one that waits for it is there.
-
-use std::fmt::Display;
+//! All Jobs are created at once, and the CronJob controller lets them start in order. So this command need not stay.
 
 use api::meta::Object;
-use api::schedule::Schedule;
+use api::schedule::{Schedule, Zone};
 use api::time::{self, Instant};
-use api::{cron_run, dependency};
-use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Utc};
+use api::{cron_run, cron_slot, dependency};
+use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use clap::Args;
 use proto::batch_v1::{CronJob, Job, JobDependency};
 
@@ -26,10 +23,10 @@ pub struct BackfillArgs {
     /// The first time: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
     #[arg(long, value_name = "TIME")]
     from: String,
-    /// The last time [default: now]
+    /// The last time; a date alone means 00:00 of that day [default: now]
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
-    /// So many run at once
+    /// Maximum concurrent runs, within the CronJob's own concurrency limit
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
     /// Only print what would be started
@@ -44,11 +41,18 @@ pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
     let now = Utc::now();
     let from = read(&args.from, schedule.zone())?;
     let to = args.to.as_deref().map_or(Ok(now), |to| read(to, schedule.zone()))?;
-    let jobs = jobs(&cron_job, &schedule, (from, to.min(now)), args.parallel.into())?;
+    let mut jobs = jobs(&cron_job, &schedule, (from, to.min(now)), args.parallel.into())?;
     if jobs.is_empty() {
         eprintln!("No time of the schedule lies between {} and {}.", time::rfc3339(from), time::rfc3339(to.min(now)));
     }
-    for job in jobs.into_iter().rev() {
+    if session.client.cluster_version().await? < cron_slot::SINCE {
+        chain(&mut jobs, args.parallel.into());
+    } else if let Some(limit) =
+        cron_job.spec.as_ref().and_then(cron_slot::limit).filter(|limit| *limit < args.parallel.into())
+    {
+        eprintln!("Warning: --parallel is {}, but the CronJob allows only {limit} at a time.", args.parallel);
+    }
+    for job in jobs {
         let name = job.name().to_owned();
         if args.dry_run {
             println!("job.batch/{name} would be created");
@@ -78,8 +82,22 @@ fn jobs(
             "these are more than {RUNS_MAX} runs; end before {beyond}, and go on from there with another backfill"
         )));
     }
-    let mut jobs: Vec<Job> = times.iter().map(|at| cron_run::backfilled(cron_job, schedule, *at)).collect();
-    for later in (parallel..jobs.len()).rev() {
+    let id = format!("{}/{}", time::rfc3339(from), time::rfc3339(to));
+    let job = |at: &Instant| {
+        let mut job = cron_run::backfilled(cron_job, schedule, *at);
+        cron_slot::require(&mut job);
+        let annotations = &mut job.metadata.get_or_insert_default().annotations;
+        annotations.insert(cron_slot::BACKFILL.to_owned(), id.clone());
+        annotations.insert(cron_slot::BACKFILL_PARALLELISM.to_owned(), parallel.to_string());
+        job
+    };
+    Ok(times.iter().map(job).collect())
+}
+
+/// For controllers of release 0.1, which would start all at once: each Job waits for an earlier one. The last is created
+/// first, so that no Job can end and be deleted before the one that waits for it is there.
+fn chain(jobs: &mut [Job], parallel: usize) {
+    for later in parallel..jobs.len() {
         let name = jobs[later - parallel].name().to_owned();
         let before = JobDependency { name, condition: "Finished".to_owned(), ..Default::default() };
         let job = &mut jobs[later];
@@ -88,19 +106,21 @@ fn jobs(
         job.spec.get_or_insert_default().depends_on = on;
         job.metadata.get_or_insert_default().annotations.remove(dependency::ANNOTATION);
     }
-    Ok(jobs)
+    jobs.reverse();
 }
 
 /// A time as a person writes it.
-fn read(text: &str, zone: impl TimeZone + Display) -> Result<Instant, Failure> {
+fn read(text: &str, zone: &Zone) -> Result<Instant, Failure> {
     if let Some(at) = time::parse_rfc3339(text) {
         return Ok(at);
     }
     let date = || NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().and_then(|date| date.and_hms_opt(0, 0, 0));
     let minute = NaiveDateTime::parse_from_str(text, "%Y-%m-%dT%H:%M").ok();
-    match minute.or_else(date).map(|wall| zone.from_local_datetime(&wall)) {
-        Some(MappedLocalTime::Single(at) | MappedLocalTime::Ambiguous(at, _)) => Ok(at.to_utc()),
-        Some(MappedLocalTime::None) => Err(Failure::Usage(format!("no clock in {zone} has shown {text}"))),
+    match minute.or_else(date).map(|wall| zone.instants(wall)) {
+        Some(MappedLocalTime::Single(at) | MappedLocalTime::Ambiguous(at, _)) => Ok(at),
+        Some(MappedLocalTime::None) => {
+            Err(Failure::Usage(format!("{text} does not exist in {zone}: a clock change skips it")))
+        }
         None => Err(Failure::Usage(format!(
             "{text:?} is no time; write 2026-12-01, 2026-12-01T09:30 or 2026-12-01T08:30:00Z"
         ))),
@@ -112,7 +132,7 @@ mod tests {
     use super::*;
 
     fn in_berlin(text: &str) -> Result<Instant, Failure> {
-        read(text, api::schedule::zone(Some("Europe/Berlin")).unwrap())
+        read(text, &api::schedule::zone(Some("Europe/Berlin")).unwrap())
     }
 
     fn at(text: &str) -> Instant {
@@ -128,14 +148,15 @@ mod tests {
     }
 
     #[test]
-    fn each_job_waits_for_one_before_it() {
+    fn in_a_chain_each_job_waits_for_one_before_it() {
         let schedule = Schedule::parse("0 9 * * *", None).unwrap();
         let span = (at("2026-12-01T09:00:00Z"), at("2026-12-05T09:00:00Z"));
-        let jobs = jobs(&CronJob::default(), &schedule, span, 2).unwrap();
+        let mut jobs = jobs(&CronJob::default(), &schedule, span, 2).unwrap();
+        chain(&mut jobs, 2);
         let waits: Vec<usize> =
             jobs.iter().map(|job| job.spec.as_ref().map_or(0, |spec| spec.depends_on.len())).collect();
-        assert_eq!(waits, [0, 0, 1, 1, 1]);
-        assert_eq!(jobs[4].spec.as_ref().unwrap().depends_on[0].name, jobs[2].name());
+        assert_eq!(waits, [1, 1, 1, 0, 0]);
+        assert_eq!(jobs[0].spec.as_ref().unwrap().depends_on[0].name, jobs[2].name());
     }
 
     #[test]

@@ -53,7 +53,8 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
 struct Run {
     scheduled: Instant,
     created: Option<Instant>,
-    is_retry: bool,
+    /// A retry or a manual run, whose start says nothing about the schedule.
+    is_by_user: bool,
     state: JobState,
 }
 
@@ -64,8 +65,8 @@ fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
         let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(&job), job.controller()) else { continue };
         let created = job.created_at();
         if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
-            let is_retry = retry::known_as(&job) != job.name();
-            let run = Run { scheduled, created, is_retry, state: JobState::of(&job) };
+            let is_by_user = retry::known_as(&job) != job.name() || cron_run::is_manual(&job);
+            let run = Run { scheduled, created, is_by_user, state: JobState::of(&job) };
             latest.insert(owner.uid.clone(), run);
         }
     }
@@ -98,7 +99,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, namespaces: bool, wide:
         let status = cron.status.clone().unwrap_or_default();
         let since = |at: Option<Instant>| at.map_or_else(|| NONE.to_owned(), |at| duration::human(now - at));
         let run = runs.get(cron.uid());
-        let started = run.filter(|run| !run.is_retry);
+        let started = run.filter(|run| !run.is_by_user);
         let late = started.and_then(|run| Some(run.created? - run.scheduled - schedule::jitter(cron)));
         let next = status.next_schedule_times.first().and_then(time::from_time);
         let mut row = vec![
@@ -149,6 +150,6 @@ mod tests {
             job
         };
         let latest = latest(vec![run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
-        assert_eq!((latest[""].state, latest[""].is_retry), (JobState::Complete, true));
+        assert_eq!((latest[""].state, latest[""].is_by_user), (JobState::Complete, true));
     }
 }

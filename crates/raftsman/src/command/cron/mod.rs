@@ -20,7 +20,7 @@ pub enum CronCommand {
     #[command(after_help = "Examples:\n  raftsman cron next hello\n  \
         raftsman cron next --schedule '0 9 L * *' --time-zone Europe/Berlin -c 12")]
     Next(next::NextArgs),
-    /// Start a Job of a CronJob now, whatever its schedule says
+    /// Start a Job of a CronJob now, or as soon as its concurrency limit allows
     #[command(after_help = "Example:\n  raftsman cron run hello --name hello-again")]
     Run(run::RunArgs),
     /// Start the Jobs of all times between two, except those that exist

@@ -40,11 +40,15 @@ pub async fn run(args: NextArgs) -> Result<(), Failure> {
     let is_paused = spec.suspend == Some(true);
     spec.schedule = args.schedule.unwrap_or(std::mem::take(&mut spec.schedule));
     spec.time_zone = args.time_zone.or(spec.time_zone.take());
+    if spec.schedule.contains("TZ") {
+        return Err(Failure::Usage("cannot use TZ or CRON_TZ in a schedule; use --time-zone instead".to_owned()));
+    }
     let schedule = Schedule::of(&cron_job).map_err(Failure::failed)?;
+    schedule.day_warning().iter().for_each(|warning| eprintln!("Warning: {warning}"));
     let now = Utc::now();
     let mut table = Table::new(&["TIME", "IN"]);
     for at in schedule.times_after(now).take(args.count.into()) {
-        let local = at.with_timezone(&schedule.zone()).to_rfc3339_opts(SecondsFormat::Secs, true);
+        let local = schedule.zone().local(at).to_rfc3339_opts(SecondsFormat::Secs, true);
         table.row([local, duration::human(at - now)]);
     }
     match schedule.next_after(now) {

@@ -1,7 +1,7 @@
 //! `raftsman cron run`
 
-use api::cron_run;
 use api::meta::Object;
+use api::{cron_run, cron_slot};
 use clap::Args;
 use proto::batch_v1::CronJob;
 
@@ -26,5 +26,9 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     }
     let created = session.client.create(job).await?;
     println!("job.batch/{} created", created.name());
+    let active = cron_job.status.as_ref().map_or(0, |status| status.active.len());
+    if let Some(limit) = cron_job.spec.as_ref().and_then(cron_slot::limit).filter(|limit| active >= *limit) {
+        eprintln!("It waits for a free slot: the CronJob {} allows {limit} at a time.", cron_job.name());
+    }
     Ok(())
 }

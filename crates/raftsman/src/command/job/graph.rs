@@ -49,10 +49,10 @@ pub async fn run(args: GraphArgs) -> Result<(), Failure> {
     let jobs = session.client.list::<Job>(ListOptions::namespace(&session.namespace)).await?.items;
     let mut graph = Graph::of(&jobs);
     if let Some(name) = &args.name {
-        let job = jobs.iter().find(|job| job.name() == name);
+        let job = jobs.iter().find(|job| job.name() == name || retry::known_as(job) == name);
         let missing = || Failure::Failed(format!("jobs.batch {name:?} not found"));
         let known_as = retry::known_as(job.ok_or_else(missing)?);
-        graph.jobs.entry(known_as.to_owned()).or_insert(job);
+        graph.jobs.entry(known_as.to_owned()).or_insert(retry::by_name(&jobs).get(known_as).copied());
         graph.keep_connected(known_as);
     }
     match args.output {

@@ -6,14 +6,15 @@ use chrono::Utc;
 use client::ListOptions;
 use proto::batch_v1::Job;
 
-use super::ListArgs;
 use super::progress::{self, Progress};
+use super::{ListArgs, tries};
 use crate::command::print::{self, Format, Table};
 use crate::failure::Failure;
 
 pub async fn run(args: ListArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let mut jobs = match &args.name {
+        Some(name) if matches!(args.output.output, Format::Table | Format::Wide) => tries::all(&session, name).await?,
         Some(name) => vec![session.client.get::<Job>(&session.namespace, name).await?],
         None => {
             let namespace = match args.all_namespaces {
@@ -57,7 +58,8 @@ fn table(jobs: &[Job], namespaces: bool, wide: bool) -> String {
             row.insert(0, job.namespace().to_owned());
         }
         if wide {
-            row.extend([progress.running.to_string(), progress.failed.to_string(), progress.message]);
+            let message = progress.warning.filter(|_| progress.message.is_empty()).unwrap_or(progress.message);
+            row.extend([progress.running.to_string(), progress.failed.to_string(), message]);
         }
         table.row(row);
     }

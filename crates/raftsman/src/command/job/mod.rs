@@ -7,19 +7,22 @@ use super::name;
 use super::print::Output;
 use crate::failure::Failure;
 
+mod cancel;
 pub mod graph;
 pub mod list;
 mod log_cursor;
 pub mod logs;
 pub mod manifest;
 pub mod progress;
+mod retry;
 pub mod steer;
 pub mod submit;
+mod tries;
 pub mod watch;
 
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
-    /// Submit the Jobs and CronJobs of manifest files
+    /// Create the objects of manifest files or directories
     #[command(after_help = "Example:\n  raftsman job submit report.yaml")]
     Submit(submit::SubmitArgs),
     /// List Jobs with their progress
@@ -31,7 +34,7 @@ pub enum JobCommand {
     /// Print the output of a Job's Pods
     #[command(after_help = "Example:\n  raftsman job logs report --follow")]
     Logs(logs::LogsArgs),
-    /// Delete a Job and its Pods
+    /// Delete a Job, its retries and their Pods; Jobs that wait for it see it as failed
     #[command(after_help = "Example:\n  raftsman job cancel report")]
     Cancel(Target),
     /// Stop a Job's Pods until it is resumed
@@ -40,7 +43,7 @@ pub enum JobCommand {
     /// Let a suspended Job go on
     #[command(after_help = "Examples:\n  raftsman job resume report\n  raftsman job resume --restored")]
     Resume(ResumeArgs),
-    /// Run again what had not succeeded of a failed Job, and the Jobs that failed because of it
+    /// Run again what had not succeeded of a failed Job, the Jobs that failed because of it, and its handlers
     #[command(
         after_help = "Example: makes extract-r1, which goes on where extract has ended\n  raftsman job retry extract"
     )]
@@ -93,7 +96,7 @@ pub struct ListArgs {
     /// Only Jobs whose labels match, such as app=web,tier!=test
     #[arg(short = 'l', long, default_value = "")]
     pub selector: String,
-    /// Only the Job of this name
+    /// Only the Job of this name, and in a table its retries
     #[arg(value_parser = name::job)]
     pub name: Option<String>,
 }
@@ -104,10 +107,10 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::List(args) => list::run(args).await,
         JobCommand::Watch(args) => watch::run(args).await,
         JobCommand::Logs(args) => logs::run(args).await,
-        JobCommand::Cancel(target) => steer::cancel(target).await,
+        JobCommand::Cancel(target) => cancel::run(target).await,
         JobCommand::Suspend(target) => steer::suspend(target, true).await,
         JobCommand::Resume(args) => steer::resume(args).await,
-        JobCommand::Retry(args) => steer::retry(args).await,
+        JobCommand::Retry(args) => retry::run(args).await,
         JobCommand::Graph(args) => graph::run(args).await,
     }
 }

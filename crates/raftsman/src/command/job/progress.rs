@@ -1,8 +1,9 @@
 //! How far a Job is: read from its object alone.
 
-use api::dependency::STATE_WAITING;
+use api::dependency::{self, STATE_WAITING};
 use api::job_state::{self, JobState};
 use api::time::{self, Instant};
+use api::{condition, cron_slot};
 use proto::batch_v1::{Job, JobStatus};
 
 /// Counts of a Job's Pods and what they add up to.
@@ -18,6 +19,8 @@ pub struct Progress {
     pub completions: String,
     /// Why the Job failed, waits or is suspended; empty when all is well.
     pub message: String,
+    /// Its Pods run without outputs of its dependencies.
+    pub warning: Option<String>,
 }
 
 impl Progress {
@@ -26,7 +29,7 @@ impl Progress {
         let status = job.status.clone().unwrap_or_default();
         let state = JobState::of(job);
         let message = match state {
-            JobState::Waiting => waits_for(&status),
+            JobState::Waiting => waits_for(job, &status),
             JobState::Succeeding | JobState::Complete => String::new(),
             _ => state.condition(&status).map_or_else(String::new, |why| format!("{}: {}", why.reason, why.message)),
         };
@@ -38,6 +41,7 @@ impl Progress {
             wanted: spec.completions.unwrap_or(1),
             completions: job_state::completions(job),
             message,
+            warning: condition::find(&status.conditions, dependency::OUTPUTS_CONDITION).map(|why| why.message.clone()),
         }
     }
 
@@ -63,11 +67,16 @@ pub fn duration(job: &Job, now: Instant) -> Option<chrono::TimeDelta> {
     Some(job_state::ended_at(job).unwrap_or(now) - start)
 }
 
-/// "waits for extract, transform": the dependencies that are not met yet.
-fn waits_for(status: &JobStatus) -> String {
+/// "waits for extract, transform; not found: extract": the dependencies that are not met yet, or else a slot.
+fn waits_for(job: &Job, status: &JobStatus) -> String {
     let waiting = status.dependencies.iter().filter(|dependency| dependency.state == STATE_WAITING);
     let names: Vec<&str> = waiting.map(|dependency| dependency.name.as_str()).collect();
-    format!("waits for {}", names.join(", "))
+    if let Some(request) = cron_slot::request(job).filter(|_| names.is_empty()) {
+        return request.message.replacen(dependency::WAITING_FOR, "waits for ", 1);
+    }
+    let message = condition::find(&status.conditions, dependency::CONDITION).map_or("", |waits| &waits.message);
+    let notes = message.find(dependency::NOTE).map_or("", |at| &message[at..]);
+    format!("waits for {}{notes}", names.join(", "))
 }
 
 #[cfg(test)]

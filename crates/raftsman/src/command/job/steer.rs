@@ -1,4 +1,4 @@
-//! `raftsman job cancel|suspend|resume|retry`
+//! `raftsman job suspend|resume`
 
 use std::sync::OnceLock;
 
@@ -6,22 +6,11 @@ use api::job_state::JobState;
 use api::meta::Object;
 use api::restore;
 use proto::batch_v1::Job;
-use proto::meta_v1::DeleteOptions;
 
-use super::{ResumeArgs, RetryArgs, Target};
+use super::{ResumeArgs, Target, tries};
 use crate::command::connection::change;
 use crate::command::restored;
 use crate::failure::Failure;
-
-/// Deletes the Job; its Pods are ended and go with it.
-pub async fn cancel(target: Target) -> Result<(), Failure> {
-    let session = target.connection.open()?;
-    let options = DeleteOptions { propagation_policy: Some("Background".to_owned()), ..Default::default() };
-    let client = &session.client;
-    client.delete::<Job>(&session.namespace, &target.name, options).await?;
-    println!("job.batch/{} cancelled", target.name);
-    Ok(())
-}
 
 pub async fn resume(args: ResumeArgs) -> Result<(), Failure> {
     match args.name {
@@ -38,7 +27,8 @@ fn resume_if_paused(job: &mut Job) -> bool {
 /// Sets `spec.suspend` of a Job that has not finished.
 pub async fn suspend(target: Target, suspend: bool) -> Result<(), Failure> {
     let session = target.connection.open()?;
-    let (name, word) = (&target.name, if suspend { "suspended" } else { "resumed" });
+    let latest = tries::latest(&session, &target.name).await?;
+    let (name, word) = (latest.name(), if suspend { "suspended" } else { "resumed" });
     let finished = OnceLock::new();
     let set = |job: &mut Job| match JobState::of(job) {
         state if state.is_finished() => {
@@ -67,14 +57,4 @@ fn set_suspend(job: &mut Job, suspend: bool) -> bool {
     let before = job.spec.get_or_insert_default().suspend.replace(suspend).unwrap_or(false);
     let was_paused = job.metadata.get_or_insert_default().annotations.remove(restore::PAUSED).is_some();
     before != suspend || was_paused
-}
-
-/// Makes the Jobs that go on where others have failed.
-pub async fn retry(args: RetryArgs) -> Result<(), Failure> {
-    let session = args.target.connection.open()?;
-    let word = if args.dry_run { "created (dry run)" } else { "created" };
-    for job in session.client.retry_job(&session.namespace, &args.target.name, args.dry_run).await? {
-        println!("job.batch/{} {word}", job.name());
-    }
-    Ok(())
 }

@@ -4,12 +4,13 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use api::job_state::JobState;
+use api::meta::Object;
 use client::watch::{Event, WatchOptions};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::batch_v1::Job;
 
-use super::Target;
 use super::progress::Progress;
+use super::{Target, tries};
 use crate::command::connection::Session;
 use crate::failure::Failure;
 
@@ -25,11 +26,14 @@ pub struct WatchArgs {
 
 pub async fn run(args: WatchArgs) -> Result<(), Failure> {
     let session = args.target.connection.open()?;
-    let name = &args.target.name;
+    // The first response decides between "no such Job", "no such server" and going on.
+    let job = tries::latest(&session, &args.target.name).await?;
+    let name = job.name();
     let mut display = Display::new(name, std::io::stdout().is_terminal());
-    let end = follow(&session, name, &mut display).await;
+    let end = follow(&session, &job, &mut display).await;
     display.close();
     let last = end?;
+    last.warning.iter().for_each(|warning| eprintln!("Warning: {warning}"));
     match last.state {
         JobState::Failed => Err(Failure::Failed(format!("Job {name} failed: {}", last.message))),
         _ => Ok(()),
@@ -37,15 +41,13 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
 }
 
 /// Watches until the Job has finished, over interruptions, and returns its last progress.
-async fn follow(session: &Session, name: &str, display: &mut Display) -> Result<Progress, Failure> {
-    // The first answer decides between "no such Job", "no such server" and going on.
-    let job: Job = session.client.get(&session.namespace, name).await?;
-    let mut last = Progress::of(&job);
+async fn follow(session: &Session, job: &Job, display: &mut Display) -> Result<Progress, Failure> {
+    let mut last = Progress::of(job);
     display.show(&last);
     let mut away_since = None;
     while !last.state.is_finished() {
-        match watch_once(session, name, display, &mut last).await {
-            Ok(()) => away_since = None,
+        match watch_once(session, job, display, &mut last, &mut away_since).await {
+            Ok(()) => {}
             Err(error) if error.is_unreachable() => {
                 let since = *away_since.get_or_insert_with(std::time::Instant::now);
                 if since.elapsed() > OUTAGE_MAX {
@@ -65,20 +67,24 @@ async fn follow(session: &Session, name: &str, display: &mut Display) -> Result<
 /// One watch, from the present state on, until the Job has finished or the server ends the watch.
 async fn watch_once(
     session: &Session,
-    name: &str,
+    watched: &Job,
     display: &mut Display,
     last: &mut Progress,
+    away_since: &mut Option<std::time::Instant>,
 ) -> Result<(), client::Error> {
     let options = WatchOptions {
         namespace: session.namespace.clone(),
-        field_selector: format!("metadata.name={name}"),
+        field_selector: format!("metadata.name={}", watched.name()),
         ..Default::default()
     };
     let mut watch = session.client.watch::<Job>(options).await?;
     let mut present = false;
     while let Some(batch) = watch.next().await? {
+        *away_since = None;
         for event in batch.events {
             match event {
+                // It was deleted and created again between two watches.
+                Event::Added(job) if job.uid() != watched.uid() => {}
                 Event::Added(job) | Event::Modified(job) => {
                     present = true;
                     *last = Progress::of(&job);

@@ -8,7 +8,6 @@ mod select;
 
 use api::job_state::JobState;
 use api::meta::Object;
-use api::retry;
 use clap::Args;
 use client::ListOptions;
 use proto::batch_v1::Job;
@@ -84,16 +83,11 @@ pub async fn run(args: LogsArgs) -> Result<(), Failure> {
 /// The Job that the name means: its latest retry, if it has one.
 async fn resolve(session: &Session, args: &LogsArgs) -> Result<Job, client::Error> {
     let name = args.target.name.as_str();
-    let named = session.client.get::<Job>(&session.namespace, name).await;
-    let may_be_retried =
-        named.as_ref().map_or_else(client::Error::is_not_found, |job| JobState::of(job) == JobState::Failed);
-    if args.exact || !may_be_retried {
-        return named;
+    if args.exact {
+        session.client.get(&session.namespace, name).await
+    } else {
+        super::tries::latest(session, name).await
     }
-    let jobs = session.client.list::<Job>(ListOptions::namespace(&session.namespace)).await?.items;
-    let Some(latest) = retry::by_name(&jobs).remove(name).filter(|latest| latest.name() != name) else { return named };
-    eprintln!("raftsman: showing {}, the latest retry of the Job {name}; --exact shows the original", latest.name());
-    Ok(latest.clone())
 }
 
 /// A name that no container has would print nothing, as a container does that is silent.

@@ -4,12 +4,13 @@
 //!  extract     Failed, 3 of 5           extract-r1     begins with 3 of 5
 //!  transform   failed because of it     transform-r1   waits for extract, which now means extract-r1
 //!  load        failed because of that   load-r1        waits for transform
+//!  cleanup     ran when load Finished   cleanup-r1     starts over, and waits for load
 //! ```
 //!
 //! How a Job ended is never taken back, so another Job goes on in its place. Its status names the first one in `retryOf`. The others
 //! know it by that name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
 
@@ -17,8 +18,9 @@ use proto::batch_v1::{Job, JobDependencyStatus, JobStatus};
 use proto::meta_v1::ObjectMeta;
 
 use super::generated;
-use super::state::{JobState, ended_at, other_manager};
-use crate::dependency::{self, INDEX_COMPLETE, STATE_MET};
+use super::state::{JobState, ended_at, has_started, other_manager};
+use crate::cron_slot;
+use crate::dependency::{self, FAILED, FINISHED, INDEX_COMPLETE, STATE_MET};
 use crate::indexes::{Indexes, is_indexed};
 use crate::meta::{self, Object};
 use crate::names::LABEL_MAX;
@@ -48,12 +50,17 @@ pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: 
         // What had ended by then belongs to an earlier run. The Job that is meant is still to come.
         None => ended_at(retry).is_none_or(|ended| Some(ended) >= asked),
     };
-    let newest = retries.into_iter().filter(counts).max_by_key(|retry| (retry.created_at(), number(retry)));
+    let newest = retries.into_iter().filter(counts).max_by_key(|retry| order(retry));
     newest.or(first)
 }
 
+/// Sorts the retries of one Job, the earliest first.
+pub fn order(retry: &Job) -> (Option<Instant>, u64) {
+    (retry.created_at(), number(retry))
+}
+
 /// The Jobs of a namespace by the names by which others know them: of each the latest retry.
-pub fn by_name(jobs: &[Job]) -> BTreeMap<&str, &Job> {
+pub fn by_name<'a>(jobs: impl IntoIterator<Item = &'a Job>) -> BTreeMap<&'a str, &'a Job> {
     let mut tries: BTreeMap<&str, (Option<&Job>, Vec<&Job>)> = BTreeMap::new();
     for job in jobs {
         let (first, retries) = tries.entry(known_as(job)).or_default();
@@ -66,7 +73,8 @@ pub fn by_name(jobs: &[Job]) -> BTreeMap<&str, &Job> {
     meant.flatten().collect()
 }
 
-/// The Jobs to be made so that `failed` is run again, and those of `jobs` that failed because of it. `jobs` are all of its namespace.
+/// The Jobs to be made so that `failed` is run again, with those of `jobs` that failed or ran because of it. `jobs` are all of
+/// its namespace.
 ///
 /// # Errors
 /// Why it can't be run again.
@@ -77,10 +85,6 @@ pub fn again(failed: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
         true => format!("it {why}"),
         false => format!("its retry {} {why}", start.name()),
     })?;
-    let mut followers: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
-    for job in meant.values().copied() {
-        brought_down_by(job).for_each(|uid| followers.entry(uid).or_default().push(job));
-    }
     let causes: BTreeSet<&str> = brought_down_by(start).collect();
     let is_cause = |job: &&&Job| causes.contains(job.uid()) && JobState::of(job) == JobState::Failed;
     if let Some(cause) = meant.values().find(is_cause) {
@@ -89,18 +93,66 @@ pub fn again(failed: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
             "it failed because the Job {name} did; run {name} again, and this one is run again with it"
         ));
     }
-    let (mut chosen, mut seen, mut at) = (vec![start], BTreeSet::from([start.uid()]), 0);
-    while let Some(job) = chosen.get(at).copied() {
-        let with_it = followers.get(job.uid()).into_iter().flatten();
-        chosen.extend(with_it.copied().filter(|job| seen.insert(job.uid())));
-        at += 1;
-    }
+    let (chosen, start_over) = affected(start, meant.values().copied());
     let names: BTreeSet<&str> = jobs.iter().map(|job| job.name()).collect();
     let free = |job: &Job| {
         let mut names_of_it = (number(job) + 1..).map(|number| name(job, number));
         names_of_it.find(|name| !names.contains(name.as_str())).expect("there are fewer Jobs than numbers")
     };
-    Ok(chosen.into_iter().map(|job| retry(job, free(job))).collect())
+    let repeated: BTreeSet<&str> = chosen.iter().map(|job| job.uid()).collect();
+    Ok(chosen.into_iter().map(|job| retry(job, free(job), &repeated, start_over.contains(job.uid()))).collect())
+}
+
+/// The Jobs to run again with `start`, which comes first, and the uids of those whose results so far are outdated.
+///
+/// A Job that failed because of one of them resumes. A handler, which ran because one of them had Failed or Finished, starts
+/// over, and so does whatever ran after a Job that starts over.
+fn affected<'a>(start: &'a Job, jobs: impl Iterator<Item = &'a Job>) -> (Vec<&'a Job>, BTreeSet<&'a str>) {
+    let mut followers: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
+    // A Job that has not started follows the retry by itself.
+    for job in jobs.filter(|job| !is_unstarted(job)) {
+        let known = job.status.iter().flat_map(|status| &status.dependencies);
+        known
+            .filter(|known| !known.uid.is_empty())
+            .for_each(|known| followers.entry(&known.uid).or_default().push(job));
+    }
+    let (mut chosen, mut seen) = (vec![start], BTreeSet::from([start.uid()]));
+    let (mut start_over, mut next) = (BTreeSet::new(), VecDeque::from([start]));
+    while let Some(cause) = next.pop_front() {
+        for job in followers.get(cause.uid()).into_iter().flatten().copied() {
+            let is_outdated =
+                (start_over.contains(cause.uid()) || handles(job, cause)) && !is_backfill_chain(job, cause);
+            if !is_outdated && !brought_down_by(job).any(|uid| uid == cause.uid()) {
+                continue;
+            }
+            let is_new = seen.insert(job.uid());
+            chosen.extend(is_new.then_some(job));
+            if (is_outdated && start_over.insert(job.uid())) || is_new {
+                next.push_back(job);
+            }
+        }
+    }
+    (chosen, start_over)
+}
+
+fn is_unstarted(job: &Job) -> bool {
+    !job.status.as_ref().is_some_and(has_started) && !JobState::of(job).is_finished()
+}
+
+/// The handlers among `jobs` that get none of these `retries` only because they have not started yet.
+pub fn unstarted_handlers<'a>(retries: &'a [Job], jobs: &'a [Job]) -> impl Iterator<Item = &'a Job> {
+    jobs.iter().filter(|job| is_unstarted(job) && retries.iter().any(|retry| handles(job, retry)))
+}
+
+/// Whether `job` waited for `cause` to fail or to finish.
+fn handles(job: &Job, cause: &Job) -> bool {
+    dependency::of(job).iter().any(|on| on.name == known_as(cause) && [FAILED, FINISHED].contains(&&*on.condition))
+}
+
+/// Below cluster version 2 each run of a backfill waits for an earlier one, only to limit how many run at once.
+fn is_backfill_chain(job: &Job, cause: &Job) -> bool {
+    let cron_job = |job: &Job| job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| owner.uid.clone());
+    cron_job(job).is_some() && cron_job(job) == cron_job(cause)
 }
 
 fn require_failed(job: &Job) -> Result<(), String> {
@@ -135,8 +187,9 @@ fn dependencies(job: &Job) -> (Vec<&JobDependencyStatus>, Vec<&JobDependencyStat
     known.partition(|known| known.state == STATE_MET && (!by_index.contains(&known.name) || all_open(&known.indexes)))
 }
 
-/// The Job that goes on where `job` has ended: with its successes, and with what it need not wait for any more.
-fn retry(job: &Job, name: String) -> Job {
+/// The Job that goes on where `job` has ended: with its successes, and with what it need not wait for any more. `repeated`:
+/// the uids of all Jobs that run again now. `start_over`: its successes do not count.
+fn retry(job: &Job, name: String, repeated: &BTreeSet<&str>, start_over: bool) -> Job {
     let meta = job.meta();
     let mut annotations = meta.annotations.clone();
     annotations.remove(LAST_APPLIED);
@@ -148,7 +201,7 @@ fn retry(job: &Job, name: String) -> Job {
         owner_references: meta.owner_references.clone(),
         ..Default::default()
     };
-    let before = job.status.clone().unwrap_or_default();
+    let before = job.status.clone().filter(|_| !start_over).unwrap_or_default();
     // Of a work queue one success tells that the queue is empty. This one failed, so it is not.
     let counts = job.spec.as_ref().is_some_and(|spec| spec.completions.is_some());
     let status = JobStatus {
@@ -156,7 +209,18 @@ fn retry(job: &Job, name: String) -> Job {
         succeeded: if counts { before.succeeded } else { 0 },
         completed_indexes: before.completed_indexes,
         outputs: before.outputs,
-        dependencies: dependencies(job).0.into_iter().cloned().collect(),
+        outputs_left_out: if counts { before.outputs_left_out } else { 0 },
+        dependencies: dependencies(job)
+            .0
+            .into_iter()
+            .filter(|known| !repeated.contains(&*known.uid))
+            .cloned()
+            .collect(),
+        conditions: before
+            .conditions
+            .into_iter()
+            .filter(|known| known.r#type == dependency::OUTPUTS_CONDITION)
+            .collect(),
         ..Default::default()
     };
     let mut retry = Job { metadata: Some(metadata), spec: job.spec.clone(), status: Some(status) };
@@ -165,6 +229,7 @@ fn retry(job: &Job, name: String) -> Job {
         spec.suspend = Some(false);
     }
     generated::clear(&mut retry);
+    cron_slot::require(&mut retry);
     retry
 }
 
@@ -191,125 +256,4 @@ fn name(job: &Job, number: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use proto::batch_v1::{JobDependency, JobSpec};
-
-    use super::*;
-    use crate::condition;
-    use crate::time::to_time;
-
-    fn at(seconds: i64) -> Instant {
-        chrono::DateTime::from_timestamp(seconds, 0).expect("in range")
-    }
-
-    /// A Job that was made at this second; `ended`: its condition and the reason.
-    fn job(name: &str, made: i64, ended: Option<(&str, &str)>) -> Job {
-        let metadata = ObjectMeta {
-            name: name.into(),
-            uid: format!("uid-{name}"),
-            creation_timestamp: Some(to_time(at(made))),
-            ..Default::default()
-        };
-        let conditions =
-            ended.map(|(kind, reason)| condition::job(kind, true, reason, "", at(made + 5))).into_iter().collect();
-        let spec = JobSpec { completions: Some(5), ..Default::default() };
-        let status = JobStatus { conditions, ..Default::default() };
-        Job { metadata: Some(metadata), spec: Some(spec), status: Some(status) }
-    }
-
-    /// It depends on `on`, and this is known of it: state, and uid of the Job that was seen.
-    fn after(mut job: Job, on: &str, state: &str, uid: &str) -> Job {
-        let dependency = JobDependency { name: on.into(), ..Default::default() };
-        job.spec.get_or_insert_default().depends_on.push(dependency);
-        let known = JobDependencyStatus { name: on.into(), state: state.into(), uid: uid.into(), ..Default::default() };
-        job.status.get_or_insert_default().dependencies.push(known);
-        job
-    }
-
-    fn retry_of(mut job: Job, first: &str) -> Job {
-        job.status.get_or_insert_default().retry_of = first.into();
-        job
-    }
-
-    const FAILED: Option<(&str, &str)> = Some(("Failed", "BackoffLimitExceeded"));
-    const FELL: Option<(&str, &str)> = Some(("Failed", "DependencyFailed"));
-
-    /// extract has failed after three successes, and with it transform and load. alarm has run because of that.
-    fn night() -> Vec<Job> {
-        let mut extract = after(job("extract", 0, FAILED), "prepare", "Met", "uid-gone");
-        extract.status.get_or_insert_default().succeeded = 3;
-        vec![
-            extract,
-            after(job("transform", 0, FELL), "extract", "Failed", "uid-extract"),
-            after(job("load", 0, FELL), "transform", "Failed", "uid-transform"),
-            after(job("alarm", 0, Some(("Complete", ""))), "extract", "Met", "uid-extract"),
-            after(job("other", 0, FELL), "elsewhere", "Failed", "uid-elsewhere"),
-        ]
-    }
-
-    fn names(jobs: &Result<Vec<Job>, String>) -> Vec<&str> {
-        jobs.as_ref().expect("it can be run again").iter().map(|job| job.name()).collect()
-    }
-
-    #[test]
-    fn what_failed_runs_again_with_all_that_hung_on_it() {
-        let jobs = night();
-        let again = again(&jobs[0], &jobs);
-        assert_eq!(names(&again), ["extract-r1", "transform-r1", "load-r1"]);
-        let again = again.expect("seen");
-        let status = again[0].status.as_ref().expect("it has begun");
-        assert_eq!((status.retry_of.as_str(), status.succeeded, status.failed), ("extract", 3, 0));
-        assert_eq!(status.dependencies[0].uid, "uid-gone", "what was met stays so, though that Job is gone");
-        assert!(again[1].status.as_ref().expect("it has begun").dependencies.is_empty(), "it waits anew");
-    }
-
-    #[test]
-    fn a_retry_that_failed_is_what_runs_again() {
-        let mut jobs = night();
-        jobs.push(retry_of(job("extract-r1", 10, None), "extract"));
-        let refused = again(&jobs[0], &jobs).expect_err("it runs");
-        assert_eq!(refused, "its retry extract-r1 is Running, and only a Job that has failed can be run again");
-        jobs[5] = retry_of(job("extract-r1", 10, FAILED), "extract");
-        jobs.push(retry_of(after(job("transform-r1", 10, FELL), "extract", "Failed", "uid-extract-r1"), "transform"));
-        for asked in [&jobs[0], &jobs[5]] {
-            assert_eq!(names(&again(asked, &jobs)), ["extract-r2", "transform-r2"], "{}", asked.name());
-        }
-    }
-
-    #[test]
-    fn what_cannot_run_again_says_why() {
-        let jobs = night();
-        let refused = |job: &Job| again(job, &jobs).expect_err("refused");
-        assert_eq!(refused(&jobs[3]), "it is Complete, and only a Job that has failed can be run again");
-        assert_eq!(
-            refused(&jobs[1]),
-            "it failed because the Job extract did; run extract again, and this one is run again with it"
-        );
-        assert_eq!(names(&again(&jobs[4], &jobs)), ["other-r1"], "the Job that it waited for is gone");
-    }
-
-    #[test]
-    fn a_name_means_the_latest_retry_of_this_run() {
-        let (first, retry) = (job("a", 10, FAILED), |made, ended| retry_of(job("a-r1", made, ended), "a"));
-        let meant = |first: Option<&Job>, retries: Vec<&Job>, asked| {
-            latest(first, retries, Some(at(asked))).map(|job| job.name().to_string())
-        };
-        assert_eq!(meant(Some(&first), vec![&retry(20, None)], 0).as_deref(), Some("a-r1"));
-        assert_eq!(meant(Some(&first), vec![&retry(5, None)], 0).as_deref(), Some("a"), "made anew since");
-        assert_eq!(meant(None, vec![&retry(20, None)], 99).as_deref(), Some("a-r1"));
-        assert_eq!(meant(None, vec![&retry(20, FAILED)], 99), None, "it had ended long before");
-        let (ninth, tenth) = (retry_of(job("a-r9", 20, FAILED), "a"), retry_of(job("a-r10", 20, FAILED), "a"));
-        assert_eq!(meant(Some(&first), vec![&tenth, &ninth], 0).as_deref(), Some("a-r10"));
-    }
-
-    #[test]
-    fn long_names_are_cut_and_stay_apart() {
-        let long = |end: &str| job(&format!("{}{end}", "x".repeat(61)), 0, FAILED);
-        let (a, b) = (name(&long("a"), 12), name(&long("b"), 12));
-        assert_eq!((a.len(), a.ends_with("-r12"), a == b), (63, true, false));
-        let mut indexed = long("");
-        let spec = indexed.spec.get_or_insert_default();
-        (spec.completion_mode, spec.completions) = (Some("Indexed".into()), Some(1000));
-        assert_eq!(name(&indexed, 1).len(), 59);
-    }
-}
+mod tests;

@@ -1,0 +1,218 @@
+//! The results of a CronJob's runs, kept in its status for Jobs that depend on a run whose Job was deleted.
+
+use prost::Message;
+use proto::batch_v1::{CronJob, CronJobRun, Job, JobSummary};
+
+use super::run;
+use crate::kinds::job::state::{JobState, ended_at};
+use crate::kinds::job::{retry, summary};
+use crate::meta::Object;
+use crate::{schedule, time};
+
+/// Records of scheduled runs, unless another CronJob depends on this one.
+const FEW: usize = 20;
+/// Records of manual runs, and of scheduled runs otherwise: as many as one backfill has.
+pub const MANY: usize = 1_000;
+/// Bytes for the summaries of all records.
+const SUMMARY_BYTES: usize = 256 << 10;
+/// A summary that does not fit still keeps a list of indexes of this length.
+const SHORT_INDEXES: usize = 64;
+
+/// The reason of a stand-in for a run of which nothing is known.
+pub const NOT_FOUND: &str = "NotFound";
+
+/// Records the result of a finished Job, unless a later result of that run is recorded. `detailed`: the cluster stores
+/// summaries.
+pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, detailed: bool) {
+    let (name, result) = (retry::known_as(job), JobState::of(job).word());
+    let finished = ended_at(job).filter(|_| detailed);
+    let record = || CronJobRun {
+        name: name.to_owned(),
+        result: result.to_owned(),
+        finish_time: finished.map(time::to_time),
+        manual_time: run::scheduled_time(job).filter(|_| detailed && run::is_manual(job)).map(time::to_micro_time),
+        summary: finished.map(|_| summary::of(job)).filter(|summary| *summary != JobSummary::default()),
+    };
+    let Some(known) = runs.iter_mut().find(|known| known.name == name) else {
+        // Without finish times the order is that of recording. The latest run stays last, so a backfill does not push it out.
+        let is_older = !detailed && runs.last().is_some_and(|last| run::time_in(name) < run::time_in(&last.name));
+        return runs.insert(runs.len() - usize::from(is_older), record());
+    };
+    let is_later = match (finished, time::opt(&known.finish_time)) {
+        (Some(new), Some(old)) if new != old => new > old,
+        (Some(_), None) if known.result == result => true,
+        // A failed run can be retried, so a success is the later of the two.
+        _ => known.result != result && result == JobState::Complete.word(),
+    };
+    if is_later {
+        *known = record();
+    }
+}
+
+/// Drops the oldest records and outputs beyond the limits. `is_awaited`: another CronJob depends on this one.
+pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool) {
+    // Names break ties. Otherwise two Jobs that are recorded again and again could push each other out for ever.
+    runs.sort_by_cached_key(|run| time::opt(&run.finish_time).map(|finished| (finished, run.name.clone())));
+    runs.reverse();
+    let (mut manual, mut scheduled, mut bytes) = (MANY, if is_awaited { MANY } else { FEW }, SUMMARY_BYTES);
+    runs.retain_mut(|run| {
+        let left = if run.manual_time.is_some() { &mut manual } else { &mut scheduled };
+        let Some(fewer) = left.checked_sub(1) else { return false };
+        *left = fewer;
+        if let Some(summary) = &mut run.summary {
+            match bytes.checked_sub(summary.encoded_len()) {
+                Some(rest) => bytes = rest,
+                None => shrink(summary),
+            }
+        }
+        true
+    });
+    runs.reverse();
+}
+
+fn shrink(summary: &mut JobSummary) {
+    summary::drop_outputs(summary);
+    if summary.completed_indexes.len() > SHORT_INDEXES {
+        summary.completed_indexes.clear();
+    }
+}
+
+/// Whether the CronJob controller has seen this Job finished, so that deleting it loses no result.
+pub fn has_seen(cron_job: &CronJob, job: &Job, detailed: bool) -> bool {
+    let Some(status) = &cron_job.status else { return !detailed };
+    let (name, ended) = (retry::known_as(job), ended_at(job));
+    // It records all finished Jobs at once, so a later record will do if this one was dropped.
+    let proves = |run: &CronJobRun| {
+        let finished = time::opt(&run.finish_time);
+        finished > ended || (finished == ended && (run.name == name || status.runs.len() >= FEW))
+    };
+    let is_listed = status.active.iter().any(|active| active.name == job.name());
+    !is_listed && (!detailed || status.runs.iter().any(proves))
+}
+
+/// A stand-in for the deleted Job of a run. It has failed if nothing is known of the run. `None`: the run is still to come,
+/// or has just begun.
+pub fn recall(cron_job: &CronJob, name: &str) -> Option<Job> {
+    let status = cron_job.status.as_ref();
+    if status.is_some_and(|status| status.active.iter().any(|active| active.name == name)) {
+        return None;
+    }
+    let Some(record) = status.and_then(|status| status.runs.iter().find(|run| run.name == name)) else {
+        // A manual run has any name, and existed when the dependency was resolved.
+        let is_to_come = run::time_of(cron_job, name).is_some_and(|at| Some(at) > schedule::settled(cron_job));
+        return (!is_to_come).then(|| summary::stand_in(name, "Failed", NOT_FOUND, JobSummary::default()));
+    };
+    let mut summary = record.summary.clone().unwrap_or_default();
+    if record.finish_time.is_none() {
+        // The record does not say whether there were outputs.
+        summary.outputs_left_out = 1;
+    }
+    Some(summary::stand_in(name, &record.result, "Deleted", summary))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::batch_v1::{CronJobStatus, JobOutput, JobStatus};
+    use proto::core_v1::ObjectReference;
+    use proto::meta_v1::ObjectMeta;
+
+    use super::*;
+    use crate::condition;
+    use crate::time::Instant;
+
+    fn at(seconds: i64) -> Instant {
+        Instant::from_timestamp(seconds, 0).unwrap()
+    }
+
+    /// The run of this minute, which finished at second `finished` with an output of so many bytes.
+    fn ended(minute: i64, result: &str, finished: i64, output: usize) -> Job {
+        let metadata = ObjectMeta { name: format!("extract-{minute}"), ..Default::default() };
+        let status = JobStatus {
+            conditions: vec![condition::job(result, true, "", "", at(finished))],
+            outputs: (output > 0).then(|| JobOutput { index: None, text: "x".repeat(output) }).into_iter().collect(),
+            ..Default::default()
+        };
+        Job { metadata: Some(metadata), spec: None, status: Some(status) }
+    }
+
+    fn backfilled(mut job: Job) -> Job {
+        let annotations = [(run::INSTANTIATE, "manual"), (run::SCHEDULED_TIMESTAMP, "1970-01-01T00:00:00Z")];
+        job.metadata.get_or_insert_default().annotations = annotations.map(|(k, v)| (k.into(), v.into())).into();
+        job
+    }
+
+    /// A CronJob that is settled up to minute 5,000 and has recorded these Jobs.
+    fn extract(jobs: impl IntoIterator<Item = Job>, detailed: bool, is_awaited: bool) -> CronJob {
+        let mut status = CronJobStatus { last_schedule_time: Some(time::to_time(at(300_000))), ..Default::default() };
+        for job in jobs {
+            remember(&mut status.runs, &job, detailed);
+            trim(&mut status.runs, is_awaited);
+        }
+        let metadata = ObjectMeta { name: "extract".into(), ..Default::default() };
+        CronJob { metadata: Some(metadata), spec: None, status: Some(status) }
+    }
+
+    /// Result, reason, number of outputs, and number left out.
+    fn recalled(cron_job: &CronJob, minute: i64) -> Option<String> {
+        let status = recall(cron_job, &format!("extract-{minute}"))?.status?;
+        let end = &status.conditions[0];
+        Some(format!("{} {} {} {}", end.r#type, end.reason, status.outputs.len(), status.outputs_left_out))
+    }
+
+    #[test]
+    fn a_deleted_run_keeps_its_result_and_output() {
+        let runs = || (0..30).map(|minute| ended(minute, if minute == 29 { "Failed" } else { "Complete" }, minute, 5));
+        let mut cron_job = extract(runs(), true, false);
+        assert_eq!(recalled(&cron_job, 10).unwrap(), "Complete Deleted 1 0");
+        assert_eq!(recalled(&cron_job, 29).unwrap(), "Failed Deleted 1 0");
+        assert_eq!(recalled(&cron_job, 9).unwrap(), "Failed NotFound 0 0");
+        assert_eq!(recalled(&extract(runs(), true, true), 0).unwrap(), "Complete Deleted 1 0", "another CronJob waits");
+        assert_eq!(recalled(&extract(runs(), false, false), 10).unwrap(), "Complete Deleted 0 1", "cluster version 1");
+        let active = ObjectReference { name: "extract-30".into(), ..Default::default() };
+        cron_job.status.get_or_insert_default().active.push(active);
+        assert_eq!([recalled(&cron_job, 30), recalled(&cron_job, 5_001)], [None, None], "one runs, one is to come");
+        assert_eq!(recall(&cron_job, "extract-x7k2p").map(|job| JobState::of(&job)), Some(JobState::Failed));
+    }
+
+    #[test]
+    fn a_backfill_does_not_push_out_scheduled_runs() {
+        for detailed in [true, false] {
+            let backfill = (0..100).map(|minute| backfilled(ended(minute, "Complete", 10 + minute, 0)));
+            let cron_job = extract([ended(5_000, "Complete", 1, 0)].into_iter().chain(backfill), detailed, false);
+            assert!(recalled(&cron_job, 5_000).unwrap().starts_with("Complete"));
+            assert_eq!(recalled(&cron_job, 0).unwrap().starts_with("Complete"), detailed);
+        }
+    }
+
+    #[test]
+    fn the_latest_result_of_a_run_counts() {
+        let result = |tries: &[(&str, i64)], detailed| {
+            let tries = tries.iter().map(|(result, finished)| ended(1, result, *finished, 0));
+            extract(tries, detailed, false).status.unwrap().runs.remove(0).result
+        };
+        for detailed in [true, false] {
+            assert_eq!(result(&[("Failed", 1), ("Complete", 2), ("Failed", 1)], detailed), "Complete");
+            assert_eq!(result(&[("Failed", 1), ("Complete", 1), ("Failed", 1)], detailed), "Complete");
+        }
+        assert_eq!(result(&[("Complete", 1), ("Failed", 2)], true), "Failed", "it was backfilled again");
+    }
+
+    #[test]
+    fn old_outputs_are_dropped_and_counted() {
+        let cron_job = extract((0..100).map(|minute| ended(minute, "Complete", minute, 4_000)), true, true);
+        assert_eq!(recalled(&cron_job, 0).unwrap(), "Complete Deleted 0 1");
+        assert_eq!(recalled(&cron_job, 40).unwrap(), "Complete Deleted 1 0");
+        assert!(cron_job.encoded_len() < SUMMARY_BYTES + 10_000);
+    }
+
+    #[test]
+    fn a_job_is_seen_once_it_or_a_later_one_is_recorded() {
+        let job = ended(1, "Complete", 10, 0);
+        let seen = |recorded: Job| has_seen(&extract([recorded], true, false), &job, true);
+        assert!(seen(job.clone()) && seen(ended(2, "Complete", 11, 0)));
+        let mut cron_job = extract([job.clone()], true, false);
+        cron_job.status.get_or_insert_default().active.push(crate::meta::object_reference(&job));
+        assert!(!has_seen(&cron_job, &job, false), "it is still listed as active");
+        assert!(!seen(ended(2, "Complete", 10, 0)) && !seen(ended(1, "Failed", 9, 0)));
+    }
+}

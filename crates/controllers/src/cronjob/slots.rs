@@ -1,0 +1,42 @@
+//! Which manual runs, backfilled runs and retries get a slot next; see [`api::cron_slot`].
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use api::job_state::JobState;
+use api::meta::Object;
+use api::proto::batch_v1::{CronJobStatus, Job, JobCondition};
+use api::time::{self, Instant};
+use api::{cron_run, cron_slot};
+
+/// The Job's request for a slot. A suspended Job would hold one without using it.
+pub fn request(job: &Job) -> Option<&JobCondition> {
+    cron_slot::request(job).filter(|_| job.spec.as_ref().is_none_or(|spec| spec.suspend != Some(true)))
+}
+
+/// The Jobs that can start as soon as they have a slot, each with the time since when. The longest waiting comes first.
+pub fn queue<'a>(jobs: &'a [Arc<Job>], status: &CronJobStatus) -> Vec<(Option<Instant>, &'a Job)> {
+    let active: HashSet<&str> = status.active.iter().map(|active| active.name.as_str()).collect();
+    let asks = |job: &'a Job| {
+        let request = request(job).filter(|_| !active.contains(job.name()))?;
+        Some((time::opt(&request.last_transition_time), job))
+    };
+    let (mut queue, mut backfills) = (Vec::new(), BTreeMap::<_, Vec<&Job>>::new());
+    for job in jobs.iter().filter(|job| !job.is_deleting() && !JobState::of(job).is_finished()) {
+        match cron_slot::backfill(job) {
+            Some(backfill) => backfills.entry(backfill).or_default().push(job),
+            None => queue.extend(asks(job)),
+        }
+    }
+    // A backfill joins the queue again after each run. Otherwise a long one would starve the schedule.
+    let manual = status.runs.iter().filter(|run| run.manual_time.is_some());
+    let last_finish = manual.filter_map(|run| time::opt(&run.finish_time)).max();
+    for ((_, parallelism), mut runs) in backfills {
+        runs.sort_by_cached_key(|job| cron_run::scheduled_time(job));
+        let free = parallelism.saturating_sub(runs.iter().filter(|job| active.contains(job.name())).count());
+        let next = runs.into_iter().take(parallelism).filter_map(asks).take(free);
+        queue.extend(next.map(|(since, job)| (since.max(last_finish), job)));
+    }
+    queue.sort_by_cached_key(|&(since, job)| (since, cron_run::scheduled_time(job), job.name()));
+    queue
+}
