@@ -170,7 +170,7 @@ def config_keys(raftsman: Path, daemon: str, keys: list[str]) -> list[str]:
             done = run(raftsman, daemon, "--config", file.name, "--no-such-flag", check=False)
             if done.returncode == 2:
                 return keys
-            keys.remove(search(r'has no setting "(.*?)"', done.stderr)[1])
+            keys.remove(search(r'(?:has no|unknown) setting "(.*?)"', done.stderr)[1])
 
 
 def decode(message: bytes) -> Fields:
