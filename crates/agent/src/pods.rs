@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use client::watch::{Batch, Event, WatchOptions};
 use client::{Client, Error, EventDraft};
 use futures::FutureExt;
-use proto::core_v1::{ObjectReference, Pod};
+use proto::core_v1::Pod;
 use tokio::task::JoinSet;
 
 use crate::complaint::{Complaint, Throttle};
@@ -344,24 +344,12 @@ async fn admit(mut pod: Box<Pod>, ports: &Ports, mailbox: &Mailbox, shared: &Sha
             () = event_due, if event_at.is_some() && why != ports::Unavailable::NotListed => {
                 event_at = None;
                 if let Some(recorder) = &shared.teller.recorder {
-                    recorder.record(EventDraft::warning(reference(&pod), "WaitingForPort", why.to_string()));
+                    recorder.record(EventDraft::warning(api::meta::object_reference(&*pod), "WaitingForPort", why.to_string()));
                 }
             }
         }
     }
     Some(pod)
-}
-
-fn reference(pod: &Pod) -> ObjectReference {
-    let (namespace, name) = name(pod);
-    ObjectReference {
-        api_version: "v1".into(),
-        kind: "Pod".into(),
-        namespace,
-        name,
-        uid: uid(pod),
-        ..Default::default()
-    }
 }
 
 /// Before a worker that broke is followed by another.

@@ -18,7 +18,7 @@ pub(crate) enum Check {
     Shutdown,
 }
 
-/// A server that is not alive is started anew. That would not bring back a lost store.
+/// A server that is not alive is restarted. That would not bring back a lost store.
 pub(crate) const LIVE: &[Check] = &[Check::Ping];
 pub(crate) const READY: &[Check] = &[Check::Ping, Check::Etcd, Check::Alarms, Check::InformerSync, Check::Shutdown];
 

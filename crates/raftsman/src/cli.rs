@@ -75,26 +75,24 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         return Err(Failure::failed("a TLS provider was installed twice"));
     }
     match cli.command {
-        Command::Dev(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, dev::run(*args, all)).await)
-        }
+        Command::Dev(args) => daemon::run(&args.common.clone(), &cli.warnings, async |all| dev::run(*args, all).await),
         Command::Server(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, server::run(*args, all)).await)
+            daemon::run(&args.common.clone(), &cli.warnings, async |all| server::run(*args, all).await)
         }
         Command::Store(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, store::run(*args, all)).await)
+            daemon::run(&args.common.clone(), &cli.warnings, async |all| store::run(*args, all).await)
         }
         Command::Apiserver(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, apiserver::run(*args, all)).await)
+            daemon::run(&args.common.clone(), &cli.warnings, async |all| apiserver::run(*args, all).await)
         }
         Command::Controllers(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, controllers::run(args, all)).await)
+            daemon::run(&args.common.clone(), &cli.warnings, async |all| controllers::run(args, all).await)
         }
         Command::Scheduler(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, scheduler::run(args, all)).await)
+            daemon::run(&args.common.clone(), &cli.warnings, async |all| scheduler::run(args, all).await)
         }
         Command::Agent(args) => {
-            daemon::run(&args.common.clone(), async |all| warned(&cli.warnings, agent::run(*args, all)).await)
+            daemon::run(&args.common.clone(), &cli.warnings, async |all| agent::run(*args, all).await)
         }
         Command::Job(command) => person(job::run(command)),
         Command::Cron(command) => person(cron::run(command)),
@@ -107,14 +105,6 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Pki(command) => pki::run(command),
         Command::Token(command) => token::run(command),
     }
-}
-
-/// Logs the warnings before a daemon starts. By then logging has the format that the user chose.
-fn warned<F>(warnings: &[String], start: F) -> F {
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
-    start
 }
 
 /// Runs a command for people: one thread is enough, and it starts faster.

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use super::status::{elide, embedded, invalid_argument};
 use super::{context, grpc, warnings, write_options};
 use crate::context::RequestContext;
-use crate::registry::{Action, Applied, ApplyOptions, Registry, UnknownFields};
+use crate::registry::{Action, Applied, ApplyOptions, FieldValidation, Registry};
 
 /// Bytes of a manifest, as of a REST body.
 const BYTES_MAX: usize = 3 << 20;
@@ -51,10 +51,10 @@ impl ManifestService for Service {
 }
 
 fn options(asked: &ApplyRequest) -> Result<ApplyOptions, Status> {
-    let unknown_fields = match asked.field_validation.as_str() {
-        "" | "Warn" => UnknownFields::Warn,
-        "Strict" => UnknownFields::Strict,
-        "Ignore" => UnknownFields::Ignore,
+    let validation = match asked.field_validation.as_str() {
+        "" | "Warn" => FieldValidation::Warn,
+        "Strict" => FieldValidation::Strict,
+        "Ignore" => FieldValidation::Ignore,
         other => {
             let supported = ["", "Ignore", "Strict", "Warn"];
             return Err(invalid_argument(FieldError::not_supported(&Path::new("field_validation"), other, &supported)));
@@ -62,7 +62,7 @@ fn options(asked: &ApplyRequest) -> Result<ApplyOptions, Status> {
     };
     let manager = if asked.field_manager.is_empty() { DEFAULT_MANAGER } else { &asked.field_manager };
     let write = write_options(&asked.dry_run, manager.to_owned())?;
-    Ok(ApplyOptions { namespace: asked.namespace.clone(), write, unknown_fields, force: !asked.fail_on_conflict })
+    Ok(ApplyOptions { namespace: asked.namespace.clone(), write, validation, force: !asked.fail_on_conflict })
 }
 
 fn read(text: &str) -> Result<Vec<manifest::Document>, StatusError> {

@@ -63,7 +63,7 @@ pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::serv
         .add_service(
             ManifestServiceServer::new(manifest::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX),
         )
-        .add_service(OutputServiceServer::new(namespace::Defaulting(output::Service(registry.clone()))))
+        .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let router = routes.into_axum_router().reset_fallback().merge(kinds::router(registry));
     Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))

@@ -1,10 +1,6 @@
 //! What an empty namespace means: `default` for one object, as with kubectl, and all namespaces for a list or watch.
 
-use proto::raftsman_v1::OutputRequest;
-use proto::raftsman_v1::output_service_server::OutputService;
-use tonic::{Request, Response, Status};
-
-use crate::registry::{Resource, Target, pods};
+use crate::registry::{Resource, Target};
 
 /// The namespace of one object. It is ignored for kinds that have none.
 pub(super) fn of_object<'a>(resource: &Resource, asked: &'a str) -> &'a str {
@@ -23,18 +19,4 @@ pub(super) fn target<'a>(resource: &'static Resource, namespace: &'a str, name: 
 /// The objects that a list or watch is about.
 pub(super) fn collection<'a>(resource: &'static Resource, namespace: &'a str) -> Target<'a> {
     Target { resource, namespace: if resource.info.namespaced { namespace } else { "" }, name: "" }
-}
-
-/// An `OutputService` whose requests get the default namespace.
-pub(super) struct Defaulting<S>(pub S);
-
-#[tonic::async_trait]
-impl<S: OutputService> OutputService for Defaulting<S> {
-    type ReadStream = S::ReadStream;
-
-    async fn read(&self, mut request: Request<OutputRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let asked = request.get_mut();
-        asked.namespace = of_object(pods(), &asked.namespace).to_owned();
-        self.0.read(request).await
-    }
 }

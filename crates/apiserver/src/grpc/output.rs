@@ -8,7 +8,7 @@ use proto::raftsman_v1::output_service_server::OutputService;
 use proto::raftsman_v1::{OutputChunk, OutputRequest};
 use tonic::{Request, Response, Status};
 
-use super::{context, grpc};
+use super::{context, grpc, namespace};
 use crate::agents::LaterWarnings;
 use crate::registry::{Registry, Target, pods};
 
@@ -20,7 +20,8 @@ impl OutputService for Service {
 
     async fn read(&self, request: Request<OutputRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let ctx = context(request.extensions());
-        let asked = request.into_inner();
+        let mut asked = request.into_inner();
+        asked.namespace = namespace::of_object(pods(), &asked.namespace).to_owned();
         let (namespace, name) = (asked.namespace.clone(), asked.pod.clone());
         let target = Target { resource: pods(), namespace: &namespace, name: &name };
         let permit = self.0.permit(&ctx, "get", target, "log").map_err(grpc)?;

@@ -8,7 +8,7 @@ use api::status;
 use manifest::Document;
 use serde_json::{Value, json};
 
-use super::{Part, Registry, StatusError, Target, WriteOptions, Written, undecodable};
+use super::{FieldValidation, Part, Registry, StatusError, Target, WriteOptions, Written, undecodable};
 use crate::context::RequestContext;
 use crate::managed::{self, Configuration, Writer};
 use crate::object::AnyObject;
@@ -17,21 +17,13 @@ use crate::served::Served;
 /// Bytes of one object as JSON, as of a REST body. YAML aliases can make it larger than its manifest.
 const OBJECT_MAX: usize = 3 << 20;
 
-/// What an unknown or repeated field causes: REST's `fieldValidation`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnknownFields {
-    Ignore,
-    Warn,
-    Strict,
-}
-
 /// What holds for all objects of a manifest.
 #[derive(Clone, Debug)]
 pub(crate) struct ApplyOptions {
     /// The namespace that the caller asked for; empty if none.
     pub namespace: String,
     pub write: WriteOptions,
-    pub unknown_fields: UnknownFields,
+    pub validation: FieldValidation,
     /// Overwrite values that other field managers have set.
     pub force: bool,
 }
@@ -88,13 +80,7 @@ impl Registry {
         let decoded = served.decode_json(json.as_bytes()).map_err(|error| undecodable(info, &error))?;
         let problems: Vec<String> =
             document.duplicates.iter().map(ToString::to_string).chain(decoded.problems).collect();
-        match options.unknown_fields {
-            UnknownFields::Strict if !problems.is_empty() => {
-                return Err(undecodable(info, &format!("strict decoding error: {}", problems.join(", "))));
-            }
-            UnknownFields::Warn => warnings.extend(problems),
-            UnknownFields::Strict | UnknownFields::Ignore => {}
-        }
+        warnings.extend(options.validation.apply(info, problems)?);
         if name.is_empty() {
             return Ok((self.create(ctx, permit, decoded.object, &options.write).await?, true));
         }

@@ -48,7 +48,7 @@ pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Mod
 pub(crate) use bind::{binding_ask, pods};
 pub(crate) use event_lease::EventLease;
 pub(crate) use follow::Followed;
-pub(crate) use manifest::{Action, Applied, ApplyOptions, UnknownFields};
+pub(crate) use manifest::{Action, Applied, ApplyOptions};
 pub use options::*;
 pub use resource::{Decoded, Resource};
 pub(crate) use resource::{checked, services, undecodable};

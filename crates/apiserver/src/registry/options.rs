@@ -236,3 +236,27 @@ impl Deleted {
         }
     }
 }
+
+/// What a write does about unknown and duplicate fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FieldValidation {
+    Ignore,
+    Warn,
+    Strict,
+}
+
+impl FieldValidation {
+    /// The warnings for these fields of an object.
+    ///
+    /// # Errors
+    /// 400 if there are any and the validation is strict.
+    pub fn apply(self, info: &api::kind::KindInfo, problems: Vec<String>) -> Result<Vec<String>, super::StatusError> {
+        match self {
+            FieldValidation::Strict if !problems.is_empty() => {
+                Err(super::undecodable(info, &format!("strict decoding error: {}", problems.join(", "))))
+            }
+            FieldValidation::Warn => Ok(problems),
+            FieldValidation::Ignore | FieldValidation::Strict => Ok(Vec::new()),
+        }
+    }
+}

@@ -13,11 +13,11 @@ use proto::meta_v1::{ListMeta, Status};
 use serde_json::{Value, json};
 
 use super::negotiate::{Encoding, Form, View};
-use super::served::Served;
 use super::table::{self, Include, TableMeta};
 use super::{envelope, yaml};
 use crate::object::AnyObject;
 use crate::registry::Listed;
+use crate::served::Served;
 
 /// Smaller answers are not worth compressing.
 const GZIP_FROM: usize = 128 * 1024;

@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use super::negotiate::Encoding;
 use super::patch::MAX_DEPTH;
-use super::served::Served;
 use super::write::{check_names, told};
 use super::{Call, body, query};
 use crate::auth::Permit;
 use crate::managed::{self, Configuration, Writer};
 use crate::object::AnyObject;
 use crate::registry::{Part, Target};
+use crate::served::Served;
 
 pub const MEDIA_TYPE: &str = "application/apply-patch+yaml";
 
@@ -32,7 +32,7 @@ pub async fn serve(call: Call, served: Served, permit: Permit<'_>, part: Part) -
     let sent = body::read(sent).await?;
     let (target, bytes) = (permit.target(), sent.len());
     let (mut content, duplicates) = body::work_on(bytes, || parse(&sent))?;
-    let warnings = body::validate_fields(served.info, duplicates, validation)?;
+    let warnings = validation.apply(served.info, duplicates)?;
     require_kind(served, &content)?;
     managed::leave_writable(served.info, part, &mut content);
     let configuration = Configuration { content: &content, force };

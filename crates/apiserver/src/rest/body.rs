@@ -14,10 +14,10 @@ use api::status::{self, StatusError};
 
 use super::envelope;
 use super::negotiate::Encoding;
-use super::query::FieldValidation;
-use super::served::Served;
 use crate::intake::Refused;
 use crate::object::AnyObject;
+use crate::registry::FieldValidation;
+use crate::served::Served;
 
 /// The largest body that is read.
 pub const MAX_BYTES: usize = 3 * 1024 * 1024;
@@ -161,23 +161,8 @@ pub fn decode(
         convert(encoding, body).map_err(|problem| refused(info, info.kind, &problem))?;
     let decoded = served.decode_json(&json).map_err(|problem| refused(info, info.kind, &problem.to_string()))?;
     check_kind(info, &decoded.api_version, &decoded.kind)?;
-    let warnings = validate_fields(info, [duplicates, decoded.problems].concat(), validation)?;
+    let warnings = validation.apply(info, [duplicates, decoded.problems].concat())?;
     Ok(Decoded { object: decoded.object, warnings })
-}
-
-/// Turns unknown and repeated fields into warnings, or into 400, as `fieldValidation` says.
-pub fn validate_fields(
-    info: &KindInfo,
-    problems: Vec<String>,
-    validation: FieldValidation,
-) -> Result<Vec<String>, StatusError> {
-    match validation {
-        FieldValidation::Strict if !problems.is_empty() => {
-            Err(refused(info, info.kind, &format!("strict decoding error: {}", problems.join(", "))))
-        }
-        FieldValidation::Warn => Ok(problems),
-        FieldValidation::Ignore | FieldValidation::Strict => Ok(Vec::new()),
-    }
 }
 
 /// Whether a body's apiVersion and kind, where it has them, are those of its path.

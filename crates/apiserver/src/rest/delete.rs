@@ -10,11 +10,11 @@ use proto::meta_v1;
 
 use super::answer::Wanted;
 use super::query::{Query, list_options};
-use super::served::Served;
 use super::{Call, answer, body, review};
 use crate::auth::Permit;
 use crate::object::AnyObject;
 use crate::registry::{DeleteOptions, Deleted};
+use crate::served::Served;
 
 pub async fn one(call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = call.wanted()?;

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::path::Route;
-use super::{Call, answer, discovery, metrics, negotiate, openapi, served};
+use super::{Call, answer, discovery, metrics, negotiate, openapi};
+use crate::served;
 
 /// OpenAPI documents, made once when first asked for.
 #[derive(Default)]

@@ -8,8 +8,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use proto::runtime::{TypeMeta, Unknown};
 
-use super::served::Served;
 use crate::cache::CachedObject;
+use crate::served::Served;
 
 /// What every protobuf body begins with.
 pub const MAGIC: &[u8] = b"k8s\0";

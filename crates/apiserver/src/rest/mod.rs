@@ -32,7 +32,6 @@ mod path;
 mod query;
 mod read;
 mod review;
-mod served;
 mod session;
 mod subresource;
 mod table;
@@ -55,11 +54,12 @@ use crate::auth::{Attributes, Deed, Permit};
 use crate::context::RequestContext;
 use crate::door;
 use crate::metrics::{self, Requests, SharedRegistry};
+use crate::registry::FieldValidation;
 use crate::registry::{Part, Registry, Target, WriteOptions};
+use crate::served::Served;
 use answer::Wanted;
 use path::{ResourcePath, Route};
-use query::{FieldValidation, Query};
-use served::Served;
+use query::Query;
 
 /// What every handler sees.
 struct Face {

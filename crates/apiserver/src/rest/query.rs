@@ -5,7 +5,7 @@ use api::kind::KindInfo;
 use api::status::StatusError;
 
 use super::path::decoded;
-use crate::registry::{ListOptions, WatchOptions, WatchStart, WriteOptions};
+use crate::registry::{FieldValidation, ListOptions, WatchOptions, WatchStart, WriteOptions};
 
 /// The parameters of a request, decoded, in their order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -49,14 +49,6 @@ impl Query {
             }),
         }
     }
-}
-
-/// What a write does about unknown and duplicate fields.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FieldValidation {
-    Ignore,
-    Warn,
-    Strict,
 }
 
 /// The options of a create, update or patch; `kind` is `CreateOptions` and so on.

@@ -3,10 +3,10 @@
 use api::status::StatusError;
 use axum::response::Response;
 
-use super::served::Served;
 use super::{Call, answer, query};
 use crate::auth::Permit;
 use crate::registry::Freshness;
+use crate::served::Served;
 
 pub async fn get(call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = call.wanted()?;

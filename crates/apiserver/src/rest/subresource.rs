@@ -11,10 +11,10 @@ use proto::policy_v1::Eviction;
 
 use super::path::ResourcePath;
 use super::query::write_options;
-use super::served::Served;
 use super::{Call, answer, body, log, read, review, session, write};
 use crate::auth::Permit;
 use crate::registry::{Part, Target, pods};
+use crate::served::Served;
 
 pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: &str) -> Result<Response, StatusError> {
     if !served.info.subresources.iter().any(|known| known.name == subresource) {

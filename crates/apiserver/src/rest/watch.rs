@@ -19,12 +19,12 @@ use serde_json::{Value, json};
 
 use super::answer::Wanted;
 use super::negotiate::{Encoding, View};
-use super::served::Served;
 use super::session::Relay;
 use super::table::{self, TableMeta};
 use super::{Call, answer, envelope, query};
 use crate::auth::Permit;
 use crate::registry::{WatchEvent, WatchItem};
+use crate::served::Served;
 
 /// A watch without a time limit ends after this long, and up to as long again.
 const DEFAULT_SECONDS: u64 = 1_800;

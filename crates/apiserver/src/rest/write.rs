@@ -11,13 +11,13 @@ use serde_json::Value;
 
 use super::answer::Wanted;
 use super::patch::{MAX_DEPTH, PatchError, PatchType};
-use super::query::FieldValidation;
-use super::served::Served;
 use super::{Call, answer, apply, body};
 use crate::auth::Permit;
 use crate::managed;
 use crate::object::AnyObject;
+use crate::registry::FieldValidation;
 use crate::registry::{Part, Target, Written};
+use crate::served::Served;
 
 pub async fn create(call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = call.wanted()?;

@@ -10,7 +10,7 @@ use api::proto::batch_v1::{CronJob, CronJobCounts, CronJobSpec, CronJobStatus, J
 use api::proto::core_v1::ObjectReference;
 use api::proto::meta_v1::{DeleteOptions, Preconditions};
 use api::schedule::{self, Schedule, ScheduleError};
-use api::{cron_records, cron_run, cron_slot, job_summary, retry, time};
+use api::{cron_records, cron_run, cron_slot, job_summary, time};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::due::{self, Due};
@@ -87,7 +87,7 @@ impl<'s> Decision<'s> {
                 None if state.is_finished() || job.is_deleting() => {}
                 // It needed no slot: `kubectl create job --from` starts at once, as on Kubernetes.
                 None if is_started_by_user(job) => self.status.active.push(object_reference(&**job)),
-                None if is_by_user(job) => {}
+                None if cron_run::is_by_user(job) => {}
                 None => {
                     let message = format!("Saw a job that the controller did not create or forgot: {}", job.name());
                     self.warn("UnexpectedJob", message);
@@ -232,7 +232,7 @@ impl<'s> Decision<'s> {
         let jobs = &self.snapshot.jobs;
         let active = self.status.active.iter().filter(|_| self.spec.concurrency_policy == "Replace");
         let mut active = active.filter_map(|active| jobs.iter().find(|job| job.name() == active.name));
-        active.find(|job| !is_by_user(job)).map(|job| &**job)
+        active.find(|job| !cron_run::is_by_user(job)).map(|job| &**job)
     }
 
     /// Gives free slots to the Jobs that wait for one; with `before`, only to those that have waited since before that time.
@@ -376,13 +376,8 @@ impl<'s> Decision<'s> {
     }
 }
 
-/// A manual run or a retry.
-fn is_by_user(job: &Job) -> bool {
-    cron_run::is_manual(job) || retry::known_as(job) != job.name()
-}
-
 pub(super) fn is_started_by_user(job: &Job) -> bool {
-    is_by_user(job) && job.status.as_ref().is_some_and(|status| status.start_time.is_some())
+    cron_run::is_by_user(job) && job.status.as_ref().is_some_and(|status| status.start_time.is_some())
 }
 
 fn until(now: DateTime<Utc>, next: DateTime<Utc>) -> Duration {

@@ -52,8 +52,14 @@ pub struct Common {
 }
 
 /// Runs a daemon to its end. `start` starts its components and returns the line by which it says that it is ready.
-pub fn run(common: &Common, start: impl AsyncFnOnce(&mut Components) -> Result<Ready, Failure>) -> Result<(), Failure> {
+/// `warnings` are logged first, in the format that the user chose.
+pub fn run(
+    common: &Common,
+    warnings: &[String],
+    start: impl AsyncFnOnce(&mut Components) -> Result<Ready, Failure>,
+) -> Result<(), Failure> {
     logs::start(common.log_format);
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     raise_open_files();
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::failed)?.block_on(async {
         let shutdown = shutdown::on_signals().map_err(Failure::failed)?;

@@ -42,6 +42,11 @@ pub fn is_manual(job: &Job) -> bool {
     job.annotation(INSTANTIATE).is_some()
 }
 
+/// Whether this is a manual run or a retry, and so not started by the schedule.
+pub fn is_by_user(job: &Job) -> bool {
+    is_manual(job) || retry::known_as(job) != job.name()
+}
+
 /// Gives a new manual run the present as its scheduled time. The milliseconds order runs that follow each other closely.
 pub fn stamp(job: &mut Job, cron_job: &CronJob, now: Instant) {
     let zone = schedule::zone(cron_job.spec.as_ref().and_then(|spec| spec.time_zone.as_deref()));

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::time::{self, Instant};
-use api::{cron_run, duration, retry, schedule};
+use api::{cron_run, duration, schedule};
 use chrono::Utc;
 use clap::Args;
 use client::ListOptions;
@@ -65,7 +65,7 @@ fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
         let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(&job), job.controller()) else { continue };
         let created = job.created_at();
         if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
-            let is_by_user = retry::known_as(&job) != job.name() || cron_run::is_manual(&job);
+            let is_by_user = cron_run::is_by_user(&job);
             let run = Run { scheduled, created, is_by_user, state: JobState::of(&job) };
             latest.insert(owner.uid.clone(), run);
         }

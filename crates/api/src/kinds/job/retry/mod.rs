@@ -45,7 +45,7 @@ pub fn known_as(job: &Job) -> &str {
 pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: Option<Instant>) -> Option<J> {
     let made = first.as_deref().map(|first| first.created_at());
     let counts = |retry: &J| match made {
-        // The name may have been given anew since.
+        // The name may have been reused since.
         Some(made) => retry.created_at() >= made,
         // What had ended by then belongs to an earlier run. The Job that is meant is still to come.
         None => ended_at(retry).is_none_or(|ended| Some(ended) >= asked),

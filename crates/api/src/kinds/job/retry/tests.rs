@@ -68,7 +68,7 @@ fn what_failed_runs_again_with_all_that_hung_on_it() {
     let status = again[0].status.as_ref().expect("it has begun");
     assert_eq!((status.retry_of.as_str(), status.succeeded, status.failed), ("extract", 3, 0));
     assert_eq!(status.dependencies[0].uid, "uid-gone", "what was met stays so, though that Job is gone");
-    assert!(again[1].status.as_ref().expect("it has begun").dependencies.is_empty(), "it waits anew");
+    assert!(again[1].status.as_ref().expect("it has begun").dependencies.is_empty(), "it waits again");
 }
 
 /// A Job that ran because `on` had Finished.
@@ -135,7 +135,7 @@ fn a_name_means_the_latest_retry_of_this_run() {
         latest(first, retries, Some(at(asked))).map(|job| job.name().to_string())
     };
     assert_eq!(meant(Some(&first), vec![&retry(20, None)], 0).as_deref(), Some("a-r1"));
-    assert_eq!(meant(Some(&first), vec![&retry(5, None)], 0).as_deref(), Some("a"), "made anew since");
+    assert_eq!(meant(Some(&first), vec![&retry(5, None)], 0).as_deref(), Some("a"), "the name was reused since");
     assert_eq!(meant(None, vec![&retry(20, None)], 99).as_deref(), Some("a-r1"));
     assert_eq!(meant(None, vec![&retry(20, BROKE)], 99), None, "it had ended long before");
     let (ninth, tenth) = (retry_of(job("a-r9", 20, BROKE), "a"), retry_of(job("a-r10", 20, BROKE), "a"));

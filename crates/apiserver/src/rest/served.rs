@@ -1,3 +1,0 @@
-//! The served kinds, which the gRPC frontend also needs for manifests.
-
-pub(super) use crate::served::{Served, kinds};
