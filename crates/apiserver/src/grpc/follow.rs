@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api::dependency::STATE_WAITING;
 use api::field::quote;
 use api::job_state::{self, JobState};
 use api::meta::Object;
@@ -68,12 +67,7 @@ fn respond(step: Option<Followed>, sent: &mut JobProgress) -> (Vec<Result<Bytes,
 fn progress(job: &Job) -> JobProgress {
     let (state, status) = (JobState::of(job), job.status.clone().unwrap_or_default());
     let condition = state.condition(&status).cloned().unwrap_or_default();
-    let message = if state == JobState::Waiting {
-        let waiting = status.dependencies.iter().filter(|dependency| dependency.state == STATE_WAITING);
-        format!("waits for {}", waiting.map(|dependency| dependency.name.as_str()).collect::<Vec<_>>().join(", "))
-    } else {
-        condition.message
-    };
+    let message = if state == JobState::Waiting { job_state::waits_for(job, &status) } else { condition.message };
     JobProgress {
         name: job.name().to_owned(),
         uid: job.uid().to_owned(),

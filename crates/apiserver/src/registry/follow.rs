@@ -38,7 +38,7 @@ impl Registry {
         self.authorizer.require_all(&ctx.identity, &permit, &all)?;
         // The watch starts before the Job is read, so it sees a Job finish that is deleted right after.
         let position = self.caches.consistent().await?;
-        let job = self.latest_attempt(permit.target()).await?.ok_or_else(|| status::not_found(resource.info, name))?;
+        let job = self.latest_attempt(permit.target()).ok_or_else(|| status::not_found(resource.info, name))?;
         let meta = job.metadata.clone().unwrap_or_default();
         let filter = Filter { fields: Some(FieldSelector::equal("metadata.name", &meta.name)), ..all };
         let follower = Follower {
@@ -57,21 +57,17 @@ impl Registry {
         Ok(futures::stream::iter([Followed::State(Box::new(job))]).chain(later).boxed())
     }
 
-    async fn latest_attempt(&self, target: Target<'_>) -> Result<Option<Job>, StatusError> {
+    fn latest_attempt(&self, target: Target<'_>) -> Option<Job> {
         let named = self.cached(target).map(|found| job(&found));
-        // Only a failed Job has retries.
-        if named.as_ref().is_some_and(|job| JobState::of(job) != JobState::Failed) {
-            return Ok(named);
+        let first = named.as_ref().map_or(target.name, retry::known_as);
+        // The name of a retry means that retry, unless it has failed too.
+        if first != target.name && named.as_ref().is_some_and(|job| JobState::of(job) != JobState::Failed) {
+            return named;
         }
-        let first = named.as_ref().map_or(target.name, retry::known_as).to_owned();
         let others = self.caches.kind(target.resource).view(target.namespace, 0).objects;
-        // There may be very many.
-        let find = move || {
-            let others = others.iter().filter(|other| other.name() != first).map(|other| job(other));
-            let retries: Vec<Job> = others.filter(|other| retry::known_as(other) == first).collect();
-            retry::latest(named.as_ref(), retries.iter().collect(), None).cloned()
-        };
-        tokio::task::spawn_blocking(find).await.map_err(status::internal_error)
+        let retries = others.iter().filter(|other| other.field("status.retryOf") == first);
+        let retries: Vec<Job> = retries.map(|retry| job(retry)).collect();
+        retry::latest(named.as_ref(), retries.iter().collect(), None).cloned()
     }
 }
 

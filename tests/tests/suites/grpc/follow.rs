@@ -30,10 +30,16 @@ fn a_failed_job_is_an_error_until_its_retry_completes() {
     let named = json!({"namespace": client.namespace, "name": "flaky"});
     let script = "case $HOSTNAME in flaky-r1-*) exit 0;; *) exit 1;; esac";
     client.kubectl_with(&["create", "-f", "-"], &job("flaky", script, r#""backoffLimit": 0"#)).ok();
+    let handler = job("sweep", "true", r#""dependsOn": [{"name": "flaky", "condition": "Finished"}]"#);
+    client.kubectl_with(&["create", "-f", "-"], &handler).ok();
+    let sweep = json!({"namespace": client.namespace, "name": "sweep"});
+    Stream::open(&client, FOLLOW, &sweep).end().ok();
     let failed = Stream::open(&client, FOLLOW, &named).end();
     assert_eq!(messages(&failed.stdout).pop().unwrap()["state"], "Failed", "{failed}");
     assert!(failed.fails(FAILED_PRECONDITION).contains("BackoffLimitExceeded"));
     rpc(&client, "JobService/Retry", &named).ok();
     let last = messages(&Stream::open(&client, FOLLOW, &named).end().ok()).pop().unwrap();
     assert_eq!([&last["name"], &last["state"]], ["flaky-r1", "Complete"]);
+    let last = messages(&Stream::open(&client, FOLLOW, &sweep).end().ok()).pop().unwrap();
+    assert_eq!(last["name"], "sweep-r1", "a completed handler is retried too");
 }

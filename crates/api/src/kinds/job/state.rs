@@ -5,7 +5,7 @@ use proto::batch_v1::{Job, JobCondition, JobSpec, JobStatus};
 
 pub use super::generated::{CONTROLLER_UID, JOB_NAME};
 
-use crate::dependency::STATE_WAITING;
+use crate::dependency::{self, STATE_WAITING};
 use crate::meta::Object;
 use crate::time::{self, Instant};
 use crate::{condition, cron_slot};
@@ -105,7 +105,7 @@ pub fn other_manager(spec: &JobSpec) -> Option<&str> {
 /// The propagation policy with which a deletion stops the Job's Pods. In the background they would run on for as long as a
 /// finalizer holds the Job.
 pub fn stopping_propagation(job: &Job) -> &'static str {
-    let is_held = job.meta().finalizers.iter().any(|finalizer| finalizer != crate::dependency::FINALIZER);
+    let is_held = job.meta().finalizers.iter().any(|finalizer| finalizer != dependency::FINALIZER);
     if is_held { "Foreground" } else { "Background" }
 }
 
@@ -119,6 +119,18 @@ pub fn ended_at(job: &Job) -> Option<Instant> {
     let status = job.status.as_ref()?;
     let end = JobState::Complete.condition(status).or_else(|| JobState::Failed.condition(status))?;
     time::opt(&end.last_transition_time)
+}
+
+/// "waits for extract, transform; not found: extract": the dependencies that are not met yet, or else a slot.
+pub fn waits_for(job: &Job, status: &JobStatus) -> String {
+    let waiting = status.dependencies.iter().filter(|dependency| dependency.state == STATE_WAITING);
+    let names: Vec<&str> = waiting.map(|dependency| dependency.name.as_str()).collect();
+    if let Some(request) = cron_slot::request(job).filter(|_| names.is_empty()) {
+        return request.message.replacen(dependency::WAITING_FOR, "waits for ", 1);
+    }
+    let message = condition::find(&status.conditions, dependency::CONDITION).map_or("", |waits| &waits.message);
+    let notes = message.find(dependency::NOTE).map_or("", |at| &message[at..]);
+    format!("waits for {}{notes}", names.join(", "))
 }
 
 /// How far the Job is, as in kubectl's COMPLETIONS column: `3/8`, or `0/1 of 4` for a work queue with four Pods at a time.

@@ -1,10 +1,9 @@
 //! How far a Job is: read from its object alone.
 
-use api::dependency::{self, STATE_WAITING};
 use api::job_state::{self, JobState};
 use api::time::{self, Instant};
-use api::{condition, cron_slot};
-use proto::batch_v1::{Job, JobStatus};
+use api::{condition, dependency};
+use proto::batch_v1::Job;
 
 /// Counts of a Job's Pods and what they add up to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +28,7 @@ impl Progress {
         let status = job.status.clone().unwrap_or_default();
         let state = JobState::of(job);
         let message = match state {
-            JobState::Waiting => waits_for(job, &status),
+            JobState::Waiting => job_state::waits_for(job, &status),
             JobState::Succeeding | JobState::Complete => String::new(),
             _ => state.condition(&status).map_or_else(String::new, |why| format!("{}: {}", why.reason, why.message)),
         };
@@ -67,22 +66,10 @@ pub fn duration(job: &Job, now: Instant) -> Option<chrono::TimeDelta> {
     Some(job_state::ended_at(job).unwrap_or(now) - start)
 }
 
-/// "waits for extract, transform; not found: extract": the dependencies that are not met yet, or else a slot.
-fn waits_for(job: &Job, status: &JobStatus) -> String {
-    let waiting = status.dependencies.iter().filter(|dependency| dependency.state == STATE_WAITING);
-    let names: Vec<&str> = waiting.map(|dependency| dependency.name.as_str()).collect();
-    if let Some(request) = cron_slot::request(job).filter(|_| names.is_empty()) {
-        return request.message.replacen(dependency::WAITING_FOR, "waits for ", 1);
-    }
-    let message = condition::find(&status.conditions, dependency::CONDITION).map_or("", |waits| &waits.message);
-    let notes = message.find(dependency::NOTE).map_or("", |at| &message[at..]);
-    format!("waits for {}{notes}", names.join(", "))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::batch_v1::{JobCondition, JobDependencyStatus, JobSpec};
+    use proto::batch_v1::{JobCondition, JobDependencyStatus, JobSpec, JobStatus};
 
     fn job(spec: JobSpec, status: JobStatus) -> Job {
         Job { metadata: None, spec: Some(spec), status: Some(status) }
