@@ -25,7 +25,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build test test-upgrade test-chaos test-cgroup2 test-ecosystem verify fix bench peers images rocksdb
+.PHONY: help demo build test test-upgrade test-chaos test-cgroup2 test-ecosystem docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -75,6 +75,10 @@ test-cgroup2: rocksdb peers
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/ecosystem/run.sh "$(TARGET)/debug"
+
+docs: rocksdb peers
+	cargo build --locked --workspace --bins
+	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
 
 verify: rocksdb
 	@scripts/needs.sh verify

@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod dice;
 pub mod docker;
 pub mod exposition;
+pub mod generated;
 pub mod history;
 pub mod image;
 pub mod members;

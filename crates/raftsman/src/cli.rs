@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::command::{bench, cron, image, job, member, node, pki, snapshot, token, version};
+use crate::command::{bench, cron, doctor, image, job, member, node, pki, snapshot, token, version};
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
 use crate::failure::Failure;
 
@@ -61,6 +61,8 @@ pub enum Command {
     /// Make, list and revoke bearer tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Check that this machine can run Raftsman, and say how to fix what is wrong
+    Doctor(Box<doctor::DoctorArgs>),
     /// Measure
     #[command(subcommand)]
     Bench(bench::BenchCommand),
@@ -101,6 +103,7 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Member(command) => person(member::run(command)),
         Command::Snapshot(command) => person(snapshot::run(command)),
         Command::Bench(command) => person(bench::run(command)),
+        Command::Doctor(args) => person(doctor::run(*args)),
         Command::Version(args) => person(version::run(args)),
         Command::Pki(command) => pki::run(command),
         Command::Token(command) => token::run(command),

@@ -3,6 +3,7 @@
 pub mod bench;
 pub mod connection;
 pub mod cron;
+pub mod doctor;
 pub mod image;
 pub mod job;
 pub mod member;
@@ -15,3 +16,4 @@ pub mod snapshot;
 pub mod store;
 pub mod token;
 pub mod version;
+pub mod workload;

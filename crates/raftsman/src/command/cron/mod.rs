@@ -6,6 +6,8 @@ use super::connection::Connection;
 use crate::failure::Failure;
 
 pub mod backfill;
+mod create;
+mod import;
 pub mod list;
 pub mod next;
 pub mod pause;
@@ -13,6 +15,10 @@ pub mod run;
 
 #[derive(Debug, Subcommand)]
 pub enum CronCommand {
+    /// Create a CronJob that runs a command on a schedule
+    Create(Box<create::CreateArgs>),
+    /// Convert a crontab into CronJobs
+    Import(Box<import::ImportArgs>),
     /// List the CronJobs: when they fired and fire next, how late, and how the last run ended
     #[command(after_help = "Example:\n  raftsman cron list --all-namespaces")]
     List(list::ListArgs),
@@ -47,6 +53,8 @@ pub struct Target {
 
 pub async fn run(command: CronCommand) -> Result<(), Failure> {
     match command {
+        CronCommand::Create(args) => create::run(*args).await,
+        CronCommand::Import(args) => import::run(*args).await,
         CronCommand::List(args) => list::run(args).await,
         CronCommand::Next(args) => next::run(args).await,
         CronCommand::Run(args) => run::run(args).await,

@@ -15,6 +15,7 @@ pub mod logs;
 pub mod manifest;
 pub mod progress;
 mod retry;
+mod run;
 pub mod steer;
 pub mod submit;
 mod tries;
@@ -22,6 +23,8 @@ pub mod watch;
 
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
+    /// Run a command as a Job, stream its logs and exit with its exit code
+    Run(Box<run::RunArgs>),
     /// Create the objects of manifest files or directories
     #[command(after_help = "Example:\n  raftsman job submit report.yaml")]
     Submit(submit::SubmitArgs),
@@ -103,6 +106,7 @@ pub struct ListArgs {
 
 pub async fn run(command: JobCommand) -> Result<(), Failure> {
     match command {
+        JobCommand::Run(args) => run::run(*args).await,
         JobCommand::Submit(args) => submit::run(args).await,
         JobCommand::List(args) => list::run(args).await,
         JobCommand::Watch(args) => watch::run(args).await,

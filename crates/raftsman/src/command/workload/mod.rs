@@ -1,0 +1,1 @@
+//! Builds a Job from the flags that `job run` and `cron create` share.

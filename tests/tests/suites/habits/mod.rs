@@ -1,0 +1,1 @@
+//! kubectl's conventions in the CLI.

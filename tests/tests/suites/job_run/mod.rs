@@ -1,0 +1,1 @@
+//! `raftsman job run` and `raftsman cron create`.

@@ -1,0 +1,5 @@
+//! The generated pages of `docs/reference`. `make docs` rewrites them.
+
+mod cli;
+mod grpc;
+mod metrics;
