@@ -34,17 +34,14 @@ rocksdb:
 	@scripts/needs.sh build
 	@scripts/rocksdb.sh
 
-# Each start of a container runs the two small programs. Without shared libraries they begin in two thirds of the time.
 build: rocksdb
 	cargo build --release --locked --package raftsman
-	cargo rustc --release --locked --package shim --bin raftsman-shim -- -C target-feature=+crt-static
-	cargo rustc --release --locked --package runtime --bin raftsman-runtime -- -C target-feature=+crt-static
-	@scripts/strip.sh $(addprefix $(TARGET)/release/,raftsman raftsman-shim raftsman-runtime)
-	@echo "built raftsman, raftsman-shim and raftsman-runtime in $(TARGET)/release"
+	@scripts/strip.sh "$(TARGET)/release/raftsman"
+	@echo "built $(TARGET)/release/raftsman"
 
 demo: rocksdb
 	@scripts/needs.sh demo
-	cargo build --locked --package raftsman --package shim --package runtime
+	cargo build --locked --package raftsman
 	@scripts/demo.sh "$(TARGET)/debug/raftsman"
 
 # All commands name the whole workspace, so that they share what they compile. The suites start the binaries, so these

@@ -74,7 +74,7 @@ pub fn binary(name: &str) -> PathBuf {
     let path = folder.join(name);
     assert!(
         path.is_file(),
-        "{} is missing; `make test` builds it first (cargo build -p raftsman -p shim -p runtime)",
+        "{} is missing; `make test` builds it first (cargo build --workspace --bins)",
         path.display()
     );
     path

@@ -89,8 +89,7 @@ pub struct Config {
     /// Folders in which vendors describe devices.
     pub descriptions: Vec<PathBuf>,
     pub images: images::Settings,
-    /// The program `raftsman-shim`.
-    pub shim: PathBuf,
+    pub helpers: runtime::Helpers,
     /// The Kubernetes version to report.
     pub version: String,
     /// Whether containers end with this process, as they do in `raftsman dev`.
@@ -186,7 +185,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
 }
 
 fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
-    let runtime = ProcessRuntime::open(&config.data_dir, config.shim.clone())?;
+    let runtime = ProcessRuntime::open(&config.data_dir, config.helpers.clone())?;
     if config.needs_overlay {
         runtime.check_overlay(&config.data_dir)?;
     }

@@ -7,6 +7,8 @@ mod cli;
 mod command;
 mod daemon;
 mod failure;
+mod glibc;
+mod helpers;
 mod logs;
 mod memory;
 mod pki;

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 
 use shim::spec::Spec;
@@ -17,7 +17,7 @@ use super::folder::fill;
 use super::leftovers::{RUN, Trash, clear, prune, remove_empty, undo};
 use super::namespaces::Joined;
 use super::process::running;
-use super::programs::Programs;
+use super::programs::{Programs, SHIM};
 use super::{RuntimeError, Settings, StartId};
 use crate::cdi::Devices;
 use crate::launch::Launch;
@@ -108,14 +108,14 @@ impl Beginning {
             "" => format!("it ended without a word ({ended})"),
             said => said.trim_start_matches("raftsman-shim: ").to_owned(),
         };
-        Err(RuntimeError::Shim { path: self.programs.shim.clone(), problem })
+        Err(RuntimeError::Shim { path: SHIM.into(), problem })
     }
 
     /// Starts the shim. Its stdin is the lock, which is held from then on for as long as the shim lives.
     fn shim(&self, lock: File) -> Result<Child, RuntimeError> {
         let errors = File::create(self.dir.join("shim.err")).map_err(RuntimeError::at(&self.dir))?;
         let inherited = self.joined.descriptors();
-        let mut command = Command::new(&self.programs.shim);
+        let mut command = self.programs.shim();
         command.arg(&self.dir).env_clear().current_dir("/").stdin(lock).stdout(Stdio::piped()).stderr(errors);
         // With something to do before the program, this process would be copied first, and it may be big.
         if !inherited.is_empty() {
@@ -127,7 +127,7 @@ impl Beginning {
                 });
             }
         }
-        command.spawn().map_err(RuntimeError::at(&self.programs.shim))
+        command.spawn().map_err(RuntimeError::at(Path::new(SHIM)))
     }
 }
 

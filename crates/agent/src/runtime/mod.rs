@@ -25,6 +25,8 @@ use std::time::Duration;
 use proto::core_v1::Pod;
 use shim::record::Interruption;
 
+pub use programs::Helpers;
+
 use crate::launch::Launch;
 use crate::worker::life::{Exit, Run};
 pub use cgroup::Usage;

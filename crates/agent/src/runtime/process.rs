@@ -26,7 +26,7 @@ use super::folder::SIDECAR;
 use super::leftovers::{self, Trash};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined};
-use super::programs::Programs;
+use super::programs::{Helpers, Programs};
 use super::{Deadline, Runtime, RuntimeError, Settings, Start, StartId, Usage, cgroup, exec, exits, own_files};
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
@@ -58,11 +58,11 @@ pub struct ProcessRuntime {
 }
 
 impl ProcessRuntime {
-    /// `data` is the agent's data directory, `shim` the program `raftsman-shim`.
-    pub fn open(data: &Path, shim: PathBuf) -> Result<ProcessRuntime, RuntimeError> {
+    /// `data` is the agent's data directory.
+    pub fn open(data: &Path, helpers: Helpers) -> Result<ProcessRuntime, RuntimeError> {
         let pods = data.join("pods");
         folders::make(&pods).map_err(RuntimeError::at(&pods))?;
-        let programs = Arc::new(Programs::find(shim)?);
+        let programs = Arc::new(Programs::check(helpers)?);
         cgroup::give_weight();
         let memory = Memory::open(data).map_err(RuntimeError::at(data))?;
         let trash = data.join("trash");

@@ -1,13 +1,10 @@
-//! The two programs that containers need beside this one.
+//! The two binaries that run containers, and the runtime's commands that the agent calls itself.
 
-use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
-
-use pentacle::SealOptions;
 
 use super::{RuntimeError, seccomp};
 use crate::launch::security::{Filter, Security};
@@ -16,47 +13,46 @@ use crate::node::architecture;
 /// Filters of system calls that are remembered. Nearly all containers have the same one.
 const FILTERS_MAX: usize = 50;
 
-pub struct Programs {
+/// The shim's name in messages and process lists. Its path is only a file descriptor's number.
+pub const SHIM: &str = "raftsman-shim";
+
+/// The paths of the two binaries.
+#[derive(Clone, Debug)]
+pub struct Helpers {
     /// `raftsman-shim`, which owns a container.
     pub shim: PathBuf,
-    /// A copy of `raftsman-runtime` in memory that nobody can change. It runs from such a copy only, and would make one at each start.
-    sealed: File,
+    /// `raftsman-runtime`. Unless this is a sealed memory file, the runtime copies itself into one at each start.
+    pub runtime: PathBuf,
+}
+
+pub struct Programs {
+    helpers: Helpers,
     /// Those that containers have had. It takes a process to work one out.
     filters: Mutex<Vec<(Security, String)>>,
 }
 
 impl Programs {
-    /// `raftsman-runtime` lies beside the shim. It is asked whether this machine lets it make containers.
-    pub fn find(shim: PathBuf) -> Result<Programs, RuntimeError> {
-        let runtime = shim.with_file_name("raftsman-runtime");
-        for program in [&shim, &runtime] {
-            if !program.is_file() {
-                return Err(problem(program, "this program is not there; it belongs beside the raftsman program"));
-            }
-        }
-        let checked = Command::new(&runtime).arg("check").output().map_err(RuntimeError::at(&runtime))?;
-        if !checked.status.success() {
-            return Err(problem(&runtime, String::from_utf8_lossy(&checked.stderr).trim()));
-        }
-        let sealed = File::open(&runtime)
-            .and_then(|mut program| SealOptions::new().executable(true).copy_and_seal(&mut program))
-            .map_err(RuntimeError::at(&runtime))?;
-        Ok(Programs { shim, sealed, filters: Mutex::default() })
+    /// Asks the runtime whether this machine lets it create containers.
+    pub fn check(helpers: Helpers) -> Result<Programs, RuntimeError> {
+        let programs = Programs { helpers, filters: Mutex::default() };
+        programs.run("check", None).map_err(|error| RuntimeError::Unfit(error.to_string()))?;
+        Ok(programs)
     }
 
     /// Has the runtime mount an overlay in `data`.
     pub fn check_overlay(&self, data: &Path) -> Result<(), RuntimeError> {
-        self.run("check", data).map_err(|error| RuntimeError::Unfit(error.to_string()))
+        self.run("check", Some(data)).map_err(|error| RuntimeError::Unfit(error.to_string()))
     }
 
     /// Runs the `poststop` hooks of the container in `dir`. Blocking.
     pub fn poststop(&self, dir: &Path) -> io::Result<()> {
-        self.run("poststop", dir)
+        self.run("poststop", Some(dir))
     }
 
     /// The error of a command that fails is what it has printed.
-    fn run(&self, command: &str, dir: &Path) -> io::Result<()> {
-        let output = Command::new(self.runtime()).arg(command).arg(dir).env_clear().output()?;
+    fn run(&self, command: &str, dir: Option<&Path>) -> io::Result<()> {
+        let output = Command::new(self.runtime()).arg(command).args(dir).env_clear().output();
+        let output = output.map_err(|error| io::Error::other(format!("cannot run the container runtime: {error}")))?;
         if output.status.success() {
             return Ok(());
         }
@@ -65,7 +61,14 @@ impl Programs {
 
     /// `raftsman-runtime`, which makes containers and enters them, for as long as this agent lives.
     pub fn runtime(&self) -> PathBuf {
-        format!("/proc/{}/fd/{}", std::process::id(), self.sealed.as_raw_fd()).into()
+        self.helpers.runtime.clone()
+    }
+
+    /// A command that runs the shim, under its own name in `ps`.
+    pub fn shim(&self) -> Command {
+        let mut command = Command::new(&self.helpers.shim);
+        command.arg0(SHIM);
+        command
     }
 
     /// The filter of system calls for a container, as `raftsman-runtime` loads it. `None`: it may make all.
@@ -95,8 +98,4 @@ impl Programs {
         filters.push((security.clone(), filter.clone()));
         Ok(Some(filter))
     }
-}
-
-fn problem(program: &Path, problem: &str) -> RuntimeError {
-    RuntimeError::Shim { path: program.to_owned(), problem: problem.to_owned() }
 }

@@ -39,7 +39,7 @@ impl Scene {
 
     /// As a new agent sees it.
     fn agent(&self) -> ProcessRuntime {
-        ProcessRuntime::open(&self.data, shim()).unwrap()
+        ProcessRuntime::open(&self.data, helpers()).unwrap()
     }
 
     async fn start(&self, number: u32, script: &str) -> Run {
@@ -97,7 +97,7 @@ fn id(number: u32) -> StartId {
 }
 
 /// The shim of this build, beside the tests' folder, with the program that makes containers.
-fn shim() -> PathBuf {
+fn helpers() -> agent::runtime::Helpers {
     static BUILT: Once = Once::new();
     let test = std::env::current_exe().unwrap();
     let folder = test.parent().and_then(Path::parent).unwrap();
@@ -114,7 +114,7 @@ fn shim() -> PathBuf {
             .unwrap();
         assert!(status.success());
     });
-    folder.join("raftsman-shim")
+    agent::runtime::Helpers { shim: folder.join("raftsman-shim"), runtime: folder.join("raftsman-runtime") }
 }
 
 async fn ended(agent: &ProcessRuntime, number: u32) -> Exit {

@@ -17,6 +17,7 @@ use super::registries::RegistryArgs;
 use super::{Common, data_dir, remote};
 use crate::command::version::git_version;
 use crate::failure::Failure;
+use crate::helpers;
 
 /// What runs containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -250,7 +251,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         reserved: node.args.reserve,
         thresholds: node.args.eviction_hard,
         descriptions: node.args.cdi_spec_dir,
-        shim: program("raftsman-shim")?,
+        helpers: agent::runtime::Helpers { shim: helpers::shim()?, runtime: helpers::runtime()? },
         end_containers: node.end_containers,
         is_embedded: node.inside.is_some(),
         version: git_version(),
@@ -258,14 +259,4 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
     };
     let run = |said, stop| agent::run(agent::Config { ready: Some(said), ..config }, stop);
     components.start("agent", run).await
-}
-
-/// A program that lies beside this one.
-pub fn program(name: &str) -> Result<PathBuf, Failure> {
-    let own = std::env::current_exe().map_err(Failure::failed)?;
-    let program = own.with_file_name(name);
-    match program.is_file() {
-        true => Ok(program),
-        false => Err(Failure::Failed(format!("{} is missing; install it beside raftsman", program.display()))),
-    }
 }

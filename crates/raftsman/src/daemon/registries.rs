@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use images::{Mirror, Settings};
 
-use super::agent::program;
 use crate::failure::Failure;
+use crate::helpers;
 
 #[derive(Clone, Debug, Default, Args)]
 pub struct RegistryArgs {
@@ -33,7 +33,7 @@ impl RegistryArgs {
         let docker = docker.or_else(|| Some(std::env::home_dir()?.join(".docker")));
         Ok(Settings {
             folder: agent.join("images"),
-            program: program("raftsman-runtime")?,
+            program: helpers::runtime()?,
             roots,
             mirrors: self.registry_mirror,
             authorities: self.registry_ca,

@@ -40,6 +40,9 @@ fn main() -> ExitCode {
         eprintln!("usage: raftsman-shim DIRECTORY (the agent starts it; see raftsman agent)");
         return ExitCode::from(2);
     };
+    // The kernel names a process after its file, which here is a descriptor's number.
+    // SAFETY: the name is a C string.
+    unsafe { libc::prctl(libc::PR_SET_NAME, c"raftsman-shim".as_ptr()) };
     match own(&PathBuf::from(dir)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
