@@ -33,10 +33,7 @@ flags=(-std=c++20 -Os -w -fPIC -ffunction-sections -fdata-sections
   -I"$(crate lz4-sys)/liblz4/lib" -DLZ4=1 -DNDEBUG=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX
   -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT
   -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
-# RocksDB's checksums use these where the machine has them.
-for flag in sse4_2:-msse4.2 pclmulqdq:-mpclmul; do
-  if grep -qw "${flag%%:*}" /proc/cpuinfo; then flags+=("${flag##*:}"); fi
-done
+# No -msse4.2 or -mpclmul: RocksDB would use them without asking the CPU, and the executable is copied to other machines.
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
