@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use source::{Source, functions};
 
+mod reference;
 mod source;
 
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
@@ -253,37 +254,6 @@ fn wide_permissions_to_write_unsafe_code_have_a_reason() {
         }
     }
     report("unsafe without a reason", &wrong);
-}
-
-/// deploy/PODS.md says of each field of a Pod what becomes of it. Of what is kept without effect the user is warned.
-#[test]
-fn every_field_of_a_pod_is_explained() {
-    let read = |path: &str| std::fs::read_to_string(root().join(path)).expect("a file of the tree");
-    let page = read("deploy/PODS.md");
-    let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
-    let warnings = read("crates/api/src/warnings.rs");
-    let proto = read("proto/k8s.io/api/core/v1.proto");
-    let mut wrong = Vec::new();
-    for message in ["PodSpec", "Container", "PodSecurityContext", "SecurityContext"] {
-        let (_, rest) = proto.split_once(&format!("\nmessage {message} {{")).expect("the message exists");
-        let fields = rest.lines().take_while(|line| *line != "}").filter_map(|line| {
-            let declared = line.trim().strip_suffix(';')?.split_once(" = ")?.0;
-            declared.rsplit(' ').next()
-        });
-        for field in fields {
-            match rows
-                .iter()
-                .find(|row| row.split(" | ").next().is_some_and(|names| names.contains(&format!("`{field}`"))))
-            {
-                None => wrong.push(format!("{message}.{field} is missing")),
-                Some(row) if row.contains("| kept |") && !warnings.contains(&format!("{field}\"")) => {
-                    wrong.push(format!("{message}.{field} is kept without a Warning"));
-                }
-                Some(_) => {}
-            }
-        }
-    }
-    report("deploy/PODS.md", &wrong);
 }
 
 #[test]
