@@ -1,10 +1,18 @@
-# make demo    the first Job, end to end            make verify  format, lints, tidy; writes nothing
-# make build   the release binaries                 make fix     what verify would complain of, where a machine can
-# make test    everything                           make peers   the real clients that tests use
-# make bench   Jobs, CronJobs, the store against etcd, and containers against Docker's
-# make test-upgrade  a rolling upgrade from the last release      make test-chaos  random faults for 30 minutes
-# make test-cgroup2  container limits in an emulated Debian      make test-ecosystem  Spark, Airflow, Helm and others
-# make images  the image of deploy/docker-compose.yml
+# make demo            run a Job on a temporary cluster
+# make build           build the release executable
+# make dist            build the tarball, the .deb and SHA256SUMS into dist/
+# make images          build the image of deploy/docker-compose.yml
+# make test            run the tests
+# make verify          check formatting, lints and structure; changes nothing
+# make fix             fix what the formatter and the linter can
+# make docs            regenerate the CLI, metrics and gRPC references
+# make peers           build the real clients and servers that tests use
+# make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
+# make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
+# make test-upgrade    run a rolling upgrade from the last release
+# make test-chaos      inject random faults for 30 minutes
+# make test-cgroup2    test container limits in an emulated Debian
+# make test-ecosystem  test Spark, Airflow, Helm and other tools
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -14,9 +22,10 @@ export RAFTSMAN_CACHE  ?= $(HOME)/.cache/raftsman
 export ROCKSDB_LIB_DIR ?= $(RAFTSMAN_CACHE)/rocksdb
 export ROCKSDB_STATIC  ?= 1
 export RAFTSMAN_PEERS  ?= $(RAFTSMAN_CACHE)/peers
-export LIBSECCOMP_LINK_TYPE = static
-export LIBSECCOMP_LIB_PATH = $(shell dirname "$$(cc -print-file-name=libseccomp.a)")
+# Debian has a static jemalloc, which needs.sh installs. Elsewhere the crate compiles its own.
+ifneq ($(shell command -v apt-get),)
 export JEMALLOC_OVERRIDE = $(shell cc -print-file-name=libjemalloc_pic.a)
+endif
 # Incremental compilation makes the first build of our crates a quarter slower. It only helps later ones.
 export CARGO_INCREMENTAL ?= 0
 # Tests of random input draw the same cases here each time, so that the outcome depends on the code alone.
@@ -25,7 +34,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build test test-upgrade test-chaos test-cgroup2 test-ecosystem docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-ecosystem docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -38,6 +47,9 @@ build: rocksdb
 	cargo build --release --locked --package raftsman
 	@scripts/strip.sh "$(TARGET)/release/raftsman"
 	@echo "built $(TARGET)/release/raftsman"
+
+dist: build
+	scripts/dist.sh "$(TARGET)/release/raftsman" dist
 
 demo: rocksdb
 	@scripts/needs.sh demo
@@ -52,6 +64,9 @@ test: rocksdb peers
 	cargo build --locked --workspace --bins
 	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests
 	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites
+
+test-install: dist
+	tests/install/run.sh dist
 
 test-upgrade: rocksdb peers
 	@scripts/needs.sh test

@@ -5,21 +5,21 @@
 #
 # It is written for the classic builder too, which Debian's docker.io has.
 
-# What both stand on. Pods of deploy/docker-compose.yml run in a copy of it, so what they shall find must be in it: perl and its
-# big numbers are for deploy/examples/pi.yaml.
+# The base of both. Image pulls need the CA roots. Pods of deploy/docker-compose.yml run in a copy of this stage, so it also has
+# perl and its big numbers, for deploy/examples/pi.yaml.
 FROM debian:bookworm-slim AS base
-RUN perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null || { \
+RUN { [ -s /etc/ssl/certs/ca-certificates.crt ] && perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null; } || { \
       apt-get update && \
-      apt-get install --yes --no-install-recommends perl libmath-bigint-gmp-perl && \
+      apt-get install --yes --no-install-recommends ca-certificates perl libmath-bigint-gmp-perl && \
       rm -rf /var/lib/apt/lists/*; \
     }
 ENTRYPOINT ["raftsman"]
 CMD ["--help"]
 
-# `make images`: the context is a folder with the three programs.
+# `make images`: the context is a directory with the executable.
 FROM base AS packed
 COPY --from=base / /opt/pod-root
-COPY raftsman raftsman-shim raftsman-runtime /usr/local/bin/
+COPY raftsman /usr/local/bin/
 
 FROM rust:1.95-bookworm AS build
 ENV RAFTSMAN_CACHE=/cache
@@ -29,5 +29,4 @@ RUN make build
 
 FROM base
 COPY --from=base / /opt/pod-root
-COPY --from=build /cache/target/release/raftsman /cache/target/release/raftsman-shim \
-  /cache/target/release/raftsman-runtime /usr/local/bin/
+COPY --from=build /cache/target/release/raftsman /usr/local/bin/

@@ -1,16 +1,16 @@
-# A whole cluster on one machine: three servers, three agents, and a one-shot that makes their credentials.
+# A whole cluster on one machine: three servers, three agents, and a one-shot container that creates their credentials.
 #
 #   make images && docker-compose -f deploy/docker-compose.yml up -d
 #   docker-compose -f deploy/docker-compose.yml run --rm --entrypoint cat pki /admin/admin.kubeconfig > admin.kubeconfig
 #   KUBECONFIG=admin.kubeconfig kubectl get nodes
 #
-# The servers' APIs are at 127.0.0.1:6443, 6444 and 6445. Each server and agent sees its own credentials only; the volume
-# `admin`, with what is for people and for a scraper, is in none of them.
+# The servers' APIs are at 127.0.0.1:6443, 6444 and 6445. Each server and agent sees only its own credentials. Those of
+# admins and of a metrics scraper are in the volume `admin`.
 
 x-server: &server
   image: ${RAFTSMAN_IMAGE:-raftsman}
   restart: unless-stopped
-  # Time to hand leadership and claims over.
+  # Time to transfer leadership.
   stop_grace_period: 30s
   depends_on:
     pki:
@@ -25,20 +25,20 @@ x-agent: &agent
   image: ${RAFTSMAN_IMAGE:-raftsman}
   command: ["agent"]
   restart: unless-stopped
-  # It makes containers of its own: mounts, and control groups for their limits. Where the kernel has one tree of control groups
-  # (/sys/fs/cgroup/cgroup.controllers exists), Docker shows it only with "default-cgroupns-mode": "host" in its daemon.json.
+  # The agent creates mounts and cgroups for its own containers. With cgroup v2 (/sys/fs/cgroup/cgroup.controllers exists),
+  # Docker exposes the host's cgroups only with "default-cgroupns-mode": "host" in its daemon.json.
   cap_add: [SYS_ADMIN]
   security_opt: ["seccomp:unconfined", "apparmor:unconfined"]
-  # Whose parent has gone is reaped by its init.
+  # Reaps orphaned processes.
   init: true
   depends_on: [server-a, server-b, server-c]
 
 x-agent-environment: &agent-environment
   RAFTSMAN_SERVER: https://server-a:6443,https://server-b:6443,https://server-c:6443
   RAFTSMAN_KUBECONFIG: /etc/raftsman/node.kubeconfig
-  # A plain Debian stands for every image, so that the cluster needs no registry. Without it images are pulled.
+  # A plain Debian replaces every image, so that the cluster needs no registry. Without it images are pulled.
   RAFTSMAN_IMAGE_ROOT: "*=/opt/pod-root"
-  # The disk of a machine where this is tried out may be nearly full. Without it a node takes no Pods then, as with Kubernetes.
+  # A laptop's disk may be nearly full. With Kubernetes' default thresholds the node would then reject Pods.
   RAFTSMAN_EVICTION_HARD: memory.available<100Mi,nodefs.available<1Gi
 
 services:

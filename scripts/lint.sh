@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks the shell and Python scripts: shellcheck, ruff, and mypy for Python outside tests. The files in lint-exempt.txt are
-# older than these checks.
+# Checks the scripts and workflows: shellcheck, actionlint, ruff, and mypy for Python outside tests. The files in
+# lint-exempt.txt are older than these checks.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
@@ -14,8 +14,15 @@ if [ "$(cat "$venv/pins" 2>/dev/null)" != "${pins[*]}" ]; then
   echo "${pins[*]}" >"$venv/pins"
 fi
 
+actionlint=v1.7.12
+if [ ! -x "$venv/actionlint-$actionlint/actionlint" ]; then
+  command -v go >/dev/null || { echo "lint.sh: actionlint is built with Go; install it first" >&2; exit 1; }
+  CGO_ENABLED=0 GOBIN="$venv/actionlint-$actionlint" go install "github.com/rhysd/actionlint/cmd/actionlint@$actionlint"
+fi
+"$venv/actionlint-$actionlint/actionlint" .github/workflows/*.yml
+
 checked() { find crates deploy scripts tests -name "*.$1" | grep -vxFf scripts/lint-exempt.txt; }
-checked sh | xargs shellcheck --external-sources
+checked sh | xargs shellcheck --external-sources deploy/debian/*
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet
 checked py | grep -vE '(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
 # The ecosystem checks are typed too. The tools that they import are not installed here.

@@ -13,11 +13,27 @@ set -euo pipefail
 packages=()
 want() { packages+=("$1"); }
 
+has_library() { [ -f "$(cc -print-file-name="$1" 2>/dev/null)" ]; }
+
 build() {
+  if ! command -v apt-get >/dev/null && command -v dnf >/dev/null; then build_with_dnf; return; fi
   command -v clang++ >/dev/null || want clang
-  ls /usr/lib/llvm-*/lib/libclang*.so* /usr/lib/*/libclang*.so* >/dev/null 2>&1 || want libclang-dev
+  [ -n "$(find /usr/lib /usr/lib64 -maxdepth 3 -name 'libclang[-.]*so*' ! -name 'libclang-cpp*' 2>/dev/null)" ] || want libclang-dev
   [ -f /usr/include/seccomp.h ] || want libseccomp-dev
-  [ -f "$(cc -print-file-name=libjemalloc_pic.a)" ] || want libjemalloc-dev
+  has_library libstdc++.a || want g++
+  # Elsewhere the crate compiles its own.
+  ! command -v apt-get >/dev/null || has_library libjemalloc_pic.a || want libjemalloc-dev
+}
+
+# Fedora and RHEL. Without the static libraries the build still works, and says what the executable then needs.
+build_with_dnf() {
+  local missing=()
+  command -v clang++ >/dev/null || missing+=(clang)
+  ls /usr/lib64/libclang*.so* >/dev/null 2>&1 || missing+=(clang-devel)
+  [ -f /usr/include/seccomp.h ] || missing+=(libseccomp-devel)
+  [ ${#missing[@]} -gt 0 ] || return 0
+  echo "needed: ${missing[*]}; install with: sudo dnf install ${missing[*]} glibc-static libstdc++-static" >&2
+  exit 1
 }
 
 demo() {

@@ -107,13 +107,13 @@ fn memory(client: &Client, agent: &Daemon, data: &str) {
     });
 }
 
-/// The processes of ours that name the agent's folder: shims, and whoever makes containers.
+/// The shims of the agent with this data directory.
 fn helpers(data: &str) -> Vec<String> {
     let all = std::fs::read_dir("/proc").expect("Linux has it").flatten();
     let pids = all.filter_map(|entry| entry.file_name().into_string().ok());
     let is_helper = |pid: &String| {
         let line = std::fs::read_to_string(Path::new("/proc").join(pid).join("cmdline")).unwrap_or_default();
-        line.contains("/raftsman-") && line.contains(data)
+        line.contains("raftsman-shim\0") && line.contains(data)
     };
     pids.filter(is_helper).collect()
 }

@@ -1,19 +1,9 @@
 #!/bin/bash
-# Runs inside the guest of run.sh: installs Raftsman as deploy/README.md describes, and tests it. Its last line is the verdict.
+# Runs inside the guest of run.sh: starts a server and an agent from their units, and tests container limits.
 set -euo pipefail
-export PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root KUBECONFIG=/root/pki/admin.kubeconfig
-trap 'journalctl --no-pager --lines 60 --unit "raftsman-*"; echo "guest: failed"' EXIT
-
-expect() { # WHAT ACTUAL EXPECTED
-  [ "$2" = "$3" ] || { echo "$1 is '$2', expected '$3'"; exit 1; }
-  echo "$1: $2"
-}
-
-soon() { # COMMAND...
-  for _ in {1..150}; do "$@" >/dev/null 2>&1 && return; sleep 2; done
-  echo "still fails: $*"
-  exit 1
-}
+# shellcheck source=tests/vm/checks.sh
+. /mnt/checks.sh
+export KUBECONFIG=/root/pki/admin.kubeconfig
 
 mkswap --quiet /dev/vdc
 swapon /dev/vdc
@@ -27,11 +17,10 @@ busybox ip address add "$address/32" dev lo
 busybox ip route add default dev lo
 
 ln -s /mnt/bin/kubectl /usr/local/bin/
-cp /mnt/bin/raftsman* /usr/local/bin/
+cp /mnt/bin/raftsman /usr/local/bin/
 cp /mnt/*.service /etc/systemd/system/
-mkdir -p /etc/raftsman /srv/image/bin
-cp /bin/busybox /srv/image/bin/
-chroot /srv/image /bin/busybox --install -s /bin
+mkdir /etc/raftsman
+make_image /srv/image
 raftsman pki create --out /root/pki --server a=guest --node n1 >/dev/null
 cp -r /root/pki/a /etc/raftsman/pki
 cp /root/pki/node-n1.kubeconfig /etc/raftsman/
@@ -61,5 +50,4 @@ expect "the node's address" "$(kubectl get node n1 -o 'jsonpath={.status.address
 RAFTSMAN_BIN=/usr/local/bin RAFTSMAN_PEERS=/usr/local/bin RAFTSMAN_TEST_PKI=/root/pki RAFTSMAN_TEST_SLOWDOWN=5 \
   /mnt/suites --test-threads 1 --color never containers::limits:: | tee /root/results
 grep -Eq '^test result: ok\. [1-9][0-9]* passed' /root/results || { echo "no test ran"; exit 1; }
-trap - EXIT
-echo "guest: passed"
+passed

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a small Debian with systemd for run.sh, unless DIR already has the one that this script describes.
+# Builds a small Debian with systemd for boot.sh, unless DIR already has the one that this script describes.
 #   image.sh DIR     writes root.ext4, vmlinuz and initrd.img into DIR
 # The guest is the host's Debian release from the host's mirror, so binaries built on the host run in it.
 set -euo pipefail
@@ -27,14 +27,14 @@ echo "building a Debian $release guest in $dir; this happens once" >&2
 options=$(apt-config dump Acquire)
 mmdebstrap --quiet --variant=essential --aptopt="$options" --dpkgopt='path-exclude=/usr/share/doc/*' \
   --dpkgopt='path-exclude=/usr/share/locale/*' \
-  --include=linux-image-cloud-amd64,systemd-sysv,udev,mount,passwd,libstdc++6,busybox-static \
+  --include=linux-image-cloud-amd64,systemd-sysv,udev,mount,passwd,libstdc++6,busybox-static,ca-certificates \
   "$release" "$root" "deb $mirror $release main"
 
 rm -rf "$root/etc/apt"
 echo guest >"$root/etc/hostname"
 : >"$root/etc/resolv.conf"
 printf '127.0.0.1 localhost\n127.0.1.1 guest\n' >"$root/etc/hosts"
-# run.sh attaches the files under test as the second disk.
+# boot.sh attaches the files under test as the second disk.
 cat >"$root/etc/systemd/system/guest.service" <<'UNIT'
 [Unit]
 SuccessAction=poweroff-immediate

@@ -1,54 +1,22 @@
 #!/usr/bin/env bash
 # Runs the container limit tests on cgroup v2 with swap, in an emulated Debian that starts Raftsman from deploy/systemd.
-#   run.sh DIR     DIR has raftsman, raftsman-shim and raftsman-runtime
-# Needs root on Debian for x86-64. The guest has no network card. RAFTSMAN_SUITES names a built test binary to use instead of cargo's.
+#   run.sh DIR     DIR has raftsman
+# RAFTSMAN_SUITES names a built test binary to use instead of cargo's.
 set -euo pipefail
-binaries=$(realpath "${1:?the directory with the binaries}")
+binaries=$(realpath "${1:?the directory with the executable}")
 cd "$(dirname "$0")/../.."
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
-image="$RAFTSMAN_CACHE/vm"
-timeout_s=2400
-
-fail() { echo "run.sh: $*" >&2; exit 1; }
-if [ "$(id -u)" != 0 ] || [ "$(uname -m)" != x86_64 ] || ! command -v apt-get >/dev/null; then
-  fail "building the guest needs root on Debian for x86-64"
-fi
-missing=()
-for need in qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs strip:binutils; do
-  command -v "${need%:*}" >/dev/null || missing+=("${need#*:}")
-done
-if [ ${#missing[@]} -gt 0 ]; then
-  echo "installing ${missing[*]}" >&2
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
-fi
-tests/vm/image.sh "$image"
 
 suites=${RAFTSMAN_SUITES:-$(cargo test --locked --workspace --test suites --no-run --message-format=json-render-diagnostics |
   sed -n 's/.*"executable":"\([^"]*\/suites-[^"]*\)".*/\1/p')}
-[ -x "$suites" ] || fail "found no test binary"
+[ -x "$suites" ] || { echo "run.sh: found no test binary" >&2; exit 1; }
 
-work=$(mktemp -d "$image/run.XXXXXX")
-trap 'rm -rf "$work"' EXIT
-mkdir -p "$work/files/bin"
-for program in raftsman raftsman-shim raftsman-runtime; do
-  strip -o "$work/files/bin/$program" "$binaries/$program"
-done
-strip -o "$work/files/suites" "$suites"
-cp "$RAFTSMAN_PEERS/kubectl" "$work/files/bin/"
-cp tests/vm/guest.sh deploy/systemd/*.service "$work/files/"
-mkfs.ext4 -q -d "$work/files" "$work/files.ext4" 2G >/dev/null
-truncate -s 1G "$work/swap"
-
-echo "booting the guest" >&2
-# The first serial port is the kernel's console, the second guest.sh's output. snapshot=on leaves the cached image unchanged.
-timeout --foreground "$timeout_s" qemu-system-x86_64 -accel tcg -cpu max -smp 2 -m 2G -nodefaults -display none -no-reboot -nic none \
-  -kernel "$image/vmlinuz" -initrd "$image/initrd.img" \
-  -append 'root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off systemd.unit=guest.service' \
-  -drive "file=$image/root.ext4,format=raw,if=virtio,snapshot=on" \
-  -drive "file=$work/files.ext4,format=raw,if=virtio,readonly=on" \
-  -drive "file=$work/swap,format=raw,if=virtio,cache=unsafe" \
-  -serial "file:$image/console.log" -serial stdio </dev/null | tee "$work/output" ||
-  fail "the guest did not power off within $timeout_s s, or qemu failed; its console is in $image/console.log"
-grep -q '^guest: passed' "$work/output" || fail "the tests did not pass; the guest's console is in $image/console.log"
+files=$(mktemp -d)
+trap 'rm -rf "$files"' EXIT
+mkdir "$files/bin"
+strip -o "$files/bin/raftsman" "$binaries/raftsman"
+strip -o "$files/suites" "$suites"
+cp "$RAFTSMAN_PEERS/kubectl" "$files/bin/"
+cp tests/vm/{guest,checks}.sh deploy/systemd/*.service "$files/"
+tests/vm/boot.sh "$files"

@@ -319,8 +319,7 @@ fn the_dockerfile_names_what_there_is() {
     let text = std::fs::read_to_string(top().join("deploy/Dockerfile")).unwrap();
     let copied = text.lines().filter_map(|line| line.strip_prefix("COPY ")).filter(|line| !line.contains("--from"));
     for source in copied.flat_map(|line| line.split(' ').rev().skip(1)) {
-        let is_packed = ["raftsman", "raftsman-shim", "raftsman-runtime"].contains(&source);
-        assert!(is_packed || top().join(source).exists(), "{source} is not in the tree");
+        assert!(source == "raftsman" || top().join(source).exists(), "{source} is not in the tree");
     }
     let version: PathBuf = top().join("Cargo.toml");
     let manifest: toml::Table = std::fs::read_to_string(version).unwrap().parse().unwrap();

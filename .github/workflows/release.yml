@@ -1,0 +1,62 @@
+# A tag such as v0.2.0 builds the packages for both architectures and attaches them to a draft release.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { arch: x86_64, runner: ubuntu-24.04 }
+          - { arch: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    container:
+      # On Debian 12 the executable needs no more than glibc 2.34, which `make dist` checks.
+      image: rust:1.95-bookworm
+      # The demo below runs containers.
+      options: --privileged --cgroupns=host
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the version
+        run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: make dist
+      - name: Install the package and run a Job
+        run: |
+          scripts/needs.sh demo
+          apt-get install --yes ./dist/*.deb
+          # RUNNER_TEMP is a volume. A data directory cannot be on the container's overlayfs.
+          TMPDIR="$RUNNER_TEMP" scripts/demo.sh /usr/bin/raftsman
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.arch }}
+          path: dist/raftsman*
+          if-no-files-found: error
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Create the draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum raftsman* >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." raftsman* SHA256SUMS

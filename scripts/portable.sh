@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Fails unless an executable needs only libgcc and glibc, at most in the given version.
+#   portable.sh FILE [GLIBC]     GLIBC is 2.34 by default
+set -euo pipefail
+file=${1:?usage: portable.sh FILE [GLIBC]} oldest=${2:-2.34}
+headers=$(objdump --private-headers "$file")
+
+others=$(awk '$1 == "NEEDED" && $2 !~ /^(libc|libm|libgcc_s|ld-linux[-a-z0-9_]*)\.so/ { print $2 }' <<<"$headers")
+if [ -n "$others" ]; then
+  echo "$file needs ${others//$'\n'/ }; install the static libraries that scripts/needs.sh names, and build again" >&2
+  exit 1
+fi
+newest=$(grep -o 'GLIBC_[0-9][0-9.]*' <<<"$headers" | cut -d_ -f2 | sort --version-sort | tail -n 1)
+if ! printf '%s\n' "$newest" "$oldest" | sort --version-sort --check=quiet; then
+  echo "$file needs glibc $newest, but must run with $oldest; build it on Debian 12, such as in the image rust:bookworm" >&2
+  exit 1
+fi
