@@ -13,8 +13,8 @@ fn explain_tells_our_comments() {
     for part in [
         "GROUP: batch KIND: Job VERSION: v1",
         "FIELD: dependsOn <[]JobDependency>",
-        "The Jobs of the same namespace that must have ended before this one starts.",
-        "name <string> The name of a Job in the same namespace; it may be created later.",
+        "The Jobs in the same namespace that must finish before this Job starts.",
+        "name <string> The name of a Job in the same namespace. The Job does not need to exist yet.",
         "whenFailed <string>",
     ] {
         assert!(words.contains(part), "{part} is not in\n{explained}");
@@ -26,7 +26,7 @@ fn explain_tells_our_comments() {
         assert!(whole.contains(part), "{part} is not in\n{whole}");
     }
     let old = client.kubectl_anywhere(&["explain", "job.spec.dependsOn", "--output=plaintext-openapiv2"]).ok();
-    assert!(old.contains("RESOURCE: dependsOn <[]Object>") && old.contains("must have ended"), "{old}");
+    assert!(old.contains("RESOURCE: dependsOn <[]Object>") && old.contains("must finish"), "{old}");
     for kind in ["pod.spec.containers.livenessProbe", "configmap", "events", "lease.spec", "node.status"] {
         client.kubectl_anywhere(&["explain", kind]).ok();
     }
