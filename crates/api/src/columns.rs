@@ -28,12 +28,12 @@ pub const NAME: Column = Column {
     name: "Name",
     cell: "string",
     format: "name",
-    description: "The object's name, unique among its kind in its namespace.",
+    description: "Name of the object, unique among objects of its kind in its namespace.",
     priority: 0,
 };
 
 /// The object's age.
-pub const AGE: Column = column("Age", "string", "How long ago the object was created.");
+pub const AGE: Column = column("Age", "string", "Time since the object was created.");
 
 pub(crate) const fn column(name: &'static str, cell: &'static str, description: &'static str) -> Column {
     Column { name, cell, format: "", description, priority: 0 }

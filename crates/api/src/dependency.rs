@@ -204,7 +204,11 @@ pub fn validate(job: &Job) -> Errors {
                 };
                 let names = |list: &[JobDependency]| list.iter().map(name).collect::<BTreeSet<_>>();
                 if names(&parsed) != names(field) {
-                    errors.push(Error::invalid(&at, text, "must name the Jobs of spec.dependsOn where both are set"));
+                    errors.push(Error::invalid(
+                        &at,
+                        text,
+                        "must name the same Jobs as spec.dependsOn when both are set",
+                    ));
                 }
             }
             Err(problem) => errors.push(Error::invalid(&at, text, &problem)),
@@ -242,7 +246,7 @@ fn validate_list(dependencies: &[JobDependency], at: &Path<'_>, job: Dependent<'
         };
         let field = at.child(field);
         if target.is_empty() {
-            errors.push(Error::required(&field, "a Job's name, or `cronJob`"));
+            errors.push(Error::required(&field, "must specify `name` or `cronJob`"));
         } else if target == dependency.name && target == job.name {
             errors.push(Error::invalid(&field, target, "a Job must not depend on itself"));
         } else if !seen.insert((target, dependency.name.is_empty())) {
@@ -251,7 +255,7 @@ fn validate_list(dependencies: &[JobDependency], at: &Path<'_>, job: Dependent<'
             errors.extend(names::dns_subdomain(target).iter().map(|problem| Error::invalid(&field, target, problem)));
         }
         if job.name.is_empty() && !dependency.name.is_empty() && !dependency.cron_job.is_empty() {
-            errors.push(Error::forbidden(&at.child("cronJob"), "may not be set beside `name`"));
+            errors.push(Error::forbidden(&at.child("cronJob"), "may not be specified when `name` is set"));
         }
         if !dependency.condition.is_empty() && !CONDITIONS.contains(&dependency.condition.as_str()) {
             errors.push(Error::not_supported(&at.child("condition"), &dependency.condition, &CONDITIONS));
@@ -371,7 +375,7 @@ mod tests {
                 r#"spec.dependsOn[0].whenFailed: Unsupported value: "Maybe": supported values: "Fail", "Wait""#,
                 r#"spec.dependsOn[1].name: Duplicate value: "b""#,
                 r#"spec.dependsOn[2].name: Invalid value: "a": a Job must not depend on itself"#,
-                "spec.dependsOn[3].name: Required value: a Job's name, or `cronJob`",
+                "spec.dependsOn[3].name: Required value: must specify `name` or `cronJob`",
             ]
         );
         assert_eq!(

@@ -26,12 +26,15 @@ pub(crate) fn name(name: &str, used_in: &str, warnings: &mut Vec<String>) {
 pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, warnings: &mut Vec<String>) {
     let ignored = ignored(spec);
     if !ignored.is_empty() {
-        warnings.push(format!("{at}: no node honours {}; it is kept as it is", ignored.join(", ")));
+        warnings.push(format!("{at}: unsupported fields are stored but ignored: {}", ignored.join(", ")));
     }
     let foreign = spec.volumes.iter().filter(|volume| volume.volume_source.as_ref().is_some_and(is_foreign));
     let foreign: Vec<String> = foreign.map(|volume| format!("volumes[{}]", volume.name)).collect();
     if !foreign.is_empty() {
-        warnings.push(format!("{at}: no node can mount {}, so the Pod never starts here", foreign.join(", ")));
+        warnings.push(format!(
+            "{at}: the Pod will not start because these volumes have unsupported types: {}",
+            foreign.join(", ")
+        ));
     }
     for (name, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         for (i, container) in containers.iter().enumerate() {

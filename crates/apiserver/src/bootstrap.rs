@@ -20,7 +20,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Makes what is missing; returns when all is there. Another API server may do the same at the same time.
 pub async fn run(registry: Arc<Registry>, api_port: u16) {
     while let Err(error) = ensure(&registry, api_port).await {
-        tracing::warn!(%error, "cannot make the cluster's first objects; trying again");
+        tracing::warn!(%error, "cannot create the cluster's initial objects; retrying");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }

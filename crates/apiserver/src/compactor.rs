@@ -41,7 +41,7 @@ pub async fn run(storage: Arc<Storage>, interval: Duration) {
         tokio::time::sleep(interval).await;
         match take_turn(&storage, turn).await {
             Ok(next) => turn = next,
-            Err(status) => tracing::warn!(error = %status, "the store was not compacted; trying again later"),
+            Err(status) => tracing::warn!(error = %status, "store compaction failed; will retry"),
         }
     }
 }
@@ -61,7 +61,7 @@ pub async fn relieve(storage: Arc<Storage>) {
         if revision > compacted {
             match storage.compact(revision).await {
                 Err(status) if !status.message().contains("compacted") => {
-                    tracing::warn!(error = %status, "the store is out of space and was not compacted");
+                    tracing::warn!(error = %status, "the store is out of space, and compaction failed");
                 }
                 _ => compacted = revision,
             }

@@ -105,7 +105,7 @@ pub(crate) async fn serve(port: Arc<Port>, shutdown: impl Future<Output = ()>, d
         tasks.spawn(async move {
             // A client that leaves in the middle is no news.
             if let Err(error) = port.connect(stream).await {
-                tracing::debug!(error, "a connection ended");
+                tracing::debug!(error, "connection closed with an error");
             }
             drop(place);
         });
@@ -113,7 +113,7 @@ pub(crate) async fn serve(port: Arc<Port>, shutdown: impl Future<Output = ()>, d
     port.stop.cancel();
     tasks.close();
     if tokio::time::timeout(drain, tasks.wait()).await.is_err() {
-        tracing::debug!("open streams were cut at the stop");
+        tracing::debug!("closed the remaining open streams at shutdown");
     }
 }
 

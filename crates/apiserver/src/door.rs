@@ -48,7 +48,7 @@ pub(crate) fn refuse_pages(request: &Parts, open: bool) -> Result<(), StatusErro
     if let Some(origin) = text(header::ORIGIN)
         && origin.split_once("://").map(|(_, site)| site) != host
     {
-        return refuse(format!("pages of {} may not use this API", api::field::quote(origin)));
+        return refuse(format!("cross-origin requests from {} are not allowed", api::field::quote(origin)));
     }
     let local = |name: &str| {
         name == "localhost"
@@ -57,9 +57,10 @@ pub(crate) fn refuse_pages(request: &Parts, open: bool) -> Result<(), StatusErro
     let name = host
         .map(|host| host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name }));
     match name {
-        Some(name) if open && !local(name) => {
-            refuse(format!("this server is called localhost, 127.0.0.1 or [::1], not {}", api::field::quote(name)))
-        }
+        Some(name) if open && !local(name) => refuse(format!(
+            "invalid Host header {}: without authentication, use localhost, 127.0.0.1 or [::1]",
+            api::field::quote(name)
+        )),
         _ => Ok(()),
     }
 }

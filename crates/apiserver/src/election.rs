@@ -51,10 +51,13 @@ impl Elections {
     /// 400 for a bad name or life; the store's.
     pub(crate) async fn claim(&self, asked: &ClaimRequest) -> Result<ClaimResponse, StatusError> {
         if asked.claim.is_empty() || asked.claim.contains('/') || asked.holder.is_empty() {
-            return Err(status::bad_request("a claim needs a name without '/' and a holder"));
+            return Err(status::bad_request("`claim` and `holder` are required, and `claim` must not contain '/'"));
         }
         if !LIFE.contains(&asked.lease_seconds) {
-            return Err(status::bad_request(format!("lease_seconds: {} is not within 2 to 60", asked.lease_seconds)));
+            return Err(status::bad_request(format!(
+                "invalid lease_seconds {}: must be between 2 and 60",
+                asked.lease_seconds
+            )));
         }
         clock::known(&self.storage).await;
         let key = keys::claim(&asked.claim);
@@ -91,7 +94,7 @@ impl Elections {
     pub(crate) async fn renew(&self, asked: &RenewRequest) -> Result<RenewResponse, Status> {
         let over = || {
             Status::failed_precondition(format!(
-                "the claim {} is not held in epoch {} any more",
+                "the leader lock {} is no longer held in epoch {}",
                 asked.claim, asked.epoch
             ))
         };

@@ -45,13 +45,13 @@ impl Check {
         match self {
             Check::Etcd => match tokio::time::timeout(STORE_PATIENCE, caches.store_revision()).await {
                 Ok(answer) => answer.map(|_| ()).map_err(|error| error.message().to_string()),
-                Err(_) => Err(format!("the store has not answered for {} seconds", STORE_PATIENCE.as_secs())),
+                Err(_) => Err(format!("the store has not responded for {} seconds", STORE_PATIENCE.as_secs())),
             },
             Check::Alarms => {
                 let alarms = Vec::from_iter(health::alarms(registry.committer.storage()).await);
                 if alarms.is_empty() { Ok(()) } else { Err(alarms.join(", ")) }
             }
-            Check::InformerSync if !caches.ready() => Err("the caches are not filled yet".to_string()),
+            Check::InformerSync if !caches.ready() => Err("the watch caches have not synced yet".to_string()),
             Check::Shutdown if caches.draining.is_cancelled() => Err("process is shutting down".to_string()),
             Check::Ping | Check::InformerSync | Check::Shutdown => Ok(()),
         }

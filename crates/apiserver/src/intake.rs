@@ -94,14 +94,17 @@ where
             if self.held.strong_count() == 0 {
                 return Poll::Pending;
             }
-            let text = format!("the body did not come within {} seconds", within.as_secs());
+            let text = format!("the request body was not received within {} seconds", within.as_secs());
             return Poll::Ready(Some(Err(Refused::from(status::failure(408, "Timeout", text)).into())));
         };
         let length = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()).map_or(0, Bytes::len);
         if let Some(held) = self.held.upgrade().filter(|_| length > 0) {
             held.own.fetch_add(length, Ordering::Relaxed);
             if held.sum.fetch_add(length, Ordering::Relaxed) + length > self.most {
-                let answer = status::too_many_requests("too many bytes are on their way to this server; try again", 1);
+                let answer = status::too_many_requests(
+                    "too many request bytes are in flight on this server; try again later",
+                    1,
+                );
                 return Poll::Ready(Some(Err(Refused::from(answer).into())));
             }
         }

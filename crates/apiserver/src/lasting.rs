@@ -66,7 +66,9 @@ impl http_body::Body for Lasting {
             ready!(look.as_mut().poll(cx));
             self.look = None;
             if self.authenticator.identify(&self.credential).is_err() {
-                return Poll::Ready(Some(Err(axum::Error::new("the credential that opened this has ended"))));
+                return Poll::Ready(Some(Err(axum::Error::new(
+                    "the credential that opened this stream has expired or was revoked",
+                ))));
             }
         }
     }

@@ -90,7 +90,7 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] ConnectError),
     /// The port's certificates.
-    #[error("{0}; `raftsman pki create` makes these files")]
+    #[error("{0}; create these files with `raftsman pki create`")]
     Tls(#[from] tls::Error),
     /// The tokens.
     #[error(transparent)]
@@ -102,16 +102,16 @@ pub enum Error {
     #[error("gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
     /// The listener.
-    #[error("the API's listener has no address: {0}")]
+    #[error("cannot get the address of the API listener: {0}")]
     Listener(#[from] std::io::Error),
     /// The cluster is newer than this server.
     #[error(transparent)]
     Version(#[from] Outdated),
     /// A fault of ours.
-    #[error("a part of the API server has ended: {0}")]
+    #[error("an API server task exited unexpectedly: {0}")]
     Task(JoinError),
     /// Plaintext where others could listen.
-    #[error("--insecure allows plaintext on a loopback address only, not on {0}; give --pki-dir")]
+    #[error("--insecure allows plaintext only on a loopback address, not on {0}; use --pki-dir to enable TLS")]
     Plaintext(SocketAddr),
 }
 

@@ -112,7 +112,7 @@ impl Registration {
                 return outdated;
             }
             if let Err(error) = self.step().await {
-                tracing::debug!(%error, "cannot publish this server's version; trying again");
+                tracing::debug!(%error, "cannot publish this server's version; retrying");
             }
         }
     }
@@ -170,7 +170,7 @@ impl Registration {
         };
         match self.committer.commit(&[group]).await.map_err(|failure| unavailable(&failure))?.pop() {
             Some(Outcome::Done { revision }) => self.caches.reached(revision).await.map(drop),
-            _ => Err(status::service_unavailable("another server wrote the version first")),
+            _ => Err(status::service_unavailable("another server updated the version concurrently")),
         }
     }
 }

@@ -30,15 +30,15 @@ async fn bodies_that_are_no_jobs() {
 
     let mut wrong = job("a");
     wrong["spec"]["completions"] = json!("many");
-    let text = r#"Job in version "v1" cannot be handled as a Job: spec.completions: must be an integer of 32 bits, not a string"#;
+    let text =
+        r#"Job in version "v1" cannot be handled as a Job: spec.completions: must be a 32-bit integer, not a string"#;
     assert_eq!(post(server, &jobs, &wrong).await.status(), (400, "BadRequest".into(), text.into()));
 
     let cut = send(server, "POST", &jobs, JSON, r#"{"apiVersion":"#).await.status();
     assert_eq!((cut.0, cut.1.as_str()), (400, "BadRequest"));
 
     let pod = post(server, &jobs, &json!({"apiVersion": "v1", "kind": "Pod"})).await.status();
-    let text =
-        r#"Pod in version "v1" cannot be handled as a Job: this path takes apiVersion batch/v1, kind Job, not v1, Pod"#;
+    let text = r#"Pod in version "v1" cannot be handled as a Job: expected apiVersion batch/v1, kind Job at this path, got v1, Pod"#;
     assert_eq!(pod, (400, "BadRequest".into(), text.into()));
 
     let large = send(server, "POST", &jobs, JSON, vec![b' '; 4 << 20]).await.status();

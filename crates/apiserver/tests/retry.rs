@@ -74,10 +74,13 @@ async fn what_failed_is_made_anew_in_one_revision() {
     late["spec"]["dependsOn"] = json!([{"name": "extract-r1"}]);
     (late["spec"]["selector"], late["spec"]["template"]["metadata"]) = (Value::Null, Value::Null);
     let (code, _, message) = post(plane.address, &jobs, &late).await.status();
-    assert!(code == 422 && message.contains("write extract, which means the latest retry"), "{code} {message}");
+    assert!(
+        code == 422 && message.contains("depend on extract instead, which resolves to its latest retry"),
+        "{code} {message}"
+    );
 
     let (code, reason, message) = retry(&plane, &jobs, "extract", "").await.status();
-    let told = "Operation cannot be fulfilled on jobs.batch \"extract\": its retry extract-r1 is Running, and only a Job that has failed can be run again";
+    let told = "Operation cannot be fulfilled on jobs.batch \"extract\": its retry extract-r1 is Running, and only a failed Job can be retried";
     assert_eq!((code, reason.as_str(), message.as_str()), (409, "Conflict", told));
 }
 
@@ -87,7 +90,7 @@ async fn only_what_has_failed_is_run_again() {
     let jobs = jobs(&plane).await;
     create(&plane, &jobs, "runs", &[]).await;
     let (code, _, message) = retry(&plane, &jobs, "runs", "").await.status();
-    assert!(code == 409 && message.contains("it is Running, and only a Job"), "{code} {message}");
+    assert!(code == 409 && message.contains("it is Running, and only a failed Job"), "{code} {message}");
     assert_eq!(retry(&plane, &jobs, "nothing", "").await.status().0, 404);
     assert_eq!(get(plane.address, &format!("{jobs}/runs/retry")).await.code, 405);
     let mut own = json!({"metadata": {"name": "own"}, "status": {"succeeded": 1, "retryOf": "runs"}});

@@ -266,7 +266,7 @@ impl<A: Message + Default> Stream<A> {
 
     pub(crate) fn read(&self, message: Bytes) -> Result<A, Error> {
         A::decode(message).map_err(|error| {
-            let status = tonic::Status::internal(format!("an answer that can't be read: {error}"));
+            let status = tonic::Status::internal(format!("cannot decode the response: {error}"));
             self.client.failed(&self.server, status)
         })
     }

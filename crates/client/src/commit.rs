@@ -267,7 +267,7 @@ impl Client {
                 answer.groups.into_iter().map(|result| decode(result, answer.revision)).collect()
             }
             Ok(answer) => {
-                let error = format!("{count} groups were sent, {} answered", answer.groups.len());
+                let error = format!("sent {count} groups, but received {} results", answer.groups.len());
                 all(GroupResult::Unknown { error })
             }
             Err(Error::Api { status }) if !is_stores_fault(&status) => {
@@ -281,9 +281,7 @@ impl Client {
 fn encode(group: Group) -> Result<wire::Group, Error> {
     let ops = group.writes.len() + group.preconditions.len();
     if ops > GROUP_OPS_MAX {
-        return Err(Error::Limit(format!(
-            "a group of {ops} writes and preconditions; at most {GROUP_OPS_MAX} are atomic"
-        )));
+        return Err(Error::Limit(format!("a group has {ops} writes and preconditions; the limit is {GROUP_OPS_MAX}")));
     }
     Ok(wire::Group {
         writes: group.writes.into_iter().map(|write| wire::Write { op: Some(write.op) }).collect(),

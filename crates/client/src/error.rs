@@ -95,7 +95,7 @@ impl Error {
     }
 
     pub(crate) fn timeout(server: &str) -> Error {
-        let status = Box::new(tonic::Status::deadline_exceeded("no answer in time"));
+        let status = Box::new(tonic::Status::deadline_exceeded("request timed out"));
         Error::Transport { server: server.to_owned(), status }
     }
 

@@ -27,7 +27,7 @@ const UNSUPPORTED_FOR_USERS: [(&[&str], &str); 3] = [
 pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
     let merged = Merged::read(paths)?;
     let context = merged.context(context)?;
-    let cluster_name = context.text("cluster")?.ok_or_else(|| context.invalid("names no cluster"))?;
+    let cluster_name = context.text("cluster")?.ok_or_else(|| context.invalid("does not specify a cluster"))?;
     let cluster = merged.cluster(cluster_name)?;
     let user = context.text("user")?.map(|name| merged.user(name)).transpose()?;
     require_supported(cluster)?;
@@ -97,7 +97,7 @@ fn identity(user: &Entry) -> Result<Identity, KubeconfigError> {
     match (pem(user, "client-certificate")?, pem(user, "client-key")?) {
         (Some(certificate), Some(key)) => return Ok(Identity::Certificate { certificate, key }),
         (None, None) => {}
-        _ => return Err(user.invalid("client-certificate and client-key must be given together")),
+        _ => return Err(user.invalid("client-certificate and client-key must be specified together")),
     }
     // As in kubectl, the inline token is the fallback for a file that is unreadable or empty.
     let from_file =

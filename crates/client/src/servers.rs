@@ -60,16 +60,15 @@ impl Servers {
         if config.servers.is_empty() {
             return Err(Error::Config("no API server is configured (--server URL or a kubeconfig)".into()));
         }
-        let authorization =
-            match &config.identity {
-                Identity::Token(token) => {
-                    let value = MetadataValue::from_str(&format!("Bearer {token}"));
-                    Some(value.map_err(|_| {
-                        Error::Config("the bearer token has characters that no header may carry".into())
-                    })?)
-                }
-                _ => None,
-            };
+        let authorization = match &config.identity {
+            Identity::Token(token) => {
+                let value = MetadataValue::from_str(&format!("Bearer {token}"));
+                Some(value.map_err(|_| {
+                    Error::Config("the bearer token contains characters that are not valid in an HTTP header".into())
+                })?)
+            }
+            _ => None,
+        };
         let all = config.servers.iter().map(|url| {
             let line = match &config.line {
                 Some(line) => line.clone(),
@@ -101,7 +100,7 @@ impl Servers {
             let next = current.wrapping_add(1);
             // If this fails, another caller has just moved on, and that is all we want.
             if self.current.compare_exchange(current, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
-                tracing::info!(from = %failed.url, to = %self.current().url, "changing to another API server");
+                tracing::info!(from = %failed.url, to = %self.current().url, "failing over to another API server");
             }
         }
     }
@@ -125,7 +124,7 @@ fn endpoint(config: &Config, url: &str) -> Result<Endpoint, Error> {
     match &config.ca {
         Some(ca) => tls = tls.ca_certificate(Certificate::from_pem(ca)),
         None => {
-            return Err(wrong(&"https needs the authority's certificate (certificate-authority in the kubeconfig)"));
+            return Err(wrong(&"https requires a CA certificate (certificate-authority in the kubeconfig)"));
         }
     }
     if let Some(name) = &config.server_name {
@@ -160,6 +159,6 @@ mod tests {
         let error = Servers::new(&config(&[])).err().unwrap().to_string();
         assert!(error.starts_with("no API server"), "{error}");
         let error = Servers::new(&config(&["https://127.0.0.1:1"])).err().unwrap().to_string();
-        assert!(error.contains("authority's certificate"), "{error}");
+        assert!(error.contains("requires a CA certificate"), "{error}");
     }
 }

@@ -40,7 +40,9 @@ impl Client {
         let status = answer.status();
         let body = answer.into_body().collect().await.map_err(failed)?.to_bytes();
         let version = serde_json::from_slice(&body).map_err(|error| {
-            failed(tonic::Status::unknown(format!("/version answered {status}, not a version: {error}")))
+            failed(tonic::Status::unknown(format!(
+                "/version returned {status} without valid version information: {error}"
+            )))
         })?;
         Ok((version, server.url.to_string()))
     }

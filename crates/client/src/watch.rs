@@ -199,7 +199,7 @@ fn decode<K: Watched>(event: WatchEvent<K>) -> Result<Event<K>, Error> {
         }
         "ERROR" => Err(Error::Api { status: Box::new(event.status.unwrap_or_default()) }),
         other => {
-            let message = format!("a watch event of type {other:?}, which this client does not know");
+            let message = format!("unknown watch event type {other:?}");
             Err(Error::Api { status: Box::new(Status { message, ..Default::default() }) })
         }
     }

@@ -22,7 +22,7 @@ impl ClusterVersion {
                 match client.cluster_version().await {
                     Ok(version) if version > *sender.borrow() => sender.send_modify(|known| *known = version),
                     Ok(_) => {}
-                    Err(error) => tracing::debug!(%error, "cannot read the cluster version; trying again"),
+                    Err(error) => tracing::debug!(%error, "cannot read the cluster version; retrying"),
                 }
                 if *sender.borrow() >= CLUSTER_VERSION {
                     return;

@@ -139,7 +139,7 @@ pub(crate) fn decide_on(
 ) -> Option<Plan> {
     let decided = catch_unwind(AssertUnwindSafe(|| controller.plan(key, now, rejected)));
     // The cause has been printed where it was raised.
-    decided.inspect_err(|_| tracing::error!(key, "deciding panicked; the key is tried again later")).ok()
+    decided.inspect_err(|_| tracing::error!(key, "reconcile panicked; requeuing the key")).ok()
 }
 
 impl Driver {
@@ -226,7 +226,12 @@ impl Driver {
             tracing::trace!(controller = self.component, key, why = plan.why, writes = plan.writes.len(), "decided");
             if plan.writes.len() + plan.preconditions.len() > GROUP_OPS_MAX {
                 // The client would fail the whole Commit, with the Plans of other keys.
-                tracing::error!(controller = self.component, key, why = plan.why, "a Plan has too many writes");
+                tracing::error!(
+                    controller = self.component,
+                    key,
+                    why = plan.why,
+                    "reconcile produced too many writes for one transaction"
+                );
                 self.retry(&key, "refused", begun);
                 continue;
             }
@@ -245,7 +250,7 @@ impl Driver {
     fn postpone(self: &Arc<Self>, key: String, revision: i64) {
         let driver = self.clone();
         tokio::spawn(async move {
-            tracing::debug!(controller = driver.component, key, revision, "waits for its informers");
+            tracing::debug!(controller = driver.component, key, revision, "waiting for informers to sync");
             driver.informers.caught_up(revision).await;
             driver.give_back(&key, Some(Duration::ZERO));
         });
@@ -269,7 +274,7 @@ impl Driver {
                 settled.filter_map(|(sent, result)| self.settle(sent, &result, epoch, planned, taken)).collect()
             }
             Err(error) => {
-                tracing::error!(controller = self.component, %error, "a Plan breaks a limit of Commit");
+                tracing::error!(controller = self.component, %error, "the writes of a reconcile exceed a Commit limit");
                 sent.iter().for_each(|sent| self.retry(&sent.key, "refused", taken));
                 Vec::new()
             }
@@ -297,7 +302,7 @@ impl Driver {
             }
             GroupResult::Refused { status, .. } => self.refused(&sent, result, status, planned, taken),
             GroupResult::Unknown { error } => {
-                tracing::warn!(controller, key, why, error, "not known whether it was committed");
+                tracing::warn!(controller, key, why, error, "commit outcome is unknown");
                 self.doubts.add(key);
                 self.retry(key, "unknown", taken);
             }
@@ -334,7 +339,14 @@ impl Driver {
             // It is reported once per back-off, above.
             Some(_) => self.retry(key, "refused", taken),
             None => {
-                tracing::warn!(controller, key, why, code, error, "a Plan was rejected and will be retried");
+                tracing::warn!(
+                    controller,
+                    key,
+                    why,
+                    code,
+                    error,
+                    "the writes of a reconcile were rejected and will be retried"
+                );
                 self.report(key, status, None);
                 self.retry(key, "refused", taken);
             }

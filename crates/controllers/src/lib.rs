@@ -78,7 +78,10 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
             stop.cancel();
         }
     });
-    tracing::info!(version = api::schedule::tzdb::version(), "time zone database; all servers should have the same");
+    tracing::info!(
+        version = api::schedule::tzdb::version(),
+        "using this time zone database version; it should be the same on all servers"
+    );
     let candidacy = Candidacy { claim: CLAIM.to_owned(), holder: config.holder.clone(), lease_seconds: LEASE_SECONDS };
     // Claim and informers are kept until the drivers have finished what is under way.
     let release = CancellationToken::new();
@@ -124,6 +127,6 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     drivers.join_all().await;
     release.cancel();
     if elector.await.is_err() {
-        tracing::warn!("the elector ended by a panic");
+        tracing::warn!("the leader election task panicked");
     }
 }

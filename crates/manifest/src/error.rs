@@ -55,7 +55,9 @@ pub enum Problem {
     Nul,
     #[error("{0}")]
     Syntax(String),
-    #[error("the alias refers to no complete anchor earlier in its document; quote a string that starts with '*'")]
+    #[error(
+        "the alias does not refer to a complete anchor defined earlier in its document; quote a string that starts with '*'"
+    )]
     UnknownAlias,
     #[error("a key must be a string, a number or a boolean, not {0}")]
     Key(&'static str),

@@ -22,7 +22,7 @@ fn errors_say_where_and_what() {
         (b"a: \"C:\\dir\"\n", "line 1, column 7: invalid escape"),
         (b"a: * * * * *\n", "line 1, column 4: invalid anchor or alias"),
         (b"a: @daily\n", "line 1, column 4: a value cannot start with '@'"),
-        (b"a: &a [*a]\n", "line 1, column 8: the alias refers to no complete anchor"),
+        (b"a: &a [*a]\n", "line 1, column 8: the alias does not refer to a complete anchor"),
         (b"a: &a 1\n---\nb: *a\n", "line 3, column 4: the alias"),
         (b"a: {{ .Values.a }}\n", "line 1, column 17: a key must be a string"),
         (b"a: [test, !, -f]\n", "line 1, column 11: '!' starts a tag"),

@@ -36,7 +36,7 @@ pub async fn carry_out(client: Client, fence: Fence, recorder: Recorder, pass: P
 /// would count as placed, and wait for ever.
 async fn unbroken(pass: &Pass, attempt: impl Future<Output = Outcome>) -> Outcome {
     AssertUnwindSafe(attempt).catch_unwind().await.unwrap_or_else(|_| {
-        tracing::error!(pods = pass.placements.len(), "carrying out a pass broke; its Pods are looked at again");
+        tracing::error!(pods = pass.placements.len(), "a scheduling pass panicked while binding; requeuing its Pods");
         let untold = pass.refusals.iter().map(|refusal| refusal.pod.uid.clone()).collect();
         Outcome { failed: pass.placements.clone(), rejected: Vec::new(), untold }
     })
@@ -89,7 +89,7 @@ async fn commit<T>(
     let results = match client.commit(items.iter().map(group).collect()).await {
         Ok(results) => results,
         Err(error) => {
-            tracing::warn!(%error, "a pass breaks a limit of Commit");
+            tracing::warn!(%error, "a scheduling pass exceeds a Commit limit");
             return (Vec::new(), items.into_iter().map(|item| (item, None)).collect());
         }
     };
@@ -100,7 +100,7 @@ async fn commit<T>(
             GroupResult::Committed { .. } => stored.push(item),
             GroupResult::Refused { status, .. } if !is_conflict => refused.push((item, Some(status.message))),
             result => {
-                tracing::debug!(?result, "not written");
+                tracing::debug!(?result, "write was not committed");
                 refused.push((item, None));
             }
         }

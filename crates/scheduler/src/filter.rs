@@ -68,7 +68,7 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
         return vec![PORTS];
     }
     if let Some((protocol, port)) = node.load.port_conflict(&class.declared) {
-        let rule = "a Pod with more than one container shares no declared port";
+        let rule = "a Pod with more than one container cannot share a declared port";
         return vec![Cow::Owned(format!("{PORTS} ({port}/{protocol} is in use, and {rule})"))];
     }
     let mut reasons = Vec::new();

@@ -149,7 +149,7 @@ impl Service {
         }
         while self.passes.join_next().await.is_some() {}
         if self.elector.await.is_err() {
-            tracing::warn!("the elector ended by a panic");
+            tracing::warn!("the leader election task panicked");
         }
     }
 

@@ -64,7 +64,7 @@ impl Service<Request<Body>> for Line {
         };
         let Some(answer) = answer else {
             // As of a port where nobody listens: the request was certainly not taken.
-            return Box::pin(async { Err(tonic::ConnectError("the server has ended".into()).into()) });
+            return Box::pin(async { Err(tonic::ConnectError("the server has shut down".into()).into()) });
         };
         // As behind a connection: the work goes on while the caller does something else, and ends when he has gone.
         let answer = AbortOnDropHandle::new(tokio::spawn(answer));

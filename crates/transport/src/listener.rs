@@ -73,25 +73,25 @@ async fn serve_some(
         while connections.try_join_next().is_some() {}
         match accepted {
             Ok(_) if connections.len() >= connections_max => {
-                tracing::debug!("a client is turned away: {connections_max} are connected");
+                tracing::debug!("rejected a connection: the limit of {connections_max} connections is reached");
             }
             Ok((socket, _)) => {
                 connections.spawn(connection(socket, encryption.clone(), router.clone(), graceful.watcher()));
             }
             Err(error) => {
-                tracing::warn!("a client can't be accepted: {error}");
+                tracing::warn!("cannot accept a connection: {error}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
     if tokio::time::timeout(DRAIN_MAX, graceful.shutdown()).await.is_err() {
-        tracing::info!("requests still open are cut off");
+        tracing::info!("aborting the remaining open requests at shutdown");
     }
 }
 
 async fn connection(socket: TcpStream, encryption: Option<Encryption>, router: axum::Router, graceful: Watcher) {
     if let Err(error) = socket.set_nodelay(true) {
-        tracing::debug!("no TCP_NODELAY: {error}");
+        tracing::debug!("cannot set TCP_NODELAY: {error}");
     }
     let Some(Encryption { config, admits }) = encryption else {
         return http(socket, router, graceful).await;
@@ -99,10 +99,10 @@ async fn connection(socket: TcpStream, encryption: Option<Encryption>, router: a
     match tokio::time::timeout(GREETING_MAX, TlsAcceptor::from(config).accept(socket)).await {
         Ok(Ok(stream)) => match admits(stream.get_ref().1.peer_certificates()) {
             Ok(()) => http(stream, router, graceful).await,
-            Err(reason) => tracing::debug!("a client is turned away: {reason}"),
+            Err(reason) => tracing::debug!("rejected a connection: {reason}"),
         },
-        Ok(Err(error)) => tracing::debug!("a client's handshake failed: {error}"),
-        Err(_) => tracing::debug!("a client's handshake took too long"),
+        Ok(Err(error)) => tracing::debug!("TLS handshake failed: {error}"),
+        Err(_) => tracing::debug!("TLS handshake timed out"),
     }
 }
 
@@ -120,7 +120,7 @@ async fn http(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, rout
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(router));
     let serving = graceful.watch(serving.into_owned());
     if let Err(error) = serving.await {
-        tracing::debug!("a connection ended: {error}");
+        tracing::debug!("connection closed with an error: {error}");
     }
 }
 

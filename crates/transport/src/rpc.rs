@@ -49,7 +49,7 @@ impl Rpcs {
 
     /// Makes `registry` tell the counts.
     pub fn register(&self, registry: &mut Registry) {
-        let help = "RPCs that were answered, by code; a stream counts once, when it is opened or refused";
+        let help = "Completed RPCs by status code; a stream is counted once, when it is opened or rejected";
         registry.register("grpc_server_handled", help, self.answered.clone());
     }
 

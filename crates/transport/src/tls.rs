@@ -96,7 +96,7 @@ fn provider() -> Arc<CryptoProvider> {
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match read {
-        Ok(found) if found.is_empty() => Err(Error::new(path, "no certificate in it")),
+        Ok(found) if found.is_empty() => Err(Error::new(path, "no certificate found in the file")),
         read => read.map_err(|error| Error::new(path, error)),
     }
 }

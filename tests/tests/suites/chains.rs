@@ -19,7 +19,7 @@ fn only_what_is_missing_runs_again() {
     create(&client, &job("report", "true", r#""dependsOn": [{"name": "load", "whenFailed": "Wait"}]"#));
     client.wait_for_job("load", "Failed", seconds(90));
     let refused = client.raftsman(&["job", "retry", "load"]).fails(1);
-    assert!(refused.contains("run parts again, and this one is run again with it"), "{refused}");
+    assert!(refused.contains("retry parts, which also retries this Job"), "{refused}");
 
     let shown = client.raftsman(&["job", "retry", "parts", "--dry-run"]).ok();
     assert_eq!(shown, "job.batch/parts-r1 created (dry run)\njob.batch/load-r1 created (dry run)\n");

@@ -285,7 +285,7 @@ fn a_session_ends_with_its_agent_and_says_so() {
     let mut errors = String::new();
     exec.stderr.take().unwrap().read_to_string(&mut errors).unwrap();
     assert!(!exec.wait().unwrap().success());
-    assert!(errors.contains("the agent's connection was lost"), "{errors}");
+    assert!(errors.contains("the connection to the agent was lost"), "{errors}");
     eventually(
         seconds(20),
         || if processes(&word).is_empty() { Ok(()) } else { Err("the command goes on".to_owned()) },

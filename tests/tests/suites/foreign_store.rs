@@ -84,7 +84,7 @@ fn a_store_that_is_not_there_is_waited_for() {
     let endpoint = format!("http://127.0.0.1:{}", free_port());
     command.args(["apiserver", "--insecure", "--listen-api", "127.0.0.1:0", "--store-endpoints", &endpoint]);
     let mut daemon = Daemon::launch(folder.path(), "apiserver", command);
-    eventually(seconds(60), || match daemon.log().contains("cannot read the store; trying again") {
+    eventually(seconds(60), || match daemon.log().contains("cannot read from the store; retrying") {
         true => Ok(()),
         false => Err(daemon.log()),
     });

@@ -209,7 +209,7 @@ fn pods_with_a_sidecar_take_turns_on_a_port() {
     create(&client, &pod("first", spec(Value::Null)));
     let node = client.wait_for_pod("first", "Running")["spec"]["nodeName"].clone();
     create(&client, &pod("second", spec(Value::Null)));
-    let why = format!("{port}/TCP is in use, and a Pod with more than one container shares no declared port");
+    let why = format!("{port}/TCP is in use, and a Pod with more than one container cannot share a declared port");
     let message =
         format!("0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports ({why}).");
     refused(&client, "second", &message);

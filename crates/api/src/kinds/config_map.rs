@@ -15,7 +15,7 @@ impl Kind for ConfigMap {
         kind: "ConfigMap",
         resource: "configmaps",
         short_names: &["cm"],
-        columns: &[NAME, column("Data", "string", "How many entries it has."), AGE],
+        columns: &[NAME, column("Data", "string", "Number of entries in the ConfigMap."), AGE],
         agents: &[Right { subresource: "", verbs: &["get"], objects: Objects::OfNode }],
         ..KindInfo::CORE
     };

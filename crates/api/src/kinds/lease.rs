@@ -15,7 +15,7 @@ impl Kind for Lease {
         group: "coordination.k8s.io",
         kind: "Lease",
         resource: "leases",
-        columns: &[NAME, column("Holder", "string", "Who holds it."), AGE],
+        columns: &[NAME, column("Holder", "string", "Identity of the current holder of the Lease."), AGE],
         agents: &[Right {
             subresource: "",
             verbs: &["get", "list", "watch", "create", "update", "patch", "delete"],

@@ -25,7 +25,15 @@ impl Kind for Namespace {
         status: true,
         subresources: &[Subresource { name: "finalize", group_version: None, kind: "Namespace", verbs: &["update"] }],
         fields: &["status.phase"],
-        columns: &[NAME, column("Status", "string", "Active, or Terminating while it is being emptied."), AGE],
+        columns: &[
+            NAME,
+            column(
+                "Status",
+                "string",
+                "Phase of the namespace: Active, or Terminating while its contents are being deleted.",
+            ),
+            AGE,
+        ],
         agents: &[Right { subresource: "", verbs: &["get"], objects: Objects::All }],
         delete_response: DeleteResponse::Terminating,
         ..KindInfo::CORE

@@ -19,7 +19,7 @@ impl Kind for PodTemplate {
             NAME,
             column("Containers", "string", "Names of the template's containers."),
             column("Images", "string", "Images of the template's containers."),
-            column("Pod Labels", "string", "Labels of Pods made from it."),
+            column("Pod Labels", "string", "Labels of the Pods created from the template."),
             AGE,
         ],
         delete_response: DeleteResponse::Stored,

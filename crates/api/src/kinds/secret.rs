@@ -20,8 +20,8 @@ impl Kind for Secret {
         fields: &["type"],
         columns: &[
             NAME,
-            column("Type", "string", "What the secret is for."),
-            column("Data", "string", "How many entries it has."),
+            column("Type", "string", "Type of the Secret."),
+            column("Data", "string", "Number of entries in the Secret."),
             AGE,
         ],
         agents: &[Right { subresource: "", verbs: &["get"], objects: Objects::OfNode }],

@@ -19,7 +19,7 @@ impl Kind for ServiceAccount {
             kind: "TokenRequest",
             verbs: &["create"],
         }],
-        columns: &[NAME, column("Secrets", "string", "How many secrets it may use."), AGE],
+        columns: &[NAME, column("Secrets", "string", "Number of Secrets that the ServiceAccount references."), AGE],
         agents: &[Right { subresource: "token", verbs: &["create"], objects: Objects::OfNode }],
         delete_response: DeleteResponse::Stored,
         ..KindInfo::CORE

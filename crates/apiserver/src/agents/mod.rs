@@ -102,9 +102,11 @@ impl Agents {
             Ok(is_open) if is_open || session.input.room.available_permits() > 0 => Ok(session),
             Ok(_) => Err(match session.answer.next().await {
                 Some(Err(error)) => error,
-                _ => status::internal_error(format!("the agent of node {node} ended the session before it began")),
+                _ => status::internal_error(format!(
+                    "the agent of node {node} closed the session before it was established"
+                )),
             }),
-            Err(_) => Err(status::timeout(format!("the agent of node {node} did not answer"), 0)),
+            Err(_) => Err(status::timeout(format!("the agent of node {node} did not respond"), 0)),
         }
     }
 
@@ -187,7 +189,7 @@ impl Agent {
             Err(TrySendError::Closed(())) => {}
             Err(TrySendError::Full(())) => {
                 self.asked.lock().remove(&id);
-                reader.try_send(Err(status::internal_error("the agent sends more than there is room for"))).ok();
+                reader.try_send(Err(status::internal_error("the agent exceeded the flow control window"))).ok();
                 self.tell(id, server_message::Message::Cancel(Cancel {}));
             }
         }
@@ -212,7 +214,7 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         for (_, asked) in self.asked.get_mut().drain() {
-            asked.reader.try_send(Err(status::service_unavailable("the agent's connection was lost"))).ok();
+            asked.reader.try_send(Err(status::service_unavailable("the connection to the agent was lost"))).ok();
         }
     }
 }

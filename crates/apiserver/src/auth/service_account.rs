@@ -25,7 +25,7 @@ pub const ISSUER: &str = "https://kubernetes.default.svc";
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// Missing or unreadable.
-    #[error("cannot read the service accounts' key {path}: {source}; `raftsman pki create` writes one")]
+    #[error("cannot read the service account signing key {path}: {source}; create one with `raftsman pki create`")]
     Read {
         /// The file.
         path: PathBuf,
@@ -33,13 +33,13 @@ pub enum KeyError {
         source: std::io::Error,
     },
     /// No P-256 key in PKCS#8 PEM.
-    #[error("{path} holds no ECDSA P-256 key in PKCS#8 PEM; `raftsman pki create` writes one")]
+    #[error("{path} is not an ECDSA P-256 key in PKCS#8 PEM format; create one with `raftsman pki create`")]
     Form {
         /// The file.
         path: PathBuf,
     },
     /// The system gave no randomness.
-    #[error("cannot make a key: the system gives no random numbers")]
+    #[error("cannot generate a key: the system random number generator failed")]
     Random,
 }
 

@@ -37,7 +37,7 @@ pub enum TokenFileError {
         source: std::io::Error,
     },
     /// Not of its form.
-    #[error("the tokens file {path} is damaged: {source}; restore it, or remove it and run `raftsman token create`")]
+    #[error("the tokens file {path} is corrupt: {source}; restore it, or remove it and run `raftsman token create`")]
     Parse {
         /// The file.
         path: PathBuf,
@@ -121,13 +121,13 @@ impl TokenFile {
             Ok(entries) => {
                 (state.entries, state.version) = (entries, version);
                 if state.complained.take().is_some() {
-                    tracing::info!(path = %path.display(), "the tokens file can be read again");
+                    tracing::info!(path = %path.display(), "the tokens file is readable again");
                 }
             }
             Err(error) => {
                 (state.entries, state.version) = (HashMap::new(), None);
                 if state.complained.is_none_or(|at| at.elapsed() >= COMPLAINT_INTERVAL) {
-                    tracing::error!(%error, "all tokens of this file are rejected until it can be read");
+                    tracing::error!(%error, "rejecting all tokens from the tokens file until it is readable");
                     state.complained = state.looked;
                 }
             }

@@ -43,7 +43,7 @@ enum Ended {
 pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
     loop {
         if let Err(status) = fill(&caches, &storage).await {
-            tracing::warn!(error = %status, "cannot read the store; trying again");
+            tracing::warn!(error = %status, "cannot read from the store; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
             continue;
         }
@@ -51,14 +51,11 @@ pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
             let server = storage.server();
             match follow(&caches, &server).await {
                 Ended::Compacted => {
-                    tracing::warn!(
-                        revision = caches.revision(),
-                        "the watch cache fell behind a compaction; reading all anew"
-                    );
+                    tracing::warn!(revision = caches.revision(), "the watch cache fell behind a compaction; relisting");
                     break;
                 }
                 Ended::Lost(status) => {
-                    tracing::warn!(error = %status, revision = caches.revision(), "the store's watch was lost; resuming");
+                    tracing::warn!(error = %status, revision = caches.revision(), "lost the watch on the store; resuming");
                     storage.move_on(&server);
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -120,7 +117,7 @@ async fn follow(caches: &Caches, server: &StoreServer) -> Ended {
     };
     let request = |union| pb::WatchRequest { request_union: Some(union) };
     if requests.send(request(RequestUnion::CreateRequest(create))).await.is_err() {
-        return Ended::Lost(Status::cancelled("the watch's requests are closed"));
+        return Ended::Lost(Status::cancelled("the watch request stream is closed"));
     }
     // A member that is cut off from its quorum must end the watch instead of going silent.
     let opening = storage::needing_leader(ReceiverStream::new(outbox));
@@ -227,14 +224,14 @@ fn read(resource: &'static Resource, key: &str, kv: &KeyValue) -> Option<Arc<Cac
     let raw = match api::storage::unwrap(&kv.value) {
         Ok(envelope) => Bytes::copy_from_slice(envelope.raw),
         Err(error) => {
-            tracing::error!(?resource, key, %error, "a stored object has no readable envelope; it is not shown");
+            tracing::error!(?resource, key, %error, "skipping a stored object whose envelope cannot be decoded");
             return None;
         }
     };
     match CachedObject::new(resource, key, raw, kv.mod_revision) {
         Ok(object) => Some(Arc::new(object)),
         Err(error) => {
-            tracing::error!(?resource, key, %error, "a stored object is unreadable; it is not shown");
+            tracing::error!(?resource, key, %error, "skipping a stored object that cannot be decoded");
             None
         }
     }

@@ -114,7 +114,7 @@ impl Caches {
     /// The store's revision, read linearizably.
     pub(crate) async fn store_revision(&self) -> Result<i64, StatusError> {
         let (reply, answer) = oneshot::channel();
-        let stopping = || api::status::service_unavailable("the API server is stopping");
+        let stopping = || api::status::service_unavailable("the API server is shutting down");
         self.asks.send(reply).map_err(|_| stopping())?;
         answer.await.map_err(|_| stopping())?
     }

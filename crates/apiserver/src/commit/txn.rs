@@ -93,13 +93,13 @@ pub(super) fn outcomes(groups: &[PreparedGroup], answer: pb::TxnResponse) -> Res
         return groups.iter().map(|group| outcome(group, &shared, &answer, revision)).collect();
     }
     if answer.responses.len() != groups.len() {
-        return Err(Status::internal("the store answered another number of groups than were sent"));
+        return Err(Status::internal("the store returned a different number of group results than groups were sent"));
     }
     let answers = groups.iter().zip(&answer.responses);
     answers
         .map(|(group, answer)| match &answer.response {
             Some(Response::ResponseTxn(answer)) => outcome(group, &own(group, &shared), answer, revision),
-            _ => Err(Status::internal("the store answered a group with something else")),
+            _ => Err(Status::internal("the store returned an unexpected response type for a group")),
         })
         .collect()
 }
@@ -117,7 +117,7 @@ fn outcome(
     let mut found = Vec::new();
     for (&condition, answer) in compared.iter().zip(&answer.responses) {
         let Some(Response::ResponseRange(range)) = &answer.response else {
-            return Err(Status::internal("the store answered a look with something else"));
+            return Err(Status::internal("the store returned an unexpected response type for a range request"));
         };
         let actual = range.kvs.first().map_or(0, |kv| kv.mod_revision);
         if actual != condition.revision {

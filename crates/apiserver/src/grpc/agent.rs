@@ -40,7 +40,7 @@ impl AgentService for Service {
                 _ => return,
             };
             if let Some(node) = hello.nodes.iter().find(|node| !speaks_for(&identity, node)) {
-                tracing::warn!(user = identity.name, node, "refused an agent that speaks for a node of another");
+                tracing::warn!(user = identity.name, node, "rejected an agent that is not authorized for this node");
                 return;
             }
             let agent = agents.connect(&hello.nodes, to_agent);

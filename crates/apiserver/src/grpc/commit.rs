@@ -69,7 +69,9 @@ fn hold(ctx: &RequestContext, not_before: Option<&MicroTime>) -> Result<Duration
     // A time that has passed is no reason to wait.
     let hold = (at - ctx.now).to_std().unwrap_or_default();
     if hold > HOLD_MAX {
-        return Err(status::bad_request(format!("a Commit waits for {HOLD_MAX:?} at most, not for {hold:?}")));
+        return Err(status::bad_request(format!(
+            "not_before must be at most {HOLD_MAX:?} in the future, but is {hold:?} ahead"
+        )));
     }
     Ok(hold)
 }
@@ -98,7 +100,7 @@ impl Address {
     }
 
     fn target(&self) -> Result<Target<'_>, StatusError> {
-        let unknown = || status::bad_request(format!("there is no resource {}", api::field::quote(&self.asked)));
+        let unknown = || status::bad_request(format!("unknown resource {}", api::field::quote(&self.asked)));
         Ok(Target { resource: self.resource.ok_or_else(unknown)?, namespace: &self.namespace, name: &self.name })
     }
 }
@@ -153,7 +155,7 @@ fn write<'a>(
     address: &'a Address,
     op: Option<Op>,
 ) -> Result<Ask<'a>, StatusError> {
-    let op = op.ok_or_else(|| status::bad_request("a write has no operation"))?;
+    let op = op.ok_or_else(|| status::bad_request("each write must specify an operation"))?;
     let (verb, subresource) = match &op {
         Op::Create(_) => ("create", ""),
         Op::Update(_) | Op::Metadata(_) => ("update", ""),
@@ -252,7 +254,7 @@ macro_rules! members {
         fn any(object: pb::Object) -> Result<AnyObject, StatusError> {
             match object.object {
                 $(Some(AnyKind::$kind(object)) => Ok(object),)*
-                None => Err(status::bad_request("a write has no object")),
+                None => Err(status::bad_request("a create or update must specify an object")),
             }
         }
 

@@ -53,7 +53,7 @@ impl Messages {
             match self.data.next().await {
                 Some(data) => self.buffer.put(data.map_err(|error| Status::from_error(error.into()))?),
                 None if self.buffer.is_empty() => return Ok(None),
-                None => return Err(invalid_argument("the request ends within a message")),
+                None => return Err(invalid_argument("the request body ends in the middle of a message")),
             }
         }
     }

@@ -47,7 +47,7 @@ fn respond(step: Option<Followed>, sent: &mut JobProgress) -> (Vec<Result<Bytes,
     let job = match step {
         Some(Followed::State(job)) => job,
         Some(Followed::Deleted(name)) => {
-            let message = format!("Job {} was deleted before it was seen to finish", quote(&name));
+            let message = format!("Job {} was deleted before its result was observed", quote(&name));
             return (vec![Err(Status::aborted(message))], false);
         }
         None => return (vec![Err(stopping())], false),

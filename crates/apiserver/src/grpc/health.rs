@@ -68,7 +68,7 @@ impl Health for Service {
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         if !self.knows(request.get_ref()) {
-            return Err(Status::not_found("no such service; an empty name checks the whole server"));
+            return Err(Status::not_found("unknown service; use an empty name to check the whole server"));
         }
         Ok(Response::new(response(self.status().await)))
     }

@@ -160,7 +160,7 @@ async fn list(
     let message = messages::list(&listed);
     // Clients that set no limit do not look for a next page, so cutting their list would lose objects silently.
     let warning = (message.len() > MESSAGE_MAX).then(|| {
-        format!("this list has {} bytes, more than most clients accept; set `limit` to get it in pages", message.len())
+        format!("this list is {} bytes, more than most clients accept; set `limit` to paginate", message.len())
     });
     warnings::attach(Ok(message), warning.as_slice())
 }
@@ -204,7 +204,7 @@ async fn retry(registry: &Registry, resource: &'static Resource, request: Reques
 }
 
 pub(super) fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
-    M::decode(bytes).map_err(|error| invalid_argument(format!("the request is no message of its type: {error}")))
+    M::decode(bytes).map_err(|error| invalid_argument(format!("cannot decode the request message: {error}")))
 }
 
 /// A decoded Create, Update or UpdateStatus.

@@ -67,7 +67,7 @@ fn options(asked: &ApplyRequest) -> Result<ApplyOptions, Status> {
 
 fn read(text: &str) -> Result<Vec<manifest::Document>, StatusError> {
     if text.len() > BYTES_MAX {
-        let problem = format!("the manifest has {} bytes, and the limit is {BYTES_MAX}; split it", text.len());
+        let problem = format!("the manifest is {} bytes, and the limit is {BYTES_MAX}; split it", text.len());
         return Err(status::request_entity_too_large(problem));
     }
     let documents = manifest::read(text.as_bytes()).map_err(|error| {

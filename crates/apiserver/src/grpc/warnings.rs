@@ -50,8 +50,8 @@ fn within(warnings: &[String], room: usize) -> Vec<String> {
     let mut kept: Vec<String> = fitting.collect();
     match distinct.len() - kept.len() {
         0 => {}
-        1 => kept.push("1 more warning was left out".to_owned()),
-        more => kept.push(format!("{more} more warnings were left out")),
+        1 => kept.push("1 more warning was omitted".to_owned()),
+        more => kept.push(format!("{more} more warnings were omitted")),
     }
     kept
 }
@@ -81,7 +81,7 @@ mod tests {
             let warnings: Vec<String> = (0..500).map(|number| format!("{number}{}", "ä".repeat(letters))).collect();
             let sent = sent(&warnings);
             assert!(sent.len() > 1 && sent.iter().map(|text| text.len() + OVERHEAD).sum::<usize>() < 7000);
-            assert_eq!(sent[sent.len() - 1], format!("{} more warnings were left out", 501 - sent.len()));
+            assert_eq!(sent[sent.len() - 1], format!("{} more warnings were omitted", 501 - sent.len()));
         }
     }
 }

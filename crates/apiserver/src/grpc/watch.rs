@@ -17,7 +17,7 @@ pub(super) type Messages = BoxStream<'static, Result<Bytes, Status>>;
 
 /// Ends a stream when the server stops. It has no details, so Raftsman's client treats it as a lost connection and reconnects.
 pub(super) fn stopping() -> Status {
-    Status::unavailable("the API server is stopping; call again")
+    Status::unavailable("the API server is shutting down; retry the call")
 }
 
 pub(super) async fn objects(

@@ -30,7 +30,8 @@ pub(crate) fn binding_ask<'a>(
     let name = permit.target().name.to_string();
     let modify = move |current: &AnyObject| -> Result<AnyObject, StatusError> {
         let mut object = current.clone_box();
-        let pod = object.downcast_mut::<Pod>().ok_or_else(|| status::internal_error("a Pod is something else"))?;
+        let pod =
+            object.downcast_mut::<Pod>().ok_or_else(|| status::internal_error("the stored object is not a Pod"))?;
         assign(pod, &name, &node, now)?;
         let meta = object.metadata_mut();
         if !uid.is_empty() {

@@ -222,7 +222,7 @@ impl Registry {
         let mut written = HashSet::new();
         if let Some(twice) = ready.group.changes.iter().find(|change| !written.insert(change.key())) {
             // The store would refuse the whole Txn, and with it the groups of others.
-            let error = status::bad_request(format!("a group writes {} twice", twice.key()));
+            let error = status::bad_request(format!("a group may not write {} twice", twice.key()));
             return Err(Refused { error, index: 0 });
         }
         for (index, check) in group.checks.iter().enumerate() {
@@ -238,7 +238,7 @@ impl Registry {
         let (width, room) = (ready.group.width(), self.committer.room());
         if width >= room {
             let error = status::request_entity_too_large(format!(
-                "a group's writes and what they depend on need {width} compares; the store takes {room}"
+                "a group's writes and preconditions need {width} compare operations; the store's limit is {room}"
             ));
             return Err(Refused { error, index: 0 });
         }
@@ -366,7 +366,7 @@ fn lost(found: &[(usize, i64)], sources: &[Source], writes: &[Prepared], attempt
         match sources[*condition] {
             Source::Fence => {
                 let subject = status::Subject { group: "raftsman.io", resource: "claims" };
-                let error = status::conflict(subject, "", "the claim of this writer is held no more in its epoch");
+                let error = status::conflict(subject, "", "the writer no longer holds the leader lock in this epoch");
                 return Some(Refused { error, index: -1 });
             }
             Source::Check | Source::Beside => {}
@@ -384,7 +384,7 @@ fn lost(found: &[(usize, i64)], sources: &[Source], writes: &[Prepared], attempt
         }
     }
     if attempts >= MAX_ATTEMPTS {
-        let error = status::failure(409, "Conflict", "other writers were faster too often; try again");
+        let error = status::failure(409, "Conflict", "too many conflicts with concurrent writes; try again");
         return Some(Refused { error, index: 0 });
     }
     None
@@ -398,29 +398,31 @@ fn require_writer(identity: &Identity, groups: &[GroupAsk<'_>], hold: Duration) 
         return Ok(());
     }
     let subject = status::Subject { group: "raftsman.io", resource: "claims" };
-    let cause = format!("User {} is no member of the control plane", api::field::quote(&identity.name));
+    let cause = format!("User {} is not a member of the control plane", api::field::quote(&identity.name));
     Err(status::forbidden(subject, "", &cause))
 }
 
 fn require_limits(groups: &[GroupAsk<'_>]) -> Result<(), StatusError> {
     if groups.len() > MAX_GROUPS {
         return Err(status::request_entity_too_large(format!(
-            "a Commit has at most {MAX_GROUPS} groups, not {}",
+            "a Commit may have at most {MAX_GROUPS} groups, got {}",
             groups.len()
         )));
     }
     for group in groups {
         if group.fence.as_ref().is_some_and(|fence| fence.claim.is_empty() || fence.epoch <= 0) {
             // Epoch 0 would compare with "nobody holds it", which is the opposite of a fence.
-            return Err(status::bad_request("a fence names a claim and the epoch in which it was won"));
+            return Err(status::bad_request(
+                "a fence must specify `claim` and the `epoch` in which the leader lock was acquired",
+            ));
         }
         if group.fence.as_ref().is_some_and(|fence| fence.claim.len() > MAX_CLAIM) {
-            return Err(status::bad_request(format!("a claim's name has at most {MAX_CLAIM} bytes")));
+            return Err(status::bad_request(format!("`claim` may not be longer than {MAX_CLAIM} bytes")));
         }
         let operations = group.writes.len() + group.checks.len();
         if operations > MAX_GROUP_OPERATIONS {
             return Err(status::request_entity_too_large(format!(
-                "a group has at most {MAX_GROUP_OPERATIONS} writes and preconditions, not {operations}"
+                "a group may have at most {MAX_GROUP_OPERATIONS} writes and preconditions, got {operations}"
             )));
         }
     }

@@ -122,7 +122,8 @@ impl Registry {
             let job = self.cached(Target { name, ..target })?.decode().downcast::<Job>()?;
             let first = retry::known_as(&job);
             (first != name).then(|| {
-                let detail = format!("it is a retry of {first}; write {first}, which means the latest retry");
+                let detail =
+                    format!("is a retry of {first}; depend on {first} instead, which resolves to its latest retry");
                 Error::invalid(&Path::new("spec.dependsOn"), name, &detail)
             })
         });

@@ -50,7 +50,9 @@ fn require_version(object: &dyn Object, version: u32) -> Result<(), StatusError>
         return Ok(());
     }
     if version > proto::CLUSTER_VERSION {
-        return Err(status::service_unavailable("this server is older than the cluster and is stopping"));
+        return Err(status::service_unavailable(
+            "this server does not support the cluster version and is shutting down",
+        ));
     }
     let (info, name) = (object.kind(), &object.metadata().name);
     let root = format!("{}/{}", info.api_version(), info.kind);

@@ -121,7 +121,7 @@ fn namespace(content: &Value, asked: &str) -> Result<String, StatusError> {
         ("", only) | (only, "") => Ok(only.to_owned()),
         (own, asked) if own == asked => Ok(own.to_owned()),
         (own, asked) => Err(status::bad_request(format!(
-            "the object's namespace {} does not match the request's namespace {}; leave out one of them",
+            "the object's namespace {} does not match the request's namespace {}; omit one of them",
             quote(own),
             quote(asked)
         ))),

@@ -103,7 +103,7 @@ impl Registry {
         match self.caches.store_revision().await? {
             current if current >= revision => Ok(()),
             current => Err(status::expired(format!(
-                "resource version {revision} is in the future, the current one is {current}; watch again without one"
+                "resource version {revision} is newer than the current one, {current}; restart the watch without a resource version"
             ))),
         }
     }

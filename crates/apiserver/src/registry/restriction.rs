@@ -43,7 +43,9 @@ pub(super) fn require_changed(identity: &Identity, new: &dyn Object, old: &dyn O
         return Ok(());
     }
     if new.kind().kind == "Event" && new.encode().len() > EVENT_MAX {
-        return Err(status::request_entity_too_large(format!("an agent's event has at most {EVENT_MAX} bytes")));
+        return Err(status::request_entity_too_large(format!(
+            "an event from an agent may not be larger than {EVENT_MAX} bytes"
+        )));
     }
     let (Some(node), Some(before)) = (new.downcast_ref::<Node>(), old.downcast_ref::<Node>()) else { return Ok(()) };
     let refuse = |why: &str| Err(status::forbidden(new.kind(), &new.metadata().name, why));
@@ -52,11 +54,11 @@ pub(super) fn require_changed(identity: &Identity, new: &dyn Object, old: &dyn O
     }
     let (meta, was) = (new.metadata(), old.metadata());
     if meta.owner_references != was.owner_references {
-        return refuse("an agent may not change the owners of its node");
+        return refuse("an agent may not change the ownerReferences of its node");
     }
     let hostname = meta.labels.get("kubernetes.io/hostname");
     if hostname.is_some_and(|hostname| *hostname != meta.name) {
-        return refuse("the label kubernetes.io/hostname is the name of the node");
+        return refuse("the label kubernetes.io/hostname must equal the node name");
     }
     match changed(&meta.labels, &was.labels) {
         Some(label) => refuse(&format!("is not allowed to modify labels: {label}")),

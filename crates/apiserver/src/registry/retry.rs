@@ -35,7 +35,7 @@ impl Registry {
             }
         }
         let Target { resource, name, .. } = permit.target();
-        Err(status::conflict(resource.info, name, "the Jobs that depend on it keep changing; try again"))
+        Err(status::conflict(resource.info, name, "its dependent Jobs were modified concurrently; try again"))
     }
 
     /// `None`: a handler has changed meanwhile. If it has started on the old result, it needs a retry of its own.

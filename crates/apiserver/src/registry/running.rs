@@ -126,7 +126,7 @@ impl Registry {
 
     async fn pod(&self, ctx: &RequestContext, permit: Permit<'_>) -> Result<Pod, StatusError> {
         let object = self.get(ctx, permit, Freshness::Consistent).await?.decode();
-        object.downcast::<Pod>().ok_or_else(|| status::internal_error("a Pod is something else"))
+        object.downcast::<Pod>().ok_or_else(|| status::internal_error("the stored object is not a Pod"))
     }
 }
 

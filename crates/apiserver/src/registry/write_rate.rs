@@ -25,7 +25,7 @@ impl WriteRate {
     pub(super) fn take(&self, identity: &Identity, bytes: usize, now: Instant) -> Result<(), StatusError> {
         match identity.node() {
             Some(node) if !self.has(node, bytes as f64, now) => {
-                Err(status::too_many_requests("this node writes too much; try again later", 1))
+                Err(status::too_many_requests("this node exceeded its write rate limit; try again later", 1))
             }
             _ => Ok(()),
         }

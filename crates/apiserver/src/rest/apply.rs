@@ -59,7 +59,7 @@ fn parse(sent: &Bytes) -> Result<(Value, Vec<String>), StatusError> {
     }
     match serde_json::from_slice(&json) {
         Ok(Document(value @ Value::Object(_))) => Ok((value, duplicates)),
-        Ok(_) => Err(refused("a configuration is an object".to_string())),
+        Ok(_) => Err(refused("an apply configuration must be an object".to_string())),
         Err(error) => Err(refused(error.to_string())),
     }
 }

@@ -176,7 +176,7 @@ pub fn check_kind(info: &KindInfo, api_version: &str, kind: &str) -> Result<(), 
         return Ok(());
     }
     let shown = if kind.is_empty() { info.kind } else { kind };
-    let problem = format!("this path takes apiVersion {wanted}, kind {}, not {api_version}, {shown}", info.kind);
+    let problem = format!("expected apiVersion {wanted}, kind {} at this path, got {api_version}, {shown}", info.kind);
     Err(refused(info, shown, &problem))
 }
 

@@ -50,7 +50,7 @@ pub fn serve(call: &Call, route: &Route) -> Result<Response, StatusError> {
         Route::Version => Some(version(&registry.version)),
         Route::Metrics => {
             let text = metrics::text(&call.face.metrics);
-            let text = text.ok_or_else(|| api::status::internal_error("a metric cannot be written"))?;
+            let text = text.ok_or_else(|| api::status::internal_error("cannot encode the metrics"))?;
             Some(answer::bytes(200, metrics::CONTENT_TYPE, text))
         }
         Route::CoreVersions => Some(match aggregated {

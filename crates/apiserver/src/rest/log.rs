@@ -15,7 +15,10 @@ pub async fn serve(call: Call, permit: Permit<'_>) -> Result<Response, StatusErr
     let request = options(&call.query, permit.target().namespace, permit.target().name)?;
     let logs = call.registry().read_output(&call.ctx, permit, request, LaterWarnings::Inline).await?;
     // An error aborts the response: HTTP/2 resets the stream, and HTTP/1.1 closes the connection without the last chunk.
-    let data = logs.chunks.map_ok(|chunk| chunk.data).inspect_err(|error| tracing::info!(%error, "a log was cut off"));
+    let data = logs
+        .chunks
+        .map_ok(|chunk| chunk.data)
+        .inspect_err(|error| tracing::info!(%error, "a log stream was interrupted"));
     let response = answer::bytes(200, "text/plain", Body::from_stream(data));
     Ok(answer::with_warnings(response, &[logs.opening.warning]))
 }

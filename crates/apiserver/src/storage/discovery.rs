@@ -36,7 +36,7 @@ pub(crate) async fn run(storage: Arc<Storage>, discover: bool) {
                     }
                     storage.endpoints.tell(&client_urls(&answer.members, home_id));
                 }
-                Err(error) => tracing::debug!(%error, store = %server.url, "asking for the store's members"),
+                Err(error) => tracing::debug!(%error, store = %server.url, "cannot list the store's members"),
             }
             if !storage.endpoints.is_home() && serves(&storage.endpoints.home()).await {
                 storage.endpoints.come_home();

@@ -45,7 +45,7 @@ pub struct StoreEndpoint {
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// A certificate file is missing or unreadable.
-    #[error("cannot read {path} ({flag}): {source}; give a readable PEM file")]
+    #[error("cannot read {path} ({flag}): {source}; specify a readable PEM file")]
     File {
         /// The flag that named the file.
         flag: &'static str,
@@ -55,7 +55,7 @@ pub enum ConnectError {
         source: std::io::Error,
     },
     /// An endpoint is no URL, or its TLS settings do not fit.
-    #[error("--store-endpoints {endpoint}: {source}; write https://HOST:PORT")]
+    #[error("invalid --store-endpoints {endpoint}: {source}; use https://HOST:PORT")]
     Endpoint {
         /// The endpoint.
         endpoint: String,
@@ -63,7 +63,7 @@ pub enum ConnectError {
         source: tonic::transport::Error,
     },
     /// There is no endpoint.
-    #[error("--store-endpoints is empty; give at least one https://HOST:PORT")]
+    #[error("--store-endpoints is empty; specify at least one https://HOST:PORT")]
     None,
 }
 
@@ -147,7 +147,7 @@ impl Endpoints {
         if known.servers.len() > 1 && known.servers[known.current].url == failed.url {
             known.current = (known.current + 1) % known.servers.len();
             let to = &known.servers[known.current].url;
-            tracing::info!(from = %failed.url, %to, "changing to another member of the store");
+            tracing::info!(from = %failed.url, %to, "failing over to another store member");
         }
     }
 
@@ -156,7 +156,7 @@ impl Endpoints {
         let mut known = self.known.write();
         if known.current != 0 {
             known.current = 0;
-            tracing::info!(to = %known.servers[0].url, "back to the store's first member");
+            tracing::info!(to = %known.servers[0].url, "switched back to the preferred store member");
         }
     }
 
@@ -170,7 +170,7 @@ impl Endpoints {
                 Some(server) => servers.push(server.clone()),
                 None => match server(url, &self.tls) {
                     Ok(server) => servers.push(server),
-                    Err(error) => tracing::warn!(%error, "a member of the store has an unusable client URL"),
+                    Err(error) => tracing::warn!(%error, "a store member has an invalid client URL"),
                 },
             }
         }

@@ -111,7 +111,7 @@ impl Storage {
         };
         let answer = self.send("txn", WRITE_TIMEOUT, Repeat::NotTaken, call).await?;
         pb::TxnResponse::decode(answer)
-            .map_err(|error| Status::unknown(format!("the store's answer can't be read: {error}")))
+            .map_err(|error| Status::unknown(format!("cannot decode the store's response: {error}")))
     }
 
     /// Forgets history before `revision`.

@@ -26,7 +26,7 @@ pub(super) async fn write(client: Client, candidacy: Candidacy, fence: Fence) {
         match put(&client, &candidacy, &fence).await {
             Ok(true) => return,
             Ok(false) => {}
-            Err(error) => tracing::debug!(claim = candidacy.claim, %error, "showing the claim as a Lease"),
+            Err(error) => tracing::debug!(claim = candidacy.claim, %error, "cannot mirror the leader lock to a Lease"),
         }
         tokio::time::sleep(PAUSE).await;
     }

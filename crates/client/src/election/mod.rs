@@ -96,9 +96,11 @@ impl Elector {
             let request = ReleaseRequest { claim: fence.claim, epoch: fence.epoch };
             let release = self.client.call::<_, ReleaseResponse>(path, request);
             match tokio::time::timeout(RELEASE_TIMEOUT, release).await {
-                Ok(Ok(_)) => tracing::info!(claim = %self.candidacy.claim, "gave the claim up"),
-                Ok(Err(error)) => tracing::warn!(claim = %self.candidacy.claim, %error, "giving the claim up"),
-                Err(_) => tracing::warn!(claim = %self.candidacy.claim, "giving the claim up took too long"),
+                Ok(Ok(_)) => tracing::info!(claim = %self.candidacy.claim, "released the leader lock"),
+                Ok(Err(error)) => {
+                    tracing::warn!(claim = %self.candidacy.claim, %error, "cannot release the leader lock")
+                }
+                Err(_) => tracing::warn!(claim = %self.candidacy.claim, "timed out releasing the leader lock"),
             }
         }
     }
@@ -116,12 +118,12 @@ impl Elector {
         let stream = match opened {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::warn!(claim = %self.candidacy.claim, %error, "watching the claim");
+                tracing::warn!(claim = %self.candidacy.claim, %error, "cannot watch the leader lock");
                 return self.hold_without_watch().await;
             }
         };
         if let Err(error) = self.compete(stream).await {
-            tracing::warn!(claim = %self.candidacy.claim, %error, "running for the claim");
+            tracing::warn!(claim = %self.candidacy.claim, %error, "leader election failed; retrying");
         }
     }
 
@@ -138,7 +140,9 @@ impl Elector {
         loop {
             let ours = self.fence.borrow().clone();
             match ours {
-                Some(fence) if known && fence.epoch != holder.epoch => self.lost("another holder took it"),
+                Some(fence) if known && fence.epoch != holder.epoch => {
+                    self.lost("another candidate acquired the leader lock")
+                }
                 None if known && self.may_take(&holder) => {
                     if let Some(epoch) = self.claim(holder.epoch).await? {
                         holder = self.ours(epoch);
@@ -219,9 +223,9 @@ impl Elector {
             }
             // No answer, or one of a server that has none of its store.
             Err(error) if error.is_unreachable() || error.is_servers_fault() => {
-                tracing::warn!(claim = %self.candidacy.claim, %error, "renewing the claim");
+                tracing::warn!(claim = %self.candidacy.claim, %error, "cannot renew the leader lock");
                 if Instant::now() >= self.lead_until {
-                    self.lost("no renewal within the lease");
+                    self.lost("the lease expired before it was renewed");
                 }
             }
             Err(error) => self.lost(&error.to_string()),

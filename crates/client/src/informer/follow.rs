@@ -64,10 +64,10 @@ pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
         }
         match error {
             Some(error) if error.is_expired() => {
-                tracing::info!(%path, "the watch fell behind; listing again");
+                tracing::info!(%path, "the watch expired; relisting");
                 state = State::Listing(HashMap::new());
             }
-            Some(error) => tracing::warn!(%path, %error, "watching"),
+            Some(error) => tracing::warn!(%path, %error, "watch failed; retrying"),
             None => {}
         }
         // Spread, so that a restarted server is not met by everyone in the same instant.

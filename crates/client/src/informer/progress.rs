@@ -112,7 +112,7 @@ impl Progress {
             true => self.client.progress(&server).await.map(|_| ()),
         };
         if let Err(error) = answer {
-            tracing::debug!(%error, "asking for progress");
+            tracing::debug!(%error, "watch progress request failed");
         }
     }
 }

@@ -92,7 +92,7 @@ fn missing_and_unsupported_settings_are_errors() {
         ("token: secret", "password: secret", "password is not supported"),
         ("token: secret", "token: [secret]", "token must be a string"),
         ("token: secret", "tokenFile: gone", "tokenFile: cannot read"),
-        ("token: secret", "client-key-data: LS0tCg==", "must be given together"),
+        ("token: secret", "client-key-data: LS0tCg==", "must be specified together"),
         (verify, "insecure-skip-tls-verify: yes", "insecure-skip-tls-verify is not supported"),
         (verify, "proxy-url: http://127.0.0.1:3128", "proxy-url is not supported"),
         (":6444", ":6444/clusters/a", "use https://HOST:PORT"),

@@ -90,7 +90,7 @@ impl Recorder {
     /// Hands an event over. Never waits: when too many wait already, this one is dropped.
     pub fn record(&self, event: EventDraft) {
         if let Err(error) = self.sender.try_send(event) {
-            tracing::debug!(%error, "an event is dropped");
+            tracing::debug!(%error, "dropped an event");
         }
     }
 }
@@ -160,7 +160,7 @@ impl Writer {
         while !groups.is_empty() {
             let results = match self.client.commit(groups.clone()).await {
                 Ok(results) => results,
-                Err(error) => return tracing::warn!(%error, "writing events"),
+                Err(error) => return tracing::warn!(%error, "cannot write events"),
             };
             let mut lost = Vec::new();
             for (group, result) in std::mem::take(&mut groups).into_iter().zip(results) {
@@ -179,7 +179,7 @@ impl Writer {
                 }
                 match is_invalid {
                     true => tracing::warn!(error = status.message, "an event was rejected"),
-                    false => tracing::debug!(error = status.message, "events are not written"),
+                    false => tracing::debug!(error = status.message, "events were not written"),
                 }
                 lost.extend(group.writes);
             }

@@ -158,8 +158,8 @@ impl<'s> Decision<'s> {
         }
         match due {
             Due { at: Some(at), .. } => self.start_at(at, &schedule, now, is_new_time),
-            Due { last_given_up: Some(_), .. } => "the start is too late",
-            _ => "waits for the next time",
+            Due { last_given_up: Some(_), .. } => "the starting deadline has passed",
+            _ => "waiting for the next scheduled time",
         }
     }
 
@@ -203,7 +203,7 @@ impl<'s> Decision<'s> {
         match coming.first() {
             Some(next) => self.plan.requeue_after = Some(until(now, *next)),
             None if stop.is_none() => {
-                let message = format!("invalid schedule: {} : no date fits it", self.spec.schedule);
+                let message = format!("invalid schedule: {} : it matches no date", self.spec.schedule);
                 self.warn("InvalidSchedule", message);
             }
             None => {}
@@ -252,13 +252,13 @@ impl<'s> Decision<'s> {
         }
         if is_new_time {
             let why = match self.spec.max_concurrent_runs {
-                Some(max) => format!("{max} executions are running, and maxConcurrentRuns allows no more"),
+                Some(max) => format!("{max} executions are running, which is the maxConcurrentRuns limit"),
                 None if self.spec.concurrency_policy == "Replace" => "a manual run or a retry is running".to_owned(),
                 None => "prior execution is running and concurrency policy is Forbid".to_owned(),
             };
             self.tell("JobAlreadyActive", format!("Not starting job because {why}"));
         }
-        "the Job before is still running"
+        "the previous Job is still running"
     }
 
     fn start_at(
@@ -273,13 +273,13 @@ impl<'s> Decision<'s> {
             return why;
         }
         if !self.snapshot.rejected.allows_create(Job::INFO) {
-            return "waits to retry the rejected Job";
+            return "waiting to retry the rejected Job";
         }
         self.grant_slots(Some(scheduled));
         while self.is_full() {
             let Some(replaced) = self.replaceable() else { return self.wait(scheduled, is_new_time) };
             if !self.delete(replaced, job_state::stopping_propagation(replaced)) {
-                return "replaces the Jobs before, part by part";
+                return "replacing previous Jobs in batches";
             }
             self.status.active.retain(|active| active.name != replaced.name());
             self.grant_slots(Some(scheduled));
@@ -313,15 +313,15 @@ impl<'s> Decision<'s> {
             if let Some(job) = job.filter(|job| is_ours(job) && !is_listed) {
                 self.status.active.push(object_reference(&**job));
             }
-            return Some("it was started already");
+            return Some("the run has already started");
         }
         (self.exists)(name).then(|| {
             self.warn(
                 "FailedCreate",
-                format!("Error creating job: {name} exists, and does not belong to this CronJob"),
+                format!("Error creating job: {name} already exists and is not owned by this CronJob"),
             );
             self.give_up(1, scheduled, false);
-            "another Job has its name"
+            "the Job name is already in use"
         })
     }
 

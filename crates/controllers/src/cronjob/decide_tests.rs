@@ -143,7 +143,7 @@ fn replace_waits_for_a_retry() {
     let mut retry = job(&cron_job, "hello-29999999-r1", 0, None);
     retry.status.get_or_insert_default().retry_of = "hello-29999999".into();
     let jobs = [retry];
-    assert_eq!(plan(&running(cron_job, 0, &jobs), &jobs, 60).why, "the Job before is still running");
+    assert_eq!(plan(&running(cron_job, 0, &jobs), &jobs, 60).why, "the previous Job is still running");
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn a_start_beyond_its_deadline_is_given_up() {
 fn a_schedule_that_names_no_date_is_told() {
     let mut never = every_minute();
     spec(&mut never).schedule = "0 0 31 2 *".into();
-    let told = ["Warning InvalidSchedule: invalid schedule: 0 0 31 2 * : no date fits it"];
+    let told = ["Warning InvalidSchedule: invalid schedule: 0 0 31 2 * : it matches no date"];
     assert_eq!(written(&plan(&never, &[], 60)), told);
 }
 

@@ -30,7 +30,7 @@ fn orphan(graph: &impl Graph, owner: &ObjectView, rejected: &Rejected) -> Plan {
     let batch = graph.dependents(&owner.uid, BATCH_MAX, &|dependent| rejected.allows(dependent));
     if batch.is_empty() {
         if has_dependents(graph, owner) {
-            return Plan::nothing("waits to retry its last dependents");
+            return Plan::nothing("waiting to retry its remaining dependents");
         }
         return release(owner, FINALIZER_ORPHAN);
     }
@@ -40,7 +40,7 @@ fn orphan(graph: &impl Graph, owner: &ObjectView, rejected: &Rejected) -> Plan {
         Write::disown(dependent.kind, &any_version, vec![owner.uid.clone()])
     };
     let writes = batch.iter().map(disown).collect();
-    Plan { writes, requeue_after: Some(Duration::ZERO), ..Plan::nothing("orphans its dependents") }
+    Plan { writes, requeue_after: Some(Duration::ZERO), ..Plan::nothing("orphaning its dependents") }
 }
 
 /// Releases the owner when no dependent blocks it. The dependents are collected under their own keys.
@@ -50,7 +50,7 @@ fn foreground(graph: &impl Graph, owner: &ObjectView, rejected: &Rejected) -> Pl
     let blocks =
         |dependent: &ObjectView| references(dependent, owner).any(is_blocking) && !cycle.contains(&dependent.uid);
     if !graph.dependents(&owner.uid, 1, &blocks).is_empty() {
-        return Plan::nothing("waits for its dependents to go");
+        return Plan::nothing("waiting for its dependents to be deleted");
     }
     // Another finalizer may keep the owner after its release, and it would then keep the dependents that were not collected yet.
     let is_left = |dependent: &ObjectView| {
@@ -88,7 +88,7 @@ fn collect(graph: &impl Graph, object: &ObjectView) -> Plan {
     // References are removed by uid, which two of them may share.
     lost.retain(|uid| !kept.contains(uid));
     let plan = if lost.is_empty() {
-        Plan::nothing("it keeps its owners")
+        Plan::nothing("its owners still exist")
     } else if kept.is_empty() {
         let is_awaited = owners.iter().any(|(_, owner)| matches!(owner, Owner::Waiting(_)));
         let write = delete(object, is_awaited && has_dependents(graph, object));
@@ -141,5 +141,5 @@ fn has_dependents(graph: &impl Graph, owner: &ObjectView) -> bool {
 
 fn release(object: &ObjectView, finalizer: &str) -> Plan {
     let write = Write::release(object.kind, &object.seen(), finalizer);
-    Plan { writes: vec![write], ..Plan::nothing("its dependents are dealt with") }
+    Plan { writes: vec![write], ..Plan::nothing("its dependents have been deleted or orphaned") }
 }

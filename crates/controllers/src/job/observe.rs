@@ -202,7 +202,7 @@ pub(super) fn release_orphans(orphans: &[Arc<PodView>], group_max: usize) -> Pla
     Plan {
         writes: orphans.iter().take(group_max).map(release).collect(),
         requeue_after: more.then_some(Duration::ZERO),
-        why: "releases Pods of a Job that is gone".to_owned(),
+        why: "releasing the Pods of a deleted Job".to_owned(),
         ..Default::default()
     }
 }

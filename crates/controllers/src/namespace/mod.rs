@@ -90,7 +90,7 @@ pub struct Has {
 pub fn furnish(namespace: &str, has: Has, root_ca: &str) -> Plan {
     let metadata =
         |name: &str| Some(ObjectMeta { namespace: namespace.to_owned(), name: name.to_owned(), ..Default::default() });
-    let mut plan = Plan::nothing("it has all it needs");
+    let mut plan = Plan::nothing("its default objects exist");
     if !has.service_account {
         let account = ServiceAccount { metadata: metadata(SERVICE_ACCOUNT), ..Default::default() };
         plan.writes.push(Write::create(account));
@@ -105,7 +105,7 @@ pub fn furnish(namespace: &str, has: Has, root_ca: &str) -> Plan {
         plan.writes.push(Write::create(config));
     }
     if !plan.writes.is_empty() {
-        "makes what is absent".clone_into(&mut plan.why);
+        "creating its default objects".clone_into(&mut plan.why);
     }
     plan
 }
@@ -115,14 +115,14 @@ pub fn empty(namespace: &Namespace, content: &[ObjectView], rejected: &Rejected)
     if content.is_empty() {
         let mut finalized = namespace.clone();
         finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != CONTENT);
-        return Plan { writes: vec![Write::update(finalized)], ..Plan::nothing("nothing is left in it") };
+        return Plan { writes: vec![Write::update(finalized)], ..Plan::nothing("it is empty") };
     }
     let standing: Vec<&ObjectView> = content.iter().filter(|object| is_deletable(object, rejected)).collect();
     if standing.is_empty() {
-        return Plan::nothing("waits for the last objects in it to go");
+        return Plan::nothing("waiting for its remaining objects to be deleted");
     }
     let writes = standing.iter().take(DELETES_MAX).map(|object| object.delete_with("Background")).collect();
-    Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("empties it") }
+    Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("deleting its contents") }
 }
 
 fn is_deletable(object: &ObjectView, rejected: &Rejected) -> bool {

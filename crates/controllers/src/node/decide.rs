@@ -120,7 +120,7 @@ fn doubt(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
         writes: vec![Write::update_status(doubted)],
         events: vec![event],
         requeue_after: Some(Duration::ZERO),
-        ..Plan::nothing("the node is silent")
+        ..Plan::nothing("the node lease has expired")
     })
 }
 
@@ -165,6 +165,6 @@ fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
     changed.then(|| Plan {
         writes: vec![Write::update(tainted)],
         requeue_after: Some(Duration::ZERO),
-        ..Plan::nothing("its taints follow its conditions")
+        ..Plan::nothing("updating taints to match node conditions")
     })
 }

@@ -35,18 +35,18 @@ pub fn of_node(node: &Node, snapshot: &Snapshot) -> Plan {
     let taints = node.spec.as_ref().map(|spec| spec.taints.as_slice()).unwrap_or_default();
     let taints: Vec<&Taint> = taints.iter().filter(|taint| taint.effect == NO_EXECUTE).collect();
     if taints.is_empty() {
-        return Plan::nothing("the node is well");
+        return Plan::nothing("the node is healthy");
     }
     if !taints.iter().any(|taint| taint.key == UNREACHABLE) {
         return delete_untolerant(snapshot, &taints);
     }
     if !snapshot.is_silent() {
         // Its Pods run on, and its agent is about to report that it is well. Until then nothing is done about other taints.
-        return Plan::nothing("the node is heard again");
+        return Plan::nothing("the node is reachable again");
     }
     if snapshot.frozen {
         let requeue_after = (!snapshot.pods.is_empty()).then_some(FROZEN_LOOK);
-        return Plan { requeue_after, ..Plan::nothing("most nodes look lost: that is hardly the nodes' fault") };
+        return Plan { requeue_after, ..Plan::nothing("most nodes are unreachable; eviction is paused") };
     }
     let why = format!("Node {} is unreachable", node.name());
     let lost_for = snapshot.silent_for.min(snapshot.trusted_for);
@@ -111,7 +111,7 @@ pub fn finish_deletions(mut plan: Plan, snapshot: &Snapshot) -> Plan {
             plan.look_again(Duration::ZERO);
         } else {
             plan.writes.push(pod.delete(DeleteOptions { grace_period_seconds: Some(0), ..Default::default() }));
-            "finishes the deletion of its Pods".clone_into(&mut plan.why);
+            "completing the deletion of its Pods".clone_into(&mut plan.why);
         }
     }
     plan
@@ -125,7 +125,7 @@ fn give_up(
     lost_for: Duration,
     lost_after: impl Fn(&PodView) -> Option<Duration>,
 ) -> Plan {
-    let mut plan = Plan::nothing("no Pod has to leave now");
+    let mut plan = Plan::nothing("no Pod is due for eviction");
     for pod in snapshot.pods.iter().filter(|pod| !pod.is_terminal()) {
         let Some(after) = lost_after(pod) else { continue };
         if after > lost_for {
@@ -143,7 +143,7 @@ fn give_up(
 
 /// A reachable node is asked to end what does not tolerate its taints.
 fn delete_untolerant(snapshot: &Snapshot, taints: &[&Taint]) -> Plan {
-    let mut plan = Plan::nothing("no Pod has to leave now");
+    let mut plan = Plan::nothing("no Pod is due for eviction");
     for pod in snapshot.pods.iter().filter(|pod| !pod.is_terminal() && pod.deletion.is_none()) {
         let Some(due) = taints.iter().filter_map(|taint| leaves_at(pod, taint, snapshot.now)).min() else { continue };
         if due > snapshot.now {
@@ -156,7 +156,7 @@ fn delete_untolerant(snapshot: &Snapshot, taints: &[&Taint]) -> Plan {
             plan.writes.push(delete.because("DeletionByTaintManager", why));
             let message = format!("Marking for deletion Pod {}/{}", pod.namespace, pod.name);
             plan.events.push(EventDraft::normal(pod.reference(), "TaintManagerEviction", message));
-            "Pods leave the node".clone_into(&mut plan.why);
+            "evicting Pods from the node".clone_into(&mut plan.why);
         }
     }
     plan

@@ -49,7 +49,7 @@ impl Controller for Ttl {
         let detailed = self.informers.cluster_version.get() >= job_summary::SINCE;
         // If the Job went before that, nobody would know how that run has ended.
         if cron_job.is_some_and(|cron_job| !cron_records::has_seen(&cron_job.read(), &job, detailed)) {
-            return Plan::nothing("its CronJob has not noted its end");
+            return Plan::nothing("its CronJob has not recorded its result yet");
         }
         plan
     }
@@ -61,11 +61,11 @@ pub fn decide(job: &Job, now: DateTime<Utc>) -> Plan {
     if job.is_deleting() {
         return Plan::nothing("it is being deleted");
     }
-    let Some(finished) = job_state::ended_at(job) else { return Plan::nothing("it has not ended") };
+    let Some(finished) = job_state::ended_at(job) else { return Plan::nothing("it has not finished") };
     let expiry = finished.checked_add_signed(ttl).unwrap_or(DateTime::<Utc>::MAX_UTC);
     if expiry > now {
         let requeue_after = (expiry - now).to_std().ok();
-        return Plan { requeue_after, ..Plan::nothing("its time has not come") };
+        return Plan { requeue_after, ..Plan::nothing("its TTL has not expired") };
     }
     // Under the resourceVersion that was seen: if somebody has raised the TTL meanwhile, the Job stays.
     let preconditions =
@@ -76,7 +76,7 @@ pub fn decide(job: &Job, now: DateTime<Utc>) -> Plan {
         ..Default::default()
     };
     let writes = vec![Write::delete(Job::INFO, job.namespace(), job.name(), options)];
-    Plan { writes, ..Plan::nothing("its time is over") }
+    Plan { writes, ..Plan::nothing("its TTL has expired") }
 }
 
 fn ttl(job: &Job) -> Option<TimeDelta> {

@@ -73,7 +73,7 @@ pub struct Decoded<T> {
     pub problems: Vec<String>,
 }
 
-/// Why a document could not be decoded: `spec.completions: must be an integer of 32 bits, not a string`.
+/// Why a document could not be decoded: `spec.completions: must be a 32-bit integer, not a string`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error(pub String);
 
@@ -287,7 +287,7 @@ impl<'de> DeserializeSeed<'de> for Key {
 impl<'de> Visitor<'de> for Key {
     type Value = std::borrow::Cow<'de, str>;
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a member's name")
+        f.write_str("a field name")
     }
     fn visit_borrowed_str<E: serde::de::Error>(self, text: &'de str) -> Result<Self::Value, E> {
         Ok(text.into())

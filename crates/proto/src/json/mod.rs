@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bytes --decode::<Job>--> Decoded { value: Job, api_version: "batch/v1", kind: "Job", problems: [] }
-//! {"spec":{"completions":"3"}}   Err: spec.completions: must be an integer of 32 bits, not a string
+//! {"spec":{"completions":"3"}}   Err: spec.completions: must be a 32-bit integer, not a string
 //! {"spec":{"complations":3}}     problems: unknown field "spec.complations"
 //! {"spec":{"suspend":true,"suspend":false}}   problems: duplicate field "spec.suspend"
 //! ```

@@ -78,11 +78,11 @@ macro_rules! integer {
             refuse!(text boolean array object);
             fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
                 let fits = <$t>::try_from(value).ok();
-                fits.map(Some).ok_or_else(|| self.mismatch("a larger one"))
+                fits.map(Some).ok_or_else(|| self.mismatch("a larger number"))
             }
             fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
                 let fits = <$t>::try_from(value).ok();
-                fits.map(Some).ok_or_else(|| self.mismatch("a smaller one"))
+                fits.map(Some).ok_or_else(|| self.mismatch("a smaller number"))
             }
             fn visit_f64<E: Error>(self, _: f64) -> Result<Self::Value, E> {
                 Err(self.mismatch("a fraction"))
@@ -90,8 +90,8 @@ macro_rules! integer {
         }
     };
 }
-integer!(i32, "an integer of 32 bits");
-integer!(i64, "an integer of 64 bits");
+integer!(i32, "a 32-bit integer");
+integer!(i64, "a 64-bit integer");
 
 /// Bytes are base64 text.
 impl Value for Vec<u8> {
@@ -186,7 +186,7 @@ instant_value!(Time, micros: false, "2006-01-02T15:04:05Z");
 instant_value!(MicroTime, micros: true, "2006-01-02T15:04:05.000000Z");
 
 impl Value for IntOrString {
-    const EXPECTED: &'static str = "a string or an integer of 32 bits";
+    const EXPECTED: &'static str = "a string or a 32-bit integer";
 
     fn encode(&self, out: &mut Vec<u8>) {
         match self.r#type {
@@ -225,7 +225,7 @@ impl<'de> Visitor<'de> for Reader<'_, IntOrString> {
     fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
         match i32::try_from(value) {
             Ok(int_val) => Ok(Some(IntOrString { r#type: 0, int_val, str_val: String::new() })),
-            Err(_) => Err(self.mismatch("another number")),
+            Err(_) => Err(self.mismatch("a number out of range")),
         }
     }
     fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {

@@ -21,9 +21,9 @@ fn reads_and_writes_as_kubernetes() {
 #[test]
 fn errors_say_where_and_what_without_the_value() {
     for (json, text) in [
-        (r#"{"spec":{"completions":"3"}}"#, "spec.completions: must be an integer of 32 bits, not a string"),
-        (r#"{"spec":{"completions":3000000000}}"#, "spec.completions: must be an integer of 32 bits, not a larger one"),
-        (r#"{"spec":{"completions":1.5}}"#, "spec.completions: must be an integer of 32 bits, not a fraction"),
+        (r#"{"spec":{"completions":"3"}}"#, "spec.completions: must be a 32-bit integer, not a string"),
+        (r#"{"spec":{"completions":3000000000}}"#, "spec.completions: must be a 32-bit integer, not a larger number"),
+        (r#"{"spec":{"completions":1.5}}"#, "spec.completions: must be a 32-bit integer, not a fraction"),
         (
             r#"{"spec":{"template":{"spec":{"containers":[{"image":3}]}}}}"#,
             "spec.template.spec.containers[0].image: must be a string, not a number",

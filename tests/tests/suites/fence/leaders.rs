@@ -89,7 +89,9 @@ fn told(line: &Value) -> Option<Told> {
     match line["message"].as_str()? {
         "leading" => Some(Told::Leading { epoch: number("epoch")? }),
         "committed" => Some(Told::Committed { epoch: number("epoch")?, revision: number("revision")? }),
-        "conflict" => Some(Told::Conflict { fenced: line["result"].as_str()?.contains("held no more in its epoch") }),
+        "conflict" => {
+            Some(Told::Conflict { fenced: line["result"].as_str()?.contains("no longer holds the leader lock") })
+        }
         "no longer leading" => Some(Told::Deposed),
         _ => None,
     }

@@ -74,7 +74,7 @@ fn a_manifest_is_applied_like_kubectl_applies_it() {
     client.kubectl(&["get", "job", "job"]).fails(1);
     let created = apply(&client, MANIFEST, json!({})).ok();
     assert_eq!(actions(&created), ["created"; OBJECTS]);
-    assert!(messages(&created)[0]["warnings"].to_string().contains("never starts"), "{created}");
+    assert!(messages(&created)[0]["warnings"].to_string().contains("will not start"), "{created}");
     let pod = &client.get("job", "job")["spec"]["template"]["spec"];
     assert_eq!(
         [&pod["volumes"][0]["hostPath"]["path"], &pod["containers"][0]["resources"]["limits"]["cpu"]],

@@ -46,7 +46,7 @@ fn warnings_and_long_errors_fit_the_metadata() {
     let client = Cluster::shared("grpc-metadata");
     let nfs = json!([{"name": "v", "volumeSource": {"nfs": {"server": "files", "path": "/p"}}}]);
     let created = verbose(&client, "JobService/Create", &job(&client, "nfs", "/spec", "volumes", nfs)).ok();
-    assert!(created.lines().any(|line| line.starts_with("warning: ") && line.contains("never starts")), "{created}");
+    assert!(created.lines().any(|line| line.starts_with("warning: ") && line.contains("will not start")), "{created}");
 
     let reference = json!({"secretKeyRef": {"localObjectReference": {"name": "My_Secret"}, "key": "k"}});
     let env = (0..60).map(|number| json!({"name": format!("V{number}"), "valueFrom": reference})).collect();
@@ -82,5 +82,5 @@ fn a_watch_from_a_future_revision_fails() {
     let client = Cluster::shared("grpc-revisions");
     let future = json!({"namespace": client.namespace, "resource_version": "999999999"});
     let error = super::Stream::open(&client, "raftsman.v1.JobService/Watch", &future).end().fails(OUT_OF_RANGE);
-    assert!(error.contains("in the future"), "{error}");
+    assert!(error.contains("is newer than the current one"), "{error}");
 }

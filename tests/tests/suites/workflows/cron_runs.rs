@@ -173,7 +173,7 @@ fn every_scheduled_time_is_started_or_missed() {
     assert_eq!(counts().missed, 3 * 1_440 - 2);
     eventually(seconds(60), || {
         let events = stage.cli.kubectl(&["events", "--types", "Warning"]).ok();
-        events.contains("tick-29017439 exists, and does not belong to this CronJob").then_some(()).ok_or(events)
+        events.contains("tick-29017439 already exists and is not owned by this CronJob").then_some(()).ok_or(events)
     });
 
     let change =

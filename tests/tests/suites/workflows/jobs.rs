@@ -35,7 +35,7 @@ fn a_pod_that_was_told_to_stop_fails_however_fast_it_exits() {
     stage.create_job("by-code", json!({"podReplacementPolicy": "Failed"}));
     stage.interrupt(&stage.pod("by-code", None));
     ends(&stage.cli, "by-code", "Complete");
-    wait_for_warning(&stage.cli, "by-code", "was told to stop and then exited 0");
+    wait_for_warning(&stage.cli, "by-code", "exited with code 0 after it was asked to terminate");
 }
 
 #[test]

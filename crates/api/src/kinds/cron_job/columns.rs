@@ -9,17 +9,17 @@ use crate::time::{self, Instant};
 
 pub const COLUMNS: &[Column] = &[
     NAME,
-    column("Schedule", "string", "When Jobs are started, in crontab's five fields."),
+    column("Schedule", "string", "The schedule, in cron format."),
     column("Timezone", "string", "The time zone of the schedule."),
-    column("Suspend", "boolean", "Whether no further Jobs are started for now."),
-    column("Active", "integer", "Jobs that run now."),
-    column("Last Schedule", "string", "How long ago a Job was last started."),
+    column("Suspend", "boolean", "Whether scheduling of new Jobs is suspended."),
+    column("Active", "integer", "Number of active Jobs."),
+    column("Last Schedule", "string", "Time since a Job was last scheduled."),
     AGE,
     wide("Containers", "Names of the template's containers."),
     wide("Images", "Images of the template's containers."),
     wide("Selector", "The label selector of the Jobs' Pods."),
-    wide("Next Schedule", "The next time of the schedule."),
-    wide("Runs", "Times of the schedule so far: started, missed, skipped."),
+    wide("Next Schedule", "The next scheduled time."),
+    wide("Runs", "Number of scheduled runs that were started, missed and skipped."),
 ];
 
 pub fn cells(cron_job: &CronJob, now: Instant) -> Vec<Value> {

@@ -88,7 +88,10 @@ impl Kind for CronJob {
         }
         // Any time will do: what has no date in a hundred years has none.
         if Schedule::of(self).is_ok_and(|schedule| schedule.next_after(Instant::UNIX_EPOCH).is_none()) {
-            warnings.push(format!("spec.schedule: no date fits {:?}, so it never starts a Job", spec.schedule));
+            warnings.push(format!(
+                "spec.schedule: {:?} matches no date, so the CronJob will never start a Job",
+                spec.schedule
+            ));
         }
         let days = Schedule::of(self).ok().and_then(|schedule| schedule.day_warning());
         warnings.extend(days.map(|warning| format!("spec.schedule: {warning}")));

@@ -8,15 +8,15 @@ use crate::meta::Object;
 use crate::time::{self, Instant};
 
 pub const COLUMNS: &[Column] = &[
-    column("Last Seen", "string", "How long ago it happened last."),
+    column("Last Seen", "string", "Time since the event last occurred."),
     column("Type", "string", "Normal or Warning."),
-    column("Reason", "string", "Why, in one word for machines."),
-    column("Object", "string", "What it happened to."),
-    wide("Subobject", "The part of that object."),
-    wide("Source", "Who told of it."),
-    column("Message", "string", "What happened, for people."),
-    wide("First Seen", "How long ago it happened first."),
-    wide("Count", "How often it happened."),
+    column("Reason", "string", "Machine-readable reason for the event."),
+    column("Object", "string", "The object that the event is about."),
+    wide("Subobject", "The part of the object that the event is about, such as a container."),
+    wide("Source", "The component that reported the event."),
+    column("Message", "string", "Human-readable description of the event."),
+    wide("First Seen", "Time since the event first occurred."),
+    wide("Count", "Number of times the event has occurred."),
     Column { priority: 1, ..NAME },
 ];
 

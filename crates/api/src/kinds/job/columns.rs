@@ -11,15 +11,15 @@ use crate::{condition, cron_slot, dependency};
 
 pub const COLUMNS: &[Column] = &[
     NAME,
-    column("Status", "string", "Whether the Job runs, waits or has ended, and how."),
-    column("Completions", "string", "Pods that succeeded, of those that are wanted."),
-    column("Duration", "string", "Time from the start to the completion, or until now."),
+    column("Status", "string", "Current state of the Job."),
+    column("Completions", "string", "Number of succeeded Pods out of the required completions."),
+    column("Duration", "string", "Time from start to completion, or elapsed time if the Job has not completed."),
     AGE,
     wide("Containers", "Names of the template's containers."),
     wide("Images", "Images of the template's containers."),
     wide("Selector", "The label selector of the Job's Pods."),
-    wide("Depends On", "The Jobs that must end before this one starts."),
-    wide("Waits For", "Those of them that it still waits for, and what must hold of them."),
+    wide("Depends On", "The Jobs that this Job depends on."),
+    wide("Waits For", "Dependencies that are not met yet, with their required conditions."),
 ];
 
 pub fn cells(job: &Job, now: Instant) -> Vec<Value> {

@@ -184,7 +184,7 @@ fn dependencies_may_change_until_the_start() {
     waiting.status.get_or_insert_default().start_time = Some(crate::time::to_time(chrono::DateTime::UNIX_EPOCH));
     assert_eq!(lines(validate_update(&waiting.clone(), &waiting)), Vec::<String>::new());
     let told = lines(validate_update(&changed, &waiting));
-    assert_eq!(told, ["spec.dependsOn: Forbidden: may change only before the Job has started"]);
+    assert_eq!(told, ["spec.dependsOn: Forbidden: may not be changed after the Job has started"]);
 }
 
 #[test]

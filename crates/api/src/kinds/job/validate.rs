@@ -43,7 +43,7 @@ pub(super) fn job(job: &Job, old: Option<&Job>, errors: &mut Errors) {
     }
     let has_started = |old: &&Job| old.status.as_ref().is_some_and(|status| status.start_time.is_some());
     if old.filter(has_started).is_some_and(|old| dependency::of(old) != dependency::of(job)) {
-        let detail = "may change only before the Job has started";
+        let detail = "may not be changed after the Job has started";
         errors.push(Error::forbidden(&Path::new("spec").child("dependsOn"), detail));
     }
 }

@@ -50,7 +50,10 @@ pub(in crate::kinds) fn job_spec(spec: &JobSpec, path: &Path<'_>, warnings: &mut
         ));
     }
     if let Some(other) = other_manager(spec) {
-        warnings.push(format!("{path}.managedBy: the Job is left to {}", quote(other)));
+        warnings.push(format!(
+            "{path}.managedBy: the built-in controller will not run this Job because it is managed by {}",
+            quote(other)
+        ));
     }
 }
 
@@ -78,8 +81,8 @@ mod tests {
         assert_eq!(
             job(&odd, None),
             [
-                "spec.template.spec: no node honours hostUsers, containers[c].resizePolicy; it is kept as it is",
-                "spec.template.spec: no node can mount volumes[w], so the Pod never starts here",
+                "spec.template.spec: unsupported fields are stored but ignored: hostUsers, containers[c].resizePolicy",
+                "spec.template.spec: the Pod will not start because these volumes have unsupported types: volumes[w]",
                 r#"spec.template.spec.containers[0].resources.limits[memory]: fractional byte value "100m" is invalid, must be an integer"#,
             ]
         );
@@ -109,7 +112,10 @@ mod tests {
             "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended: [must not contain dots]"
         );
         assert!(told[1].starts_with("spec.template.spec.restartPolicy: a Job with \"Always\""));
-        assert_eq!(told[2], "spec.managedBy: the Job is left to \"acme.io/x\"");
+        assert_eq!(
+            told[2],
+            "spec.managedBy: the built-in controller will not run this Job because it is managed by \"acme.io/x\""
+        );
         assert_eq!(told.len(), 3, "{told:?}");
         assert_eq!(job(&odd, Some(&odd)), Vec::<String>::new(), "an update that changes nothing tells nothing");
     }

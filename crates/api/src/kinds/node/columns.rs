@@ -9,15 +9,15 @@ use crate::time::Instant;
 
 pub const COLUMNS: &[Column] = &[
     NAME,
-    column("Status", "string", "Whether the node is ready for Pods."),
+    column("Status", "string", "Whether the node is ready to run Pods."),
     column("Roles", "string", "The node's roles, from its labels."),
     AGE,
     column("Version", "string", "The version of the node's agent."),
-    wide("Internal-IP", "The node's address inside the cluster."),
-    wide("External-IP", "The node's address outside the cluster."),
-    wide("OS-Image", "The operating system."),
-    wide("Kernel-Version", "The kernel."),
-    wide("Container-Runtime", "What runs the containers."),
+    wide("Internal-IP", "Internal IP address of the node."),
+    wide("External-IP", "External IP address of the node."),
+    wide("OS-Image", "Operating system of the node."),
+    wide("Kernel-Version", "Kernel version of the node."),
+    wide("Container-Runtime", "Container runtime name and version."),
 ];
 
 const ROLE: &str = "node-role.kubernetes.io/";

@@ -11,14 +11,14 @@ use crate::time::{self, Instant};
 
 pub const COLUMNS: &[Column] = &[
     NAME,
-    column("Ready", "string", "Containers that are ready, of all containers."),
-    column("Status", "string", "What the Pod does, in one word."),
-    column("Restarts", "string", "How often containers were restarted, and when last."),
+    column("Ready", "string", "Number of ready containers out of the total."),
+    column("Status", "string", "Summary of the state of the Pod and its containers."),
+    column("Restarts", "string", "Number of container restarts, and time since the last one."),
     AGE,
-    wide("IP", "The Pod's address."),
-    wide("Node", "The node that the Pod is on."),
-    wide("Nominated Node", "The node that the Pod is promised."),
-    wide("Readiness Gates", "Readiness gates that are open, of all."),
+    wide("IP", "IP address of the Pod."),
+    wide("Node", "The node that the Pod is assigned to."),
+    wide("Nominated Node", "The node nominated to run the Pod."),
+    wide("Readiness Gates", "Number of satisfied readiness gates out of the total."),
 ];
 
 pub fn cells(pod: &Pod, now: Instant) -> Vec<Value> {

@@ -31,10 +31,10 @@ pub(super) fn prepare(new: &mut Pod, old: &Pod) {
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     let (before, after) = (phase(old), phase(new));
     if is_given_up(old) && !same_content(new.status.as_ref(), old.status.as_ref()) {
-        let detail = "the Pod was given up with its node, which was not heard of; what comes later is not taken";
+        let detail = "may not be updated because the Pod was marked as failed when its node became unreachable";
         errors.push(Error::forbidden(&Path::new("status"), detail));
     } else if terminal(before) && before != after {
-        let detail = format!("the Pod has ended as {before}, which never changes again");
+        let detail = format!("may not be changed from the terminal phase {before}");
         errors.push(Error::forbidden(&Path::new("status").child("phase"), &detail));
     }
 }

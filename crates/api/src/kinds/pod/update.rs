@@ -75,8 +75,8 @@ fn tolerations(new: &PodSpec, old: &PodSpec, at: &Path<'_>, errors: &mut Errors)
         errors.push(Error::forbidden(at, detail));
     }
     if !old.node_name.is_empty() && silence::is_shortened(&new.tolerations, &old.tolerations) {
-        let detail = "a pod that is bound to a node may not tolerate node.kubernetes.io/unreachable for a shorter time than \
-                      before: its node holds it to the time with which it began";
+        let detail = "a pod that is bound to a node may not shorten its toleration of node.kubernetes.io/unreachable, \
+                      because the node enforces the duration that the pod started with";
         errors.push(Error::forbidden(at, detail));
     }
 }

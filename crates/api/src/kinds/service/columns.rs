@@ -9,12 +9,12 @@ use crate::time::Instant;
 
 pub const COLUMNS: &[Column] = &[
     NAME,
-    column("Type", "string", "How the Service is reached."),
-    column("Cluster-IP", "string", "Its address inside the cluster."),
-    column("External-IP", "string", "Its addresses outside the cluster."),
-    column("Port(s)", "string", "Its ports."),
+    column("Type", "string", "Type of the Service."),
+    column("Cluster-IP", "string", "Cluster IP address of the Service."),
+    column("External-IP", "string", "External IP addresses of the Service."),
+    column("Port(s)", "string", "Ports of the Service."),
     AGE,
-    wide("Selector", "The labels of the Pods behind it."),
+    wide("Selector", "Label selector for the Service's Pods."),
 ];
 
 pub fn cells(service: &Service, now: Instant) -> Vec<Value> {

@@ -32,8 +32,11 @@ pub fn collect(message: &'static MessageSchema, gvk: Option<&Value>, schemas: &m
         let mut required = Vec::new();
         if !message.root.is_empty() {
             let text = |description: &str| json!({"type": "string", "description": description});
-            properties.insert("apiVersion".to_string(), text("The version of the API that the object is written for."));
-            properties.insert("kind".to_string(), text("What the object is."));
+            properties.insert(
+                "apiVersion".to_string(),
+                text("The API group and version of this object's schema, such as batch/v1."),
+            );
+            properties.insert("kind".to_string(), text("The kind of this object, such as Job."));
         }
         add_properties(message, &mut properties, &mut required, schemas);
         schema["type"] = json!("object");

@@ -34,7 +34,8 @@ enum Operation {
 /// Applies `patch` (a list of operations) to `target`.
 pub fn apply(target: Value, patch: &Value) -> Result<Value, PatchError> {
     let operations = patch.as_array().filter(|items| items.iter().all(Value::is_object));
-    let operations = operations.ok_or_else(|| PatchError::BadRequest("a JSON patch is a list of operations".into()))?;
+    let operations =
+        operations.ok_or_else(|| PatchError::BadRequest("a JSON patch must be a list of operations".into()))?;
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooLarge(format!(
             "The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {}",
@@ -67,7 +68,7 @@ impl Work {
                 Ok(())
             }
             Operation::Move { from, path } if path.starts_with(&format!("{from}/")) => {
-                Err(format!("{from} cannot move into itself"))
+                Err(format!("cannot move {from} into itself"))
             }
             Operation::Move { from, path } => {
                 let value = self.remove(&from)?;
@@ -78,7 +79,7 @@ impl Work {
                 let value = self.document.pointer(&from).ok_or_else(|| absent(&from))?;
                 self.copied += size(value);
                 if self.copied > MAX_COPIED {
-                    return Err(format!("the copies of one patch may add {MAX_COPIED} bytes"));
+                    return Err(format!("the copy operations of a patch may add at most {MAX_COPIED} bytes"));
                 }
                 let value = value.clone();
                 self.insert(&path, value)
@@ -112,7 +113,7 @@ impl Work {
     }
 
     fn remove(&mut self, path: &str) -> Result<Value, String> {
-        let (parent, key) = split(path).ok_or("the whole object cannot be removed")?;
+        let (parent, key) = split(path).ok_or("cannot remove the root of the object")?;
         match self.document.pointer_mut(parent) {
             Some(Value::Object(fields)) => fields.remove(&key).ok_or_else(|| absent(path)),
             Some(Value::Array(items)) => {
@@ -131,12 +132,16 @@ fn content(value: Option<Document>) -> Value {
 }
 
 fn absent(path: &str) -> String {
-    format!("there is no {path}")
+    format!("path {path} does not exist")
 }
 
 fn shift(shifted: &mut usize, items: usize) -> Result<(), String> {
     *shifted += items;
-    if *shifted > MAX_SHIFTED { Err("too much work on long lists".to_string()) } else { Ok(()) }
+    if *shifted > MAX_SHIFTED {
+        Err("the patch shifts too many list elements; split it or replace the whole list".to_string())
+    } else {
+        Ok(())
+    }
 }
 
 /// `/a/b` is (`/a`, `b`); the whole document has no parent.
@@ -146,7 +151,7 @@ fn split(path: &str) -> Option<(&str, String)> {
 }
 
 fn index(key: &str, end: usize) -> Result<usize, String> {
-    key.parse().ok().filter(|at| *at < end).ok_or_else(|| format!("the list has no index {key}"))
+    key.parse().ok().filter(|at| *at < end).ok_or_else(|| format!("invalid list index {key}"))
 }
 
 /// The value, if the document does not become too deep by it.
@@ -159,7 +164,7 @@ fn shallow(path: &str, value: Value) -> Result<Value, String> {
         }
     }
     match path.matches('/').count() + depth(&value) > MAX_DEPTH {
-        true => Err(format!("an object may be {MAX_DEPTH} levels deep")),
+        true => Err(format!("an object may be nested at most {MAX_DEPTH} levels deep")),
         false => Ok(value),
     }
 }
@@ -244,7 +249,7 @@ mod tests {
         let doubling: Vec<Value> =
             (0..40).map(|at| json!({"op": "copy", "from": "", "path": format!("/{at}")})).collect();
         let refused = run(start.clone(), Value::Array(doubling)).expect_err("too much");
-        assert!(format!("{refused:?}").contains("may add 3145728 bytes"), "{refused:?}");
+        assert!(format!("{refused:?}").contains("may add at most 3145728 bytes"), "{refused:?}");
         let nesting = vec![json!({"op": "copy", "from": "", "path": "/a"}); MAX_OPERATIONS];
         let refused = run(json!({}), Value::Array(nesting)).expect_err("too deep");
         assert!(format!("{refused:?}").contains("500 levels deep"), "{refused:?}");

@@ -31,7 +31,7 @@ const SET_ORDER: &str = "$setElementOrder/";
 pub fn apply(target: Value, patch: &Value, message: &str) -> Result<Value, PatchError> {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => merge_map(target, patch, Some(message)).map(Value::Object),
-        _ => Err(PatchError::BadRequest("a strategic merge patch is an object".to_string())),
+        _ => Err(PatchError::BadRequest("a strategic merge patch must be an object".to_string())),
     }
 }
 
@@ -179,7 +179,9 @@ fn merge_by_key(
         let times = repeated.entry(value).or_default();
         *times += 1;
         if *times > REPEATED_MAX {
-            return Err(PatchError::BadRequest(format!("a patch may name one {key} {REPEATED_MAX} times")));
+            return Err(PatchError::BadRequest(format!(
+                "a patch may repeat the same {key} at most {REPEATED_MAX} times"
+            )));
         }
         let at = *places.entry(value.clone()).or_insert(merged.len());
         if at == merged.len() {
@@ -192,9 +194,7 @@ fn merge_by_key(
 }
 
 fn merge_value<'a>(fields: &'a Fields, key: &str) -> Result<&'a Value, PatchError> {
-    fields
-        .get(key)
-        .ok_or_else(|| PatchError::Unprocessable(format!("an element of a list has no {key}, by which it merges")))
+    fields.get(key).ok_or_else(|| PatchError::Unprocessable(format!("a list element is missing its merge key {key}")))
 }
 
 fn retain_keys(target: &mut Fields, patch: &Fields) -> Result<(), PatchError> {
@@ -284,7 +284,7 @@ fn stripped(value: &Value) -> Value {
 
 fn unknown_directive(fields: &Fields) -> PatchError {
     let directive = fields.get(PATCH).unwrap_or(&Value::Null);
-    PatchError::Internal(format!("{PATCH} is merge, replace or delete, not {directive}"))
+    PatchError::Internal(format!("{PATCH} must be merge, replace or delete, got {directive}"))
 }
 
 #[cfg(test)]

@@ -70,11 +70,11 @@ fn refusals() {
     let refused = |patch: Value| apply(job(json!([{"name": "a"}])), &patch, JOB).expect_err("refused");
     assert_eq!(
         refused(job(json!([{"image": "1"}]))),
-        PatchError::Unprocessable("an element of a list has no name, by which it merges".to_string())
+        PatchError::Unprocessable("a list element is missing its merge key name".to_string())
     );
     assert_eq!(
         refused(json!({"spec": {"$patch": "fly"}})),
-        PatchError::Internal("$patch is merge, replace or delete, not \"fly\"".to_string())
+        PatchError::Internal("$patch must be merge, replace or delete, got \"fly\"".to_string())
     );
     assert!(matches!(refused(json!([])), PatchError::BadRequest(_)));
 }

@@ -53,7 +53,7 @@ pub async fn forward(mut call: Call, permit: Permit<'_>) -> Result<Response, Sta
         };
         tokio::select! {
             () = serve(pod, channel_ports, wire) => {}
-            () = overdue => tracing::warn!("a Pod did not read all that was forwarded to it before the client disconnected"),
+            () = overdue => tracing::warn!("the client disconnected before the Pod read all port-forwarded data"),
         }
     }))
 }

@@ -50,7 +50,7 @@ impl Relay {
             };
             match sent {
                 Ok(()) => wire.close().await,
-                Err(_) => wire.fail("the stream ended early").await,
+                Err(_) => wire.fail("the stream ended unexpectedly").await,
             }
         })
     }

@@ -55,7 +55,12 @@ impl Upgrade {
     /// 400 in Kubernetes' words; 429 where too many sessions are open.
     pub fn session(call: &mut Call, ours: Protocols) -> Result<Upgrade, StatusError> {
         let places = call.face.sessions.clone();
-        Upgrade::new(call, ours, (places, "too many sessions are open; end some"), MESSAGE_MAX)
+        Upgrade::new(
+            call,
+            ours,
+            (places, "too many exec, attach and port-forward sessions are open; close some and try again"),
+            MESSAGE_MAX,
+        )
     }
 
     /// The same for a watch or a log.

@@ -125,7 +125,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Plan {
         return let_go(turn, pods);
     }
     if belong::settle(&mut turn) {
-        return turn.plan("some Pods come to the Job or leave it");
+        return turn.plan("adopting or releasing Pods");
     }
     run(turn, pods, is_taken)
 }

@@ -95,7 +95,7 @@ pub(super) fn create(
         return;
     }
     if !turn.snapshot.rejected.allows_create(Pod::INFO) {
-        return turn.why("waits to retry the rejected Pods");
+        return turn.why("waiting to retry the rejected Pods");
     }
     let dependencies = dependency::of(&turn.snapshot.job);
     let (mut random, mut bytes, mut names) = (turn.snapshot.seed, 0, HashSet::new());

@@ -91,7 +91,7 @@ impl<'a> Turn<'a> {
 
     /// Adds a write of a Pod; there must be room.
     pub(super) fn write(&mut self, write: Write) {
-        debug_assert!(self.room() > 0, "the group is full");
+        debug_assert!(self.room() > 0, "the transaction is full");
         self.plan.writes.push(write);
     }
 
@@ -120,9 +120,9 @@ impl<'a> Turn<'a> {
             // Most such Jobs have no dependents. Those that exist report it.
             _ if !outputs::keeps(self.spec) => None,
             Some(text) if outputs::add(&mut self.status.outputs, pod.index, text) => return,
-            Some(_) => Some("The outputs of its Pods have more than 64 KiB together; some are left out".to_owned()),
+            Some(_) => Some("The outputs of the Job's Pods exceed 64 KiB in total; some were dropped".to_owned()),
             None => {
-                Some(format!("The output of pod {} is left out: it must be UTF-8 text shorter than 4 KiB", pod.name))
+                Some(format!("The output of pod {} was dropped: it must be UTF-8 text shorter than 4 KiB", pod.name))
             }
         };
         if let Some(why) = why.filter(|_| self.status.outputs_left_out == 0) {
@@ -131,7 +131,7 @@ impl<'a> Turn<'a> {
         self.status.outputs_left_out = self.status.outputs_left_out.saturating_add(1);
     }
 
-    /// Explains how a Pod counts that was told to stop and then exited 0.
+    /// Explains how a Pod counts that exited with code 0 after it was asked to terminate.
     fn report_interruption(&mut self, ended: &Ended<'_>) {
         let how = match ended.outcome {
             _ if !ended.pod.interrupted || ended.pod.phase != Phase::Succeeded => return,
@@ -140,7 +140,10 @@ impl<'a> Turn<'a> {
             Outcome::Void => return,
         };
         let name = &ended.pod.name;
-        self.warning("PodInterrupted", &format!("Pod {name} was told to stop and then exited 0. It counts {how}"));
+        self.warning(
+            "PodInterrupted",
+            &format!("Pod {name} exited with code 0 after it was asked to terminate. It counts {how}"),
+        );
     }
 
     /// Asks for a slot of the Job's CronJob, or notes that it has one. Returns whether the Job must wait.
@@ -159,7 +162,7 @@ impl<'a> Turn<'a> {
 
     /// No new Pod for so long.
     pub(super) fn back_off(&mut self, left: Duration) {
-        self.why(format!("backs off for {}.{:03} s", left.as_secs(), left.subsec_millis()));
+        self.why(format!("backing off for {}.{:03} s", left.as_secs(), left.subsec_millis()));
         self.look_again(left);
     }
 
@@ -201,10 +204,10 @@ impl<'a> Turn<'a> {
         let unfinished_end = job.is_deleting() && !JobState::of(job).is_finished();
         if held && (!self.snapshot.waited_for || unfinished_end) {
             self.finalizers.retain(|have| have != finalizer);
-            self.why("nobody waits for it any more");
+            self.why("no Job depends on it any more");
         } else if !held && self.snapshot.waited_for && hold {
             self.finalizers.push(finalizer.to_owned());
-            self.why("others wait for it");
+            self.why("other Jobs depend on it");
         }
     }
 
@@ -268,7 +271,7 @@ impl<'a> Turn<'a> {
             self.end(state, pods);
         }
         let why = match state {
-            JobState::Waiting => "waits for other Jobs",
+            JobState::Waiting => "waiting for dependencies",
             JobState::Suspended => "suspended",
             JobState::Succeeding => "succeeding",
             JobState::Failing => "failing",
@@ -290,7 +293,7 @@ impl<'a> Turn<'a> {
     /// Complete or Failed, once no Pod is left. That condition repeats reason and message of the one by which the Job was ending.
     fn end(&mut self, state: JobState, pods: &Pods<'_>) {
         if !pods.active.is_empty() || !pods.ended.is_empty() || pods.lingering() > 0 || self.strays {
-            self.why("its last Pods are still there");
+            self.why("waiting for its remaining Pods to terminate");
             return;
         }
         let why = state.condition(&self.status).cloned().unwrap_or_default();

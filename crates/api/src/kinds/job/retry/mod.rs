@@ -90,7 +90,7 @@ pub fn again(failed: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
     if let Some(cause) = meant.values().find(is_cause) {
         let name = known_as(cause);
         return Err(format!(
-            "it failed because the Job {name} did; run {name} again, and this one is run again with it"
+            "it failed because its dependency {name} failed; retry {name}, which also retries this Job"
         ));
     }
     let (chosen, start_over) = affected(start, meant.values().copied());
@@ -158,13 +158,13 @@ fn is_backfill_chain(job: &Job, cause: &Job) -> bool {
 fn require_failed(job: &Job) -> Result<(), String> {
     let state = JobState::of(job);
     if state != JobState::Failed {
-        return Err(format!("is {}, and only a Job that has failed can be run again", state.word()));
+        return Err(format!("is {}, and only a failed Job can be retried", state.word()));
     }
     if job.is_deleting() {
         return Err("is being deleted".to_string());
     }
     match job.spec.as_ref().and_then(other_manager) {
-        Some(manager) => Err(format!("is left to {manager}")),
+        Some(manager) => Err(format!("is managed by {manager}")),
         None => Ok(()),
     }
 }

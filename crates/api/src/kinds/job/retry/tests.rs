@@ -108,7 +108,7 @@ fn a_retry_that_failed_is_what_runs_again() {
     let mut jobs = night();
     jobs.push(retry_of(job("extract-r1", 10, None), "extract"));
     let refused = again(&jobs[0], &jobs).expect_err("it runs");
-    assert_eq!(refused, "its retry extract-r1 is Running, and only a Job that has failed can be run again");
+    assert_eq!(refused, "its retry extract-r1 is Running, and only a failed Job can be retried");
     jobs[5] = retry_of(job("extract-r1", 10, BROKE), "extract");
     jobs.push(retry_of(after(job("transform-r1", 10, FELL), "extract", "Failed", "uid-extract-r1"), "transform"));
     for asked in [&jobs[0], &jobs[5]] {
@@ -120,10 +120,10 @@ fn a_retry_that_failed_is_what_runs_again() {
 fn what_cannot_run_again_says_why() {
     let jobs = night();
     let refused = |job: &Job| again(job, &jobs).expect_err("refused");
-    assert_eq!(refused(&jobs[3]), "it is Complete, and only a Job that has failed can be run again");
+    assert_eq!(refused(&jobs[3]), "it is Complete, and only a failed Job can be retried");
     assert_eq!(
         refused(&jobs[1]),
-        "it failed because the Job extract did; run extract again, and this one is run again with it"
+        "it failed because its dependency extract failed; retry extract, which also retries this Job"
     );
     assert_eq!(names(&again(&jobs[4], &jobs)), ["other-r1"], "the Job that it waited for is gone");
 }
