@@ -1,15 +1,28 @@
-//! The command line: nouns with verbs for people, one word for each daemon.
+//! The command line: nouns with verbs for client commands, and one word for each daemon.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::command::{bench, cron, doctor, image, job, member, node, pki, snapshot, token, version};
+use crate::command::connection::Connection;
+use crate::command::{
+    bench, completion, cron, doctor, generate, image, job, member, node, pki, snapshot, token, version,
+};
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
 use crate::failure::Failure;
 
-/// Jobs and CronJobs on a control plane of your own: the Kubernetes API without Kubernetes.
+const GETTING_STARTED: &str = "\
+Examples:
+  # Check this machine, then start a local cluster
+  raftsman doctor
+  raftsman dev
+
+  # In another terminal, run a first Job
+  raftsman job run --image busybox -- echo hello
+
+Run `raftsman COMMAND --help` for the options and examples of a command.";
+
+/// Run Kubernetes Jobs and CronJobs without Kubernetes
 #[derive(Debug, Parser)]
-#[command(name = "raftsman", version, max_term_width = 100)]
-#[command(after_help = "Start with `raftsman dev`, then `raftsman job submit FILE` in another terminal.")]
+#[command(name = "raftsman", version, max_term_width = 100, after_help = GETTING_STARTED)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -18,56 +31,88 @@ pub struct Cli {
     pub warnings: Vec<String>,
 }
 
+// The order is that of `--help`: first steps, daily use, running a cluster, single components, the rest.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    // === Daemons ===
-    /// Run a whole cluster on this machine: one member and one agent
+    /// Start a complete local cluster: control plane and node in one process
+    #[command(after_help = "Examples:\n  raftsman dev\n  raftsman dev --data-dir ./cluster --image-root '*=/'")]
     Dev(Box<dev::DevArgs>),
-    /// Run a control-plane member: store, API server, controllers and scheduler
-    Server(Box<server::ServerArgs>),
-    /// Run the store alone
-    Store(Box<store::StoreArgs>),
-    /// Run an API server alone, on a store or on an etcd cluster
-    Apiserver(Box<apiserver::ApiserverArgs>),
-    /// Run the controllers alone
-    Controllers(controllers::ControllersArgs),
-    /// Run the scheduler alone
-    Scheduler(scheduler::SchedulerArgs),
-    /// Run a node: it pulls its Pods and runs them
-    Agent(Box<agent::AgentArgs>),
-
-    // === For people ===
-    /// Submit, list, watch and steer Jobs
-    #[command(subcommand)]
+    /// Run, inspect and manage Jobs
+    #[command(subcommand, visible_alias = "jobs")]
     Job(job::JobCommand),
     /// Manage CronJobs and preview their schedules
-    #[command(subcommand)]
+    #[command(subcommand, visible_aliases = ["cronjob", "cronjobs", "cj"])]
     Cron(cron::CronCommand),
-    /// List and drain nodes
-    #[command(subcommand)]
+    /// Check that this machine can run Raftsman, and explain how to fix problems
+    Doctor(Box<doctor::DoctorArgs>),
+    /// List, cordon and drain nodes
+    #[command(subcommand, visible_alias = "nodes")]
     Node(node::NodeCommand),
-    /// List, pull, import and remove the images on this node
-    #[command(subcommand)]
+    /// List, pull, import and remove container images on this node
+    #[command(subcommand, alias = "images")]
     Image(image::ImageCommand),
-    /// List, add, promote and remove the members of a store; hand leadership over
-    #[command(subcommand)]
-    Member(member::MemberCommand),
-    /// Save, check and restore what a store holds
-    #[command(subcommand)]
-    Snapshot(snapshot::SnapshotCommand),
-    /// Make the certificates of a cluster
+
+    /// Run a control plane server: store, API server, controllers and scheduler
+    Server(Box<server::ServerArgs>),
+    /// Run a node agent, which runs the Pods scheduled to this machine
+    Agent(Box<agent::AgentArgs>),
+    /// Create the certificates and kubeconfigs of a cluster
     #[command(subcommand)]
     Pki(pki::PkiCommand),
-    /// Make, list and revoke bearer tokens
+    /// Create, list and revoke bearer tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Check that this machine can run Raftsman, and say how to fix what is wrong
-    Doctor(Box<doctor::DoctorArgs>),
-    /// Measure
+    /// Manage the members of the store's Raft cluster
+    #[command(subcommand)]
+    Member(member::MemberCommand),
+    /// Save, verify and restore backups of the store
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
+
+    /// Run only the etcd-compatible store
+    Store(Box<store::StoreArgs>),
+    /// Run only the API server, backed by the store or by etcd
+    Apiserver(Box<apiserver::ApiserverArgs>),
+    /// Run only the controllers
+    Controllers(controllers::ControllersArgs),
+    /// Run only the scheduler
+    Scheduler(scheduler::SchedulerArgs),
+
+    /// Run benchmarks
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Print the version of this program, and of the server where one is reached
+    /// Print a shell completion script
+    #[command(after_help = completion::HELP)]
+    Completion(completion::CompletionArgs),
+    /// Print the client and server versions
+    #[command(after_help = "Examples:\n  raftsman version\n  raftsman version --client -o json")]
     Version(version::VersionArgs),
+    /// Generate the man pages and the CLI reference
+    #[command(subcommand, hide = true)]
+    Generate(generate::GenerateCommand),
+}
+
+/// The definition of the command line.
+///
+/// The global options are declared before the verb only for help and completion: `settings` moves them behind it.
+pub fn command() -> clap::Command {
+    let globals = || Connection::flags().into_iter().map(|flag| flag.env(None));
+    let add = |noun: clap::Command| {
+        if noun.get_subcommands().any(Connection::is_used_by) { noun.args(globals()) } else { noun }
+    };
+    Cli::command().mut_subcommands(add).args(globals())
+}
+
+/// The same without hidden commands, which the generators would include.
+fn documented() -> clap::Command {
+    let all = command();
+    clap::Command::new("raftsman")
+        .version(env!("CARGO_PKG_VERSION"))
+        .about(all.get_about().cloned().unwrap_or_default())
+        .after_help(GETTING_STARTED)
+        .subcommand_required(true)
+        .args(all.get_arguments().cloned())
+        .subcommands(all.get_subcommands().filter(|noun| !noun.is_hide_set()).cloned())
 }
 
 /// Carries out one command line.
@@ -107,6 +152,8 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Version(args) => person(version::run(args)),
         Command::Pki(command) => pki::run(command),
         Command::Token(command) => token::run(command),
+        Command::Completion(args) => completion::run(&args, documented()),
+        Command::Generate(command) => generate::run(command, documented()),
     }
 }
 
@@ -117,8 +164,6 @@ fn person(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Fail
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -16,14 +16,16 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use clap::builder::StyledStr;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 
-use crate::cli::Cli;
+use crate::cli::{self, Cli};
 use crate::failure::Failure;
 use file::{Error, File, Setting};
 
 mod file;
+mod leading;
 mod path;
 #[cfg(test)]
 mod tests;
@@ -31,7 +33,8 @@ mod tests;
 /// Parses the command line over the environment, the file of `--config` and the defaults.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let mut command = path::expand_in(Cli::command());
+    let mut command = path::expand_in(hide_environment(cli::command()));
+    let args = leading::move_behind_verb(&command, &args).map_err(|error| Failure::Usage(error.to_string()))?;
     let mut warnings = Vec::new();
     // This parse only looks for the file. The real one reports the errors.
     let given = command.clone().ignore_errors(true).try_get_matches_from(&args).ok();
@@ -44,6 +47,22 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     Ok(Cli { warnings, ..cli.map_err(|error| Failure::Clap(Box::new(error)))? })
 }
 
+/// Makes `--help` name environment variables without their values, which may hold credentials.
+///
+/// clap's `hide_env_values` would also drop the `=`, which scripts that read the help look for.
+fn hide_environment(command: Command) -> Command {
+    let hide = |arg: Arg| {
+        let Some(name) = arg.get_env().map(|name| name.display().to_string()) else { return arg };
+        let with_name = |help: &StyledStr| StyledStr::from(format!("{help} [env: {name}=]"));
+        let help = with_name(&arg.get_help().cloned().unwrap_or_default());
+        match arg.get_long_help().map(with_name) {
+            Some(long_help) => arg.hide_env(true).help(help).long_help(long_help),
+            None => arg.hide_env(true).help(help),
+        }
+    };
+    command.mut_args(hide).mut_subcommands(hide_environment)
+}
+
 /// Makes the file's values the defaults of `daemon`'s flags. Also returns warnings about the keys that it does not use.
 fn with_file(
     command: Command,
@@ -53,7 +72,7 @@ fn with_file(
 ) -> Result<(Command, Vec<String>), Failure> {
     let shown = path.display();
     let bytes = file::read(path).map_err(|error| {
-        Failure::Failed(format!("cannot read {shown}: {error}; give --config the path of a TOML file"))
+        Failure::Failed(format!("cannot read {shown}: {error}; --config must be the path of a TOML file"))
     })?;
     let file = file::parse(&bytes).map_err(|error| Failure::Failed(format!("{shown} {error}")))?;
     let (used, ignored) =

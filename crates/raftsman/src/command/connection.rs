@@ -11,28 +11,73 @@ use crate::failure::Failure;
 
 /// Agents and controllers write the same objects: so often is a change tried again.
 const CONFLICTS_MAX: u32 = 20;
+const HEADING: &str = "Global options";
 
 /// The flags by which a command finds its cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Connection {
     /// Path to the kubeconfig file [default: the files in $KUBECONFIG, else the dev cluster's, else ~/.kube/config]
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG", global = true)]
+    #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG", overrides_with = "kubeconfig")]
+    #[arg(help_heading = HEADING)]
     kubeconfig: Option<PathBuf>,
-    /// The kubeconfig's context to use [default: its current one]
-    #[arg(long, value_name = "NAME", global = true)]
+    /// Name of the kubeconfig context to use [default: the current context]
+    #[arg(long, value_name = "NAME", overrides_with = "context", help_heading = HEADING)]
     context: Option<String>,
-    /// Namespace [default: that of the kubeconfig's context, else "default"]
-    #[arg(short, long, value_name = "NAME", global = true)]
+    /// Namespace to use [default: the context's namespace, else "default"]
+    #[arg(short, long, value_name = "NAME", overrides_with = "namespace", help_heading = HEADING)]
     namespace: Option<String>,
 }
 
 /// A client, and the namespace that a command means when none is written.
+#[derive(Clone)]
 pub struct Session {
     pub client: Client,
     pub namespace: String,
 }
 
+impl Session {
+    pub fn in_namespace(&self, namespace: &str) -> Session {
+        Session { client: self.client.clone(), namespace: namespace.to_owned() }
+    }
+
+    /// Reads an object, changes it and, unless this is a dry run, writes it back. `change` returns whether it changed
+    /// anything. This function returns the resulting object and the same flag.
+    pub async fn change<K: Resource>(
+        &self,
+        name: &str,
+        dry_run: bool,
+        change: impl Fn(&mut K) -> bool,
+    ) -> Result<(K, bool), client::Error> {
+        let mut conflicts = 0;
+        loop {
+            let mut object: K = self.client.get(&self.namespace, name).await?;
+            let changed = change(&mut object);
+            if !changed || dry_run {
+                return Ok((object, changed));
+            }
+            match self.client.update(object).await {
+                Err(error) if error.is_conflict() && conflicts < CONFLICTS_MAX => conflicts += 1,
+                updated => return Ok((updated?, true)),
+            }
+        }
+    }
+}
+
 impl Connection {
+    /// The definitions of the three flags.
+    pub fn flags() -> Vec<clap::Arg> {
+        <Connection as clap::Args>::augment_args(clap::Command::new("flags")).get_arguments().cloned().collect()
+    }
+
+    /// Whether a command has these flags. A daemon has only a `--kubeconfig` of its own.
+    pub fn is_used_by(command: &clap::Command) -> bool {
+        command.get_arguments().any(|arg| arg.get_id() == "context")
+    }
+
+    pub fn has_empty_namespace(&self) -> bool {
+        self.namespace.as_deref() == Some("")
+    }
+
     pub fn open(&self) -> Result<Session, Failure> {
         let config = self.config()?;
         let namespace = non_empty(&self.namespace).or(config.namespace.as_deref()).unwrap_or("default").to_owned();
@@ -42,6 +87,11 @@ impl Connection {
     /// Whether `--namespace` was given.
     pub fn names_namespace(&self) -> bool {
         non_empty(&self.namespace).is_some()
+    }
+
+    /// The value of `--namespace`, for a command that a message suggests.
+    pub fn namespace_flag(&self) -> Option<&str> {
+        non_empty(&self.namespace)
     }
 
     fn config(&self) -> Result<Config, Failure> {
@@ -95,28 +145,18 @@ fn default_config(context: Option<&str>) -> Result<Config, Failure> {
         return Err(Failure::Failed(lacking.join("; ")));
     }
     let missing: String = candidates.iter().map(|path| format!("{} does not exist; ", path.display())).collect();
-    Err(Failure::Unreachable(format!("no cluster is known: {missing}start `raftsman dev`, or pass --kubeconfig")))
+    Err(Failure::Unreachable(format!("no cluster is configured: {missing}start `raftsman dev`, or pass --kubeconfig")))
 }
 
-/// Reads an object, changes it and writes it back. `change` tells whether there was anything to change, and so does the answer.
+/// [`Session::change`] for a caller that needs only to know whether anything changed.
 pub async fn change<K: Resource>(
     client: &Client,
     namespace: &str,
     name: &str,
     change: impl Fn(&mut K) -> bool,
 ) -> Result<bool, client::Error> {
-    let mut conflicts = 0;
-    loop {
-        let mut object: K = client.get(namespace, name).await?;
-        if !change(&mut object) {
-            return Ok(false);
-        }
-        match client.update(object).await {
-            Ok(_) => return Ok(true),
-            Err(error) if error.is_conflict() && conflicts < CONFLICTS_MAX => conflicts += 1,
-            Err(error) => return Err(error),
-        }
-    }
+    let session = Session { client: client.clone(), namespace: namespace.to_owned() };
+    session.change(name, false, change).await.map(|(_, changed)| changed)
 }
 
 impl From<client::Error> for Failure {

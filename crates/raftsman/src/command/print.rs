@@ -8,18 +8,18 @@ use crate::failure::Failure;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     Table,
-    /// A table with more columns.
+    /// A table with additional columns
     Wide,
     Json,
     Yaml,
-    /// `kind/name`, one a line.
+    /// One `KIND/NAME` per line
     Name,
 }
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Output {
-    /// How to print
-    #[arg(short, long, value_enum, default_value = "table")]
+    /// Output format
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value = "table")]
     pub output: Format,
 }
 
@@ -35,6 +35,22 @@ impl Table {
 
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(cells.into_iter().collect());
+    }
+
+    /// `cells` has one entry for each row.
+    pub fn prepend_column(&mut self, title: &str, cells: impl Iterator<Item = String>) {
+        let column = std::iter::once(title.to_owned()).chain(cells);
+        self.rows.iter_mut().zip(column).for_each(|(row, cell)| row.insert(0, cell));
+    }
+
+    /// `cells` has one entry for each row.
+    pub fn append_column(&mut self, title: &str, cells: impl Iterator<Item = String>) {
+        let column = std::iter::once(title.to_owned()).chain(cells);
+        self.rows.iter_mut().zip(column).for_each(|(row, cell)| row.push(cell));
+    }
+
+    pub fn remove_header(&mut self) {
+        self.rows.remove(0);
     }
 
     pub fn render(&self) -> String {
@@ -68,6 +84,11 @@ pub fn list<K: proto::Root>(objects: &[K], format: Format) -> Result<(), Failure
         objects.iter().map(|object| serde_json::from_slice(&proto::json::to_vec(object))).collect();
     let items = items.map_err(Failure::failed)?;
     value(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": items}), format)
+}
+
+/// Prints one object with its kind.
+pub fn object<K: proto::Root>(object: &K, format: Format) -> Result<(), Failure> {
+    value(&serde_json::from_slice(&proto::json::to_vec(object)).map_err(Failure::failed)?, format)
 }
 
 /// Prints a JSON value in the given machine form.

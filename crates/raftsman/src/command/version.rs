@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use client::version::ServerVersion;
 
 use super::connection::Connection;
+use super::print::{self, Format};
 use crate::failure::Failure;
 
 /// The Kubernetes minor version that the API follows.
@@ -21,32 +22,43 @@ const ASK_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct VersionArgs {
-    /// Print JSON
+    /// Print only the client version, without contacting a server
     #[arg(long)]
+    client: bool,
+    /// Output format [default: text]
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    output: Option<VersionFormat>,
+    /// Same as `-o json`
+    #[arg(long, conflicts_with = "output")]
     json: bool,
     #[command(flatten)]
     connection: Connection,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum VersionFormat {
+    Json,
+    Yaml,
+}
+
 /// This program's version goes to stdout in any case; that no server is reached is no failure.
 pub async fn run(args: VersionArgs) -> Result<(), Failure> {
     let version = env!("CARGO_PKG_VERSION");
-    let server = server(&args.connection).await;
-    if args.json {
-        let mut known =
-            serde_json::json!({"version": version, "kubernetes": KUBERNETES_VERSION, "gitVersion": git_version()});
-        if let Ok(Some((server, url))) = &server {
-            known["server"] = serde_json::json!({"gitVersion": server.git_version, "url": url});
-        }
-        println!("{known}");
-    } else {
-        println!("raftsman {version} (Kubernetes API {KUBERNETES_VERSION})");
-        if let Ok(Some((server, url))) = &server {
-            println!("server {} at {url}", server.git_version);
-        }
+    let server = if args.client { Ok(None) } else { server(&args.connection).await };
+    let mut known =
+        serde_json::json!({"version": version, "kubernetes": KUBERNETES_VERSION, "gitVersion": git_version()});
+    let mut text = format!("raftsman {version} (Kubernetes API {KUBERNETES_VERSION})");
+    if let Ok(Some((server, url))) = &server {
+        known["server"] = serde_json::json!({"gitVersion": server.git_version, "url": url});
+        text += &format!("\nserver {} at {url}", server.git_version);
+    }
+    match args.output.or(args.json.then_some(VersionFormat::Json)) {
+        Some(VersionFormat::Json) => println!("{known}"),
+        Some(VersionFormat::Yaml) => print::value(&known, Format::Yaml)?,
+        None => println!("{text}"),
     }
     if let Err(why) = server {
-        eprintln!("raftsman: the server's version is not known: {why}");
+        eprintln!("raftsman: cannot get the server version: {why}");
     }
     Ok(())
 }
@@ -60,6 +72,6 @@ async fn server(connection: &Connection) -> Result<Option<(ServerVersion, String
     };
     match tokio::time::timeout(ASK_MAX, session.client.version()).await {
         Ok(answer) => answer.map(Some).map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {ASK_MAX:?}")),
+        Err(_) => Err(format!("no response within {ASK_MAX:?}")),
     }
 }

@@ -8,9 +8,9 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("HOME is not set, so ~ has no meaning; write the full path")]
+    #[error("HOME is not set, so ~ cannot be expanded; use the full path")]
     NoHome,
-    #[error("~USER and $VARIABLE are not expanded; write the full path, or start it with ./ to mean this very name")]
+    #[error("~USER and $VARIABLE are not expanded; use the full path, or prefix it with ./ to use the name literally")]
     NotExpanded,
 }
 

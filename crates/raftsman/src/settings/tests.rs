@@ -4,7 +4,7 @@ use super::*;
 fn layered(text: impl AsRef<[u8]>, args: &[&str]) -> Result<(ArgMatches, Vec<String>), String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
-    let command = path::expand_in(Cli::command());
+    let command = path::expand_in(cli::command());
     let line = [&["raftsman"], args].concat();
     let given = command.clone().ignore_errors(true).get_matches_from(&line);
     let (command, warnings) = with_file(command, args[0], given.subcommand().unwrap().1, file.path())
@@ -59,5 +59,5 @@ fn errors_name_the_line() {
 
 #[test]
 fn the_real_command_line_is_sound() {
-    path::expand_in(Cli::command()).debug_assert();
+    path::expand_in(cli::command()).debug_assert();
 }

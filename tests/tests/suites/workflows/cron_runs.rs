@@ -87,10 +87,7 @@ fn each_failed_day_of_a_backfill_can_be_retried_and_a_changed_template_is_named(
     assert_eq!((&*retried.stdout, &*retried.stderr), (&*format!("job.batch/{}-r1 created\n", days[0]), ""));
     stage.cli.kubectl(&["set", "image", "cronjob/daily", "main=mended"]).ok();
     let warning = stage.cli.raftsman(&["job", "retry", &days[1]]).stderr;
-    assert!(
-        warning.contains("has another template now") && warning.contains("--from 2025-03-02T02:00:00Z"),
-        "{warning}"
-    );
+    assert!(warning.contains("has changed") && warning.contains("--from 2025-03-02T02:00:00Z"), "{warning}");
 }
 
 #[test]
@@ -105,7 +102,7 @@ fn manual_backfilled_and_scheduled_runs_take_turns_under_forbid() {
     cli.raftsman(&["cron", "run", "solo", "--name", "first"]).ok();
     stage.pod("first", None);
     let waits = cli.raftsman(&["cron", "run", "solo", "--name", "second"]).stderr;
-    assert!(waits.contains("It waits for a free slot"), "{waits}");
+    assert!(waits.contains("The Job is queued"), "{waits}");
     let past = backfill(cli, "solo", "2025-03-04T10:00:00Z", "2025-03-04T10:00:00Z", "1").remove(0);
     cli.raftsman(&["cron", "resume", "solo"]).ok();
     let skipped = || stage.list::<CronJob>().remove(0).status?.counts.filter(|counts| counts.skipped > 2);

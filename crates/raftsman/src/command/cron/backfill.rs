@@ -10,7 +10,8 @@ use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use clap::Args;
 use proto::batch_v1::{CronJob, Job, JobDependency};
 
-use super::Target;
+use crate::command::report::{ActionArgs, Report};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
 /// Runs of one command.
@@ -19,48 +20,54 @@ const RUNS_MAX: usize = 1_000;
 #[derive(Debug, Args)]
 pub struct BackfillArgs {
     #[command(flatten)]
-    target: Target,
-    /// The first time: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
+    action: ActionArgs<CronJob>,
+    /// Start of the range, inclusive: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
     #[arg(long, value_name = "TIME")]
     from: String,
-    /// The last time; a date alone means 00:00 of that day [default: now]
+    /// End of the range, inclusive; a date alone means 00:00 of that day [default: now]
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
-    /// Maximum concurrent runs, within the CronJob's own concurrency limit
+    /// Maximum concurrent runs of each CronJob, within the CronJob's own concurrency limit
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
-    /// Only print what would be started
-    #[arg(long)]
-    dry_run: bool,
 }
 
 pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
-    let session = args.target.connection.open()?;
-    let cron_job: CronJob = session.client.get(&session.namespace, &args.target.name).await?;
+    let (targets, report) = args.action.start::<Job>().await?;
+    report.always_list().each(&targets, async |target, report| backfill(target, &args, report).await).await
+}
+
+async fn backfill(target: &Target<CronJob>, args: &BackfillArgs, report: &mut Report<Job>) -> Result<(), Failure> {
+    let (session, cron_job) = (&target.session, target.get().await?);
     let schedule = Schedule::of(&cron_job).map_err(Failure::failed)?;
     let now = Utc::now();
     let from = read(&args.from, schedule.zone())?;
     let to = args.to.as_deref().map_or(Ok(now), |to| read(to, schedule.zone()))?;
     let mut jobs = jobs(&cron_job, &schedule, (from, to.min(now)), args.parallel.into())?;
     if jobs.is_empty() {
-        eprintln!("No time of the schedule lies between {} and {}.", time::rfc3339(from), time::rfc3339(to.min(now)));
+        let (from, to) = (time::rfc3339(from), time::rfc3339(to.min(now)));
+        eprintln!("CronJob {} has no scheduled times between {from} and {to}.", target.name);
     }
     if session.client.cluster_version().await? < cron_slot::SINCE {
         chain(&mut jobs, args.parallel.into());
     } else if let Some(limit) =
         cron_job.spec.as_ref().and_then(cron_slot::limit).filter(|limit| *limit < args.parallel.into())
     {
-        eprintln!("Warning: --parallel is {}, but the CronJob allows only {limit} at a time.", args.parallel);
+        eprintln!(
+            "Warning: --parallel is {}, but CronJob {} allows only {limit} at a time.",
+            args.parallel, target.name
+        );
     }
     for job in jobs {
-        let name = job.name().to_owned();
-        if args.dry_run {
-            println!("job.batch/{name} would be created");
+        if report.is_dry_run {
+            report.message(&report.describe(&job, "would be created"));
+            report.add(job);
             continue;
         }
+        let exists = report.describe(&job, "already exists");
         match session.client.create(job).await {
-            Ok(_) => println!("job.batch/{name} created"),
-            Err(error) if error.is_already_exists() => eprintln!("job.batch/{name} exists already"),
+            Ok(created) => report.done(created, "created"),
+            Err(error) if error.is_already_exists() => eprintln!("{exists}"),
             Err(error) => return Err(error.into()),
         }
     }
@@ -79,7 +86,7 @@ fn jobs(
     if let Some(beyond) = times.get(RUNS_MAX) {
         let beyond = time::rfc3339(*beyond);
         return Err(Failure::Usage(format!(
-            "these are more than {RUNS_MAX} runs; end before {beyond}, and go on from there with another backfill"
+            "the range has more than {RUNS_MAX} runs; end it before {beyond} and backfill the rest separately"
         )));
     }
     let id = format!("{}/{}", time::rfc3339(from), time::rfc3339(to));
@@ -122,7 +129,7 @@ fn read(text: &str, zone: &Zone) -> Result<Instant, Failure> {
             Err(Failure::Usage(format!("{text} does not exist in {zone}: a clock change skips it")))
         }
         None => Err(Failure::Usage(format!(
-            "{text:?} is no time; write 2026-12-01, 2026-12-01T09:30 or 2026-12-01T08:30:00Z"
+            "invalid time {text:?}: expected 2026-12-01, 2026-12-01T09:30 or 2026-12-01T08:30:00Z"
         ))),
     }
 }
@@ -164,7 +171,7 @@ mod tests {
         let schedule = Schedule::parse("* * * * *", None).unwrap();
         let refused = jobs(&CronJob::default(), &schedule, (at("2007-01-01"), at("2026-12-01")), 1).unwrap_err();
         assert!(
-            refused.to_string().starts_with("these are more than 1000 runs; end before 2007-01-01T15:40"),
+            refused.to_string().starts_with("the range has more than 1000 runs; end it before 2007-01-01T15:40"),
             "{refused}"
         );
     }

@@ -7,46 +7,25 @@ use api::meta::Object;
 use api::time::{self, Instant};
 use api::{cron_run, duration, schedule};
 use chrono::Utc;
-use clap::Args;
 use client::ListOptions;
 use proto::batch_v1::{CronJob, Job};
 
 use super::pause::NOTE;
-use crate::command::connection::Connection;
-use crate::command::print::{self, Format, Output, Table};
+use crate::command::failures::Failures;
+use crate::command::listing::ListArgs;
+use crate::command::print::Table;
 use crate::failure::Failure;
 
 const NONE: &str = "<none>";
 
-#[derive(Debug, Args)]
-pub struct ListArgs {
-    #[command(flatten)]
-    connection: Connection,
-    #[command(flatten)]
-    output: Output,
-    /// All namespaces
-    #[arg(short = 'A', long)]
-    all_namespaces: bool,
-}
-
-pub async fn run(args: ListArgs) -> Result<(), Failure> {
-    let session = args.connection.open()?;
-    let namespace = match args.all_namespaces {
-        true => String::new(),
-        false => session.namespace.clone(),
-    };
-    let options = ListOptions { namespace, ..Default::default() };
-    let crons = session.client.list::<CronJob>(options.clone()).await?.items;
-    match args.output.output {
-        Format::Json | Format::Yaml => print::list(&crons, args.output.output)?,
-        Format::Name => crons.iter().for_each(|cron| println!("cronjob.batch/{}", cron.name())),
-        Format::Table | Format::Wide if crons.is_empty() => eprintln!("No CronJobs found."),
-        format => {
-            let runs = latest(session.client.list::<Job>(options).await?.items);
-            print!("{}", table(&crons, &runs, args.all_namespaces, format == Format::Wide));
-        }
+pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
+    let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
+    let crons = args.filter.find(&session, &mut failures).await?;
+    let mut runs = HashMap::new();
+    if args.is_table() && !crons.is_empty() {
+        runs = latest(session.client.list::<Job>(ListOptions::namespace(args.filter.namespace(&session))).await?.items);
     }
-    Ok(())
+    args.print(&crons, failures, |wide| table(&crons, &runs, wide))
 }
 
 /// The latest run that is still there; if it was run again, its latest retry.
@@ -73,7 +52,7 @@ fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
     latest
 }
 
-fn table(crons: &[CronJob], runs: &HashMap<String, Run>, namespaces: bool, wide: bool) -> String {
+fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec![
         "NAME",
@@ -87,9 +66,6 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, namespaces: bool, wide:
         "NEXT",
         "AGE",
     ];
-    if namespaces {
-        header.insert(0, "NAMESPACE");
-    }
     if wide {
         header.extend(["CONCURRENCY", "LAST SUCCESS", "MISSED", "SKIPPED", "NOTE"]);
     }
@@ -114,9 +90,6 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, namespaces: bool, wide:
             next.map_or_else(|| NONE.to_owned(), |next| format!("in {}", duration::human(next - now))),
             since(cron.created_at()),
         ];
-        if namespaces {
-            row.insert(0, cron.namespace().to_owned());
-        }
         if wide {
             let counts = status.counts.unwrap_or_default();
             let last_success = since(time::opt(&status.last_successful_time));
@@ -126,7 +99,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, namespaces: bool, wide:
         }
         table.row(row);
     }
-    table.render()
+    table
 }
 
 #[cfg(test)]

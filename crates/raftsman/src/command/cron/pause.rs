@@ -4,9 +4,9 @@ use api::restore;
 use clap::Args;
 use proto::batch_v1::CronJob;
 
-use super::Target;
-use crate::command::connection::{Connection, change};
-use crate::command::{name, restored};
+use crate::command::report::{ActionArgs, Report};
+use crate::command::restored::{self, ResumeArgs};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
 /// The annotation that says why a CronJob is paused; `kubectl describe` shows it.
@@ -15,32 +15,21 @@ pub const NOTE: &str = "raftsman.io/pause-note";
 #[derive(Debug, Args)]
 pub struct PauseArgs {
     #[command(flatten)]
-    target: Target,
-    /// Why; `kubectl describe cronjob` and `raftsman cron list -o wide` show it
+    action: ActionArgs<CronJob>,
+    /// Reason for the pause, shown by `raftsman cron list -o wide` and `kubectl describe cronjob`
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
 }
 
-#[derive(Debug, Args)]
-pub struct ResumeArgs {
-    #[command(flatten)]
-    connection: Connection,
-    /// The CronJob's name
-    #[arg(required_unless_present = "restored", value_parser = name::cron_job)]
-    name: Option<String>,
-    /// Resume all CronJobs that `snapshot restore --paused` has paused, in all namespaces
-    #[arg(long, conflicts_with = "name")]
-    restored: bool,
-}
-
 pub async fn pause(args: PauseArgs) -> Result<(), Failure> {
-    set(args.target, true, args.note).await
+    set(&args.action, true, args.note).await
 }
 
-pub async fn resume(args: ResumeArgs) -> Result<(), Failure> {
-    match args.name {
-        Some(name) => set(Target { connection: args.connection, name }, false, None).await,
-        None => restored::resume_all(&args.connection, resume_if_paused).await,
+pub async fn resume(args: ResumeArgs<CronJob>) -> Result<(), Failure> {
+    if args.restored {
+        restored::resume_all(&args.action, resume_if_paused).await
+    } else {
+        set(&args.action, false, None).await
     }
 }
 
@@ -55,9 +44,7 @@ fn resume_if_paused(cron_job: &mut CronJob) -> bool {
 }
 
 /// Sets `spec.suspend` and the note.
-async fn set(target: Target, paused: bool, note: Option<String>) -> Result<(), Failure> {
-    let session = target.connection.open()?;
-    let word = if paused { "paused" } else { "resumed" };
+async fn set(args: &ActionArgs<CronJob>, paused: bool, note: Option<String>) -> Result<(), Failure> {
     let set = |cron_job: &mut CronJob| {
         let before = cron_job.spec.get_or_insert_default().suspend.replace(paused).unwrap_or(false);
         let annotations = &mut cron_job.metadata.get_or_insert_default().annotations;
@@ -71,9 +58,13 @@ async fn set(target: Target, paused: bool, note: Option<String>) -> Result<(), F
         };
         changed || old != note
     };
-    match change(&session.client, &session.namespace, &target.name, set).await? {
-        true => println!("cronjob.batch/{} {word}", target.name),
-        false => eprintln!("cronjob.batch/{} was {word} already", target.name),
-    }
-    Ok(())
+    let act = async |target: &Target<CronJob>, report: &mut Report<CronJob>| -> Result<(), Failure> {
+        match target.session.change(&target.name, report.is_dry_run, set).await? {
+            (cron_job, true) => report.done(cron_job, if paused { "paused" } else { "resumed" }),
+            (cron_job, false) => report.unchanged(cron_job, if paused { "is already paused" } else { "is not paused" }),
+        }
+        Ok(())
+    };
+    let (targets, report) = args.start().await?;
+    report.each(&targets, act).await
 }

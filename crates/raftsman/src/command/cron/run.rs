@@ -3,32 +3,41 @@
 use api::meta::Object;
 use api::{cron_run, cron_slot};
 use clap::Args;
-use proto::batch_v1::CronJob;
+use proto::batch_v1::{CronJob, Job};
 
-use super::Target;
+use crate::command::name;
+use crate::command::report::{ActionArgs, Report};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
     #[command(flatten)]
-    target: Target,
-    /// The Job's name [default: the CronJob's, and five random characters]
-    #[arg(long = "name", value_name = "JOB")]
+    action: ActionArgs<CronJob>,
+    /// Name of the Job; requires a single CronJob [default: the CronJob's name with a random suffix]
+    #[arg(long = "name", value_name = "JOB", value_parser = name::job)]
     job: Option<String>,
 }
 
 pub async fn run(args: RunArgs) -> Result<(), Failure> {
-    let session = args.target.connection.open()?;
-    let cron_job: CronJob = session.client.get(&session.namespace, &args.target.name).await?;
-    let mut job = cron_run::by_hand(&cron_job, args.job.clone().unwrap_or_default());
-    if args.job.is_none() {
+    if args.job.is_some() && !args.action.selection.is_single_name() {
+        return Err(Failure::Usage("--name requires exactly one CronJob, given by name".to_owned()));
+    }
+    let (targets, report) = args.action.start().await?;
+    report.each(&targets, async |target, report| start(target, args.job.as_deref(), report).await).await
+}
+
+async fn start(target: &Target<CronJob>, name: Option<&str>, report: &mut Report<Job>) -> Result<(), Failure> {
+    let cron_job = target.get().await?;
+    let mut job = cron_run::by_hand(&cron_job, name.unwrap_or_default().to_owned());
+    if name.is_none() {
         job.metadata.get_or_insert_default().generate_name = format!("{}-", cron_job.name());
     }
-    let created = session.client.create(job).await?;
-    println!("job.batch/{} created", created.name());
+    let (created, _) = target.session.client.create_with_warnings(job, report.is_dry_run).await?;
+    report.done(created, "created");
     let active = cron_job.status.as_ref().map_or(0, |status| status.active.len());
     if let Some(limit) = cron_job.spec.as_ref().and_then(cron_slot::limit).filter(|limit| active >= *limit) {
-        eprintln!("It waits for a free slot: the CronJob {} allows {limit} at a time.", cron_job.name());
+        eprintln!("The Job is queued: CronJob {} has reached its concurrency limit of {limit}.", cron_job.name());
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! `raftsman job cancel`
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use api::job_state::{self, JobState};
@@ -8,31 +9,51 @@ use api::{condition, cron_run, cron_slot, dependency};
 use proto::batch_v1::Job;
 use proto::meta_v1::{DeleteOptions, Preconditions};
 
-use super::{Target, tries};
-use crate::command::connection::{Session, change};
+use super::tries;
+use crate::command::connection::Session;
+use crate::command::report::{ActionArgs, Report};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
 /// How long the command waits for a failed Job to be deleted. The cluster deletes it in any case.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// Deletes the Job and its retries; their Pods are stopped and go with them.
-pub async fn run(target: Target) -> Result<(), Failure> {
-    let session = target.connection.open()?;
-    for job in tries::all(&session, &target.name).await? {
-        // Later dependents of a manual run that just disappears would take the run before it.
-        let is_manual_run = cron_run::is_manual(&job) && cron_slot::backfill(&job).is_none();
-        let needs_result =
-            (is_awaited(&job) || is_manual_run) && !job.is_deleting() && !JobState::of(&job).is_finished();
-        let is_ours = job.spec.as_ref().and_then(job_state::other_manager).is_none();
-        let cancelled =
-            if needs_result && is_ours { fail_and_delete(&session, &job).await } else { delete(&session, &job).await };
-        match cancelled {
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            _ => println!("job.batch/{} cancelled", job.name()),
+/// Deletes Jobs and their retries; their Pods are stopped and go with them.
+pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
+    let (targets, report) = args.start::<Job>().await?;
+    // A name includes its retries, which the user may have named too, as `job list -o name | xargs` does.
+    let mut cancelled = HashSet::new();
+    let act = async |target: &Target<Job>, report: &mut Report<Job>| -> Result<(), Failure> {
+        let session = &target.session;
+        if target.listed.is_none() && cancelled.contains(&target.name) {
+            return Ok(());
         }
-    }
-    Ok(())
+        let jobs = match &target.listed {
+            Some(job) => vec![job.clone()],
+            None => tries::all(session, &target.name).await?,
+        };
+        for job in jobs {
+            if target.listed.is_none() && !cancelled.insert(job.name().to_owned()) {
+                continue;
+            }
+            let result = if report.is_dry_run { Ok(()) } else { cancel(session, &job).await };
+            match result {
+                Err(error) if !error.is_not_found() => return Err(error.into()),
+                _ => report.done(job, "cancelled"),
+            }
+        }
+        Ok(())
+    };
+    report.always_list().each(&targets, act).await
+}
+
+async fn cancel(session: &Session, job: &Job) -> Result<(), client::Error> {
+    // Later dependents of a manual run that just disappears would take the run before it.
+    let is_manual_run = cron_run::is_manual(job) && cron_slot::backfill(job).is_none();
+    let needs_result = (is_awaited(job) || is_manual_run) && !job.is_deleting() && !JobState::of(job).is_finished();
+    let is_ours = job.spec.as_ref().and_then(job_state::other_manager).is_none();
+    if needs_result && is_ours { fail_and_delete(session, job).await } else { delete(session, job).await }
 }
 
 fn is_awaited(job: &Job) -> bool {
@@ -55,6 +76,9 @@ async fn fail_and_delete(session: &Session, job: &Job) -> Result<(), client::Err
     let name = job.name();
     loop {
         let mut current: Job = client.get(namespace, name).await?;
+        if current.uid() != job.uid() {
+            return Ok(());
+        }
         let status = current.status.get_or_insert_default();
         let ends = [JobState::Succeeding, JobState::Failing, JobState::Complete, JobState::Failed];
         if ends.iter().any(|end| end.condition(status).is_some()) {
@@ -65,7 +89,7 @@ async fn fail_and_delete(session: &Session, job: &Job) -> Result<(), client::Err
         condition::set(&mut status.conditions, cancelled, now);
         match client.update_status(current).await {
             Ok(_) if is_awaited(job) => {
-                eprintln!("Other Jobs wait for job.batch/{name}. For them it counts as failed.")
+                eprintln!("Jobs that depend on job.batch/{name} will treat it as failed.")
             }
             Ok(_) => {}
             Err(error) if error.is_conflict() => continue,
@@ -74,7 +98,7 @@ async fn fail_and_delete(session: &Session, job: &Job) -> Result<(), client::Err
         break;
     }
     let expire = |job: &mut Job| job.spec.get_or_insert_default().ttl_seconds_after_finished.replace(0) != Some(0);
-    change(client, namespace, name, expire).await?;
+    session.change(name, false, expire).await?;
     let begun = Instant::now();
     while client.get::<Job>(namespace, name).await?.uid() == job.uid() {
         if begun.elapsed() > WAIT_MAX {

@@ -17,24 +17,24 @@ use api::dependency::{self, COMPLETE};
 use api::job_state::JobState;
 use api::meta::Object;
 use api::retry;
+use api::selector::LabelSelector;
 use clap::{Args, ValueEnum};
 use client::ListOptions;
 use proto::batch_v1::Job;
 
 use super::progress::Progress;
-use crate::command::connection::Connection;
-use crate::command::print::Table;
+use crate::command::failures::Failures;
+use crate::command::name;
+use crate::command::print::{self, Format, Table};
+use crate::command::select::{self, Filter};
 use crate::failure::Failure;
 
 #[derive(Debug, Args)]
 pub struct GraphArgs {
     #[command(flatten)]
-    connection: Connection,
-    /// Only the Jobs that are connected with this one
-    #[arg(value_parser = crate::command::name::job)]
-    name: Option<String>,
-    /// How to draw: `dot` is for Graphviz
-    #[arg(short, long, value_enum, default_value = "text")]
+    filter: Filter<Job>,
+    /// Output format: `dot` is for Graphviz; `json`, `yaml` and `name` print the Jobs in the graph
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value = "text")]
     output: Drawing,
 }
 
@@ -42,25 +42,70 @@ pub struct GraphArgs {
 enum Drawing {
     Text,
     Dot,
+    Json,
+    Yaml,
+    Name,
 }
 
-pub async fn run(args: GraphArgs) -> Result<(), Failure> {
-    let session = args.connection.open()?;
-    let jobs = session.client.list::<Job>(ListOptions::namespace(&session.namespace)).await?.items;
-    let mut graph = Graph::of(&jobs);
-    if let Some(name) = &args.name {
-        let job = jobs.iter().find(|job| job.name() == name || retry::known_as(job) == name);
-        let missing = || Failure::Failed(format!("jobs.batch {name:?} not found"));
-        let known_as = retry::known_as(job.ok_or_else(missing)?);
-        graph.jobs.entry(known_as.to_owned()).or_insert(retry::by_name(&jobs).get(known_as).copied());
-        graph.keep_connected(known_as);
+pub async fn run(GraphArgs { filter, output }: GraphArgs) -> Result<(), Failure> {
+    let (session, mut failures) = (filter.connection.open()?, Failures::default());
+    let mut jobs = session.client.list::<Job>(ListOptions::namespace(filter.namespace(&session))).await?.items;
+    jobs.sort_by(|a, b| a.namespace().cmp(b.namespace()));
+    let selected = selected(&filter, &jobs, &mut failures)?;
+    // Dependencies do not cross namespaces.
+    let mut graphs: Vec<(&str, Graph)> = Vec::new();
+    for jobs in jobs.chunk_by(|a, b| a.namespace() == b.namespace()) {
+        let (namespace, mut graph) = (jobs[0].namespace(), Graph::of(jobs));
+        if let Some(selected) = &selected {
+            let here = selected.iter().filter(|job| job.namespace() == namespace);
+            let (names, latest): (Vec<&str>, _) =
+                (here.map(|job| retry::known_as(job)).collect(), retry::by_name(jobs));
+            graph.jobs.extend(names.iter().map(|name| ((*name).to_owned(), latest.get(name).copied())));
+            graph.keep_connected(&names);
+        }
+        graphs.extend((!graph.jobs.is_empty()).then_some((namespace, graph)));
     }
-    match args.output {
-        Drawing::Dot => print!("{}", graph.dot()),
-        Drawing::Text if graph.jobs.is_empty() => eprintln!("No Job waits for another."),
-        Drawing::Text => print!("{}", graph.text()),
+    let members = graphs.iter().flat_map(|(_, graph)| graph.jobs.values().flatten().copied());
+    match output {
+        _ if graphs.is_empty() && !failures.is_empty() => {}
+        Drawing::Json => print::list(&members.cloned().collect::<Vec<Job>>(), Format::Json)?,
+        Drawing::Yaml => print::list(&members.cloned().collect::<Vec<Job>>(), Format::Yaml)?,
+        Drawing::Name => members.for_each(|job| println!("{}", name::reference::<Job>(job.name()))),
+        Drawing::Dot if graphs.is_empty() => print!("{}", Graph::of(&[]).dot()),
+        Drawing::Dot => graphs.iter().for_each(|(_, graph)| print!("{}", graph.dot())),
+        Drawing::Text if graphs.is_empty() => eprintln!("No Jobs with dependencies found."),
+        Drawing::Text if filter.spans_namespaces() => {
+            let texts: Vec<_> =
+                graphs.iter().map(|(name, graph)| format!("Namespace {name}:\n{}", graph.text())).collect();
+            print!("{}", texts.join("\n"));
+        }
+        Drawing::Text => graphs.iter().for_each(|(_, graph)| print!("{}", graph.text())),
     }
-    Ok(())
+    failures.finish()
+}
+
+/// The Jobs that match the names and the selector. `None`: neither was given.
+fn selected<'a>(
+    filter: &Filter<Job>,
+    jobs: &'a [Job],
+    failures: &mut Failures,
+) -> Result<Option<Vec<&'a Job>>, Failure> {
+    let text = filter.selector.as_deref().unwrap_or_default();
+    let selector =
+        LabelSelector::parse(text).map_err(|error| Failure::Usage(format!("invalid --selector {text:?}: {error}")))?;
+    let matching = || jobs.iter().filter(|job| selector.matches(&job.meta().labels));
+    if filter.names.is_empty() {
+        return Ok((!selector.is_empty()).then(|| matching().collect()));
+    }
+    let mut selected = Vec::new();
+    for name in &filter.names {
+        let before = selected.len();
+        selected.extend(matching().filter(|job| job.name() == name || retry::known_as(job) == name));
+        if selected.len() == before {
+            failures.check(Err::<(), _>(select::not_found::<Job>(name)))?;
+        }
+    }
+    Ok(Some(selected))
 }
 
 /// Jobs by the names by which others wait for them, and who waits for whom.
@@ -86,8 +131,8 @@ impl<'a> Graph<'a> {
         graph
     }
 
-    /// Leaves out all Jobs but those that are connected with this one, in whatever direction.
-    fn keep_connected(&mut self, name: &str) {
+    /// Leaves out all Jobs but those that are connected with one of these, in whatever direction.
+    fn keep_connected(&mut self, names: &[&str]) {
         let mut beside: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (parent, followers) in &self.followers {
             for (follower, _) in followers {
@@ -95,7 +140,8 @@ impl<'a> Graph<'a> {
                 beside.entry(follower).or_default().push(parent);
             }
         }
-        let (mut connected, mut next) = (BTreeSet::from([name.to_owned()]), vec![name]);
+        let mut connected: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let mut next = names.to_vec();
         while let Some(name) = next.pop() {
             let new = beside.get(name).into_iter().flatten().filter(|other| connected.insert((**other).to_owned()));
             next.extend(new);
@@ -198,7 +244,7 @@ mod tests {
     fn a_chain_is_drawn_as_a_tree() {
         let jobs = night();
         let mut graph = Graph::of(&jobs);
-        graph.keep_connected("load");
+        graph.keep_connected(&["load"]);
         assert_eq!(
             graph.text(),
             "\
@@ -218,7 +264,7 @@ rates                 Missing
     fn graphviz_gets_nodes_and_edges() {
         let jobs = night();
         let mut graph = Graph::of(&jobs);
-        graph.keep_connected("a");
+        graph.keep_connected(&["a"]);
         let drawn = graph.dot();
         assert!(drawn.contains("  \"a\" [label=\"a\\nMissing\", color=gray];\n"), "{drawn}");
         assert!(drawn.ends_with("  \"a\" -> \"b\" [label=\"\"];\n}\n"), "{drawn}");

@@ -3,44 +3,28 @@
 use api::duration;
 use api::meta::Object;
 use chrono::Utc;
-use client::ListOptions;
 use proto::batch_v1::Job;
 
 use super::progress::{self, Progress};
-use super::{ListArgs, tries};
-use crate::command::print::{self, Format, Table};
+use super::tries;
+use crate::command::failures::Failures;
+use crate::command::listing::ListArgs;
+use crate::command::print::Table;
 use crate::failure::Failure;
 
-pub async fn run(args: ListArgs) -> Result<(), Failure> {
-    let session = args.connection.open()?;
-    let mut jobs = match &args.name {
-        Some(name) if matches!(args.output.output, Format::Table | Format::Wide) => tries::all(&session, name).await?,
-        Some(name) => vec![session.client.get::<Job>(&session.namespace, name).await?],
-        None => {
-            let namespace = match args.all_namespaces {
-                true => String::new(),
-                false => session.namespace.clone(),
-            };
-            let options = ListOptions { namespace, label_selector: args.selector, ..Default::default() };
-            session.client.list::<Job>(options).await?.items
-        }
+pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
+    let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
+    let jobs = if args.is_table() {
+        args.filter.find_with(&session, &mut failures, async |name: &str| tries::all(&session, name).await).await?
+    } else {
+        args.filter.find(&session, &mut failures).await?
     };
-    jobs.sort_by(|a, b| (a.namespace(), a.name()).cmp(&(b.namespace(), b.name())));
-    match args.output.output {
-        Format::Json | Format::Yaml => print::list(&jobs, args.output.output)?,
-        Format::Name => jobs.iter().for_each(|job| println!("job.batch/{}", job.name())),
-        Format::Table | Format::Wide if jobs.is_empty() => eprintln!("No Jobs found."),
-        format => print!("{}", table(&jobs, args.all_namespaces, format == Format::Wide)),
-    }
-    Ok(())
+    args.print(&jobs, failures, |wide| table(&jobs, wide))
 }
 
-fn table(jobs: &[Job], namespaces: bool, wide: bool) -> String {
+fn table(jobs: &[Job], wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec!["NAME", "STATUS", "COMPLETIONS", "DURATION", "AGE"];
-    if namespaces {
-        header.insert(0, "NAMESPACE");
-    }
     if wide {
         header.extend(["RUNNING", "FAILED", "MESSAGE"]);
     }
@@ -54,14 +38,11 @@ fn table(jobs: &[Job], namespaces: bool, wide: bool) -> String {
             progress::duration(job, now).map_or_else(String::new, duration::human),
             job.created_at().map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
         ];
-        if namespaces {
-            row.insert(0, job.namespace().to_owned());
-        }
         if wide {
             let message = progress.warning.filter(|_| progress.message.is_empty()).unwrap_or(progress.message);
             row.extend([progress.running.to_string(), progress.failed.to_string(), message]);
         }
         table.row(row);
     }
-    table.render()
+    table
 }

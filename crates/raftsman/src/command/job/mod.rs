@@ -1,10 +1,11 @@
 //! `raftsman job`: one file a verb.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
+use proto::batch_v1::Job;
 
-use super::connection::Connection;
-use super::name;
-use super::print::Output;
+use super::listing::ListArgs;
+use super::report::ActionArgs;
+use super::restored::ResumeArgs;
 use crate::failure::Failure;
 
 mod cancel;
@@ -25,83 +26,57 @@ pub mod watch;
 pub enum JobCommand {
     /// Run a command as a Job, stream its logs and exit with its exit code
     Run(Box<run::RunArgs>),
-    /// Create the objects of manifest files or directories
-    #[command(after_help = "Example:\n  raftsman job submit report.yaml")]
+    /// Create the objects in manifest files or directories
+    #[command(after_help = "Examples:\n  raftsman job submit report.yaml\n  \
+        raftsman job submit --recursive manifests/ --dry-run")]
     Submit(submit::SubmitArgs),
-    /// List Jobs with their progress
-    #[command(after_help = "Example:\n  raftsman job list --all-namespaces --selector team=data")]
-    List(ListArgs),
-    /// Show a Job's progress until it ends; exit code 1 if it failed
-    #[command(after_help = "Example:\n  raftsman job watch report")]
-    Watch(watch::WatchArgs),
-    /// Print the output of a Job's Pods
-    #[command(after_help = "Example:\n  raftsman job logs report --follow")]
-    Logs(logs::LogsArgs),
-    /// Delete a Job, its retries and their Pods; Jobs that wait for it see it as failed
-    #[command(after_help = "Example:\n  raftsman job cancel report")]
-    Cancel(Target),
-    /// Stop a Job's Pods until it is resumed
-    #[command(after_help = "Example:\n  raftsman job suspend report")]
-    Suspend(Target),
-    /// Let a suspended Job go on
-    #[command(after_help = "Examples:\n  raftsman job resume report\n  raftsman job resume --restored")]
-    Resume(ResumeArgs),
-    /// Run again what had not succeeded of a failed Job, the Jobs that failed because of it, and its handlers
+    /// List Jobs and their progress
+    #[command(visible_alias = "ls")]
     #[command(
-        after_help = "Example: makes extract-r1, which goes on where extract has ended\n  raftsman job retry extract"
+        after_help = "The table for a named Job includes its retries. JSON and YAML output is always a List.\n\n\
+        Examples:\n  raftsman job list\n  raftsman job list -A -l team=data -o wide"
     )]
-    Retry(RetryArgs),
-    /// Draw which Jobs wait for which
-    #[command(after_help = "Example:\n  raftsman job graph load -o dot | dot -Tsvg > load.svg")]
+    List(ListArgs<Job>),
+    /// Like `list`, but print a single named Job as an object instead of a List
+    #[command(after_help = "Example:\n  raftsman job get report -o yaml")]
+    Get(ListArgs<Job>),
+    /// Show the progress of Jobs until they finish
+    #[command(visible_alias = "wait")]
+    #[command(after_help = "Exits with 0 if all Jobs complete, 1 if any fails or is deleted, and otherwise 124 if \
+        --timeout expires. If the server becomes unreachable, the command retries for 60 seconds or until --timeout \
+        expires, whichever is first. A selector is evaluated once, at the start.\n\n\
+        Examples:\n  raftsman job watch report\n  raftsman job watch extract load --timeout 1h30m")]
+    Watch(watch::WatchArgs),
+    /// Print the logs of the Pods of Jobs
+    #[command(after_help = "Examples:\n  raftsman job logs report --follow\n  \
+        raftsman job logs -l team=data --since 10m --tail 20")]
+    Logs(logs::LogsArgs),
+    /// Stop and delete Jobs, including their retries and Pods
+    #[command(visible_alias = "delete")]
+    #[command(after_help = "Jobs that depend on an unfinished Job treat its cancellation as a failure.\n\n\
+        Examples:\n  raftsman job cancel report\n  raftsman job cancel -l team=data --dry-run")]
+    Cancel(ActionArgs<Job>),
+    /// Stop the Pods of Jobs until the Jobs are resumed
+    #[command(visible_alias = "pause")]
+    #[command(after_help = "-l and --all skip finished Jobs.\n\n\
+        Examples:\n  raftsman job suspend report\n  raftsman job suspend --all -n etl")]
+    Suspend(ActionArgs<Job>),
+    /// Resume suspended Jobs
+    #[command(after_help = "Examples:\n  raftsman job resume report\n  raftsman job resume --restored")]
+    Resume(ResumeArgs<Job>),
+    /// Retry failed Jobs, with their handlers and the dependents that failed because of them
+    #[command(
+        after_help = "A retry is a new Job, such as extract-r1, that runs only the work that has not succeeded. \
+        -l and --all skip Jobs that have not failed or have already been retried.\n\n\
+        Examples:\n  raftsman job retry extract\n  raftsman job retry --all --dry-run"
+    )]
+    Retry(ActionArgs<Job>),
+    /// Show the dependency graph (DAG) of Jobs
+    #[command(
+        after_help = "With names or a selector, shows only the Jobs that are connected to the selected ones.\n\n\
+        Example:\n  raftsman job graph load -o dot | dot -Tsvg > load.svg"
+    )]
     Graph(graph::GraphArgs),
-}
-
-/// One Job.
-#[derive(Clone, Debug, Args)]
-pub struct Target {
-    #[command(flatten)]
-    pub connection: Connection,
-    /// The Job's name
-    #[arg(value_parser = name::job)]
-    pub name: String,
-}
-
-#[derive(Debug, Args)]
-pub struct ResumeArgs {
-    #[command(flatten)]
-    pub connection: Connection,
-    /// The Job's name
-    #[arg(required_unless_present = "restored", value_parser = name::job)]
-    pub name: Option<String>,
-    /// Resume all Jobs that `snapshot restore --paused` has paused, in all namespaces
-    #[arg(long, conflicts_with = "name")]
-    pub restored: bool,
-}
-
-#[derive(Debug, Args)]
-pub struct RetryArgs {
-    #[command(flatten)]
-    pub target: Target,
-    /// Say which Jobs would be made, and make none
-    #[arg(long)]
-    pub dry_run: bool,
-}
-
-#[derive(Debug, Args)]
-pub struct ListArgs {
-    #[command(flatten)]
-    pub connection: Connection,
-    #[command(flatten)]
-    pub output: Output,
-    /// All namespaces
-    #[arg(short = 'A', long)]
-    pub all_namespaces: bool,
-    /// Only Jobs whose labels match, such as app=web,tier!=test
-    #[arg(short = 'l', long, default_value = "")]
-    pub selector: String,
-    /// Only the Job of this name, and in a table its retries
-    #[arg(value_parser = name::job)]
-    pub name: Option<String>,
 }
 
 pub async fn run(command: JobCommand) -> Result<(), Failure> {
@@ -109,10 +84,11 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Run(args) => run::run(*args).await,
         JobCommand::Submit(args) => submit::run(args).await,
         JobCommand::List(args) => list::run(args).await,
+        JobCommand::Get(args) => list::run(args.for_get()).await,
         JobCommand::Watch(args) => watch::run(args).await,
         JobCommand::Logs(args) => logs::run(args).await,
-        JobCommand::Cancel(target) => cancel::run(target).await,
-        JobCommand::Suspend(target) => steer::suspend(target, true).await,
+        JobCommand::Cancel(args) => cancel::run(args).await,
+        JobCommand::Suspend(args) => steer::suspend(args, true).await,
         JobCommand::Resume(args) => steer::resume(args).await,
         JobCommand::Retry(args) => retry::run(args).await,
         JobCommand::Graph(args) => graph::run(args).await,

@@ -1,25 +1,63 @@
 //! `raftsman job retry`
 
+use std::collections::HashSet;
+
+use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::Object;
 use api::{cron_run, retry, time};
 use proto::batch_v1::{CronJob, Job, JobSpec};
 
-use super::{RetryArgs, tries};
+use super::tries;
 use crate::command::connection::Session;
+use crate::command::report::{ActionArgs, Report};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
-/// Makes the Jobs that go on where others have failed.
-pub async fn run(args: RetryArgs) -> Result<(), Failure> {
-    let session = args.target.connection.open()?;
-    // The first try may have been deleted. The server finds the latest from any of them.
-    let named = tries::all(&session, &args.target.name).await?.remove(0);
-    let word = if args.dry_run { "created (dry run)" } else { "created" };
-    for job in session.client.retry_job(&session.namespace, named.name(), args.dry_run).await? {
-        println!("job.batch/{} {word}", job.name());
-        if let Some(warning) = template_warning(&session, &job).await {
-            eprintln!("Warning: {warning}");
+/// Creates the Jobs that continue where others have failed.
+pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
+    let (mut targets, report) = args.start::<Job>().await?;
+    let selected = targets.len();
+    tries::drop_superseded(&mut targets);
+    targets.retain(|target| target.listed.as_ref().is_none_or(|job| JobState::of(job) == JobState::Failed));
+    if targets.is_empty() && selected > 0 {
+        eprintln!("None of the selected Jobs has failed.");
+    }
+    let mut report = report.always_list();
+    let end = retry_all(&targets, &mut report).await;
+    report.finish(end)
+}
+
+/// A retry includes the dependents that failed with a Job, and the server rejects those on their own. So a rejection is
+/// an error only if no other retry of this command has included the Job.
+async fn retry_all(targets: &[Target<Job>], report: &mut Report<Job>) -> Result<(), Failure> {
+    let (mut retried, mut rejected) = (HashSet::new(), Vec::new());
+    for Target { session, name, listed } in targets {
+        // The first try may have been deleted. The server finds the latest from any of them.
+        let found = match listed {
+            Some(job) => Ok(job.clone()),
+            None => tries::all(session, name).await.map(|mut all| all.remove(0)),
+        };
+        let Some(failed) = report.failures.check(found)?.filter(|job| !retried.contains(&tries::identity(job))) else {
+            continue;
+        };
+        let created = match session.client.retry_job(&session.namespace, failed.name(), report.is_dry_run).await {
+            Err(error) if error.is_conflict() => {
+                rejected.push((tries::identity(&failed), error));
+                continue;
+            }
+            result => report.failures.check(result)?.unwrap_or_default(),
+        };
+        for job in created {
+            if retried.insert(tries::identity(&job)) {
+                let warning = template_warning(session, &job).await;
+                report.done(job, "created");
+                warning.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+            }
         }
+    }
+    for (_, error) in rejected.into_iter().filter(|(identity, _)| !retried.contains(identity)) {
+        report.failures.check(Err::<(), _>(error))?;
     }
     Ok(())
 }
@@ -37,8 +75,8 @@ async fn template_warning(session: &Session, job: &Job) -> Option<String> {
         None => format!("raftsman cron run {cron}"),
     };
     Some(format!(
-        "job.batch/{name} runs the template of its first try, and the CronJob {cron} has another template now. To run that \
-         one: `raftsman job cancel {first}`, then `{start}`"
+        "job.batch/{name} uses the template of its first attempt, but the template of CronJob {cron} has changed. To use \
+         the new one, run `raftsman job cancel {first}`, then `{start}`"
     ))
 }
 

@@ -1,21 +1,21 @@
 //! `raftsman job suspend|resume`
 
-use std::sync::OnceLock;
-
 use api::job_state::JobState;
 use api::meta::Object;
 use api::restore;
 use proto::batch_v1::Job;
 
-use super::{ResumeArgs, Target, tries};
-use crate::command::connection::change;
-use crate::command::restored;
+use super::tries;
+use crate::command::report::{ActionArgs, Report};
+use crate::command::restored::{self, ResumeArgs};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
-pub async fn resume(args: ResumeArgs) -> Result<(), Failure> {
-    match args.name {
-        Some(name) => suspend(Target { connection: args.connection, name }, false).await,
-        None => restored::resume_all(&args.connection, resume_if_paused).await,
+pub async fn resume(args: ResumeArgs<Job>) -> Result<(), Failure> {
+    if args.restored {
+        restored::resume_all(&args.action, resume_if_paused).await
+    } else {
+        suspend(args.action, false).await
     }
 }
 
@@ -24,30 +24,32 @@ fn resume_if_paused(job: &mut Job) -> bool {
     restore::is_paused(job.meta(), suspend) && !JobState::of(job).is_finished() && set_suspend(job, false)
 }
 
-/// Sets `spec.suspend` of a Job that has not finished.
-pub async fn suspend(target: Target, suspend: bool) -> Result<(), Failure> {
-    let session = target.connection.open()?;
-    let latest = tries::latest(&session, &target.name).await?;
-    let (name, word) = (latest.name(), if suspend { "suspended" } else { "resumed" });
-    let finished = OnceLock::new();
-    let set = |job: &mut Job| match JobState::of(job) {
-        state if state.is_finished() => {
-            finished.get_or_init(|| state.word());
-            false
-        }
-        _ => set_suspend(job, suspend),
-    };
-    let changed = change(&session.client, &session.namespace, name, set).await?;
-    if let Some(state) = finished.get() {
-        if suspend {
-            return Err(Failure::Failed(format!("job.batch/{name} cannot be suspended: it has finished ({state})")));
-        }
-        eprintln!("job.batch/{name} needs no resuming: it has finished ({state})");
-        return Ok(());
+/// Sets `spec.suspend` of the Jobs that have not finished.
+pub async fn suspend(args: ActionArgs<Job>, suspend: bool) -> Result<(), Failure> {
+    let (mut targets, report) = args.start().await?;
+    let selected = targets.len();
+    targets.retain(|target| !target.listed.as_ref().is_some_and(|job| JobState::of(job).is_finished()));
+    if targets.is_empty() && selected > 0 {
+        eprintln!("All selected Jobs have finished.");
     }
-    match changed {
-        true => println!("job.batch/{name} {word}"),
-        false => eprintln!("job.batch/{name} was {word} already"),
+    report.each(&targets, async |target, report| suspend_one(target, suspend, report).await).await
+}
+
+async fn suspend_one(target: &Target<Job>, suspend: bool, report: &mut Report<Job>) -> Result<(), Failure> {
+    let latest = tries::latest_of(target).await?;
+    let set = |job: &mut Job| !JobState::of(job).is_finished() && set_suspend(job, suspend);
+    let (job, changed) = target.session.change(latest.name(), report.is_dry_run, set).await?;
+    let (state, word) = (JobState::of(&job), if suspend { "suspended" } else { "resumed" });
+    if changed {
+        report.done(job, word);
+    } else if !state.is_finished() {
+        report.unchanged(job, if suspend { "is already suspended" } else { "is not suspended" });
+    } else {
+        let why = format!("cannot be {word}: it has finished ({})", state.word());
+        if suspend && target.listed.is_none() {
+            return Err(Failure::Failed(report.describe(&job, &why)));
+        }
+        report.unchanged(job, &why);
     }
     Ok(())
 }

@@ -12,7 +12,10 @@ use proto::core_v1::{Node, Pod};
 use proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use tokio::time::Instant;
 
-use crate::command::connection::{Connection, change};
+use super::cordon;
+use crate::command::duration;
+use crate::command::report::{ActionArgs, Report};
+use crate::command::select::Target;
 use crate::failure::Failure;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -20,48 +23,58 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub struct DrainArgs {
     #[command(flatten)]
-    connection: Connection,
-    /// The node
-    #[arg(value_parser = crate::command::name::node)]
-    name: String,
-    /// Seconds to wait for the Pods to end, up to a year
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(..=31_536_000))]
-    timeout: u64,
-    /// Seconds that a Pod has to end [default: its terminationGracePeriodSeconds]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(i64).range(0..))]
+    action: ActionArgs<Node>,
+    /// How long to wait for the Pods of each node to terminate, such as 90s or 1h30m
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse)]
+    timeout: Duration,
+    /// Seconds that each Pod gets to terminate [default: the Pod's terminationGracePeriodSeconds, also selected by -1]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     grace_period: Option<i64>,
+    /// kubectl needs these flags for what this command always does.
+    #[arg(long = "force", aliases = ["ignore-daemonsets", "delete-emptydir-data"], hide = true, id = "force", overrides_with = "force")]
+    _force: bool,
 }
 
 pub async fn run(args: DrainArgs) -> Result<(), Failure> {
-    let client = args.connection.open()?.client;
-    cordon(&client, &args.name).await?;
-    let deadline = Instant::now() + Duration::from_secs(args.timeout);
+    let (targets, mut report) = args.action.start::<Node>().await?;
+    // All first, so that no replacement Pod lands on a node that is drained next.
+    let mut cordoned = Vec::new();
+    for target in targets {
+        let Some((node, changed)) = report.failures.check(cordon::set(&target, true, report.is_dry_run).await)? else {
+            continue;
+        };
+        if changed {
+            report.progress(&node, "cordoned");
+        }
+        cordoned.push(Target::listed(&target.session, node));
+    }
+    report.each(&cordoned, async |target, report| drain(target, &args, report).await).await
+}
+
+async fn drain(target: &Target<Node>, args: &DrainArgs, report: &mut Report<Node>) -> Result<(), Failure> {
+    let (client, name) = (&target.session.client, &target.name);
+    let deadline = Instant::now() + args.timeout;
     loop {
-        let pods = pods(&client, &args.name).await?;
+        let pods = pods(client, name).await?;
         let Some(first) = pods.first() else { break };
+        let alive: Vec<&ObjectMeta> = pods.iter().map(meta).filter(|pod| pod.deletion_timestamp.is_none()).collect();
+        if report.is_dry_run {
+            alive.iter().for_each(|pod| report.message(&format!("pod/{} evicted (dry run)", shown(pod))));
+            break;
+        }
         if Instant::now() >= deadline {
             return Err(Failure::Failed(format!(
-                "{} Pods still run on {} after {} s, {} among them; run the command again, or give --grace-period",
-                pods.len(),
-                args.name,
+                "timed out after {:?}: node {name} still has {} Pod(s), including {}; run the command again, or set \
+                 --grace-period",
                 args.timeout,
+                pods.len(),
                 shown(meta(first))
             )));
         }
-        let alive = pods.iter().map(meta).filter(|pod| pod.deletion_timestamp.is_none());
-        evict(&client, alive.collect(), args.grace_period).await?;
+        evict(client, alive, args.grace_period.filter(|seconds| *seconds >= 0), report).await?;
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    println!("node/{} drained", args.name);
-    Ok(())
-}
-
-/// Sets `spec.unschedulable`.
-async fn cordon(client: &Client, name: &str) -> Result<(), Failure> {
-    let set = |node: &mut Node| !std::mem::replace(&mut node.spec.get_or_insert_default().unschedulable, true);
-    if change(client, "", name, set).await? {
-        println!("node/{name} cordoned");
-    }
+    report.done(target.get().await?, "drained");
     Ok(())
 }
 
@@ -73,7 +86,12 @@ async fn pods(client: &Client, node: &str) -> Result<Vec<Pod>, Failure> {
 }
 
 /// Ends Pods; one that is gone or can't be reached is looked at again in the next round.
-async fn evict(client: &Client, pods: Vec<&ObjectMeta>, grace_period_seconds: Option<i64>) -> Result<(), Failure> {
+async fn evict(
+    client: &Client,
+    pods: Vec<&ObjectMeta>,
+    grace_period_seconds: Option<i64>,
+    report: &mut Report<Node>,
+) -> Result<(), Failure> {
     let group = |pod: &&ObjectMeta| {
         let preconditions = Some(Preconditions { uid: Some(pod.uid.clone()), ..Preconditions::default() });
         let options = DeleteOptions { grace_period_seconds, preconditions, ..DeleteOptions::default() };
@@ -84,7 +102,7 @@ async fn evict(client: &Client, pods: Vec<&ObjectMeta>, grace_period_seconds: Op
     let results = client.commit(pods.iter().map(group).collect()).await?;
     for (pod, result) in pods.into_iter().zip(results) {
         match result {
-            GroupResult::Committed { .. } => println!("pod/{} evicted", shown(pod)),
+            GroupResult::Committed { .. } => report.message(&format!("pod/{} evicted", shown(pod))),
             GroupResult::Refused { status, .. } if !["Conflict", "NotFound"].contains(&status.reason.as_str()) => {
                 return Err(client::Error::Api { status }.into());
             }

@@ -3,31 +3,17 @@
 use api::duration;
 use api::time;
 use chrono::Utc;
-use clap::Args;
-use client::ListOptions;
 use proto::core_v1::Node;
 
-use crate::command::connection::Connection;
-use crate::command::print::{self, Format, Output, Table};
+use crate::command::failures::Failures;
+use crate::command::listing::ListArgs;
+use crate::command::print::Table;
 use crate::failure::Failure;
 
-#[derive(Debug, Args)]
-pub struct ListArgs {
-    #[command(flatten)]
-    connection: Connection,
-    #[command(flatten)]
-    output: Output,
-}
-
-pub async fn run(args: ListArgs) -> Result<(), Failure> {
-    let session = args.connection.open()?;
-    let nodes = session.client.list::<Node>(ListOptions::default()).await?.items;
-    match args.output.output {
-        Format::Json | Format::Yaml => print::list(&nodes, args.output.output)?,
-        Format::Name => nodes.iter().for_each(|node| println!("node/{}", name(node))),
-        format => print!("{}", table(&nodes, format == Format::Wide)),
-    }
-    Ok(())
+pub async fn run(args: ListArgs<Node>) -> Result<(), Failure> {
+    let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
+    let nodes = args.filter.find(&session, &mut failures).await?;
+    args.print(&nodes, failures, |wide| table(&nodes, wide))
 }
 
 fn name(node: &Node) -> &str {
@@ -41,7 +27,7 @@ fn status_of(node: &Node) -> String {
     pressures.fold(api::node_readiness(node), |text, condition| format!("{text},{}", condition.r#type))
 }
 
-fn table(nodes: &[Node], wide: bool) -> String {
+fn table(nodes: &[Node], wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec!["NAME", "STATUS", "AGE", "CPU", "MEMORY", "PODS"];
     if wide {
@@ -69,5 +55,5 @@ fn table(nodes: &[Node], wide: bool) -> String {
         }
         table.row(row);
     }
-    table.render()
+    table
 }

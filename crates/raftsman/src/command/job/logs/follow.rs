@@ -15,20 +15,20 @@ use tokio::sync::mpsc;
 use super::console::Console;
 use super::read::{Outage, RETRY_AFTER, read};
 use super::schedule::Schedule;
-use super::{LogsArgs, Tally, list_pods, select};
+use super::{Options, Tally, list_pods, select};
 use crate::command::connection::Session;
 use crate::failure::Failure;
 
 /// A Pod, and whether it has been deleted.
 type Change = (Pod, bool);
 
-pub async fn follow(session: &Session, args: &LogsArgs, job: Job) -> Result<(), Failure> {
+pub async fn follow(session: &Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {
     let at_once = job.spec.as_ref().and_then(|spec| spec.completions.or(spec.parallelism));
     let has_several_pods = at_once > Some(1) && args.index.is_none();
     let (mut schedule, notes) =
-        Schedule::new(args.filter(), !has_several_pods, list_pods(session, &job).await?, args.tail);
+        Schedule::new(args.filter(), !has_several_pods, list_pods(session, &job).await?, args.tail());
     notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
-    let (console, mut tally) = (Console::default(), Tally::default());
+    let mut tally = Tally::default();
     let (sender, mut changes) = mpsc::unbounded_channel();
     let mut tracking = pin!(track(session, &job, sender));
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
@@ -38,8 +38,8 @@ pub async fn follow(session: &Session, args: &LogsArgs, job: Job) -> Result<(), 
         }
         let due = schedule.due();
         due.notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
-        for (key, mut request) in due.reads {
-            request.timestamps = args.timestamps;
+        for (key, request) in due.reads {
+            let request = args.complete(request);
             let writer = console.writer(args.prefix(has_several_pods, &request));
             reading.push(async move { (key, read(&session.client, request, writer).await) });
         }
@@ -61,10 +61,10 @@ pub async fn follow(session: &Session, args: &LogsArgs, job: Job) -> Result<(), 
     match end {
         End::Finished(finished) => tally.conclude(&finished),
         End::Deleted if has_ttl => {
-            eprintln!("raftsman: the Job {} was deleted", job.name());
+            eprintln!("raftsman: Job {} was deleted", job.name());
             tally.conclude(&job)
         }
-        End::Deleted => Err(Failure::Failed(format!("the Job {} was deleted while it was followed", job.name()))),
+        End::Deleted => Err(Failure::Failed(format!("Job {} was deleted before it finished", job.name()))),
     }
 }
 

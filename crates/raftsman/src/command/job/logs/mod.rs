@@ -6,87 +6,154 @@ mod read;
 mod schedule;
 mod select;
 
+use std::time::Duration;
+
 use api::job_state::JobState;
 use api::meta::Object;
+use api::time::{self, Instant};
 use clap::Args;
 use client::ListOptions;
+use futures::StreamExt;
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::OutputRequest;
 
-use super::Target;
+use super::tries;
 use crate::command::connection::Session;
+use crate::command::duration;
+use crate::command::failures::Failures;
+use crate::command::select::Selection;
 use crate::failure::Failure;
 use console::Console;
 use read::{Outcome, read};
 use select::Filter;
 
+/// Each followed Job needs a watch and a stream for each of its running containers.
+const FOLLOWED_JOBS_MAX: usize = 50;
+
 #[derive(Debug, Args)]
 pub struct LogsArgs {
     #[command(flatten)]
-    target: Target,
-    /// Follow the logs through restarts and replacement Pods until the Job has ended
-    #[arg(short, long)]
-    follow: bool,
-    /// Only the container of this name
-    #[arg(short, long, default_value = "")]
-    container: String,
-    /// Include init containers and sidecars, and begin each line with POD/CONTAINER
-    #[arg(long, conflicts_with = "container")]
-    all_containers: bool,
-    /// Only the Pods of this completion index
-    #[arg(long)]
-    index: Option<u32>,
-    /// Print the run before the latest restart of each container
-    #[arg(short, long, conflicts_with = "follow")]
-    previous: bool,
-    /// Read the Job of this name even if it has been retried
-    #[arg(long)]
-    exact: bool,
-    /// Only the last lines of each container
-    #[arg(long, value_name = "LINES")]
-    tail: Option<u32>,
-    /// Begin each line with its time
-    #[arg(long)]
-    timestamps: bool,
-    /// Begin each line with its Pod's name [default: when the Job has more than one Pod]
-    #[arg(long)]
-    prefix: bool,
+    selection: Selection<Job>,
+    #[command(flatten)]
+    options: Options,
 }
 
-impl LogsArgs {
+#[derive(Debug, Default, Args)]
+struct Options {
+    /// Stream the logs through restarts and replacement Pods until the Jobs finish; at most 50 Jobs at a time
+    #[arg(short, long)]
+    follow: bool,
+    /// Print only the logs of this container
+    #[arg(short, long, default_value = "", hide_default_value = true)]
+    container: String,
+    /// Include init containers and sidecars, and prefix each line with POD/CONTAINER
+    #[arg(long, conflicts_with = "container")]
+    all_containers: bool,
+    /// Print only the logs of the Pods with this completion index
+    #[arg(long)]
+    index: Option<u32>,
+    /// Print the logs from before the latest restart of each container
+    #[arg(short, long, conflicts_with = "follow")]
+    previous: bool,
+    /// Read the named Job itself instead of its latest retry
+    #[arg(long)]
+    exact: bool,
+    /// Print only this many recent lines of each container [default: all lines, also selected by -1]
+    #[arg(long, value_name = "LINES", allow_negative_numbers = true)]
+    #[arg(value_parser = clap::value_parser!(i64).range(-1..=i64::from(u32::MAX)))]
+    tail: Option<i64>,
+    /// Print only lines newer than this, such as 90s or 1h30m; 0 means all lines
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    since: Option<Duration>,
+    /// Print only lines written at or after this RFC 3339 time, such as 2026-12-01T08:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "since")]
+    since_time: Option<Instant>,
+    /// Prefix each line with its timestamp
+    #[arg(long)]
+    timestamps: bool,
+    /// Prefix each line with the name of its Pod [default: when there is more than one Pod or Job]
+    #[arg(long)]
+    prefix: bool,
+    #[arg(skip)]
+    shows_namespace: bool,
+}
+
+fn parse_time(text: &str) -> Result<Instant, &'static str> {
+    time::parse_rfc3339(text).ok_or("expected an RFC 3339 time, such as 2026-12-01T08:30:00Z")
+}
+
+impl Options {
     fn filter(&self) -> Filter<'_> {
         Filter { container: &self.container, all_containers: self.all_containers, index: self.index }
     }
 
+    fn tail(&self) -> Option<u32> {
+        self.tail.and_then(|lines| u32::try_from(lines).ok())
+    }
+
+    /// Adds the options that are the same for all containers.
+    fn complete(&self, request: OutputRequest) -> OutputRequest {
+        OutputRequest { timestamps: self.timestamps, since_time: self.since_time.map(read::precise), ..request }
+    }
+
     fn prefix(&self, has_several_pods: bool, request: &OutputRequest) -> String {
+        let OutputRequest { namespace, pod, container, .. } = request;
+        let namespace = if self.shows_namespace { format!("{namespace}/") } else { String::new() };
         if self.all_containers {
-            format!("[{}/{}] ", request.pod, request.container)
+            format!("[{namespace}{pod}/{container}] ")
         } else if self.prefix || has_several_pods {
-            format!("[{}] ", request.pod)
+            format!("[{namespace}{pod}] ")
         } else {
             String::new()
         }
     }
 }
 
-pub async fn run(args: LogsArgs) -> Result<(), Failure> {
-    let session = args.target.connection.open()?;
-    let job = resolve(&session, &args).await?;
-    require_container(&job, &args.container)?;
-    if args.index.is_some() && !job.spec.as_ref().is_some_and(api::indexes::is_indexed) {
-        return Err(Failure::Failed(format!("--index needs an Indexed Job, and {} is not one", job.name())));
+pub async fn run(LogsArgs { selection, options: mut args }: LogsArgs) -> Result<(), Failure> {
+    let (targets, mut failures) = (selection.required_targets().await?, Failures::default());
+    let session = targets[0].session.clone();
+    let mut jobs = Vec::new();
+    if args.exact {
+        for target in &targets {
+            jobs.extend(failures.check(target.get().await)?);
+        }
+    } else {
+        jobs = tries::latest_of_each(targets, &mut failures).await?;
     }
-    if args.follow { follow::follow(&session, &args, job).await } else { print_all(&session, &args, &job).await }
+    args.prefix |= !selection.is_single_name();
+    args.shows_namespace = selection.filter.spans_namespaces();
+    // A fixed time, by the server's clock, selects the same lines after a reconnect.
+    if let Some(age) = args.since.filter(|age| !age.is_zero()) {
+        args.since_time = Some(session.client.now() - age);
+    }
+    if args.follow && jobs.len() > FOLLOWED_JOBS_MAX {
+        eprintln!("raftsman: following {FOLLOWED_JOBS_MAX} of {} Jobs at a time", jobs.len());
+    }
+    let console = Console::default();
+    let prints =
+        futures::stream::iter(jobs).map(|job| print(session.in_namespace(job.namespace()), &args, job, &console));
+    let mut results = prints.buffer_unordered(if args.follow { FOLLOWED_JOBS_MAX } else { 1 });
+    while let Some(result) = results.next().await {
+        failures.check(result)?;
+    }
+    failures.finish()
 }
 
-/// The Job that the name means: its latest retry, if it has one.
-async fn resolve(session: &Session, args: &LogsArgs) -> Result<Job, client::Error> {
-    let name = args.target.name.as_str();
-    if args.exact {
-        session.client.get(&session.namespace, name).await
+/// Like `job logs --follow` for exactly this Job, which is in the session's namespace.
+pub async fn follow_job(session: &Session, job: &Job) -> Result<(), Failure> {
+    follow::follow(session, &Options { follow: true, ..Options::default() }, job.clone(), &Console::default()).await
+}
+
+async fn print(session: Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {
+    require_container(&job, &args.container)?;
+    if args.index.is_some() && !job.spec.as_ref().is_some_and(api::indexes::is_indexed) {
+        return Err(Failure::Failed(format!("--index requires an Indexed Job, but Job {} is not indexed", job.name())));
+    }
+    if args.follow {
+        follow::follow(&session, args, job, console).await
     } else {
-        super::tries::latest(session, name).await
+        print_all(&session, args, &job, console).await
     }
 }
 
@@ -98,31 +165,27 @@ fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
         true => Ok(()),
         false => {
             let job = job.name();
-            Err(Failure::Failed(format!("the Job {job} has no container {name:?}; it has: {}", names.join(", "))))
+            Err(Failure::Failed(format!("Job {job} has no container {name:?}; choose one of: {}", names.join(", "))))
         }
     }
 }
 
-async fn print_all(session: &Session, args: &LogsArgs, job: &Job) -> Result<(), Failure> {
+async fn print_all(session: &Session, args: &Options, job: &Job, console: &Console) -> Result<(), Failure> {
     let mut pods = list_pods(session, job).await?;
     let mut tally = Tally { pods: pods.len(), ..Tally::default() };
     pods.retain(|pod| args.filter().admits(pod));
-    let console = Console::default();
     for pod in &pods {
         for container in args.filter().containers(pod) {
             let restarts = container.latest_run().unwrap_or(0);
             container.note().iter().for_each(|note| eprintln!("raftsman: {note}"));
             if restarts > 0 && !args.previous {
-                eprintln!(
-                    "raftsman: {container} has restarted {restarts} time(s); --previous shows the run before this one"
-                );
+                eprintln!("raftsman: {container} has restarted {restarts} time(s); --previous shows the previous run");
             }
             let request = OutputRequest {
                 previous: args.previous,
                 run: restarts.checked_sub(1).filter(|_| args.previous),
-                timestamps: args.timestamps,
-                tail_lines: args.tail.map(i64::from),
-                ..container.request()
+                tail_lines: args.tail().map(i64::from),
+                ..args.complete(container.request())
             };
             let writer = console.writer(args.prefix(pods.len() > 1, &request));
             tally.add(read(&session.client, request, writer).await?);
@@ -164,13 +227,15 @@ impl Tally {
         let succeeded = if status.retry_of.is_empty() { status.succeeded } else { 0 };
         let deleted = usize::try_from(succeeded.saturating_add(status.failed)).unwrap_or(0).saturating_sub(self.pods);
         if deleted > 0 {
-            eprintln!("raftsman: at least {deleted} Pod(s) of the Job {name} were deleted, and their logs with them");
+            eprintln!("raftsman: at least {deleted} Pod(s) of Job {name} were deleted along with their logs");
         }
         let problem = match self {
-            Tally { incomplete: count @ 1.., .. } => format!("the logs of {count} container(s) are incomplete"),
+            Tally { incomplete: count @ 1.., .. } => {
+                format!("the logs of {count} container(s) of Job {name} are incomplete")
+            }
             Tally { complete: 1.., .. } => return Ok(()),
-            Tally { pods: 0, .. } => format!("the Job {name} has no Pods; it is {}", JobState::of(job).word()),
-            Tally { .. } => format!("the Job {name} has no such logs"),
+            Tally { pods: 0, .. } => format!("Job {name} has no Pods; its status is {}", JobState::of(job).word()),
+            Tally { .. } => format!("Job {name} has no such logs"),
         };
         Err(Failure::Failed(problem))
     }
@@ -200,6 +265,6 @@ mod tests {
             assert!(require_container(&job, name).is_ok(), "{name}");
         }
         let refused = require_container(&job, "mian").unwrap_err().to_string();
-        assert_eq!(refused, r#"the Job pi has no container "mian"; it has: fetch, main, side"#);
+        assert_eq!(refused, r#"Job pi has no container "mian"; choose one of: fetch, main, side"#);
     }
 }

@@ -42,6 +42,11 @@ fn is_transient(error: &client::Error) -> bool {
     error.is_unreachable() || error.is_servers_fault()
 }
 
+/// Keeps the fraction of the second, which API objects do not have.
+pub fn precise(at: DateTime<Utc>) -> Time {
+    Time { nanos: i32::try_from(at.timestamp_subsec_nanos()).ok(), ..api::time::to_time(at) }
+}
+
 struct Read<'a> {
     request: OutputRequest,
     writer: Writer<'a>,
@@ -124,8 +129,10 @@ impl Read<'_> {
     /// After a reconnect, `--tail` would skip what was written during the outage.
     fn drop_tail(&mut self, first_opened: DateTime<Utc>) {
         if self.request.tail_lines.take() == Some(0) && !self.has_printed && self.position.is_empty() {
-            let nanos = i32::try_from(first_opened.timestamp_subsec_nanos()).ok();
-            self.request.since_time = Some(Time { nanos, ..api::time::to_time(first_opened) });
+            let requested = api::time::opt(&self.request.since_time);
+            if requested.is_none_or(|requested| requested < first_opened) {
+                self.request.since_time = Some(precise(first_opened));
+            }
         }
     }
 
