@@ -126,7 +126,7 @@ impl Containers {
             let hosts = hosts(facts, peers);
             let uid = facts.pod.metadata.as_ref().map_or("", |metadata| &metadata.uid);
             if let Err(error) = self.runtime.rewrite(uid, names::HOSTS, &hosts) {
-                tracing::warn!(%error, "cannot tell a Pod's containers the names of its peers");
+                tracing::warn!(%error, "cannot update /etc/hosts of a Pod's containers");
             }
         }
     }

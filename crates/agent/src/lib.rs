@@ -195,7 +195,7 @@ fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
 fn node_ip(config: &Config) -> IpAddr {
     let Some(address) = config.node_ip else { return node::address::detect(&config.client.servers) };
     if !node::address::is_own(address) {
-        tracing::warn!(%address, "no interface of this machine has the address of --node-ip");
+        tracing::warn!(%address, "no network interface on this host has the --node-ip address");
     }
     address
 }
@@ -261,6 +261,6 @@ async fn end_all(runtime: &dyn Runtime) {
     let uids = runtime.recorded().await.unwrap_or_default();
     let ends = uids.iter().map(|uid| runtime::shut_down(runtime, uid, END_GRACE));
     for error in futures::future::join_all(ends).await.into_iter().filter_map(Result::err) {
-        tracing::warn!(%error, "cannot end the containers of a Pod");
+        tracing::warn!(%error, "cannot stop the containers of a Pod");
     }
 }

@@ -105,7 +105,10 @@ fn require_own(folder: &Path) -> io::Result<()> {
     if about.is_dir() && about.uid() == nix::unistd::geteuid().as_raw() && about.mode() & 0o077 == 0 {
         return Ok(());
     }
-    Err(io::Error::other(format!("{} belongs to somebody else", folder.display())))
+    Err(io::Error::other(format!(
+        "{} must be a directory that only the agent's user owns and can access",
+        folder.display()
+    )))
 }
 
 pub fn is_mounted(folder: &Path) -> io::Result<bool> {

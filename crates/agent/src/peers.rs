@@ -57,7 +57,7 @@ impl Peers {
             match Box::pin(self.next(client, pod)).await {
                 Ok(Some(told)) => return self.take(told),
                 Ok(None) => {}
-                Err(error) => tracing::debug!(%error, "a Pod's peers are not told now"),
+                Err(error) => tracing::debug!(%error, "cannot update a Pod's peer addresses"),
             }
             self.stream = None;
             tokio::time::sleep(RETRY).await;

@@ -285,7 +285,7 @@ impl Pods {
             Ok((uid, _)) => {
                 self.entries.remove(&uid);
             }
-            Err(error) => tracing::error!(%error, "a Pod's worker failed"),
+            Err(error) => tracing::error!(%error, "a Pod worker failed"),
         }
     }
 
@@ -303,7 +303,7 @@ impl Pods {
         let recorded = match self.shared.containers.recorded().await {
             Ok(recorded) => recorded,
             Err(error) => {
-                tracing::error!(%error, "cannot read the records of former Pods");
+                tracing::error!(%error, "cannot read the stored state of earlier Pods");
                 return;
             }
         };
@@ -311,7 +311,7 @@ impl Pods {
             if listed.contains(&uid) || self.entries.contains_key(&uid) {
                 continue;
             }
-            tracing::info!(%uid, "a Pod was removed while this agent was away");
+            tracing::info!(%uid, "a Pod was deleted while this agent was not running");
             self.remove_later(uid);
         }
     }
@@ -366,7 +366,7 @@ async fn unbroken<P, W: Future<Output = Finished>, A: Future<Output = Option<P>>
     loop {
         match AssertUnwindSafe(run(pod)).catch_unwind().await {
             Ok(finished) => return Some(finished),
-            Err(_) => tracing::error!("a Pod's worker broke; the Pod gets another"),
+            Err(_) => tracing::error!("a Pod worker panicked; restarting it"),
         }
         tokio::time::sleep(pause).await;
         pod = again().await?;
@@ -381,7 +381,7 @@ async fn as_it_is(client: &Client, (namespace, name): &Name, expected: &str) -> 
             // An agent gets 403 for a Pod that does not exist, as for one of another node.
             Err(error) if error.is_not_found() || error.reason() == "Forbidden" => return None,
             Err(error) => {
-                tracing::debug!(pod = name, %error, "cannot read a Pod; trying again");
+                tracing::debug!(pod = name, %error, "cannot read a Pod; retrying");
                 tokio::time::sleep(AFTER_PANIC).await;
             }
         }
@@ -424,7 +424,7 @@ async fn clear_away(shared: &Shared, uid: &str) {
         };
         let Err(error) = cleared else { return };
         if complaint.is_new(&error) {
-            tracing::warn!(%error, "cannot remove what a Pod that is gone has left; trying again");
+            tracing::warn!(%error, "cannot clean up after a deleted Pod; retrying");
         }
         tokio::time::sleep(REMOVE_AGAIN).await;
     }

@@ -149,14 +149,14 @@ impl Reporter {
                     Some(verdict) => {
                         if verdict == Answer::Refused {
                             let pod = &chunk[0].pod;
-                            tracing::warn!(pod = %pod.name, namespace = %pod.namespace, "status refused: {}", status.message);
+                            tracing::warn!(pod = %pod.name, namespace = %pod.namespace, "status update rejected: {}", status.message);
                         }
                         answer(chunk, verdict);
                     }
                     None => unknown += self.put_back(chunk),
                 },
                 GroupResult::Unknown { error } => {
-                    tracing::debug!(%error, "statuses are not answered; they are sent again");
+                    tracing::debug!(%error, "no response to Pod status updates; retrying");
                     unknown += self.put_back(chunk);
                 }
             }

@@ -48,7 +48,7 @@ impl Archive {
         let file = openat2(&self.folder, path, how).map(File::from).map_err(|error| format!("{path}: {error}"))?;
         match file.metadata() {
             Ok(metadata) if metadata.is_file() => Ok(file),
-            _ => Err(format!("{path} is no file")),
+            _ => Err(format!("{path} is not a regular file")),
         }
     }
 
@@ -56,7 +56,7 @@ impl Archive {
         let mut bytes = Vec::new();
         let read = self.file(path)?.take(DOCUMENT_BYTES_MAX + 1).read_to_end(&mut bytes);
         match read.map_err(|error| format!("{path}: {error}"))? as u64 {
-            length if length > DOCUMENT_BYTES_MAX => Err(format!("{path} is longer than {DOCUMENT_BYTES_MAX} bytes")),
+            length if length > DOCUMENT_BYTES_MAX => Err(format!("{path} is larger than {DOCUMENT_BYTES_MAX} bytes")),
             _ => Ok(bytes),
         }
     }
@@ -92,7 +92,7 @@ impl Archive {
         struct Index {
             manifests: Vec<Descriptor>,
         }
-        let neither = |problem| format!("this is neither what `docker save` writes nor an OCI archive: {problem}");
+        let neither = |problem| format!("not a `docker save` archive or an OCI archive: {problem}");
         let index: Index = self.parse("index.json").map_err(neither)?;
         let mut images = Vec::new();
         for entry in &index.manifests {
@@ -127,14 +127,14 @@ impl Images {
         let own = Platform::own();
         let images = archive.images(&own)?;
         if name.is_some() && images.len() != 1 {
-            return Err(format!("it holds {} images; a name fits one only", images.len()));
+            return Err(format!("the archive contains {} images, but --name requires exactly one", images.len()));
         }
         let mut imported = Vec::new();
         for packed in images {
             let named = packed.names.iter().map(|name| Name::parse(name)).collect::<Result<Vec<_>, _>>()?;
             let names = name.map_or(named, |name| vec![name.clone()]);
             if names.is_empty() {
-                return Err("the archive does not say how the image is called; name it by --name".to_owned());
+                return Err("the archive does not name the image; set a name with --name".to_owned());
             }
             let bytes = archive.read(&packed.configuration)?;
             let configuration = Configuration::parse(&bytes)?;
@@ -149,7 +149,7 @@ impl Images {
             for name in names {
                 let meaning = Meaning { image: Digest::of(&bytes), manifest: None, readers: Readers::Everybody };
                 if !add(&self.puller.store, &name, bytes.clone(), meaning, stored.clone()).await? {
-                    return Err("one of its layers was removed while the others came; try again".to_owned());
+                    return Err("a layer was removed during the import; try again".to_owned());
                 }
                 imported.push(name.to_string());
             }

@@ -86,7 +86,7 @@ pub(crate) enum ConfigError {
     Syntax(serde_json::Error),
     #[error("the value at line {} column {} has the wrong type for a Docker configuration", .0.line(), .0.column())]
     Shape(serde_json::Error),
-    #[error("it is UTF-16; save it as UTF-8")]
+    #[error("the file is UTF-16; save it as UTF-8")]
     Utf16,
 }
 

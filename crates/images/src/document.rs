@@ -60,17 +60,17 @@ impl Document {
             layers: Option<Vec<Descriptor>>,
         }
         let document: Either =
-            serde_json::from_slice(bytes).map_err(|error| format!("the manifest cannot be read: {error}"))?;
+            serde_json::from_slice(bytes).map_err(|error| format!("cannot parse the manifest: {error}"))?;
         match (document.manifests, document.config, document.layers) {
             (Some(manifests), None, None) => Ok(Document::Index(manifests)),
             (None, Some(_), Some(layers)) if layers.len() > LAYERS_MAX => {
-                Err(format!("the image has {} layers; {LAYERS_MAX} are possible", layers.len()))
+                Err(format!("the image has {} layers; the maximum is {LAYERS_MAX}", layers.len()))
             }
             (None, Some(config), layers) => {
                 Ok(Document::Manifest(Manifest { config, layers: layers.unwrap_or_default() }))
             }
             // One that is both would be one image here and another elsewhere.
-            _ => Err("this is neither an image's manifest nor an index".to_owned()),
+            _ => Err("the document is neither an image manifest nor an image index".to_owned()),
         }
     }
 }
@@ -141,7 +141,10 @@ impl Search<'_> {
         }
         self.pending.extend(self.own.candidates(list).into_iter().rev().map(|one| one.digest));
         self.pending.pop().map(Step::Read).ok_or_else(|| {
-            format!("no match for platform in manifest: there is none for {}/{}", self.own.os, self.own.architecture)
+            format!(
+                "no match for platform in manifest: the index has no image for {}/{}",
+                self.own.os, self.own.architecture
+            )
         })
     }
 }
@@ -201,7 +204,7 @@ struct Layers {
 
 impl Configuration {
     pub fn parse(bytes: &[u8]) -> Result<Configuration, String> {
-        serde_json::from_slice(bytes).map_err(|error| format!("this is no container image: its configuration: {error}"))
+        serde_json::from_slice(bytes).map_err(|error| format!("not a container image: invalid image config: {error}"))
     }
 
     /// The digests of the layers' tars, the lowest first.
@@ -220,7 +223,7 @@ impl Configuration {
         }
         match self.layers().len() == layers {
             true => Ok(()),
-            false => Err(format!("the manifest has {layers} layers, the configuration {}", self.layers().len())),
+            false => Err(format!("the manifest has {layers} layers, but the image config has {}", self.layers().len())),
         }
     }
 }
@@ -261,7 +264,7 @@ mod tests {
         };
         let (search, empty) = (&mut Search::new(&own), r#"{"manifests": []}"#);
         assert_eq!([step(search, &two), step(search, empty)], ["a", "b"]);
-        assert!(step(search, empty).contains("there is none for linux/"));
+        assert!(step(search, empty).contains("has no image for linux/"));
         assert!((0..INDEXES_MAX).map(|_| step(search, &two)).any(|outcome| outcome.contains("nested indexes")));
     }
 

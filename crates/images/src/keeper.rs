@@ -46,7 +46,8 @@ impl Keepers {
         }
         let program = format!("docker-credential-{name}");
         let answer = timeout(ANSWER_WITHIN, run(&program, known_as)).await;
-        let answer = answer.map_err(|_| format!("{program} did not answer for {} s", ANSWER_WITHIN.as_secs()))?;
+        let answer = answer
+            .map_err(|_| format!("credential helper {program} did not respond within {} s", ANSWER_WITHIN.as_secs()))?;
         let (is_good, said) = answer.map_err(|error| format!("{program}: {error}"))?;
         match (is_good, serde_json::from_slice::<Answer>(&said)) {
             (true, Ok(Answer { username, secret })) if username == TOKEN_USER => {

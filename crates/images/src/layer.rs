@@ -49,7 +49,7 @@ impl Unpacking {
         let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match Digest::parse(&said(&ended.stdout)) {
             Ok(digest) if ended.status.success() => Ok((self.draft, digest)),
-            _ if ended.stderr.is_empty() => Err(format!("unpacking ended with {}", ended.status)),
+            _ if ended.stderr.is_empty() => Err(format!("unpacking failed with {}", ended.status)),
             _ => Err(said(&ended.stderr)),
         }
     }
@@ -58,10 +58,10 @@ impl Unpacking {
     pub async fn keep(self, store: &Arc<Store>, expected: &Digest) -> Result<(), String> {
         let (draft, digest) = self.finish().await?;
         if digest != *expected {
-            return Err(format!("its content has the digest {digest}, not {expected}"));
+            return Err(format!("digest mismatch: the unpacked content has digest {digest}, expected {expected}"));
         }
         let store = store.clone();
         let kept = tokio::task::spawn_blocking(move || store.keep_layer(&digest, &draft));
-        kept.await.expect("keeping a layer does not panic").map_err(|error| format!("cannot keep it: {error}"))
+        kept.await.expect("keeping a layer does not panic").map_err(|error| format!("cannot store the layer: {error}"))
     }
 }

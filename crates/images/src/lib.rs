@@ -209,7 +209,7 @@ impl Images {
     pub fn remove(&self, name: &Name) -> Result<(), String> {
         let store = &self.puller.store;
         let index = store.index().map_err(disk)?;
-        let meaning = index.names.get(&name.to_string()).ok_or_else(|| format!("there is no image {name}"))?;
+        let meaning = index.names.get(&name.to_string()).ok_or_else(|| format!("image {name} not found"))?;
         let names = index.names_of(&meaning.image);
         let is_last = !names.iter().any(|other| *other != name.to_string() && !other.contains('@'));
         if !is_last {
@@ -217,7 +217,7 @@ impl Images {
         }
         match store.remove(&meaning.image).map_err(disk)? {
             true => Ok(()),
-            false => Err(format!("a container uses {name}")),
+            false => Err(format!("image {name} is in use by a container")),
         }
     }
 
@@ -256,7 +256,7 @@ impl Images {
                 Waste::Layer(layer) => store.remove_layer(&layer)?,
                 Waste::Image(image) => {
                     if store.remove(&image)? {
-                        tracing::info!(%image, names = ?index.names_of(&image), "removed an unused image: the disk fills");
+                        tracing::info!(%image, names = ?index.names_of(&image), "removed an unused image to free space");
                     }
                 }
             }
@@ -267,7 +267,7 @@ impl Images {
             tracing::warn!(
                 bytes,
                 files,
-                "the disk is nearly full (in percent), and there is no unused image left to remove"
+                "the disk is nearly full and no unused image is left to remove; bytes and files show usage in percent"
             );
         }
         Ok(())

@@ -155,7 +155,7 @@ impl Images {
             Some(meaning) => self.load(meaning, &repository).await.map_err(disk)?,
             None => None,
         };
-        loaded.ok_or_else(|| "the image was removed as soon as it was there".to_owned())
+        loaded.ok_or_else(|| "the image was removed immediately after it was pulled".to_owned())
     }
 }
 

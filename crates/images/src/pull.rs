@@ -103,7 +103,7 @@ impl Puller {
                 return Ok((image, size));
             }
         }
-        Err("its layers are removed while they are pulled".to_owned())
+        Err("the image's layers were repeatedly removed during the pull".to_owned())
     }
 
     /// The image that is here already under this name, for this reader too.
@@ -135,7 +135,7 @@ impl Puller {
             Ok(()) => unpacking.keep(&self.store, &layer).await,
             Err(Broken::Registry(problem)) => Err(problem),
             Err(Broken::Program) => {
-                Err(unpacking.finish().await.err().unwrap_or_else(|| "it was cut short".to_owned()))
+                Err(unpacking.finish().await.err().unwrap_or_else(|| "the layer is truncated".to_owned()))
             }
         };
         unpacked.map_err(|problem| format!("layer {}: {problem}", sent.digest))
@@ -185,18 +185,23 @@ async fn download(repository: &Repository, sent: &Descriptor, unpacking: &mut Un
                         waited += waiting_since.take().map_or(Duration::ZERO, |since| since.elapsed());
                         have += bytes.len() as u64;
                         if have > sent.size {
-                            let problem = format!("it is longer than the {} bytes of its manifest", sent.size);
+                            let problem = format!(
+                                "the download is larger than the {} bytes that the manifest declares",
+                                sent.size
+                            );
                             return Err(Broken::Registry(problem));
                         }
                         if is_too_slow(begun.elapsed().saturating_sub(waited.min(WAITING_MAX)), have) {
-                            let problem = format!("it comes too slowly: {have} of {} bytes so far", sent.size);
+                            let problem = format!("the download is too slow: received {have} of {} bytes", sent.size);
                             return Err(Broken::Registry(problem));
                         }
                         hasher.update(&bytes);
                         unpacking.write(&bytes).await.map_err(|_| Broken::Program)?;
                         retry = Retry::layer();
                     }
-                    Ok(None) => break Problem { message: "it was cut short".to_owned(), cause: Cause::Transient },
+                    Ok(None) => {
+                        break Problem { message: "the layer is truncated".to_owned(), cause: Cause::Transient };
+                    }
                     Err(problem) => break problem,
                 }
             },
@@ -211,7 +216,7 @@ async fn download(repository: &Repository, sent: &Descriptor, unpacking: &mut Un
     }
     match hasher.finish() {
         digest if digest == sent.digest => Ok(()),
-        digest => Err(Broken::Registry(format!("what the registry sent has the digest {digest}"))),
+        digest => Err(Broken::Registry(format!("digest mismatch: the data from the registry has digest {digest}"))),
     }
 }
 
@@ -224,7 +229,7 @@ fn told(problem: Problem) -> String {
 }
 
 pub fn disk(error: io::Error) -> String {
-    format!("cannot keep images: {error}")
+    format!("cannot write to the image store: {error}")
 }
 
 #[cfg(test)]

@@ -324,6 +324,6 @@ fn remove_folder(path: &Path) {
     if let Err(error) = tree::remove(path)
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(path = %path.display(), %error, "cannot remove a folder that is of no use any more");
+        tracing::warn!(path = %path.display(), %error, "cannot remove an unused directory");
     }
 }

@@ -5,9 +5,9 @@ use tracing_subscriber::EnvFilter;
 /// What a log line looks like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text
     Text,
-    /// One JSON object a line, for collectors.
+    /// One JSON object per line, for log collectors
     Json,
 }
 
@@ -19,7 +19,7 @@ const DEFAULT_FILTER: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,
 pub fn start(format: LogFormat) {
     let filter = match std::env::var("RUST_LOG") {
         Ok(text) if !text.is_empty() => EnvFilter::try_new(&text).unwrap_or_else(|error| {
-            eprintln!("raftsman: RUST_LOG={text:?} is not understood ({error}); logging as usual");
+            eprintln!("raftsman: invalid RUST_LOG={text:?} ({error}); using the default log level");
             EnvFilter::new(DEFAULT_FILTER)
         }),
         _ => EnvFilter::new(DEFAULT_FILTER),

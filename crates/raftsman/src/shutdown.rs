@@ -20,13 +20,13 @@ pub fn on_signals() -> std::io::Result<CancellationToken> {
     let stop = token.clone();
     tokio::spawn(async move {
         next(&mut interrupt, &mut terminate).await;
-        tracing::info!("stopping; another signal aborts");
+        tracing::info!("shutting down; send another signal to abort");
         stop.cancel();
         let first = Instant::now();
         loop {
             let code = next(&mut interrupt, &mut terminate).await;
             if first.elapsed() >= ONE_SIGNAL {
-                tracing::warn!("aborted by another signal");
+                tracing::warn!("shutdown aborted by a second signal");
                 process::exit(code);
             }
         }

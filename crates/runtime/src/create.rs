@@ -42,7 +42,7 @@ pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<u8, String> {
         Ok(pid) => format!("{pid}\n"),
         Err(error) => error.clone(),
     };
-    answer.write_all(text.as_bytes()).map_err(|error| format!("the shim is gone: {error}"))?;
+    answer.write_all(text.as_bytes()).map_err(|error| format!("cannot report to the shim: {error}"))?;
     Ok(u8::from(made.is_err()))
 }
 
@@ -76,7 +76,7 @@ pub fn load(dir: &Path) -> Result<Spec, String> {
     let spec: Spec = serde_json::from_slice(&text).map_err(|error| failed(&error))?;
     let env = spec.process().iter().flat_map(|process| process.env().iter().flatten());
     match env.rev().find_map(|variable| variable.strip_prefix("HOME=")) {
-        None | Some("") => Err(format!("{}: the variable HOME is missing", config.display())),
+        None | Some("") => Err(format!("{}: the environment variable HOME is missing", config.display())),
         Some(_) => Ok(spec),
     }
 }
@@ -127,8 +127,10 @@ impl Executor for AtTheGate {
             // It closes both.
             (Ok(1), Ok(())) if program::is_none(spec) => program::wait_for_ever(),
             (Ok(1), Ok(())) => program::become_program(spec),
-            (Ok(1), Err(error)) => CannotRun { code: 128, message: format!("its terminal: {error}") },
-            _ => CannotRun { code: 128, message: "the shim ended before the start".to_owned() },
+            (Ok(1), Err(error)) => {
+                CannotRun { code: 128, message: format!("cannot set up the container's terminal: {error}") }
+            }
+            _ => CannotRun { code: 128, message: "the shim exited before the container started".to_owned() },
         };
         // Nobody is left to tell when even this fails.
         let _ = told.write_all(message.as_bytes());

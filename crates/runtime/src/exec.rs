@@ -54,7 +54,8 @@ fn wait(pid: i32, terminal: Option<Terminal>, line: File) -> Result<u8, String> 
         // SAFETY: no pointers; the command leads a group of its own.
         unsafe { libc::kill(-pid, libc::SIGKILL) };
     });
-    let ended = waitpid(Pid::from_raw(pid), None).map_err(|error| format!("waiting for it: {}", error.desc()))?;
+    let ended =
+        waitpid(Pid::from_raw(pid), None).map_err(|error| format!("cannot wait for the process: {}", error.desc()))?;
     if let Some(shown) = shown {
         shown.finish();
     }
@@ -84,7 +85,7 @@ fn join(dir: &Path, with_terminal: bool, args: &[&str]) -> Result<(i32, Option<T
     if with_terminal {
         let (own, end) = Terminal::open(first_process(dir)?)?;
         own_stream(end.as_raw_fd(), owner);
-        let end = || end.try_clone().map_err(|error| format!("its terminal: {error}"));
+        let end = || end.try_clone().map_err(|error| format!("cannot set up the terminal: {error}"));
         builder = builder.with_stdin(end()?).with_stdout(end()?).with_stderr(end()?);
         terminal = Some(own);
         let mut env = process.env().clone().unwrap_or_default();
@@ -115,7 +116,7 @@ impl Scratch {
         let state = scratch.0.join(STATE);
         let copied = fs::create_dir_all(&state)
             .and_then(|()| fs::copy(run.join(STATE).join("state.json"), state.join("state.json")));
-        copied.map_err(|error| format!("the container does not run: {error}"))?;
+        copied.map_err(|error| format!("the container is not running: {error}"))?;
         Ok(scratch)
     }
 

@@ -81,7 +81,7 @@ fn flag_of(name: &str) -> Result<libc::c_ulong, String> {
         "SECCOMP_FILTER_FLAG_TSYNC" => Ok(libc::SECCOMP_FILTER_FLAG_TSYNC),
         "SECCOMP_FILTER_FLAG_LOG" => Ok(libc::SECCOMP_FILTER_FLAG_LOG),
         "SECCOMP_FILTER_FLAG_SPEC_ALLOW" => Ok(libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW),
-        _ => Err(format!("the flag {name} of a profile is not supported")),
+        _ => Err(format!("seccomp profile flag {name} is not supported")),
     }
 }
 
@@ -117,7 +117,9 @@ fn program(profile: &Profile) -> Result<ScmpFilterContext, Box<dyn Error>> {
 
 fn action(name: &str, errno: Option<i32>) -> Result<ScmpAction, String> {
     match ScmpAction::from_str(name, Some(errno.unwrap_or(libc::EPERM))) {
-        Ok(ScmpAction::Notify) => Err("SCMP_ACT_NOTIFY is not supported: nobody would answer".to_owned()),
+        Ok(ScmpAction::Notify) => {
+            Err("SCMP_ACT_NOTIFY is not supported because there is no seccomp listener".to_owned())
+        }
         action => action.map_err(|error| error.to_string()),
     }
 }
@@ -143,7 +145,7 @@ pub fn load(spec: &Spec) -> Result<(), String> {
             None => return Ok(()),
         },
     };
-    load_one(&filter).map_err(|error| format!("its filter of system calls: {error}"))
+    load_one(&filter).map_err(|error| format!("cannot load the seccomp profile: {error}"))
 }
 
 fn load_one(filter: &str) -> io::Result<()> {
@@ -204,8 +206,8 @@ mod tests {
         for (profile, why) in [
             ("{}", "missing field"),
             (r#"{"defaultAction": "ALLOW"}"#, "ALLOW"),
-            (r#"{"defaultAction": "SCMP_ACT_ALLOW", "flags": ["X"]}"#, "the flag X"),
-            (r#"{"defaultAction": "SCMP_ACT_NOTIFY", "syscalls": null}"#, "nobody would answer"),
+            (r#"{"defaultAction": "SCMP_ACT_ALLOW", "flags": ["X"]}"#, "profile flag X"),
+            (r#"{"defaultAction": "SCMP_ACT_NOTIFY", "syscalls": null}"#, "no seccomp listener"),
         ] {
             let refused = work_out(profile).unwrap_err();
             assert!(refused.contains(why), "{refused}");

@@ -43,7 +43,7 @@ pub fn join(spec: &Spec) -> Result<(), String> {
     if !Path::new(TREES).join("cgroup.controllers").exists() {
         // Only the node's own root may make groups in the older trees.
         let joined = if in_user_namespace { Ok(()) } else { join_old(&config.cgroup_path, resources) };
-        return joined.map_err(|error| format!("the control group: {error}"));
+        return joined.map_err(|error| format!("cannot set up the container's cgroup: {error}"));
     }
     let group = Path::new(TREES).join(config.cgroup_path.strip_prefix("/").unwrap_or(&config.cgroup_path));
     let manager = create_cgroup_manager(config).map_err(|error| whole(&error))?.with_rootless(in_user_namespace);
@@ -85,7 +85,7 @@ fn join_old(group: &Path, resources: &LinuxResources) -> io::Result<()> {
     // The file must be there: without the tree, a new one would limit nothing.
     let write = |file: PathBuf, text: &str| {
         let written = File::options().write(true).open(&file).and_then(|mut file| file.write_all(text.as_bytes()));
-        written.map_err(|error| io::Error::other(format!("{text:?} to {}: {error}", file.display())))
+        written.map_err(|error| io::Error::other(format!("cannot write {text:?} to {}: {error}", file.display())))
     };
     OLD.iter().try_for_each(|tree| fs::create_dir_all(folder(tree)))?;
     for (tree, file, value) in limits(resources) {

@@ -76,16 +76,17 @@ impl Mounts {
         // Through a link they would be mounted elsewhere. libcontainer would then hide and protect the wrong files of `/proc`, and make devices
         // among the node's files.
         if let Some(name) = ["dev", "proc", "sys"].iter().find(|name| root.join(name).is_symlink()) {
-            return Err(format!("/{name} of the image is a link"));
+            return Err(format!("/{name} in the image must not be a symbolic link"));
         }
         let namespaces = Namespaces::try_from(Some(&self.shown)).map_err(|error| whole(&error))?;
         namespaces.apply_namespaces(|_| true).map_err(|error| whole(&error))?;
         let root = open(root)?;
-        place(&root, &self.working_dir, true)
-            .map_err(|error| format!("the working directory {}: {}", self.working_dir.display(), whole(&*error)))?;
+        place(&root, &self.working_dir, true).map_err(|error| {
+            format!("cannot create the working directory {}: {}", self.working_dir.display(), whole(&*error))
+        })?;
         for path in &self.image_volumes {
             self.image_volume(&root, path)
-                .map_err(|error| format!("the image's volume {}: {}", path.display(), whole(&*error)))?;
+                .map_err(|error| format!("cannot set up the image's VOLUME {}: {}", path.display(), whole(&*error)))?;
         }
         self.mounts.iter().try_for_each(|mount| {
             let (source, target) = (mount.source().as_deref().unwrap_or(Path::new("")), mount.destination());
@@ -132,7 +133,7 @@ impl Mounts {
             let place = place(root, target, is_folder)?;
             let is_place = |path: &&PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &place));
             if is_folder && let Some(kept) = self.kept.iter().find(is_place) {
-                return Err(format!("it would cover {}", kept.display()).into());
+                return Err(format!("the mount would hide {}", kept.display()).into());
             }
             let below = mount.options().iter().flatten().any(|option| option == "rbind");
             (copy(&found, below)?, place)
@@ -174,7 +175,7 @@ fn make_place(
     let target = Path::new("/").join(target);
     let found = match find(root, &target, IN_ROOT) {
         Err(Errno::ENOENT) => {
-            let (parent_path, name) = target.parent().zip(target.file_name()).ok_or("there is no such path")?;
+            let (parent_path, name) = target.parent().zip(target.file_name()).ok_or("invalid mount path")?;
             let parent = make_place(root, parent_path, true, links_left)?;
             if let Ok(link) = readlinkat(&parent, name) {
                 // A dangling link: its target is created, within the root.
@@ -223,7 +224,7 @@ fn part_of_node(source: &Path, options: &[String]) -> Result<OwnedFd, Box<dyn Er
     let source = open(source)?;
     let Some(inside) = options.iter().find_map(|option| option.strip_prefix(INSIDE)) else { return Ok(source.into()) };
     find(&source, Path::new(inside), ResolveFlag::RESOLVE_BENEATH)
-        .map_err(|error| format!("subPath {inside:?} of a volume: {error}").into())
+        .map_err(|error| format!("cannot open subPath {inside:?} of a volume: {error}").into())
 }
 
 /// A second mount of the same files.

@@ -24,7 +24,7 @@ pub fn make(spec: &Spec, work: impl FnOnce()) -> Result<i32, String> {
             Some(shared) => sibling_in(shared, work),
         },
     };
-    made.map_err(|error| format!("the container's first process: {error}"))
+    made.map_err(|error| format!("cannot create the container's init process: {error}"))
 }
 
 /// As `fork`, but the new process is a child of this one's parent.
@@ -61,5 +61,5 @@ fn sibling_in(namespace: &Path, work: impl FnOnce()) -> io::Result<i32> {
     drop(tell);
     let mut answer = String::new();
     BufReader::new(told).read_line(&mut answer)?;
-    answer.trim().parse().map_err(|_| io::Error::other(format!("its namespace: {}", answer.trim())))
+    answer.trim().parse().map_err(|_| io::Error::other(format!("cannot create it in its namespace: {}", answer.trim())))
 }

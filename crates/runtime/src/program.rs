@@ -52,7 +52,7 @@ pub fn become_program(spec: &Spec) -> CannotRun {
     let env = process.and_then(|process| process.env().clone()).unwrap_or_default();
     let name = args.first().map_or("", String::as_str);
     let (Some(arg_strings), Some(env_strings)) = (c_strings(&args), c_strings(&env)) else {
-        return CannotRun { code: 128, message: "an argument or variable holds a NUL byte".to_owned() };
+        return CannotRun { code: 128, message: "an argument or environment variable contains a NUL byte".to_owned() };
     };
     reset_signals();
     let exec_at = |path: &str| exec_at(path, &arg_strings, &env_strings);

@@ -18,16 +18,16 @@ use crate::user;
 /// When the container ends, the kernel syncs the whole disk, unless the root is volatile.
 pub fn mount(dir: &Path, layers: &[PathBuf], is_volatile: bool) -> Result<PathBuf, String> {
     let during = |what: &'static str| move |error: nix::Error| format!("{what}: {}", error.desc());
-    unshare(CloneFlags::CLONE_NEWNS).map_err(during("a mount namespace of its own"))?;
+    unshare(CloneFlags::CLONE_NEWNS).map_err(during("cannot create a mount namespace"))?;
     let (none, slave) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE);
-    mount_now(none, "/", none, slave, none).map_err(during("the mounts of the node"))?;
+    mount_now(none, "/", none, slave, none).map_err(during("cannot set the propagation of the node's mounts"))?;
     let root = folder(dir, "root")?;
     let is_on_node = layers == [Path::new("/")];
     if is_on_node || layers.is_empty() {
         // The node's own root, as it is: what is written there stays. Or else an empty folder.
         let source = if is_on_node { Path::new("/") } else { root.as_path() };
         mount_now(Some(source), &root, none, MsFlags::MS_BIND | MsFlags::MS_REC, none)
-            .map_err(during("the container's root"))?;
+            .map_err(during("cannot mount the container's root filesystem"))?;
         // Even covered, the node's cgroup mounts would stay in mountinfo, and the JVM would look there for its limits. This fails
         // for a normal user, who has no limits, and in an empty root.
         let _ = umount2(&root.join("sys"), MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
@@ -54,9 +54,12 @@ fn unfit(dir: &Path, error: Errno) -> String {
     let file_system = match statfs(dir).map(|about| about.filesystem_type()) {
         Ok(OVERLAYFS_SUPER_MAGIC) => "overlayfs",
         Ok(NFS_SUPER_MAGIC) => "NFS",
-        _ => return format!("an overlay over the image's layers: {}", error.desc()),
+        _ => return format!("cannot mount an overlay of the image's layers: {}", error.desc()),
     };
-    format!("an overlay over the image's layers: {}: its upper layer cannot be on {file_system}", error.desc())
+    format!(
+        "cannot mount an overlay of the image's layers: {}: the upper layer cannot be on {file_system}",
+        error.desc()
+    )
 }
 
 /// Tries whether containers' roots can be mounted in the agent's directory `data`.
@@ -78,7 +81,8 @@ pub fn check(data: &Path) -> Result<(), String> {
 
 /// Goes on in a copy of the mounts that this process shares with its maker. So what happens to the root is not seen there.
 pub fn keep(root: PathBuf) -> Result<PathBuf, String> {
-    unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("the container's mounts: {}", error.desc()))?;
+    unshare(CloneFlags::CLONE_NEWNS)
+        .map_err(|error| format!("cannot unshare the mount namespace: {}", error.desc()))?;
     Ok(root)
 }
 

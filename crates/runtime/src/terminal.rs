@@ -37,14 +37,14 @@ pub struct Terminal(File);
 impl Terminal {
     /// A new terminal, among those of the container to which the process belongs. Also gives the side of the program.
     pub fn open(pid: i32) -> Result<(Terminal, File), String> {
-        let failed = |error: &dyn Error| format!("a terminal: {}", whole(error));
+        let failed = |error: &dyn Error| format!("cannot allocate a terminal: {}", whole(error));
         // The container may have put anything there, so no link leads out of it.
         let root = File::open(format!("/proc/{pid}/root")).map_err(|error| failed(&error))?;
         let found = Root::from_fd(root).resolve("dev/pts/ptmx").map_err(|error| failed(&error))?;
         let seen = found.try_clone().map_err(|error| failed(&error))?;
         let seen = File::from(OwnedFd::from(seen)).metadata().map_err(|error| failed(&error))?;
         if !seen.file_type().is_char_device() || seen.rdev() != libc::makedev(5, 2) {
-            return Err("a terminal: /dev/pts/ptmx of the container is something else".to_owned());
+            return Err("cannot allocate a terminal: /dev/pts/ptmx in the container is not the ptmx device".to_owned());
         }
         let own = found.reopen(OpenFlags::O_RDWR).map_err(|error| failed(&error))?;
         // SAFETY: the pointer is for the time of the call, and the new descriptor is nobody else's.
@@ -130,7 +130,7 @@ impl Shown {
 
 /// Opens the terminal of a new container and attends it in a process of its own. `dir/size` is a FIFO for its sizes.
 pub fn attend(dir: &Path, pid: i32, user: u32, mut socket: UnixStream, others: &[RawFd]) -> Result<(), String> {
-    let failed = |error: io::Error| format!("a terminal: {error}");
+    let failed = |error: io::Error| format!("cannot set up a terminal: {error}");
     let (terminal, program) = Terminal::open(pid)?;
     own_stream(program.as_raw_fd(), user);
     writeln!(socket, "{}", terminal.number().map_err(failed)?).map_err(failed)?;

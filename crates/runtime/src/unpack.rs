@@ -45,7 +45,7 @@ const LOOK_EVERY_BYTES: u64 = 1 << 20;
 const LOOK_EVERY_FILES: u64 = 1000;
 
 const WHITEOUT: &[u8] = b".wh.";
-const UNREADABLE: &str = "the layer cannot be read";
+const UNREADABLE: &str = "cannot read the layer";
 
 /// Unpacks a layer, and returns the digest of its tar: `sha256:` and 64 digits.
 pub fn unpack(folder: &Path, input: impl Read) -> Result<String, String> {
@@ -61,7 +61,7 @@ pub fn unpack(folder: &Path, input: impl Read) -> Result<String, String> {
         let path = inside(&entry.path)?;
         layer.write(&path, &entry, &mut archive).map_err(|error| format!("{}: {error}", path.display()))?;
     }
-    layer.set_times().map_err(|error| format!("cannot set the times of folders: {error}"))?;
+    layer.set_times().map_err(|error| format!("cannot set directory timestamps: {error}"))?;
     // The digest is that of the whole tar, with what fills it up at its end.
     let mut tar = archive.into_inner();
     io::copy(&mut tar, &mut io::sink()).map_err(unreadable)?;
@@ -150,7 +150,7 @@ impl Layer {
                 self.devices.insert(path.to_owned());
                 return Ok(());
             }
-            other => return Err(io::Error::other(format!("a layer has no entries of the kind {other:?}"))),
+            other => return Err(io::Error::other(format!("unsupported tar entry type {other:?}"))),
         }
         self.describe(path, entry)
     }
@@ -160,8 +160,12 @@ impl Layer {
             self.devices.insert(path.to_owned());
             return Ok(());
         }
-        let explain =
-            |error| io::Error::other(format!("{error}: a hard link needs {} earlier in its layer", target.display()));
+        let explain = |error| {
+            io::Error::other(format!(
+                "{error}: hard link target {} must appear earlier in the same layer",
+                target.display()
+            ))
+        };
         fs::hard_link(target, path)
             .map_err(|error| if error.kind() == ErrorKind::NotFound { explain(error) } else { error })
     }
@@ -183,7 +187,8 @@ impl Layer {
     /// Owner, mode, attributes and time, in this order: a change of the owner takes rights away.
     fn describe(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
         if self.has_owners {
-            let number = |id: i64| u32::try_from(id).map_err(|_| io::Error::other(format!("no user or group is {id}")));
+            let number =
+                |id: i64| u32::try_from(id).map_err(|_| io::Error::other(format!("invalid user or group ID {id}")));
             lchown(path, Some(number(entry.uid)?), Some(number(entry.gid)?))?;
         }
         if entry.kind != EntryType::Symlink {
@@ -252,7 +257,7 @@ impl Layer {
 fn inside(name: &[u8]) -> Result<PathBuf, String> {
     let name = Path::new(OsStr::from_bytes(name));
     if name.as_os_str().len() > PATH_BYTES_MAX {
-        return Err(format!("a name in the layer is longer than {PATH_BYTES_MAX} bytes"));
+        return Err(format!("a path in the layer is longer than {PATH_BYTES_MAX} bytes"));
     }
     let mut path = PathBuf::from("/");
     for component in name.components() {
@@ -261,7 +266,7 @@ fn inside(name: &[u8]) -> Result<PathBuf, String> {
             Component::ParentDir => {
                 path.pop()
                     .then_some(())
-                    .ok_or_else(|| format!("{}: this name leads out of the layer", name.display()))?;
+                    .ok_or_else(|| format!("{}: the path points outside the layer", name.display()))?;
             }
             _ => {}
         }
@@ -310,7 +315,7 @@ fn hide(folder: &Path, name: &[u8]) -> io::Result<()> {
         b".wh..opq" => return make_opaque(folder),
         // Notes of a file system that was used before overlayfs.
         _ if name.starts_with(WHITEOUT) => return Ok(()),
-        b"" | b"." | b".." => return Err(io::Error::other("it hides nothing that has a name")),
+        b"" | b"." | b".." => return Err(io::Error::other("invalid whiteout name")),
         _ => {}
     }
     let path = folder.join(OsStr::from_bytes(name));

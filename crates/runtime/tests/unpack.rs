@@ -144,7 +144,7 @@ fn compressed_or_not_the_digest_is_the_same() {
         assert_eq!(String::from_utf8(output.stdout).unwrap(), digest);
         assert_eq!(fs::read_to_string(folder.path().join("file")).unwrap(), "hello");
         let short = refused(&sent[..sent.len().min(520) - 5]);
-        assert!(short.contains("the layer cannot be read"), "{short}");
+        assert!(short.contains("cannot read the layer"), "{short}");
     }
 }
 
@@ -155,9 +155,9 @@ fn nothing_is_written_outside() {
     fs::write(&victim, "untouched").unwrap();
     let shown = victim.display().to_string();
     for name in ["../victim", "a/../../victim", "/../victim"] {
-        assert!(refused(&tar(&[(name, FILE, 0o644, "evil")])).contains("leads out of the layer"), "{name}");
+        assert!(refused(&tar(&[(name, FILE, 0o644, "evil")])).contains("points outside the layer"), "{name}");
         let link = ("a", EntryType::Link, 0o644, name);
-        assert!(refused(&tar(&[link])).contains("leads out of the layer"), "{name}");
+        assert!(refused(&tar(&[link])).contains("points outside the layer"), "{name}");
     }
     let folder = around.path().join("layer");
     fs::create_dir(&folder).unwrap();

@@ -31,12 +31,12 @@ pub fn sync(path: &Path) -> io::Result<()> {
 pub fn read_text(path: &Path) -> io::Result<String> {
     let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     if !file.metadata()?.is_file() {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "this is no regular file"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "not a regular file"));
     }
     let mut bytes = Vec::new();
     file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("this is longer than {BYTES_MAX} bytes")));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("the file is larger than {BYTES_MAX} bytes")));
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -59,10 +59,10 @@ mod tests {
         assert_eq!(unsafe { libc::mkfifo(fifo.as_ptr(), 0o600) }, 0);
         fs::write(dir.join("long"), vec![b'x'; BYTES_MAX as usize + 1]).unwrap();
         for (path, error) in [
-            (dir.join("fifo"), "no regular file"),
-            ("/dev/zero".into(), "no regular file"),
-            (dir.clone(), "no regular file"),
-            (dir.join("long"), "longer than 1048576 bytes"),
+            (dir.join("fifo"), "not a regular file"),
+            ("/dev/zero".into(), "not a regular file"),
+            (dir.clone(), "not a regular file"),
+            (dir.join("long"), "larger than 1048576 bytes"),
         ] {
             assert!(read_text(&path).unwrap_err().to_string().contains(error), "{path:?}");
         }

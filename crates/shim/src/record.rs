@@ -78,7 +78,7 @@ impl Start {
     /// Of a container whose first process is a child of this one.
     pub fn now(pid: i32) -> io::Result<Start> {
         let shim_pid = i32::try_from(std::process::id()).expect("a pid is a pid_t");
-        let start_of = |pid| process::start_of(pid).ok_or_else(|| io::Error::other("unreadable /proc stat"));
+        let start_of = |pid| process::start_of(pid).ok_or_else(|| io::Error::other("cannot read /proc/PID/stat"));
         Ok(Start {
             pid,
             pid_start: start_of(pid)?,

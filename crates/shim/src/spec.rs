@@ -148,7 +148,7 @@ fn path(value: &[u8]) -> PathBuf {
 
 fn number(key: &str, value: &[u8]) -> Result<u64, String> {
     let text = String::from_utf8_lossy(value);
-    text.parse().map_err(|_| format!("spec: {key} is no number: {text:?}"))
+    text.parse().map_err(|_| format!("spec: {key} is not a number: {text:?}"))
 }
 
 #[cfg(test)]
@@ -179,7 +179,7 @@ mod tests {
     fn what_cannot_be_meant_is_refused_by_name() {
         for (bytes, error) in [
             (b"grace_ms=1\0".as_slice(), "spec: no runtime"),
-            (b"runtime=a\0grace_ms=x\0", "spec: grace_ms is no number: \"x\""),
+            (b"runtime=a\0grace_ms=x\0", "spec: grace_ms is not a number: \"x\""),
             (b"runtime=a\0colour=red\0", "spec: unknown field \"colour\""),
             (b"runtime\0", "spec: no '=' in \"runtime\""),
         ] {

@@ -198,7 +198,7 @@ fn a_container_that_takes_too_long_is_given_up() {
     assert_eq!(container.word(), "");
     assert!(!container.shim.wait().unwrap().success());
     let said = fs::read_to_string(container.dir.join("shim.err")).unwrap();
-    assert_eq!(said, "raftsman-shim: context deadline exceeded: the container was not made within 1 s\n");
+    assert_eq!(said, "raftsman-shim: context deadline exceeded: the container was not created within 1 s\n");
     assert!(!container.dir.join("start").exists(), "nothing is on record, so it may be tried again");
     eventually("the hook is ended", || !runs_with("1000.75"));
 }

@@ -35,16 +35,19 @@ impl AutoCompaction {
             "periodic" => {
                 let hours = retention.parse().ok().and_then(|hours: u64| hours.checked_mul(3600));
                 let period = hours.map(Duration::from_secs).or_else(|| parse_duration(retention)).ok_or_else(|| {
-                    format!("{retention:?} is neither a number of hours nor a duration such as 30m or 1h30m")
+                    format!(
+                        "invalid retention {retention:?}: expected a number of hours or a duration such as 30m or \
+                         1h30m"
+                    )
                 })?;
                 Ok((!period.is_zero()).then_some(Self::Periodic(period)))
             }
             "revision" => match retention.parse::<i64>() {
                 Ok(0) => Ok(None),
                 Ok(revisions) if revisions > 0 => Ok(Some(Self::Revision(revisions))),
-                _ => Err(format!("{retention:?} is no number of revisions")),
+                _ => Err(format!("invalid retention {retention:?}: expected a number of revisions")),
             },
-            _ => Err(format!("{mode:?} is no mode; there are periodic and revision")),
+            _ => Err(format!("invalid compaction mode {mode:?}: expected periodic or revision")),
         }
     }
 
@@ -105,8 +108,8 @@ pub async fn run(context: &Context, rule: Option<AutoCompaction>) {
         let leads = context.node.status().leadership.leader == Some(context.node.id());
         let Some(revision) = target.filter(|_| leads) else { continue };
         match context.node.propose(Action::Compact(CompactionRequest { revision, physical: false })).await {
-            Ok(_) => tracing::info!("history before revision {revision} is forgotten"),
-            Err(error) => tracing::warn!("history before revision {revision} stays for now: {error}"),
+            Ok(_) => tracing::info!("compacted the history before revision {revision}"),
+            Err(error) => tracing::warn!("cannot compact the history before revision {revision}: {error}"),
         }
     }
 }

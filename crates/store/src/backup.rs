@@ -49,7 +49,7 @@ impl BackupError {
         if error.kind() == io::ErrorKind::Unsupported {
             return Self(format!("snapshot {} {error}", path.display()));
         }
-        let advice = if error.kind() == io::ErrorKind::InvalidData { "; take another one" } else { "" };
+        let advice = if error.kind() == io::ErrorKind::InvalidData { "; take a new snapshot" } else { "" };
         Self(format!("snapshot {}: {error}{advice}", path.display()))
     }
 
@@ -120,7 +120,7 @@ pub async fn salvage(dir: &Path, to: &mut fs::File) -> Result<(), BackupError> {
     }
     migrate::resume(dir).map_err(refused)?;
     if !dir.join("log").exists() || !dir.join("state").exists() {
-        return Err(BackupError(format!("{shown} is no store's directory: it has no log and state")));
+        return Err(BackupError(format!("{shown} is not a store directory: it has no log and state")));
     }
     let mut written = Ok(());
     let salvaged = raft::salvage(dir, |part, _| {
@@ -130,11 +130,11 @@ pub async fn salvage(dir: &Path, to: &mut fs::File) -> Result<(), BackupError> {
     match salvaged.await {
         Ok(()) => {
             let saved = written.and_then(|()| to.sync_all());
-            saved.map_err(|error| BackupError(format!("the snapshot can't be written: {error}")))
+            saved.map_err(|error| BackupError(format!("cannot write the snapshot: {error}")))
         }
-        Err(OpenError::Locked) => {
-            Err(BackupError(format!("the member of {shown} runs; save from it by --store-endpoints, or stop it")))
-        }
+        Err(OpenError::Locked) => Err(BackupError(format!(
+            "the member that uses {shown} is running; save from it with --store-endpoints, or stop it first"
+        ))),
         Err(OpenError::Damaged(reason)) => Err(BackupError(format!("{shown} is damaged: {reason}"))),
         Err(OpenError::Io(error)) => Err(BackupError::directory(dir, error)),
     }
@@ -146,8 +146,8 @@ pub fn restore(from: &Path, dir: &Path, member: &NewMember, changes: Changes<'_>
     let used = fs::read_dir(dir).map(|mut entries| entries.next().is_some());
     if used.unwrap_or_else(|error| error.kind() != io::ErrorKind::NotFound) {
         return Err(BackupError(format!(
-            "data directory {} is in use already; a snapshot is restored into a new one: two members made of one \
-             directory would answer differently under one name",
+            "data directory {} is not empty; restore the snapshot into a new directory, because two members created \
+             from one directory would serve different data under the same name",
             dir.display()
         )));
     }
@@ -170,7 +170,7 @@ pub fn restore(from: &Path, dir: &Path, member: &NewMember, changes: Changes<'_>
     });
     restored.map_err(|error| {
         if let Err(left) = restore::clear(&fresh) {
-            tracing::warn!("{} stays: {left}", fresh.display());
+            tracing::warn!("cannot remove {}: {left}", fresh.display());
         }
         match error.kind() {
             io::ErrorKind::InvalidData => BackupError::snapshot(from, error),

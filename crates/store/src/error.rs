@@ -39,7 +39,7 @@ pub enum Error {
     /// The migration could not write the new databases.
     #[error(
         "cannot migrate data directory {}: {source}; no data is lost. The migration needs as much free space as the \
-         directory takes; start again when there is",
+         directory uses; free that space and start again",
         path.display()
     )]
     Migration { path: PathBuf, source: io::Error },
@@ -51,19 +51,19 @@ pub enum Error {
     )]
     SplitDirectory { path: PathBuf },
     /// Another process uses the data directory.
-    #[error("data directory {} is in use by another process; stop that one or choose another --data-dir", path.display())]
+    #[error("data directory {} is in use by another process; stop it or choose another --data-dir", path.display())]
     InUse { path: PathBuf },
     /// A database or file of the data directory can't be what was written.
     #[error(
-        "{} is damaged: {reason}; restore a snapshot into a fresh --data-dir (in a group of several: remove this \
-         member, delete the directory and add it again)",
+        "{} is damaged: {reason}; restore a snapshot into a new --data-dir (in a multi-member cluster: remove this \
+         member, delete the directory and add the member again)",
         path.display()
     )]
     Damaged { path: PathBuf, reason: String },
     /// A snapshot of the state, made for other members, can't be what was written. The path is the folder of all.
     #[error(
-        "{} is damaged: {reason}; look after this disk, then remove that folder: the state is whole, and another \
-         snapshot is made of it",
+        "{} is damaged: {reason}; check the disk, then remove that directory: the state is intact, and a new snapshot \
+         will be created from it",
         path.display()
     )]
     DamagedSnapshot { path: PathBuf, reason: String },
@@ -71,10 +71,10 @@ pub enum Error {
     #[error("{0}")]
     Group(String),
     /// Certificates can't be used.
-    #[error("{0}; check the certificates of the store")]
+    #[error("{0}; check the store's certificates")]
     Tls(#[from] transport::tls::Error),
     /// A thread or listener can't be had.
-    #[error("can't start: {0}")]
+    #[error("cannot start: {0}")]
     Start(#[from] io::Error),
     /// Raft did not come up, or the store can't go on.
     #[error("stopped: {0}")]

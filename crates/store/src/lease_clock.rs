@@ -174,7 +174,7 @@ impl LeaseClock {
                 Ok(_) => {
                     self.metrics.leases_expired.inc_by(expired as u64);
                 }
-                Err(error) => tracing::warn!("{expired} expired leases stay for now: {error}"),
+                Err(error) => tracing::warn!("cannot revoke {expired} expired leases: {error}"),
             }
         }
         for checkpoints in due.checkpoints.chunks(BATCH_MAX) {
@@ -185,7 +185,7 @@ impl LeaseClock {
             }
             let request = LeaseCheckpointRequest { checkpoints: checkpoints.clone() };
             if let Err(error) = node.propose_in(term, Action::LeaseCheckpoint(request)).await {
-                tracing::warn!("what {} leases have left is not noted for now: {error}", checkpoints.len());
+                tracing::warn!("cannot checkpoint the remaining TTL of {} leases: {error}", checkpoints.len());
                 self.counting.lock().doubtful.extend(checkpoints.iter().map(|checkpoint| checkpoint.id));
             }
         }

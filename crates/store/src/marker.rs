@@ -124,7 +124,7 @@ pub fn claim(dir: &Path, name: &str, fresh: impl FnOnce() -> Marker) -> Result<M
         }
         Some(marker) => marker,
         None if dir.join("log").exists() => {
-            let reason = "it is missing, but there is a log beside it".to_owned();
+            let reason = "it is missing, but the raft log exists".to_owned();
             return Err(Error::Damaged { path: dir.join(FILE), reason });
         }
         None => {

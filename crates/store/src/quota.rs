@@ -93,7 +93,7 @@ impl Quota {
     fn weigh(&self, wanted: bool) -> io::Result<()> {
         if !wanted {
             tracing::error!(
-                "{} is all but full; the ballast is given up, so that data can be deleted",
+                "the disk of {} is almost full; releasing the reserved space so that data can be deleted",
                 self.dir.display()
             );
             return File::options().write(true).open(&self.ballast)?.set_len(0);

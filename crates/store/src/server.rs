@@ -95,7 +95,7 @@ pub async fn run(
     failpoint::setup();
     let address = listener.local_addr()?;
     if config.tls.is_none() && !address.ip().is_loopback() {
-        let reason = format!("{address} is no loopback address, so it needs TLS");
+        let reason = format!("{address} is not a loopback address, so it requires TLS");
         return Err(Error::Stopped(reason));
     }
     let tls = config.tls.as_ref().map(tls::of_clients).transpose()?;
@@ -151,7 +151,9 @@ fn peer_tls(peers: &Peers) -> Result<Option<PeerConfigs>, Error> {
     match &peers.tls {
         Some(tls) => tls::of_peers(tls).map(Some),
         None if address.ip().is_loopback() => Ok(None),
-        None => Err(Error::Stopped(format!("the peer port {address} is no loopback address, so it needs TLS"))),
+        None => {
+            Err(Error::Stopped(format!("the peer address {address} is not a loopback address, so it requires TLS")))
+        }
     }
 }
 
@@ -175,7 +177,7 @@ async fn join(context: &Arc<Context>, config: &Config, alone: bool) -> Result<()
         return members::readdress(context).await;
     }
     let announced = tokio::time::timeout(START_MAX, announce(context, config)).await;
-    announced.map_err(|_| Error::Stopped("it does not become the leader of itself".into()))?
+    announced.map_err(|_| Error::Stopped("timed out waiting for the only member to become leader".into()))?
 }
 
 fn introduce(config: &Config, peers: Option<&Peers>, links: Arc<Links>) -> Introduction {
@@ -304,7 +306,7 @@ fn open_disks(dir: &Path, mut marker: Marker, metrics: &Metrics) -> Result<Disks
         .map_err(|source| Error::DataDir { path: dir.join("snapshots"), source })?;
     let (found, own) = (machine.progress().cluster_id, marker.cluster_id);
     if found != 0 && own != found {
-        return Err(damaged(format!("it belongs to the group {found:x}, this member to {own:x}")));
+        return Err(damaged(format!("it belongs to cluster {found:x}, but this member belongs to cluster {own:x}")));
     }
     marker.starts += 1;
     marker.write(dir).map_err(|source| Error::DataDir { path: dir.to_owned(), source })?;
@@ -361,7 +363,7 @@ async fn try_announce(context: &Context, publish: Publish) -> Result<(), Unanswe
     context.node.propose(Action::Publish(publish)).await?;
     // A member that is alone serves at its highest version from the first request on.
     if let Err(status) = version::raise(context).await {
-        tracing::debug!("the cluster version is raised later: {}", status.message());
+        tracing::debug!("cannot raise the cluster version yet: {}", status.message());
     }
     Ok(())
 }
@@ -390,6 +392,6 @@ async fn close(context: &Arc<Context>, port: Option<PeerPort>) {
     let context = context.clone();
     let flushed = tokio::task::spawn_blocking(move || context.view.disk().flush()).await;
     if !matches!(flushed, Ok(Ok(()))) {
-        tracing::warn!("the state was not flushed; the next start applies the log again");
+        tracing::warn!("the state was not flushed; the next start will replay the log");
     }
 }

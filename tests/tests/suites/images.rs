@@ -90,7 +90,7 @@ fn an_image_is_pulled_once_listed_and_removed() {
     assert_eq!(node.entries("layers").len(), 1, "the layer that the other image has stays");
     node.image(&["remove", &small]).ok();
     node.is_empty();
-    assert!(node.image(&["remove", &small]).fails(1).contains("there is no image"));
+    assert!(node.image(&["remove", &small]).fails(1).contains("not found"));
 }
 
 #[test]
@@ -98,10 +98,10 @@ fn a_private_image_needs_the_right_password() {
     let (registry, node) = (Registry::with_password(), Node::new());
     let name = registry.push("private", &[Layer::busybox().tar()], &json!({}));
     let stranger = node.image(&["pull", &name]).fails(1);
-    assert!(stranger.contains("asks for a user and password"), "{stranger}");
+    assert!(stranger.contains("requires credentials"), "{stranger}");
     let config = |password| written(node.0.path(), "config.json", &docker_config(&registry.address, USER, password));
     let wrong = node.image(&["pull", &name, "--registry-config", &config("wrong")]).fails(1);
-    assert!(wrong.contains("refuses user \"ann\" or the password"), "{wrong}");
+    assert!(wrong.contains("rejected the credentials of user \"ann\""), "{wrong}");
     node.is_empty();
     node.image(&["pull", &name, "--registry-config", &config(PASSWORD)]).ok();
     let missing = node.image(&["pull", &format!("{name}:2"), "--registry-config", &config(PASSWORD)]).fails(1);
@@ -147,7 +147,7 @@ fn a_registry_that_wants_tokens_gets_them() {
     assert!(stranger.contains("repository does not exist or may require authorization"), "{stranger}");
     let config = |password| written(node.0.path(), "config.json", &docker_config(&registry.address, USER, password));
     let wrong = node.image(&["pull", &private, "--registry-config", &config("wrong")]).fails(1);
-    assert!(wrong.contains("refuses user \"ann\" or the password"), "{wrong}");
+    assert!(wrong.contains("rejected the credentials of user \"ann\""), "{wrong}");
     node.image(&["pull", &private, "--registry-config", &config(PASSWORD)]).ok();
 }
 
@@ -177,7 +177,7 @@ fn what_is_not_what_its_digest_says_is_not_kept() {
     // The time in gzip's head, which no program looks at, and a letter of the configuration.
     let (layer, configuration) = (registry.blob(&[0x1f, 0x8b, 8]), registry.blob(b"diff_ids"));
     for (blob, at, problem) in
-        [(layer, 5, "what the registry sent has the digest"), (configuration, 10, "the configuration has the digest")]
+        [(layer, 5, "the data from the registry has digest"), (configuration, 10, "the configuration has digest")]
     {
         let good = fs::read(&blob).unwrap();
         let mut bad = good.clone();
@@ -232,7 +232,7 @@ fn hostile_layers_are_refused_and_leave_nothing() {
     let up = Layer::default().file("../../../../evil", 0o644, b"evil").tar();
     let cut = Layer::busybox().tar();
     for (name, tar, problem) in
-        [("up", up, "leads out of the layer"), ("cut", cut[..100_000].to_vec(), "cannot be read")]
+        [("up", up, "points outside the layer"), ("cut", cut[..100_000].to_vec(), "cannot read the layer")]
     {
         let name = registry.push(name, &[tar], &json!({}));
         let said = node.image(&["pull", &name]).fails(1);
@@ -430,7 +430,7 @@ fn many_pods_share_one_pull_and_strangers_are_kept_out() {
     assert_eq!(registry.asked("/blobs/"), 2, "one layer and one configuration");
     create_pod(&client, "stranger", template(&image, "true", json!({})));
     let message = wait_for_reason(&client, "stranger", &["ErrImagePull", "ImagePullBackOff"]);
-    assert!(message.contains("asks for a user and password"), "{message}");
+    assert!(message.contains("requires credentials"), "{message}");
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn what_cannot_be_pulled_is_told_and_tried_again() {
     let cut = registry.push("cut", &[Layer::busybox().tar()[..100_000].to_vec()], &json!({}));
     create_pod(&client, "cut", template(&cut, "true", json!({})));
     let message = wait_for_reason(&client, "cut", &["ErrImagePull", "ImagePullBackOff"]);
-    assert!(message.contains("cannot be read"), "{message}");
+    assert!(message.contains("cannot read the layer"), "{message}");
     registry.push("late:1", &[Layer::busybox().tar()], &json!({}));
     client.wait_for_pod("late", "Succeeded");
     let failed = events(&client, "late", "Failed");
@@ -490,7 +490,7 @@ fn an_image_stays_as_long_as_a_container_uses_it() {
         let args = ["image", "remove", &image, "--data-dir", &data];
         Ran::run(Command::new(binary("raftsman")).args(args).env("HOME", "/nonexistent"))
     };
-    assert!(remove().fails(1).contains("a container uses"), "it runs");
+    assert!(remove().fails(1).contains("is in use by a container"), "it runs");
     client.kubectl(&["delete", "pod", "user"]).ok();
     eventually(seconds(30), || {
         let removed = remove();

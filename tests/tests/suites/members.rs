@@ -90,10 +90,10 @@ fn an_operator_adds_transfers_kills_removes_and_replaces_members() {
     let log = end(&mut group, d);
     assert!(log.contains(&format!("knows d as {id}")) && log.contains("raftsman member remove"), "{log}");
     let exists = group.member(&[0], &["add", "d", "--peer-url", "https://127.0.0.1:1"]).fails(1);
-    assert!(exists.contains("there is a member d already"), "{exists}");
+    assert!(exists.contains("member d already exists"), "{exists}");
     done(|| group.member(&[0], &["remove", "d"]));
     let missing = group.member(&[0], &["remove", "d"]).fails(1);
-    assert!(missing.contains("there is no member \"d\""), "{missing}");
+    assert!(missing.contains("member \"d\" not found"), "{missing}");
     std::fs::remove_dir_all(group.data_dir(d)).unwrap();
     let again = done(|| group.member(&[0], &["add", "d", "--peer-url", &url]));
     assert_ne!(again, id);
@@ -104,7 +104,7 @@ fn an_operator_adds_transfers_kills_removes_and_replaces_members() {
     // Removed while it runs: it ends, and says why.
     done(|| group.member(&[0], &["remove", &again]));
     let log = end(&mut group, d);
-    assert!(log.contains(&format!("member d ({again}) was removed from its group")), "{log}");
+    assert!(log.contains(&format!("member d ({again}) was removed from its cluster")), "{log}");
     put(&group, 1, "3");
 }
 

@@ -92,7 +92,7 @@ fn a_device_is_had_by_one_container_at_a_time() {
     create(&client, "pushy", &script, json!({"nodeName": name}), wants());
     eventually(seconds(60), || {
         let waiting = client.get("pod", "pushy")["status"]["containerStatuses"][0]["state"]["waiting"].clone();
-        let expected = "1 of example.com/widget are asked for, and 0 are free";
+        let expected = "not enough example.com/widget devices: 1 requested, 0 available";
         if waiting["message"] == expected { Ok(()) } else { Err(waiting.to_string()) }
     });
     client.kubectl(&["delete", "pod", "pushy", "--wait=true"]).ok();

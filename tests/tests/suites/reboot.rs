@@ -70,7 +70,7 @@ fn pods_go_on_as_their_policy_says() {
     agent.kill();
     end_all(&members.folder().join("agent-n1").display().to_string());
     let agent = agent_after_reboot(&members);
-    assert!(!agent.log().contains("taking the node over"), "it recognizes its own Lease: {}", agent.log());
+    assert!(!agent.log().contains("taking over the node"), "it recognizes its own Lease: {}", agent.log());
 
     let failed = client.wait_for_pod("never", "Failed");
     let ended = &failed["status"]["containerStatuses"][0]["state"]["terminated"];

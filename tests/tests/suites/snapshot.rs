@@ -58,7 +58,7 @@ fn a_backup_is_saved_checked_and_restored_once() {
     let said = at(&group, follower, &["snapshot", "save", text(&file), "-o", "json"]).ok();
     assert!(said.contains("\"revision\": 21"), "{said}");
     let twice = at(&group, follower, &["snapshot", "save", text(&file)]).fails(1);
-    assert!(twice.contains("exists already"), "{twice}");
+    assert!(twice.contains("already exists"), "{twice}");
     group.etcdctl([leader], &["snapshot", "save", text(&other)]).ok();
     let table = raftsman(&["snapshot", "verify", text(&other)]).ok();
     assert!(table.starts_with("REVISION") && table.contains("21 "), "{table}");
@@ -68,7 +68,7 @@ fn a_backup_is_saved_checked_and_restored_once() {
     let bytes = fs::read(&file).unwrap();
     fs::write(&cut, &bytes[..bytes.len() / 2]).unwrap();
     let refused = raftsman(&["snapshot", "verify", text(&cut)]).fails(1);
-    assert!(refused.contains("cut.snap") && refused.contains("cut short"), "{refused}");
+    assert!(refused.contains("cut.snap") && refused.contains("truncated"), "{refused}");
     let data = group.data_dir(0);
     let restore = |file: &Path, data: &Path| {
         raftsman(&[
@@ -83,10 +83,10 @@ fn a_backup_is_saved_checked_and_restored_once() {
             &group.initial_cluster([0]),
         ])
     };
-    assert!(restore(&cut, &folder.join("nowhere")).fails(1).contains("cut short"));
+    assert!(restore(&cut, &folder.join("nowhere")).fails(1).contains("truncated"));
 
     // The old members' directories are no place for it.
-    assert!(restore(&file, &data).fails(1).contains("in use already"));
+    assert!(restore(&file, &data).fails(1).contains("is not empty"));
     group.etcdctl([leader], &["put", "later", "x"]).ok();
     let restored = restore_all(&mut group, &file);
     assert_eq!(restored, content);
@@ -106,7 +106,7 @@ fn restore_all(group: &mut Members, file: &Path) -> String {
     let args =
         ["snapshot", "restore", text(file), "--name", "a", "--data-dir", text(&data), "--initial-cluster", &cluster];
     raftsman(&args).ok();
-    assert!(raftsman(&args).fails(1).contains("in use already"));
+    assert!(raftsman(&args).fails(1).contains("is not empty"));
     group.launch(0);
     group.wait_ready(0);
     for index in [1, 2] {

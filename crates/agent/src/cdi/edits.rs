@@ -72,7 +72,7 @@ fn on_this_node(path: &str) -> io::Result<(String, [i64; 2])> {
     let kind = match about.file_type() {
         kind if kind.is_char_device() => "c",
         kind if kind.is_block_device() => "b",
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "this is no device")),
+        _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a device node")),
     };
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     Ok((kind.to_owned(), [number(major(about.rdev())), number(minor(about.rdev()))]))

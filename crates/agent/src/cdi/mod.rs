@@ -72,7 +72,7 @@ impl Devices {
             let is_free = |device: &&Device| !device.names.iter().any(|name| held.contains(&format!("{kind}={name}")));
             let free: Vec<&Device> = kinds.get(kind).into_iter().flatten().filter(is_free).collect();
             if free.len() < *count {
-                return Err(format!("{count} of {kind} are asked for, and {} are free", free.len()));
+                return Err(format!("not enough {kind} devices: {count} requested, {} available", free.len()));
             }
             for device in &free[..*count] {
                 given.push(format!("{kind}={}", device.names[0]));
@@ -144,7 +144,7 @@ mod tests {
         };
         assert_eq!(hand_out("a", 1).unwrap(), ["ALL=1", "X=1"]);
         assert_eq!(hand_out("a", 1).unwrap(), ["ALL=1", "X=1"], "a start that is tried again");
-        assert_eq!(hand_out("b", 2).unwrap_err(), "2 of a.com/x are asked for, and 1 are free");
+        assert_eq!(hand_out("b", 2).unwrap_err(), "not enough a.com/x devices: 2 requested, 1 available");
         assert_eq!(hand_out("b", 1).unwrap(), ["ALL=1", "X=2"]);
         assert!(hand_out("c", 1).is_err());
         fs::remove_file(start("a").join(HELD)).unwrap();

@@ -161,7 +161,7 @@ fn parse(path: &Path) -> Result<Description, String> {
     // It becomes the name of a resource, and Kubernetes' own are no devices.
     let kind = &description.kind;
     if !kind.contains('/') || kind.contains("kubernetes.io/") || !api::names::label_key(kind).is_empty() {
-        return Err(format!("the kind {kind:?} is none; expected one such as vendor.com/device"));
+        return Err(format!("invalid kind {kind:?}: expected VENDOR/CLASS, such as vendor.com/device"));
     }
     let edits = description.devices.iter().map(|device| &device.container_edits).chain([&description.container_edits]);
     if let Some(hook) = edits.flat_map(|edits| &edits.hooks).find(|hook| !HOOK_NAMES.contains(&&*hook.hook_name)) {
@@ -252,6 +252,6 @@ containerEdits:
         let (kinds, problems) = read(&[folder.path().to_owned()]);
         assert_eq!(kinds.keys().collect::<Vec<_>>(), ["x.com/good"]);
         assert_eq!(problems.len(), 4, "{problems:?}");
-        assert!(problems[1].ends_with(r#"the kind "cpu" is none; expected one such as vendor.com/device"#));
+        assert!(problems[1].ends_with(r#"invalid kind "cpu": expected VENDOR/CLASS, such as vendor.com/device"#));
     }
 }

@@ -57,7 +57,7 @@ impl Asked<'_> {
         let wanted = exec::Command { args: command.to_vec(), ..exec::Command::default() };
         let ended = match self.runtime.exec(&self.id.pod_uid, &self.id.container, &wanted).await {
             Ok(Some(process)) => process.output(within).await,
-            Ok(None) => return Answer::Unknown("the container does not run".to_owned()),
+            Ok(None) => return Answer::Unknown("the container is not running".to_owned()),
             Err(error) => Err(error),
         };
         match ended {

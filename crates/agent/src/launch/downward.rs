@@ -73,7 +73,7 @@ pub fn resource(selector: &ResourceFieldSelector, own: &Container, facts: &Facts
     let unit_nanos = if name == "cpu" { 1_000_000 } else { 1_000_000_000 };
     let units = |text: &str| match proto::quantity::parse(text) {
         Ok((nanos, _)) => Ok(round_up(nanos, unit_nanos)),
-        Err(_) => Err(format!("{text:?} is no quantity")),
+        Err(_) => Err(format!("invalid quantity {text:?}")),
     };
     let value = match (set, list, name) {
         (Some(quantity), _, _) => units(&quantity.string)?,

@@ -120,7 +120,7 @@ fn from_source(
             )
         });
     }
-    Err("the variable's valueFrom names no source".to_owned())
+    Err("the environment variable's valueFrom has no source".to_owned())
 }
 
 pub fn reference(reference: Option<&proto::core_v1::LocalObjectReference>) -> &str {
@@ -185,7 +185,7 @@ impl Variables {
             }
         }
         if self.bytes > BYTES_MAX {
-            return Err("the environment variables are longer than 2 MiB together".to_owned());
+            return Err("the environment variables exceed 2 MiB in total".to_owned());
         }
         Ok(())
     }

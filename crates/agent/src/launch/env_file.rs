@@ -16,12 +16,12 @@ pub fn value(text: &str, name: &str) -> Result<Option<String>, String> {
         let (key, said) =
             rest.split_once('=').filter(|(key, _)| !key.contains('\n')).ok_or_else(|| wrong("missing '='"))?;
         if key.is_empty() || key.ends_with([' ', '\t']) {
-            return Err(wrong("a name must stand right before '='"));
+            return Err(wrong("expected a variable name directly before '='"));
         }
         let (value, after) = match said.strip_prefix('\'') {
-            Some(quoted) => quoted.split_once('\'').ok_or_else(|| wrong("the quote does not end"))?,
+            Some(quoted) => quoted.split_once('\'').ok_or_else(|| wrong("unclosed single quote"))?,
             None if said.is_empty() || said.starts_with([' ', '\t', '\n', '\r']) => ("", said),
-            None => return Err(wrong("a value must stand in single quotes")),
+            None => return Err(wrong("the value must be enclosed in single quotes")),
         };
         if key == name {
             return Ok(Some(value.to_owned()));
@@ -43,9 +43,9 @@ mod tests {
         assert_eq!((of("C").as_deref(), of("D").as_deref(), of("E")), (Some(""), Some("x"), None));
         for (text, why) in [
             ("\nA", "at line 2: missing '='"),
-            ("A ='1'", "right before"),
+            ("A ='1'", "directly before"),
             ("A=1", "in single quotes"),
-            ("A='1", "does not end"),
+            ("A='1", "unclosed"),
         ] {
             assert!(value(text, "A").unwrap_err().contains(why), "{text}");
         }

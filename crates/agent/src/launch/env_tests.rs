@@ -70,7 +70,7 @@ fn variables_that_name_variables_have_a_bound() {
     assert_eq!(resolve(&with(env)), Err("environment variable E3 is longer than 128 KiB".to_owned()));
     let many = |count| (0..count).map(|number| literal(&format!("A{number}"), &"x".repeat(100_000))).collect();
     assert!(resolve(&with(many(20))).is_ok());
-    let message = "the environment variables are longer than 2 MiB together".to_owned();
+    let message = "the environment variables exceed 2 MiB in total".to_owned();
     assert_eq!(resolve(&with(many(21))), Err(message));
     let again = (0..50).map(|_| literal("A", &"x".repeat(100_000))).collect();
     assert!(resolve(&with(again)).is_ok(), "what is replaced does not count");

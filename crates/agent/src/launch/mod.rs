@@ -159,7 +159,7 @@ fn command(container: &Container, image: &Image, variables: &Variables) -> Resul
         let arg = arg.ok_or("an argument of the command is longer than 128 KiB")?;
         bytes += arg.len() + 1;
         if bytes > BYTES_MAX {
-            return Err("the command and the environment variables are longer than 2 MiB together".to_owned());
+            return Err("the command and environment variables exceed 2 MiB in total".to_owned());
         }
         args.push(arg);
     }
@@ -205,7 +205,7 @@ mod tests {
         assert!(args(&["x"], &[long.as_str(); 20]).is_ok());
         let error = args(&["x"], &[long.as_str(); 21]).unwrap_err();
         assert_eq!(error.reason, "CreateContainerConfigError");
-        assert_eq!(error.message, "the command and the environment variables are longer than 2 MiB together");
+        assert_eq!(error.message, "the command and environment variables exceed 2 MiB in total");
         let error = args(&["x"], &[&long.repeat(2)]).unwrap_err();
         assert_eq!(error.message, "an argument of the command is longer than 128 KiB");
     }

@@ -82,13 +82,13 @@ impl FromStr for Capacity {
         let (name, amount) = text.split_once('=').ok_or("expected RESOURCE=AMOUNT, such as memory=1Gi")?;
         let amount = quantity::Quantity::parse(amount).map_err(|error| error.to_string())?;
         if amount.signum() < 0 {
-            return Err("expected an amount that is not negative".to_owned());
+            return Err("the amount must not be negative".to_owned());
         }
         match name {
             "cpu" => Ok(Capacity { cpu_millis: amount.millis(), ..Capacity::default() }),
             "memory" => Ok(Capacity { memory_bytes: amount.value(), ..Capacity::default() }),
             "ephemeral-storage" => Ok(Capacity { storage_bytes: amount.value(), ..Capacity::default() }),
-            _ => Err(format!("{name:?} can't be reserved; expected cpu, memory or ephemeral-storage")),
+            _ => Err(format!("{name:?} cannot be reserved; expected cpu, memory or ephemeral-storage")),
         }
     }
 }
@@ -124,8 +124,8 @@ mod tests {
         assert_eq!(all.for_pods(&["cpu=9".parse().unwrap()], &[]).cpu_millis, 0);
         for (text, why) in [
             ("cpu", "expected RESOURCE=AMOUNT, such as memory=1Gi"),
-            ("pods=3", "\"pods\" can't be reserved; expected cpu, memory or ephemeral-storage"),
-            ("cpu=-1", "expected an amount that is not negative"),
+            ("pods=3", "\"pods\" cannot be reserved; expected cpu, memory or ephemeral-storage"),
+            ("cpu=-1", "the amount must not be negative"),
         ] {
             assert_eq!(text.parse::<Capacity>().unwrap_err(), why);
         }

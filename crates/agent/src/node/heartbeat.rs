@@ -50,7 +50,7 @@ impl<'a> Heartbeat<'a> {
                 match super::create(self.client, self.identity, Utc::now()).await {
                     Ok(()) => is_registered = true,
                     Err(error) if self.report_warnings.allows(Instant::now()) => {
-                        tracing::warn!(%error, "cannot register this node; trying again");
+                        tracing::warn!(%error, "cannot register this node; retrying");
                     }
                     Err(_) => {}
                 }
@@ -108,7 +108,7 @@ impl<'a> Heartbeat<'a> {
             Some(error) if self.lease_warnings.allows(Instant::now()) => {
                 tracing::warn!(%error, "the node's lease was not renewed; retrying every second");
             }
-            None if self.lease_warnings.reset() => tracing::info!("the node's lease is renewed"),
+            None if self.lease_warnings.reset() => tracing::info!("the node's lease was renewed"),
             _ => {}
         }
         Ok(renewed)
@@ -139,7 +139,7 @@ fn note(renewals: &Renewals, lease_file: &Path, sent: u64, complaint: &mut Compl
     match &noted {
         Ok(()) => *complaint = Complaint::default(),
         Err(error) if complaint.is_new(error) => {
-            tracing::error!(%error, "cannot tell the shims that the lease was renewed; they will end their containers");
+            tracing::error!(%error, "cannot record the lease renewal for the shims; they will stop their containers");
         }
         Err(_) => {}
     }

@@ -91,7 +91,8 @@ pub fn renewed_at(lease: &Lease) -> Option<DateTime<Utc>> {
 /// Another agent holds the node.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
-    "node {node} is already run by another agent ({holder}); stop that agent, or give this one its own --node-name and kubeconfig"
+    "node {node} is already in use by another agent ({holder}); stop that agent, or give this one its own --node-name \
+     and kubeconfig"
 )]
 pub struct NameInUse {
     node: String,
@@ -100,7 +101,7 @@ pub struct NameInUse {
 
 impl NameInUse {
     pub fn new(node: &str, lease: Option<&Lease>) -> NameInUse {
-        let holder = lease.and_then(|lease| annotation(lease, LOCATION)).unwrap_or("of a release before 0.2.0");
+        let holder = lease.and_then(|lease| annotation(lease, LOCATION)).unwrap_or("from a release before 0.2.0");
         NameInUse { node: node.to_owned(), holder: holder.to_owned() }
     }
 }

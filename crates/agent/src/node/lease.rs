@@ -164,7 +164,10 @@ impl Kept {
                 self.transitions = transitions;
             }
             (Verdict::TakeOver, _) => {
-                tracing::warn!(node = self.name, "taking the node over: the Lease of its previous agent has expired");
+                tracing::warn!(
+                    node = self.name,
+                    "taking over the node because the Lease of its previous agent has expired"
+                );
                 (self.took_over_at, self.transitions) = (Some(seen.now), transitions.saturating_add(1));
             }
             (Verdict::Wait, history) => {
@@ -173,7 +176,7 @@ impl Kept {
                 }
                 let (name, seconds) = (&self.name, DURATION.as_secs());
                 let waiting = format!(
-                    "another agent holds node {name}, or this machine has just rebooted; waiting up to {seconds} s"
+                    "another agent holds node {name}, or this host has just rebooted; waiting up to {seconds} s"
                 );
                 renewed.error = Some(waiting);
             }

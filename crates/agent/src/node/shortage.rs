@@ -72,15 +72,17 @@ impl FromStr for Threshold {
         let (name, least) = text.split_once('<').ok_or("expected SIGNAL<AMOUNT, such as memory.available<100Mi")?;
         let signal = NAMES.iter().find(|(known, _)| *known == name).map(|(_, signal)| *signal).ok_or_else(|| {
             let known: Vec<&str> = NAMES.iter().map(|(name, _)| *name).collect();
-            format!("there is no signal {name:?}; there are {}", known.join(", "))
+            format!("unknown eviction signal {name:?}; expected one of {}", known.join(", "))
         })?;
         let least = match least.strip_suffix('%') {
-            Some(percent) => Least::Percent(percent.parse().map_err(|_| format!("{percent:?} is no number"))?),
+            Some(percent) => Least::Percent(percent.parse().map_err(|_| format!("invalid percentage {percent:?}"))?),
             None => Least::Amount(Quantity::parse(least).map_err(|error| error.to_string())?),
         };
         match least {
-            Least::Percent(percent) if !(0.0..=100.0).contains(&percent) => Err("expected 0% to 100%".to_owned()),
-            Least::Amount(amount) if amount.signum() < 0 => Err("expected an amount that is not negative".to_owned()),
+            Least::Percent(percent) if !(0.0..=100.0).contains(&percent) => {
+                Err("the percentage must be between 0% and 100%".to_owned())
+            }
+            Least::Amount(amount) if amount.signum() < 0 => Err("the amount must not be negative".to_owned()),
             least => Ok(Threshold { signal, least }),
         }
     }
@@ -176,13 +178,18 @@ mod tests {
         }
         for (text, why) in [
             ("memory.available", "expected SIGNAL<AMOUNT, such as memory.available<100Mi"),
-            ("nodefs.available<101%", "expected 0% to 100%"),
-            ("nodefs.available<x%", "\"x\" is no number"),
-            ("memory.available<-1Gi", "expected an amount that is not negative"),
+            ("nodefs.available<101%", "the percentage must be between 0% and 100%"),
+            ("nodefs.available<x%", "invalid percentage \"x\""),
+            ("memory.available<-1Gi", "the amount must not be negative"),
         ] {
             assert_eq!(text.parse::<Threshold>().unwrap_err(), why);
         }
-        assert!("disk<1Gi".parse::<Threshold>().unwrap_err().starts_with("there is no signal \"disk\"; there are mem"));
+        assert!(
+            "disk<1Gi"
+                .parse::<Threshold>()
+                .unwrap_err()
+                .starts_with("unknown eviction signal \"disk\"; expected one of mem")
+        );
     }
 
     #[test]

@@ -136,7 +136,7 @@ impl Watcher {
         match observe(&self.machine.data, &self.machine.images) {
             Ok(observed) => shortages(&self.machine.thresholds, &observed),
             Err(error) => {
-                tracing::warn!(%error, "cannot tell whether the node is short of something");
+                tracing::warn!(%error, "cannot check the node's eviction thresholds");
                 Vec::new()
             }
         }
@@ -178,7 +178,7 @@ impl Watcher {
     fn note(&mut self, short: &[Shortage]) {
         let (devices, problems) = self.machine.devices.count();
         if problems != self.problems {
-            problems.iter().for_each(|problem| tracing::warn!(problem, "a description of devices is left out"));
+            problems.iter().for_each(|problem| tracing::warn!(problem, "ignoring an invalid CDI spec or device"));
             self.problems = problems;
         }
         self.short_at.extend(short.iter().map(|shortage| (shortage.signal.condition(), Instant::now())));
@@ -215,7 +215,7 @@ impl Watcher {
                 self.leaving = Some((uid.to_owned(), Instant::now()));
             }
             None if self.complaint.is_new(&resource) => {
-                tracing::warn!(resource, "the node runs short, and no Pod runs here that may go");
+                tracing::warn!(resource, "an eviction threshold is met, but no Pod on this node can be evicted");
             }
             None => {}
         }

@@ -42,7 +42,8 @@ pub enum Unavailable {
     #[error("Waiting for the list of this node's Pods")]
     NotListed,
     #[error(
-        "Waiting for port {port}/{protocol}, which Pod {holder} uses: a Pod with more than one container shares no declared port"
+        "Waiting for port {port}/{protocol}, which Pod {holder} uses: a Pod with more than one container cannot share \
+         a declared port"
     )]
     InUse { port: i32, protocol: String, holder: String },
 }

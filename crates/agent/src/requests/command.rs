@@ -128,7 +128,7 @@ struct LastInput<'a>(&'a Path);
 impl Drop for LastInput<'_> {
     fn drop(&mut self) {
         if let Err(error) = shim::control::send_end_of_input(self.0) {
-            tracing::warn!(dir = %self.0.display(), %error, "cannot end the stdin of a container");
+            tracing::warn!(dir = %self.0.display(), %error, "cannot close the stdin of a container");
         }
     }
 }

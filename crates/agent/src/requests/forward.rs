@@ -20,7 +20,7 @@ pub async fn answer(
     outlet: &Outlet,
     mut inlet: Inlet,
 ) -> Result<(), Status> {
-    let port = u16::try_from(request.port).map_err(|_| internal(format!("{} is no port", request.port)))?;
+    let port = u16::try_from(request.port).map_err(|_| internal(format!("invalid port {}", request.port)))?;
     let stream = connect(port, runtime.processes(&request.pod_uid)).await;
     let (mut read, mut write) = stream.map_err(internal)?.into_split();
     inlet.begin().await;
@@ -55,7 +55,7 @@ async fn connect(port: u16, members: Vec<i32>) -> Result<TcpStream, String> {
     let looked = tokio::task::spawn_blocking(move || listeners::addresses(port, &members)).await;
     let addresses = looked.expect("reading tables does not panic").map_err(|error| failed(error.to_string()))?;
     if addresses.is_empty() {
-        return Err(failed("connection refused: none of its processes listens there".to_owned()));
+        return Err(failed("connection refused: no process of the Pod listens on that port".to_owned()));
     }
     let addresses: Vec<SocketAddr> = addresses.into_iter().map(|address| (address, port).into()).collect();
     TcpStream::connect(&addresses[..]).await.map_err(|error| failed(error.to_string()))

@@ -36,7 +36,7 @@ pub async fn answer(
     let container = &asked.container;
     let id = format!("{}://{pod_uid}/{container}/{number}", runtime.name());
     let dir = runtime.output(&StartId { pod_uid, container: container.clone(), number });
-    let dir = dir.ok_or_else(|| bad_request(format!("container {container:?} has no output")))?;
+    let dir = dir.ok_or_else(|| bad_request(format!("container {container:?} has no logs")))?;
     let failed = |error| internal(format!("cannot read the logs of container {container:?}: {error}"));
     let Some(mut reader) = open(dir, &asked, resume.map(|(_, bookmark)| bookmark)).await.map_err(failed)? else {
         let message = format!("unable to retrieve container logs for {id}: they were reclaimed or lost by the node");
@@ -82,7 +82,7 @@ fn warning(asked: &OutputRequest, losses: &[Loss]) -> String {
 fn resume(asked: &OutputRequest) -> Result<Option<(u32, Bookmark)>, &'static str> {
     let Some(text) = asked.resume.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
     let parsed = text.split_once('.').and_then(|(number, rest)| number.parse().ok().zip(Bookmark::parse(rest)));
-    parsed.map(Some).ok_or("invalid resume: it must be the position of a chunk")
+    parsed.map(Some).ok_or("invalid resume: expected the position of a log chunk")
 }
 
 /// The run that a request without a run number means.

@@ -116,7 +116,10 @@ impl Requests {
             Asked::Input(piece) => {
                 let input = self.running.get(&id).and_then(|request| request.input.as_ref());
                 if input.is_some_and(|input| !input.piece(piece)) {
-                    tracing::warn!("an API server sends more input than there is room for; its session is ended");
+                    tracing::warn!(
+                        "closing an exec, attach or port-forward session because the API server overflowed its input \
+                         buffer"
+                    );
                     self.cancel(id);
                 }
             }

@@ -24,7 +24,7 @@ pub async fn answer(runtime: &dyn Runtime, outlet: &Outlet) -> Result<(), Status
     if runtime.is_simulated() {
         return Ok(());
     }
-    let usage = measure(runtime).await.map_err(|error| internal(format!("cannot tell what is in use: {error}")))?;
+    let usage = measure(runtime).await.map_err(|error| internal(format!("cannot read resource usage: {error}")))?;
     outlet.send(Answer::Output(usage.encode_to_vec())).await;
     Ok(())
 }

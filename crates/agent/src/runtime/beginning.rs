@@ -62,9 +62,11 @@ impl Beginning {
         let failed = RuntimeError::at(dir);
         let problem = |text: &str| RuntimeError::Shim { path: dir.clone(), problem: text.to_owned() };
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(&failed)?;
-        let lock = try_lock(dir).map_err(&failed)?.ok_or_else(|| problem("a shim holds this start already"))?;
+        let lock = try_lock(dir)
+            .map_err(&failed)?
+            .ok_or_else(|| problem("another shim is already running this container attempt"))?;
         match dir.join("start").exists() {
-            true => Err(problem("this start was made already; it is never made twice")),
+            true => Err(problem("this container attempt has already been started and cannot be started again")),
             false => Ok(lock),
         }
     }
@@ -105,7 +107,7 @@ impl Beginning {
         let said = disk::read_text(&dir.join("shim.err")).unwrap_or_default();
         let problem = match said.trim() {
             // On a full disk it can't say more.
-            "" => format!("it ended without a word ({ended})"),
+            "" => format!("the shim exited without an error message ({ended})"),
             said => said.trim_start_matches("raftsman-shim: ").to_owned(),
         };
         Err(RuntimeError::Shim { path: SHIM.into(), problem })

@@ -48,7 +48,7 @@ pub fn give_weight() {
     }
     let made = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, weight.to_string()));
     if let Err(error) = made {
-        tracing::debug!(path = %path.display(), %error, "the containers' share of the processor stays as it is");
+        tracing::debug!(path = %path.display(), %error, "cannot set the CPU weight of the containers' cgroup");
     }
 }
 

@@ -93,7 +93,7 @@ fn link_image(dir: &Path, launch: &Launch) -> io::Result<()> {
     let Some(record) = &launch.image_record else { return Ok(()) };
     match fs::hard_link(record, dir.join("image")) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-            Err(io::Error::other(format!("a link to {}: {error}", record.display())))
+            Err(io::Error::other(format!("cannot create a hard link to {}: {error}", record.display())))
         }
         _ => Ok(()),
     }
@@ -102,11 +102,14 @@ fn link_image(dir: &Path, launch: &Launch) -> io::Result<()> {
 /// What an agent can't give that is not root itself is refused, or left out where it changes little.
 fn fit_to_normal_user(launch: &mut Launch) -> io::Result<()> {
     let refused = [
-        ((launch.user.uid, launch.user.gid) != (0, 0), "can only run as root, which is that user outside"),
-        (launch.sharing.processes == Circle::Node, "can't share the node's processes"),
+        (
+            (launch.user.uid, launch.user.gid) != (0, 0),
+            "can only run as UID 0 and GID 0, which map to the agent's user on the host",
+        ),
+        (launch.sharing.processes == Circle::Node, "cannot use hostPID"),
     ];
     if let Some((_, why)) = refused.iter().find(|(is_asked, _)| *is_asked) {
-        return Err(io::Error::other(format!("this node's agent is a normal user, so its containers {why}")));
+        return Err(io::Error::other(format!("this node's agent is rootless, so its containers {why}")));
     }
     launch.user.groups.clear();
     Ok(())
@@ -126,7 +129,9 @@ fn make_working_dir(launch: &Launch) -> io::Result<()> {
             // What a container has left in the volume must not lead out of it.
             let made = pathrs::Root::open(&mount.source)
                 .and_then(|root| root.mkdir_all(rest, &fs::Permissions::from_mode(0o755)));
-            made.map(|_| ()).map_err(|error| io::Error::other(format!("the working directory {}: {error}", launch.cwd)))
+            made.map(|_| ()).map_err(|error| {
+                io::Error::other(format!("cannot create the working directory {}: {error}", launch.cwd))
+            })
         }
         _ => Ok(()),
     }

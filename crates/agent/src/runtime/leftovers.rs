@@ -56,7 +56,7 @@ impl Trash {
 
 fn remove(path: &Path) {
     if let Err(error) = tree::remove(path) {
-        tracing::warn!(path = %path.display(), %error, "cannot remove what a container left");
+        tracing::warn!(path = %path.display(), %error, "cannot clean up after a container");
     }
 }
 
@@ -76,7 +76,7 @@ pub fn clear(dir: &Path, id: &StartId, trash: &Trash) {
     if let Err(error) =
         group.and(files).and_then(|()| trash.memory.give_back(&made_from)).and_then(|()| fs::remove_file(run))
     {
-        tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot remove what a container left");
+        tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot clean up after a container");
     }
 }
 

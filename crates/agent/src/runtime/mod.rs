@@ -69,7 +69,7 @@ pub enum RuntimeError {
     File { path: PathBuf, source: io::Error },
     #[error("{path}: {problem}", path = path.display())]
     Shim { path: PathBuf, problem: String },
-    #[error("{0:?} is no name of a folder")]
+    #[error("invalid directory name {0:?}")]
     Name(String),
     #[error("{0}")]
     Devices(String),

@@ -40,7 +40,9 @@ impl Joined {
             }
         }
         match sharing.processes {
-            Circle::Pod => Err(io::Error::other("the process has ended that holds the Pod's others together")),
+            Circle::Pod => {
+                Err(io::Error::other("the pause container that holds the Pod's shared PID namespace has exited"))
+            }
             _ => Ok(Joined::default()),
         }
     }

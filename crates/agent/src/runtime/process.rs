@@ -246,7 +246,7 @@ impl Runtime for ProcessRuntime {
                 // The container may run on: an unreadable disk is no exit code.
                 Err(error) => {
                     if complaint.is_new(&error) {
-                        tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot learn how a container fares");
+                        tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot read a container's state");
                     }
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
@@ -441,11 +441,11 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
     started.kill_abandoned();
     let (code, signal, reason, message) = match started.is_of_this_boot() {
         true => {
-            let message = "the shim that held the container was killed, and the container with it";
+            let message = "the container was killed because its shim was killed";
             (137, libc::SIGKILL, "ContainerStatusUnknown", message)
         }
         // As containerd tells it.
-        false => (255, 0, "Unknown", "the machine was restarted while the container ran"),
+        false => (255, 0, "Unknown", "the node rebooted while the container was running"),
     };
     let exit = record::Exit {
         code,
@@ -462,7 +462,7 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
 /// Sleeps until the shim is gone, and reads what it left.
 async fn wait_for_end(dir: &Path, settings: Settings) -> Result<Exit, RuntimeError> {
     let failed = RuntimeError::at(dir);
-    let missing = || RuntimeError::Shim { path: dir.to_owned(), problem: "it was never started".to_owned() };
+    let missing = || RuntimeError::Shim { path: dir.to_owned(), problem: "the container was never started".to_owned() };
     let started = record::Start::read(dir).map_err(&failed)?.ok_or_else(missing)?;
     if let Some(handle) = open_process(started.shim_pid).map_err(&failed)?
         // The pid could have become another's before it was opened, but not after.

@@ -170,7 +170,7 @@ fn insert(files: &mut Files, path: &str, file: File) -> Result<(), String> {
         match part {
             Component::Normal(name) => parts.push(name.to_str().unwrap_or_default()),
             Component::CurDir => {}
-            _ => return Err(format!("invalid path {path:?}: it leads out of the volume")),
+            _ => return Err(format!("invalid path {path:?}: it must not point outside the volume")),
         }
     }
     if parts.first().is_none_or(|first| first.starts_with("..")) {

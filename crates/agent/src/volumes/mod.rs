@@ -146,7 +146,7 @@ impl Volumes {
         for mount in mounts.iter().filter(|mount| !mount.inside.is_empty()) {
             sub_path::make(&mount.source, &mount.inside).map_err(|error| {
                 // What exactly is wrong would tell of the node's files.
-                tracing::debug!(%error, inside = mount.inside, "a subPath can't be mounted");
+                tracing::debug!(%error, inside = mount.inside, "cannot mount a subPath");
                 let message = format!(
                     "failed to prepare subPath for volumeMount at {:?} of container {:?}",
                     mount.target, container.name
@@ -176,7 +176,7 @@ impl Volumes {
                     && let Err(problem) = self.set_up(volume, facts, upkeep).await
                 {
                     // The files stay as they were.
-                    tracing::debug!(volume = volume.name, problem, "a volume's files can't be renewed now");
+                    tracing::debug!(volume = volume.name, problem, "cannot refresh a volume's files");
                 }
             }
             upkeep.due = None;
@@ -233,7 +233,7 @@ impl Volumes {
             let look = upkeep.host_paths.entry(volume.name.clone()).or_insert_with(begin);
             let Ok(prepared) = tokio::time::timeout(ANSWER_WITHIN, look).await else {
                 let limit = ANSWER_WITHIN.as_secs();
-                return Err(format!("context deadline exceeded: hostPath {path} has not answered for {limit} s"));
+                return Err(format!("context deadline exceeded: hostPath {path} did not respond within {limit} s"));
             };
             upkeep.host_paths.remove(&volume.name);
             return prepared.expect("looking at a path does not panic");

@@ -87,7 +87,7 @@ impl Teller {
     /// What the Pod asks for and does not get.
     pub fn unsupported(&self, pod: &Pod, fields: &[String]) {
         if !fields.is_empty() {
-            self.of_pod(pod, "Unsupported", &format!("No node honours {}", fields.join(", ")));
+            self.of_pod(pod, "Unsupported", &format!("Unsupported fields are ignored: {}", fields.join(", ")));
         }
     }
 

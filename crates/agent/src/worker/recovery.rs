@@ -75,7 +75,7 @@ impl Worker {
                 // Not knowing what ran, starting anything could run it twice.
                 Err(error) => {
                     if complaint.is_new(&error) {
-                        tracing::error!(pod = %self.name.name, %error, "cannot read what ran; trying again");
+                        tracing::error!(pod = %self.name.name, %error, "cannot read container state; retrying");
                     }
                     tokio::time::sleep(Duration::from_secs(2)).await;
                 }
@@ -123,7 +123,7 @@ impl Worker {
             let end =
                 until.map_or_else(|| "indefinitely".to_owned(), |until| format!("until {}", until.format("%FT%TZ")));
             let message = format!(
-                "The Pod may run {end} under the node's previous agent. If that machine is down, force-delete the Pod"
+                "The Pod may run {end} under the node's previous agent. If that host is down, force-delete the Pod"
             );
             self.shared.teller.awaits_fencing(&self.pod, &message);
         }
@@ -169,7 +169,7 @@ impl Worker {
         };
         // It exists already, the Pod never started, or the disk is full. None of these may hold up the report.
         if let Err(error) = File::create_new(path).and_then(|mut file| file.write_all(&outcome.encode_to_vec())) {
-            tracing::debug!(pod = %self.name.name, %error, "the Pod's outcome is not saved");
+            tracing::debug!(pod = %self.name.name, %error, "cannot save the Pod's final status");
         }
     }
 }

@@ -63,7 +63,7 @@ pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: boo
 fn never_started(lives: &[Life]) -> String {
     let blocked = lives.iter().filter_map(|life| life.blocked.as_ref()).find(|blocked| !blocked.reason.is_empty());
     let why = blocked.map(|blocked| format!(": {}: {}", blocked.reason, blocked.message)).unwrap_or_default();
-    format!("No container of the Pod has started within startDeadlineSeconds{why}")
+    format!("No container of the Pod started within startDeadlineSeconds{why}")
 }
 
 struct Context<'a> {

@@ -93,7 +93,7 @@ impl Worker {
             return None;
         }
         if let Err(error) = self.shared.containers.release(&self.name.uid).await {
-            tracing::warn!(pod = %self.name.name, %error, "cannot remove the volumes of a Pod that has ended");
+            tracing::warn!(pod = %self.name.name, %error, "cannot remove the volumes of a finished Pod");
         }
         while let Some(news) = self.mailbox.try_take() {
             self.hear(news);

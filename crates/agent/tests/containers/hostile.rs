@@ -20,7 +20,7 @@ async fn no_library_of_an_image_is_loaded_by_its_maker() {
     let scene = Scene::new("home");
     for env in [vec![], vec![("HOME".to_owned(), String::new())]] {
         let error = scene.launch(0, &Launch { env, ..in_image(&scene, "exit 0") }).await.unwrap_err();
-        assert!(error.to_string().contains("the variable HOME is missing"), "{error}");
+        assert!(error.to_string().contains("the environment variable HOME is missing"), "{error}");
     }
 }
 
@@ -127,7 +127,7 @@ async fn no_link_stands_in_the_place_of_the_kernels_own_folders() {
         let left: Vec<_> = fs::read_dir(&victim).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["ptmx"], "{run:?}");
         assert!(fs::symlink_metadata(victim.join("ptmx")).unwrap().is_file(), "{run:?}");
-        assert!(run.unwrap_err().to_string().contains(&format!("/{name} of the image is a link")));
+        assert!(run.unwrap_err().to_string().contains(&format!("/{name} in the image must not be a symbolic link")));
         fs::remove_file(link).unwrap();
     }
 }
@@ -161,7 +161,7 @@ async fn no_volume_covers_the_root_or_where_devices_are_made() {
     for (number, (mounts, covered)) in (0..).zip(ways) {
         let run = scene.launch(number, &Launch { mounts, ..launch.clone() }).await;
         assert_eq!(fs::read_dir(&victim).unwrap().count(), 0, "{run:?}");
-        assert!(run.unwrap_err().to_string().ends_with(&format!("it would cover {covered}")));
+        assert!(run.unwrap_err().to_string().ends_with(&format!("the mount would hide {covered}")));
     }
 }
 

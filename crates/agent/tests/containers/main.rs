@@ -209,7 +209,7 @@ async fn a_start_that_fails_leaves_no_folder() {
     let without_record = Launch { image_record: Some("/no/such".into()), ..good.clone() };
     let without_home = Launch { env: Vec::new(), ..good.clone() };
     for (launch, why) in
-        [(without_device, "asked for"), (without_record, "/no/such"), (without_home, "HOME is missing")]
+        [(without_device, "not enough"), (without_record, "/no/such"), (without_home, "HOME is missing")]
     {
         let error = scene.launch(0, &launch).await.unwrap_err().to_string();
         assert!(error.contains(why), "{error}");

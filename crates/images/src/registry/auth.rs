@@ -52,7 +52,7 @@ impl Challenge<'_> {
             access_token: Option<String>,
         }
         let realm: Url =
-            realm.parse().map_err(|error| self.wrong(&format!("it names {realm:?} for tokens: {error}")))?;
+            realm.parse().map_err(|error| self.wrong(&format!("invalid token realm {realm:?}: {error}")))?;
         let response = self.request_token(&realm, service, scope).await?;
         let has_identity_token = self.login.is_some_and(|login| login.identity_token.is_some());
         match response.status() {
@@ -66,9 +66,9 @@ impl Challenge<'_> {
         }
         let bytes = read(response, TOKEN_BYTES_MAX).await?;
         let token: Token =
-            serde_json::from_slice(&bytes).map_err(|error| self.wrong(&format!("its token: {error}")))?;
+            serde_json::from_slice(&bytes).map_err(|error| self.wrong(&format!("invalid token response: {error}")))?;
         let mut tokens = token.token.into_iter().chain(token.access_token);
-        tokens.find(|token| !token.is_empty()).ok_or_else(|| self.wrong("it gave no token"))
+        tokens.find(|token| !token.is_empty()).ok_or_else(|| self.wrong("the token response contains no token"))
     }
 
     /// An identity token is traded in by an OAuth 2 POST, a password by a GET. Neither follows a redirect to another host.
@@ -97,7 +97,8 @@ impl Challenge<'_> {
     }
 
     fn header(&self, value: &str) -> Result<HeaderValue, Problem> {
-        let mut header = HeaderValue::from_str(value).map_err(|_| self.wrong("it gave a token that cannot be sent"))?;
+        let mut header =
+            HeaderValue::from_str(value).map_err(|_| self.wrong("the token is not a valid HTTP header value"))?;
         header.set_sensitive(true);
         Ok(header)
     }
@@ -111,10 +112,10 @@ pub fn unauthorized(url: &Url, login: Option<&Login>) -> Problem {
     let host = host(url);
     Problem::lasting(match login {
         Some(Login { identity_token: Some(_), .. }) => {
-            format!("unauthorized: {host} refuses the identity token, which may have expired; log in again")
+            format!("unauthorized: {host} rejected the identity token, which may have expired; log in again")
         }
-        Some(login) => format!("unauthorized: {host} refuses user {:?} or the password", login.user),
-        None => format!("unauthorized: {host} asks for a user and password, and none are known for it"),
+        Some(login) => format!("unauthorized: {host} rejected the credentials of user {:?}", login.user),
+        None => format!("unauthorized: {host} requires credentials, and none are configured for it"),
     })
 }
 

@@ -64,7 +64,7 @@ impl From<reqwest::Error> for Problem {
         }
         let mut message = format!("{url}{innermost}");
         if message.contains("invalid peer certificate") {
-            message += "; where a registry has an authority of its own, --registry-ca names it";
+            message += "; if the registry uses a private CA, pass its certificate with --registry-ca";
         }
         let cause = match error {
             error if error.is_builder() => Cause::Lasting,
@@ -156,8 +156,12 @@ impl Route<'_> {
         if is_near(from) {
             return Ok(&self.http.near);
         }
-        let why = if is_near(url) { "is an address of this machine" } else { "is not encrypted" };
-        Err(Problem::lasting(format!("{} leads to {}, which {why}", super::host(from), without_query(url))))
+        let why = if is_near(url) { "is a local address of this host" } else { "is not encrypted" };
+        Err(Problem::lasting(format!(
+            "refusing to follow a URL from {}: {} {why}",
+            super::host(from),
+            without_query(url)
+        )))
     }
 }
 
@@ -185,7 +189,7 @@ pub async fn read(mut answer: Response, most: usize) -> Result<Vec<u8>, Problem>
     while let Some(chunk) = chunk(&mut answer, STALL_TIMEOUT).await? {
         if bytes.len() + chunk.len() > most {
             return Err(Problem::lasting(format!(
-                "{}: the answer is longer than {most} bytes",
+                "{}: the response is larger than {most} bytes",
                 without_query(answer.url())
             )));
         }

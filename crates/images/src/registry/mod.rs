@@ -42,7 +42,9 @@ impl Mirror {
         match url.scheme() {
             "https" => {}
             "http" if is_near(&url) => {}
-            "http" => return Err(format!("{url}: plain http is only for this machine's own addresses; use https")),
+            "http" => {
+                return Err(format!("{url}: plain http is only allowed for this host's own addresses; use https"));
+            }
             _ => return Err(format!("{url}: {expected}")),
         }
         Ok(Mirror { of: of.to_owned(), url })

@@ -232,5 +232,5 @@ fn manifest(version: &Version) -> String {
 }
 
 fn mismatch(what: &str, wanted: &Digest, is: &Digest) -> Problem {
-    Problem::lasting(format!("the {what} has the digest {is}, not {wanted}"))
+    Problem::lasting(format!("digest mismatch: the {what} has digest {is}, expected {wanted}"))
 }

@@ -25,10 +25,10 @@ pub enum ImageCommand {
     /// List the images on this node
     #[command(after_help = "Example:\n  raftsman image list")]
     List(ListArgs),
-    /// Pull an image, so that Pods find it here
+    /// Pull an image to this node ahead of the Pods that use it
     #[command(after_help = "Example:\n  raftsman image pull python:3.12-slim")]
     Pull(PullArgs),
-    /// Take images out of a file that `docker save` has written, or out of an OCI archive
+    /// Import images from a `docker save` archive or an OCI archive
     #[command(after_help = "Example:\n  docker save my-job:1 > my-job.tar; raftsman image import my-job.tar")]
     Import(ImportArgs),
     /// Remove images that no container uses
@@ -38,8 +38,8 @@ pub enum ImageCommand {
 
 #[derive(Debug, Args)]
 pub struct Node {
-    /// The data directory of this node's agent [default: /var/lib/raftsman-agent, /var/lib/raftsman or that of `raftsman dev`,
-    /// whichever is there first]
+    /// Data directory of this node's agent [default: the first of /var/lib/raftsman-agent, /var/lib/raftsman and the
+    /// `raftsman dev` data directory that contains agent data]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR")]
     data_dir: Option<PathBuf>,
 }
@@ -58,7 +58,7 @@ pub struct PullArgs {
     node: Node,
     #[command(flatten)]
     registries: RegistryArgs,
-    /// The image's name, as a Pod would write it
+    /// Image reference, as in a Pod spec: [REGISTRY/]REPOSITORY[:TAG][@DIGEST]
     #[arg(value_parser = Name::parse)]
     name: Name,
 }
@@ -67,9 +67,9 @@ pub struct PullArgs {
 pub struct ImportArgs {
     #[command(flatten)]
     node: Node,
-    /// The archive; it may be compressed by gzip or zstd
+    /// Path to the tar archive, optionally compressed with gzip or zstd
     file: PathBuf,
-    /// How the image is called here [default: as the archive says]
+    /// Name to give the image; the archive must contain exactly one [default: the names in the archive]
     #[arg(long, value_parser = Name::parse)]
     name: Option<Name>,
 }
@@ -78,7 +78,7 @@ pub struct ImportArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     node: Node,
-    /// Names, as `image list` prints them
+    /// Names of the images to remove, as shown by `image list`
     #[arg(required = true, value_parser = Name::parse)]
     names: Vec<Name>,
 }
@@ -116,7 +116,10 @@ fn with_agent(folders: Vec<PathBuf>) -> Result<PathBuf, Failure> {
     let tried: Vec<_> = folders.iter().map(|folder| folder.display().to_string()).collect();
     let found = folders.into_iter().find(|folder| folder.join("agent").is_dir());
     found.ok_or_else(|| {
-        Failure::Failed(format!("no agent has its data in {}; --data-dir names another folder", tried.join(" or ")))
+        Failure::Failed(format!(
+            "no agent data found in {}; specify the agent's data directory with --data-dir",
+            tried.join(" or ")
+        ))
     })
 }
 
@@ -140,7 +143,7 @@ pub async fn run(command: ImageCommand) -> Result<(), Failure> {
         }
         ImageCommand::Remove(args) => {
             let images = args.node.open_existing()?;
-            let remove = |name| images.as_ref().ok_or_else(|| format!("there is no image {name}"))?.remove(name);
+            let remove = |name| images.as_ref().ok_or_else(|| format!("image {name} not found"))?.remove(name);
             args.names.iter().try_for_each(remove).map_err(Failure::Failed)
         }
     }

@@ -10,20 +10,20 @@ use crate::pki::cluster::{self, MemberHosts};
 
 #[derive(Debug, Subcommand)]
 pub enum PkiCommand {
-    /// Make two authorities and everything they sign, one folder for each member
+    /// Create two CAs and the certificates they sign, with one directory per member
     #[command(after_help = "Example:\n  raftsman pki create --out pki --server a=10.0.0.1 --node worker-1")]
     Create(CreateArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Folder to write; it must not hold a PKI yet
+    /// Output directory; it must not already contain a PKI
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// A control-plane member and the names and addresses it is reached by
+    /// Name of a control-plane member, and the host names and IP addresses for its certificates (repeatable)
     #[arg(long, value_name = "NAME=HOST[,HOST]", required = true, value_parser = member)]
     server: Vec<MemberHosts>,
-    /// A node that gets a kubeconfig of its own
+    /// Name of a node to create a kubeconfig for: lowercase letters, digits, '-' and '.' (repeatable)
     #[arg(long, value_name = "NAME", value_parser = label)]
     node: Vec<String>,
 }
@@ -43,7 +43,7 @@ pub fn run(command: PkiCommand) -> Result<(), Failure> {
         println!("{}", args.out.join(&member.name).display());
     }
     eprintln!(
-        "Bring each folder to its member as --pki-dir, and keep {} away from them.",
+        "Copy each directory to its member and pass it as --pki-dir. Do not copy {} to the members.",
         args.out.join("store-ca.key").display()
     );
     Ok(())
@@ -53,7 +53,7 @@ fn member(text: &str) -> Result<MemberHosts, String> {
     let (name, hosts) = text.split_once('=').ok_or("expected NAME=HOST[,HOST], such as a=10.0.0.1,a.example")?;
     let hosts: Vec<String> = hosts.split(',').map(str::to_owned).collect();
     if let Some(wrong) = hosts.iter().find(|host| host.is_empty() || host.contains(['/', ' '])) {
-        return Err(format!("{wrong:?} is no host name or address"));
+        return Err(format!("invalid host name or IP address {wrong:?}"));
     }
     Ok(MemberHosts { name: label(name)?, hosts })
 }
@@ -66,7 +66,9 @@ fn label(text: &str) -> Result<String, String> {
     match bytes.iter().copied().all(fine) && ends(bytes.first()) && ends(bytes.last()) {
         true => Ok(text.to_owned()),
         false => {
-            Err("a name has lower-case letters, digits, '-' and '.', and begins and ends with a letter or digit".into())
+            Err("a name must consist of lowercase letters, digits, '-' and '.', and must start and end with a letter \
+                 or digit"
+                .into())
         }
     }
 }

@@ -18,25 +18,25 @@ use crate::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Save what a member of the store holds into a file, and check it
+    /// Save a snapshot of the store to a file and verify it
     #[command(after_help = "Example:\n  raftsman snapshot save monday.snapshot")]
     Save(SaveArgs),
-    /// Make a new member's data directory out of a file: a new cluster of this one member, with the old content
+    /// Restore a snapshot into a new data directory, as a new single-member cluster
     #[command(
         after_help = "Example:\n  raftsman snapshot restore monday.snapshot --name a --data-dir /var/lib/raftsman"
     )]
     Restore(RestoreArgs),
-    /// Compare every byte of a file with its checksums
+    /// Verify a snapshot file against its checksums
     #[command(after_help = "Example:\n  raftsman snapshot verify monday.snapshot")]
     Verify(VerifyArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct SaveArgs {
-    /// Where to write; must not exist
+    /// Path of the snapshot file to create; it must not exist
     file: PathBuf,
-    /// Save from the data directory of a member that does not run, where the majority of its group is lost; also what
-    /// the group may not have acknowledged is saved then
+    /// Save from the data directory of a stopped member, for use when the cluster has lost quorum. The snapshot may
+    /// include writes that the cluster never acknowledged
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -47,21 +47,22 @@ pub struct SaveArgs {
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// What `snapshot save` (or `etcdctl snapshot save` from a store of raftsman's) wrote
+    /// Snapshot file written by `snapshot save`, or by `etcdctl snapshot save` from a Raftsman store
     file: PathBuf,
-    /// The member's name, as `raftsman server --name` will say it
+    /// Name of the restored member; start `raftsman server` with the same --name
     #[arg(long, env = "RAFTSMAN_NAME", default_value = "default")]
     name: String,
-    /// What `raftsman server --data-dir` will say; its store must not exist yet
+    /// Data directory to restore into, as for `raftsman server --data-dir`; it must not already contain a store
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     data_dir: PathBuf,
-    /// The member's peer URL, where others are to be added: NAME=URL of its own is enough
+    /// Peer URL of the restored member, needed to add other members later; only the entry for --name is used
     #[arg(long, value_name = "NAME=URL", value_delimiter = ',', env = "RAFTSMAN_INITIAL_CLUSTER")]
     initial_cluster: Vec<String>,
     /// Suspend all CronJobs and unfinished Jobs, so that work that finished after the snapshot does not run again
     #[arg(long)]
     paused: bool,
-    /// Raise the revision by at least this much. Needed only if this host's clock is behind that of an earlier restore
+    /// Raise the revision by at least this much. Needed only if this host's clock is behind the clock used for an
+    /// earlier restore
     #[arg(long, value_name = "N", default_value_t = 0)]
     bump_revision: u64,
     #[command(flatten)]
@@ -70,7 +71,7 @@ pub struct RestoreArgs {
 
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// What `snapshot save` wrote
+    /// Snapshot file written by `snapshot save`
     file: PathBuf,
     #[command(flatten)]
     output: Output,
@@ -88,7 +89,7 @@ pub async fn run(command: SnapshotCommand) -> Result<(), Failure> {
 async fn save(args: &SaveArgs) -> Result<Info, Failure> {
     let path = &args.file;
     if path.exists() {
-        return Err(Failure::Failed(format!("{} exists already; choose another name", path.display())));
+        return Err(Failure::Failed(format!("{} already exists; choose another name", path.display())));
     }
     let wrong = |error: std::io::Error| Failure::Failed(format!("{}: {error}", path.display()));
     let mut file = begin(path).map_err(wrong)?;
@@ -140,7 +141,10 @@ fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         rewrite: &mut |key, value| Ok(rewriter.edit(key, value)?),
     };
     let restored = backup::restore(&args.file, &args.data_dir.join("store"), &member, changes)?;
-    eprintln!("The new cluster starts at revision {}. Watches of the old one must list again.", restored.revision);
+    eprintln!(
+        "The new cluster starts at revision {}. Clients that watched the old cluster must relist.",
+        restored.revision
+    );
     eprintln!("Warning: Jobs and CronJob runs that finished after the snapshot was taken can run again.");
     if args.paused {
         let (jobs, cron_jobs) = (rewriter.jobs, rewriter.cron_jobs);
@@ -164,14 +168,14 @@ fn own_urls(cluster: &[String], name: &str) -> Result<Vec<String>, Failure> {
     let mut urls = Vec::new();
     for member in cluster {
         let Some((of, url)) = member.split_once('=') else {
-            return Err(Failure::Usage(format!("--initial-cluster {member:?}: write NAME=URL")));
+            return Err(Failure::Usage(format!("invalid --initial-cluster entry {member:?}: expected NAME=URL")));
         };
         if of == name {
             urls.push(url.to_owned());
         }
     }
     match urls.is_empty() && !cluster.is_empty() {
-        true => Err(Failure::Usage(format!("--initial-cluster does not name {name:?}, which --name says"))),
+        true => Err(Failure::Usage(format!("--initial-cluster has no entry for {name:?}, the value of --name"))),
         false => Ok(urls),
     }
 }

@@ -29,7 +29,7 @@ const PING_MAX: Duration = Duration::from_secs(5);
 pub struct StoreConnection {
     #[command(flatten)]
     store: StoreFlags,
-    /// The member's folder with the store's certificates [default: that of the dev data directory]
+    /// A member's PKI directory, which contains the store's certificates [default: the `raftsman dev` PKI directory]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
 }
@@ -66,7 +66,8 @@ impl StoreConnection {
         let read = |path: PathBuf| {
             files::read(&path).map_err(|error| {
                 Failure::Failed(format!(
-                    "{error}; name the folder of a member (--pki-dir), or --store-ca, --store-cert and --store-key"
+                    "{error}; specify a member's PKI directory with --pki-dir, or set --store-ca, --store-cert and \
+                     --store-key"
                 ))
             })
         };
@@ -83,7 +84,7 @@ impl StoreSession {
     /// A connection to another member, by the client URLs that it published.
     pub async fn at(&self, urls: &[String]) -> Result<Channel, Failure> {
         if urls.is_empty() {
-            let reason = "that member has told no client URL; is it started?".to_owned();
+            let reason = "that member has not published a client URL; check that it has started".to_owned();
             return Err(Failure::Unreachable(reason));
         }
         connect_first(urls, self.tls.as_ref()).await
@@ -105,17 +106,17 @@ async fn connect_first(urls: &[String], tls: Option<&ClientTlsConfig>) -> Result
 /// A connection to a member that answers. The system accepts connections also for a process that is stopped, so it is asked.
 async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> Result<Channel, Failure> {
     let wrong = |error: &dyn std::fmt::Display| {
-        Failure::Usage(format!("--store-endpoints {url:?}: {error}; write https://HOST:PORT"))
+        Failure::Usage(format!("--store-endpoints {url:?}: {error}; expected https://HOST:PORT"))
     };
     let mut endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(|error| wrong(&error))?
         .http2_keep_alive_interval(PING_EVERY)
         .keep_alive_timeout(PING_MAX);
     if url.starts_with("https:") {
-        let tls = tls.ok_or_else(|| wrong(&"this store speaks plaintext"))?;
+        let tls = tls.ok_or_else(|| wrong(&"no TLS certificates are configured for the store"))?;
         endpoint = endpoint.tls_config(tls.clone()).map_err(|error| wrong(&error))?;
     }
-    let silent = |why: String| Failure::Unreachable(format!("{url} does not answer: {why}"));
+    let silent = |why: String| Failure::Unreachable(format!("cannot connect to {url}: {why}"));
     let answered = async {
         let channel = endpoint.connect().await.map_err(|error| silent(cause(&error)))?;
         match MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await {
@@ -126,7 +127,7 @@ async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> 
     };
     match tokio::time::timeout(within, answered).await {
         Ok(connected) => connected,
-        Err(_) => Err(silent(format!("nothing within {} s", within.as_secs()))),
+        Err(_) => Err(silent(format!("no response within {} s", within.as_secs()))),
     }
 }
 
@@ -151,7 +152,7 @@ pub fn refused(status: Status) -> Failure {
         Code::PermissionDenied | Code::Unauthenticated => Failure::Denied(status.message().to_owned()),
         // The message of a broken connection; the store's own refusals begin otherwise.
         Code::Unavailable if !status.message().starts_with("etcdserver:") => {
-            Failure::Unreachable(format!("the store does not answer: {}", cause(&status)))
+            Failure::Unreachable(format!("the store is unavailable: {}", cause(&status)))
         }
         _ => Failure::Failed(status.message().to_owned()),
     }
@@ -176,6 +177,6 @@ mod tests {
         let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
         let session = StoreSession { channel, tls: None };
         let Err(Failure::Unreachable(reason)) = session.at(&[]).await else { panic!("there is nobody to reach") };
-        assert!(reason.contains("no client URL"), "{reason}");
+        assert!(reason.contains("not published a client URL"), "{reason}");
     }
 }

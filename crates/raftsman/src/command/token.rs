@@ -13,13 +13,13 @@ use crate::pki::token::{self, TokenFile};
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a token and print it, this once
+    /// Create a bearer token and print it; it cannot be shown again
     #[command(after_help = "Example:\n  raftsman token create --user ci --group system:masters --hours 8")]
     Create(CreateArgs),
-    /// List the tokens by their ids
+    /// List tokens with their ID, user, groups and expiry
     #[command(after_help = "Example:\n  raftsman token list")]
     List(TokensOf),
-    /// Make a token invalid
+    /// Revoke a token
     #[command(after_help = "Example:\n  raftsman token revoke 5f0c2e")]
     Revoke(RevokeArgs),
 }
@@ -27,7 +27,7 @@ pub enum TokenCommand {
 /// Whose `tokens.json` is meant.
 #[derive(Debug, Args)]
 pub struct TokensOf {
-    /// The member's folder that has tokens.json [default: that of the dev data directory]
+    /// A member's PKI directory, which contains tokens.json [default: the `raftsman dev` PKI directory]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
 }
@@ -36,16 +36,16 @@ pub struct TokensOf {
 pub struct CreateArgs {
     #[command(flatten)]
     member: TokensOf,
-    /// Whom the token stands for
+    /// User name that the token authenticates as
     #[arg(long)]
     user: String,
-    /// A group of that user (repeatable), such as system:masters
+    /// Group that the user belongs to, such as system:masters (repeatable)
     #[arg(long)]
     group: Vec<String>,
-    /// Hours that it is valid for, up to a hundred years
+    /// Lifetime of the token in hours (1 to 876000, which is 100 years)
     #[arg(long, value_name = "HOURS", default_value_t = 24, value_parser = clap::value_parser!(u32).range(1..=876_000))]
     hours: u32,
-    /// What it is for
+    /// Description of the token, shown by `token list`
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -54,7 +54,7 @@ pub struct CreateArgs {
 pub struct RevokeArgs {
     #[command(flatten)]
     member: TokensOf,
-    /// The token's id, as `token list` prints it
+    /// ID of the token, as shown by `token list`
     id: String,
 }
 
@@ -67,7 +67,7 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             if open(&args.member)?.revoke(&args.id)? {
                 return Ok(());
             }
-            Err(Failure::Failed(format!("there is no token {:?}; see `raftsman token list`", args.id)))
+            Err(Failure::Failed(format!("token {:?} not found; see `raftsman token list`", args.id)))
         }
     }
 }
@@ -114,7 +114,7 @@ fn directory(member: &TokensOf) -> Result<PathBuf, Failure> {
     };
     if !folder.is_dir() {
         return Err(Failure::Failed(format!(
-            "{} does not exist; name the member's folder by --pki-dir",
+            "{} does not exist; specify the member's PKI directory with --pki-dir",
             folder.display()
         )));
     }

@@ -201,7 +201,7 @@ mod tests {
         let admin = std::fs::read_to_string(out.join("admin.kubeconfig")).unwrap();
         assert!(admin.contains("server: https://10.0.0.1:6443"), "{admin}");
         let again = create(&out, &members, &[], Utc::now()).unwrap_err();
-        assert!(again.to_string().contains("exists already"), "{again}");
+        assert!(again.to_string().contains("already exists"), "{again}");
     }
 
     #[test]

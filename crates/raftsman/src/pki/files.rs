@@ -36,7 +36,7 @@ pub fn write(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
         Ok(old) => set_owner(&file, &old).and_then(|()| file.set_permissions(old.permissions())),
         Err(_) => inherit_owner(&file, path),
     };
-    let written = owned.map_err(failed("keep the owner and mode of")).and_then(|()| {
+    let written = owned.map_err(failed("preserve the owner and mode of")).and_then(|()| {
         let replaced = file.write_all(contents.as_bytes()).and_then(|()| file.sync_all());
         replaced.and_then(|()| fs::rename(&draft, path)).map_err(failed("write"))
     });

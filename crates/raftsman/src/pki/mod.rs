@@ -40,15 +40,15 @@ pub enum Error {
     #[error("{path}: {source}")]
     Certificate { path: String, source: rcgen::Error },
     /// A certificate could not be made.
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Issue(#[from] rcgen::Error),
     /// `tokens.json` is damaged.
-    #[error("{path}: {source}; restore the file or move it away and create the tokens again")]
+    #[error("{path}: {source}; restore the file, or move it away and create the tokens again")]
     Tokens { path: String, source: serde_json::Error },
     /// `pki create` was asked to write over what exists.
-    #[error("{path} exists already; choose another --out or remove it first")]
+    #[error("{path} already exists; choose another --out or remove it first")]
     Exists { path: String },
     /// A needed file is missing.
-    #[error("{path} is missing; make it with `raftsman pki create`, or name its folder by --pki-dir")]
+    #[error("{path} is missing; create it with `raftsman pki create`, or specify its directory with --pki-dir")]
     Missing { path: String },
 }

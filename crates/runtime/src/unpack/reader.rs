@@ -95,7 +95,7 @@ impl<R: Read> Reader<R> {
         // Some old writers summed signed bytes.
         let sums: [i64; 2] = [summed().map(i64::from).sum(), summed().map(|byte| i64::from(byte.cast_signed())).sum()];
         if !stated.is_some_and(|stated| sums.contains(&stated)) {
-            return Err(invalid("a header has a wrong checksum; this may not be a tar archive"));
+            return Err(invalid("invalid tar header checksum; this may not be a tar archive"));
         }
         Ok(Some(Header::from_byte_slice(&block).clone()))
     }
@@ -214,7 +214,7 @@ impl<R: Read> Reader<R> {
 
     /// Distributes the unread content over a file of `size` bytes.
     fn spread(&mut self, map: &[i64], size: i64) -> io::Result<()> {
-        let wrong = || invalid("the map of a sparse file does not fit its content");
+        let wrong = || invalid("the map of a sparse file does not match its content");
         (self.extents, self.position, self.size) = (VecDeque::new(), 0, unsigned(size)?);
         let (mut end, mut stored) = (0, 0);
         for pair in map.chunks(2) {

@@ -50,7 +50,7 @@ impl Observed {
         let counts = |id: u64| !self.is_low(id) && (!self.last_reserve || self.reports.contains_key(&id));
         let with_space = voters.iter().filter(|id| counts(**id)).count();
         (self.low_disk && voters.contains(&self.own) && with_space * 2 <= voters.len())
-            .then_some("no quorum of members has free disk space")
+            .then_some("too few members have free disk space to form a quorum")
     }
 
     /// Whether `id` should lead instead of this member.

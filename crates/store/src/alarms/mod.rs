@@ -111,7 +111,7 @@ async fn is_current(context: &Context, observed: &Observed) -> bool {
 async fn propose(context: &Context, action: AlarmAction, (member_id, alarm): Alarm) -> bool {
     let request = AlarmRequest { action: action as i32, member_id, alarm };
     let proposed = context.node.propose(Action::Alarm(request)).await;
-    proposed.inspect_err(|error| tracing::warn!("cannot change an alarm, trying again: {error}")).is_ok()
+    proposed.inspect_err(|error| tracing::warn!("cannot update an alarm, retrying: {error}")).is_ok()
 }
 
 /// A leader whose disk fills up stops at its next write, and that costs an election. So it hands over before.
@@ -125,9 +125,9 @@ async fn yield_leadership(context: &Context) {
         if let Some(to) = context.node.heirs().into_iter().find(|id| observed.is_better_leader(*id)) {
             match context.node.transfer_leader(to).await {
                 Ok(()) => {
-                    tracing::warn!("handed leadership to member {to:x} because this member's disk is nearly full")
+                    tracing::warn!("transferred leadership to member {to:x} because this member's disk is nearly full")
                 }
-                Err(error) => tracing::warn!("member {to:x} did not take over leadership: {error}"),
+                Err(error) => tracing::warn!("cannot transfer leadership to member {to:x}: {error}"),
             }
             sleep(RETRY_PAUSE).await;
         }

@@ -44,15 +44,15 @@ async fn report(context: &Context) -> String {
             Ok(Ok(hash)) if hash.compacted != revision => continue,
             Ok(Err(Refused::Failure(Failure::Compacted))) => continue,
             Ok(Ok(hash)) => hash.hash,
-            Ok(Err(error)) => return format!("the content up to revision {revision} can't be hashed: {error}"),
-            Err(error) => return format!("the content up to revision {revision} can't be hashed: {error}"),
+            Ok(Err(error)) => return format!("cannot hash the data up to revision {revision}: {error}"),
+            Err(error) => return format!("cannot hash the data up to revision {revision}: {error}"),
         };
         let report = HashReport { member_id: context.node.id(), revision, hash };
         if let Err(error) = context.node.propose(Action::HashReport(report)).await {
-            tracing::debug!("the hash of revision {revision} is not reported: {error}");
+            tracing::debug!("cannot report the hash of revision {revision}: {error}");
         }
     }
-    "what compactions left can't be removed: the state can't be read".into()
+    "cannot remove compacted revisions because the state database cannot be read".into()
 }
 
 /// Compares the reports, where this member leads.
@@ -78,10 +78,10 @@ async fn compare(context: &Context) -> ! {
             };
             match context.node.propose(Action::Alarm(alarm)).await {
                 Ok(_) => tracing::error!(
-                    "member {accused:x} has other content than the majority; remove it, which clears the alarm, then \
-                     delete its directory and add it again"
+                    "the data of member {accused:x} differs from the majority's; remove the member, which clears the \
+                     alarm, then delete its data directory and add it again"
                 ),
-                Err(error) => tracing::warn!("the alarm of damaged content can't be raised: {error}"),
+                Err(error) => tracing::warn!("cannot raise the CORRUPT alarm: {error}"),
             }
         }
     }

@@ -41,17 +41,17 @@ pub enum Failure {
     NotEnabled,
     /// A member's id is used from another data directory than the one that it was given to.
     #[error(
-        "the id of this member was given to another data directory; start the member with that one, or remove it \
+        "this member's ID belongs to another data directory; start the member with that directory, or remove it \
          (raftsman member remove), add it again and start it with an empty directory"
     )]
     OtherDirectory,
     /// A member's data directory has been started more often than it knows.
     #[error(
-        "this data directory is an older copy of the member's; use the newest one, or remove the member (raftsman \
-         member remove), add it again and start it with an empty directory"
+        "this data directory is an older copy of the member's data; use the newest copy, or remove the member \
+         (raftsman member remove), add it again and start it with an empty directory"
     )]
     OlderDirectory,
     /// A record that the index names is not on disk: the database is damaged.
-    #[error("raftsman: a record is missing in the state database")]
+    #[error("raftsman: a record is missing from the state database")]
     RecordMissing,
 }

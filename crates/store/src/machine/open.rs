@@ -68,7 +68,11 @@ pub fn load<D: Disk>(disk: &D, stored: Stored) -> Result<Loaded, DiskError> {
     let empty = pb::Progress { format: FORMAT, revision: FIRST_REVISION, compacted: -1, ..Default::default() };
     let progress = stored.progress.unwrap_or(empty);
     if !FORMATS.contains(&progress.format) {
-        return Err(DiskError(format!("it has format {}, this version knows {}", progress.format, FORMATS.end())));
+        return Err(DiskError(format!(
+            "it has format {}, but this release supports format {}",
+            progress.format,
+            FORMATS.end()
+        )));
     }
     let mut leases = Leases::default();
     for (id, terms) in stored.leases {
@@ -91,7 +95,7 @@ fn rebuild<D: Disk>(disk: &D, progress: &pb::Progress, leases: &mut Leases) -> R
     disk.records(Revision::default(), &mut |at, bytes| {
         if at.main > progress.revision {
             failure = Some(DiskError(format!(
-                "a record lies at revision {}, after the newest {}",
+                "a record has revision {}, which is after the latest revision {}",
                 at.main, progress.revision
             )));
             return false;

@@ -50,7 +50,7 @@ pub async fn anywhere(context: &Arc<Context>, wanted: MemberChange) -> Result<Me
 
 /// Makes the change on the leader. Others answer "not leader".
 pub async fn change(context: &Arc<Context>, wanted: MemberChange) -> Result<MemberChanged, Status> {
-    let wanted = wanted.action.ok_or_else(|| Status::invalid_argument("raftsman: an empty change of members"))?;
+    let wanted = wanted.action.ok_or_else(|| Status::invalid_argument("raftsman: empty membership change"))?;
     // One at a time, so that each is decided on what the one before it left.
     let _turn = context.changes.lock().await;
     let standing = standing(context).ok_or_else(|| Status::failed_precondition(NOT_LEADER))?;
@@ -76,7 +76,7 @@ pub async fn change(context: &Arc<Context>, wanted: MemberChange) -> Result<Memb
         }
         Wanted::Join(join) => return self::join(context, join).await,
     };
-    tracing::info!("members change: {reshape}");
+    tracing::info!("membership change: {reshape}");
     let members = context.node.reshape(reshape).await.map_err(status::unanswered)?;
     Ok(changed(context, id, members))
 }
@@ -89,7 +89,8 @@ async fn join(context: &Arc<Context>, join: JoinMember) -> Result<MemberChanged,
     let Some(member) = members.iter().find(shares) else {
         let urls = join.peer_urls.join(",");
         return Err(Status::failed_precondition(format!(
-            "the group has no member with the peer URL {urls}; add it first (raftsman member add {} --peer-url {urls})",
+            "the cluster has no member with the peer URL {urls}; add it first (raftsman member add {} --peer-url \
+             {urls})",
             join.name
         )));
     };
@@ -98,8 +99,8 @@ async fn join(context: &Arc<Context>, join: JoinMember) -> Result<MemberChanged,
     let unheard = !context.view.shared().group.read().published.contains_key(&member.id);
     if unheard && !member.name.is_empty() {
         return Err(Status::failed_precondition(format!(
-            "member {0} founded the group and must come back with its directory; if that is lost, remove the member and add \
-             it again (raftsman member remove {0}, raftsman member add {0})",
+            "member {0} bootstrapped the cluster and must restart with its original data directory; if that is lost, \
+             remove the member and add it again (raftsman member remove {0}, raftsman member add {0})",
             member.name
         )));
     }
@@ -110,8 +111,8 @@ async fn join(context: &Arc<Context>, join: JoinMember) -> Result<MemberChanged,
     };
     if taken {
         return Err(Status::failed_precondition(format!(
-            "the group has a member {0} already; start this one with another --name, or remove that one first \
-             (raftsman member remove {0})",
+            "the cluster already has a member {0}; start this one with another --name, or remove the existing member \
+             first (raftsman member remove {0})",
             join.name
         )));
     }

@@ -89,8 +89,8 @@ fn twin(own: &Own, answers: &Answers) -> Option<String> {
             && ((own.id != 0 && peer.member_id == own.id) || peer.name == own.name && own.url_is(peer))
     })?;
     Some(format!(
-        "member {} runs already at {url}; a data directory belongs to one process: stop the other one, or give this \
-         one a name, peer URL and directory of its own",
+        "member {} is already running at {url}; only one process may use a member's data: stop the other process, or \
+         give this one its own name, peer URL and data directory",
         own.name
     ))
 }
@@ -121,8 +121,8 @@ fn begin(own: &Own, answers: &Answers) -> Result<Step, String> {
         }
         if peer.initialized && peer.members.is_empty() {
             return Ok(Step::Wait(format!(
-                "{name} at {url} has voted in a group that is not founded yet; if that lasts, the founder is gone: \
-                 begin anew with empty data directories on all members"
+                "{name} at {url} has voted in a cluster that is not bootstrapped yet; if this persists, the \
+                 bootstrapping member is lost: start again with empty data directories on all members"
             )));
         }
         if peer.initialized {
@@ -132,32 +132,37 @@ fn begin(own: &Own, answers: &Answers) -> Result<Step, String> {
     }
     let silent: Vec<String> = own.others().filter_map(|(name, url)| silence(name, url, answers)).collect();
     if !silent.is_empty() {
-        return Ok(Step::Wait(format!("a group is founded with the word of all its members; {}", silent.join(", "))));
+        return Ok(Step::Wait(format!(
+            "all initial members must respond before the cluster is bootstrapped; {}",
+            silent.join(", ")
+        )));
     }
     match own.initial.first_key_value() {
-        Some((first, _)) if *first != own.name => Ok(Step::Wait(format!("for member {first} to found the group"))),
+        Some((first, _)) if *first != own.name => {
+            Ok(Step::Wait(format!("for member {first} to bootstrap the cluster")))
+        }
         _ => Ok(Step::Found(founders(own, answers))),
     }
 }
 
 /// Why a member that expected to begin a group can't enter the one that it found.
 fn late(own: &Own, url: &str, peer: &Hello) -> String {
-    let found = format!("the member at {url} ({}) has a group already", peer.name);
+    let found = format!("the member at {url} ({}) already belongs to a cluster", peer.name);
     if let Some((id, _)) = peer.members.iter().find(|(_, member)| member.name == own.name) {
         let name = &own.name;
         return format!(
-            "{found}, which knows {name} as {id:x} with data that is not in this directory; start {name} with its \
-             old --data-dir, or remove it (raftsman member remove {id:x}), add it again (raftsman member add \
-             {name} --peer-url {}) and start it with an empty directory and --initial-cluster-state existing",
+            "{found}, in which {name} is member {id:x} with data that is not in this directory; start {name} with its \
+             old --data-dir, or remove it (raftsman member remove {id:x}), add it again (raftsman member add {name} \
+             --peer-url {}) and start it with an empty directory and --initial-cluster-state existing",
             own.url
         );
     }
     let by_url = |member: &Member| member.peer_urls.contains(&own.url);
     match peer.members.values().any(by_url) {
-        true => format!("{found} and has taken this member in; start it with --initial-cluster-state existing"),
+        true => format!("{found}, to which this member has been added; start it with --initial-cluster-state existing"),
         false => format!(
-            "{found}, which does not know {0}; add it (raftsman member add {0} --peer-url {1}) and start it \
-             with --initial-cluster-state existing",
+            "{found}, which has no member {0}; add it (raftsman member add {0} --peer-url {1}) and start it with \
+             --initial-cluster-state existing",
             own.name, own.url
         ),
     }
@@ -167,13 +172,14 @@ fn late(own: &Own, url: &str, peer: &Hello) -> String {
 fn same_plan(own: &Own, name: &str, url: &str, peer: &Hello) -> Result<(), String> {
     if peer.name != *name {
         return Err(format!(
-            "--initial-cluster says that {name} is at {url}, but there is {}; correct it on this member or there",
+            "--initial-cluster says that {name} is at {url}, but the member there is {}; correct the flag on one of \
+             them",
             peer.name
         ));
     }
     if peer.initial != own.initial {
         return Err(format!(
-            "--initial-cluster differs: here it is {}, at {name} ({url}) it is {}; write the same on all members",
+            "--initial-cluster differs: it is {} here, but {name} ({url}) has {}; use the same value on all members",
             listed(&own.initial),
             listed(&peer.initial)
         ));
@@ -189,8 +195,8 @@ fn listed(initial: &BTreeMap<String, String>) -> String {
 fn silence(name: &str, url: &str, answers: &Answers) -> Option<String> {
     match answers.get(url) {
         Some(Ok(_)) => None,
-        Some(Err(error)) => Some(format!("{name} at {url} does not answer ({error})")),
-        None => Some(format!("{name} at {url} was not asked")),
+        Some(Err(error)) => Some(format!("{name} at {url} does not respond ({error})")),
+        None => Some(format!("{name} at {url} has not been contacted")),
     }
 }
 
@@ -216,11 +222,14 @@ fn ask_for_id(own: &Own, answers: &Answers) -> Result<Step, String> {
     }
     let silent: Vec<String> = own.others().filter_map(|(name, url)| silence(name, url, answers)).collect();
     if silent.is_empty() {
-        return Err("--initial-cluster-state is existing, but no member of --initial-cluster has a group; name the \
-                    members of the group that has taken this one in, or found one with --initial-cluster-state new"
-            .into());
+        return Err(
+            "--initial-cluster-state is existing, but no member in --initial-cluster belongs to a cluster; list the \
+             members of the cluster that this one was added to, or bootstrap a cluster with --initial-cluster-state \
+             new"
+            .into(),
+        );
     }
-    Ok(Step::Wait(format!("for a member of the group; {}", silent.join(", "))))
+    Ok(Step::Wait(format!("for a member of the cluster; {}", silent.join(", "))))
 }
 
 /// A member that has its id, but no log yet.
@@ -230,7 +239,7 @@ fn reenter(own: &Own, answers: &Answers) -> Result<Step, String> {
     }
     match heard(answers).any(|(_, peer)| peer.initialized && peer.session != own.session) {
         true => Ok(Step::Go),
-        false => Ok(Step::Wait("for a member of the group".into())),
+        false => Ok(Step::Wait("for a member of the cluster".into())),
     }
 }
 
@@ -247,7 +256,7 @@ fn resume(own: &Own, answers: &Answers) -> Result<Step, String> {
         return Ok(Step::Go);
     }
     let silent = own.voters.iter().filter_map(|(id, url)| silence(&format!("{id:x}"), url, answers));
-    Ok(Step::Wait(format!("for a majority of the group; {}", silent.collect::<Vec<_>>().join(", "))))
+    Ok(Step::Wait(format!("for a quorum of the cluster; {}", silent.collect::<Vec<_>>().join(", "))))
 }
 
 /// What a peer knows that keeps this member out.
@@ -255,7 +264,7 @@ fn object(own: &Own, url: &str, peer: &Hello) -> Result<(), String> {
     let at = format!("member {} at {url}", peer.name);
     if peer.cluster_id != NO_GROUP && own.cluster_id != NO_GROUP && peer.cluster_id != own.cluster_id {
         return Err(format!(
-            "{at} belongs to the group {:x}, this member to {:x}; they must not share peer URLs",
+            "{at} belongs to cluster {:x}, but this member belongs to cluster {:x}; clusters must not share peer URLs",
             peer.cluster_id, own.cluster_id
         ));
     }
@@ -263,11 +272,15 @@ fn object(own: &Own, url: &str, peer: &Hello) -> Result<(), String> {
         return Err(removed(&own.name, own.id));
     }
     if peer.starts >= own.starts {
-        let reason = format!("{at} has seen it start {} times, this would be time {}", peer.starts, own.starts);
+        let reason =
+            format!("{at} has seen it start {} times, but this would be start number {}", peer.starts, own.starts);
         return Err(older(own, &reason));
     }
     if let Some(matched) = peer.matched.filter(|matched| *matched > own.last_index) {
-        let reason = format!("{at}, the leader, saw its log reach entry {matched}, here it ends at {}", own.last_index);
+        let reason = format!(
+            "{at}, the leader, saw its log reach entry {matched}, but the log here ends at entry {}",
+            own.last_index
+        );
         return Err(older(own, &reason));
     }
     Ok(())
@@ -276,8 +289,8 @@ fn object(own: &Own, url: &str, peer: &Hello) -> Result<(), String> {
 /// A member whose directory went back in time forgets what it acknowledged, so it must not take part.
 fn older(own: &Own, reason: &str) -> String {
     format!(
-        "this data directory is an older copy of {}'s: {reason}; use the newest one, or remove the member ({:x}) and \
-         add it again with an empty directory",
+        "this data directory is an older copy of the data of member {}: {reason}; use the newest copy, or remove the \
+         member ({:x}) and add it again with an empty directory",
         own.name, own.id
     )
 }
@@ -285,8 +298,8 @@ fn older(own: &Own, reason: &str) -> String {
 /// What a member says that its group has removed.
 pub fn removed(name: &str, id: u64) -> String {
     format!(
-        "member {name} ({id:x}) was removed from its group; to let it in again, add it (raftsman member add) and \
-         start it with an empty --data-dir and --initial-cluster-state existing"
+        "member {name} ({id:x}) was removed from its cluster; to rejoin, add it (raftsman member add) and start it \
+         with an empty --data-dir and --initial-cluster-state existing"
     )
 }
 
@@ -375,10 +388,10 @@ mod tests {
         assert_eq!(decide(&a, &all), Step::Found(["a", "b", "c"].map(founder).into()));
         let one_missing = answers(vec![("b", waiting("b"))]);
         let Step::Wait(reason) = decide(&a, &one_missing) else { panic!("c may have a group") };
-        assert!(reason.contains("c at https://c:2380 does not answer (connection refused)"), "{reason}");
+        assert!(reason.contains("c at https://c:2380 does not respond (connection refused)"), "{reason}");
         let b = fresh("b", Join::New);
         let all = answers(vec![("a", waiting("a")), ("c", waiting("c"))]);
-        assert_eq!(decide(&b, &all), Step::Wait("for member a to found the group".into()));
+        assert_eq!(decide(&b, &all), Step::Wait("for member a to bootstrap the cluster".into()));
         let founded = answers(vec![("a", member("a"))]);
         assert_eq!(decide(&b, &founded), Step::Go);
         let voted = Hello { initialized: true, ..waiting("c") };
@@ -396,14 +409,14 @@ mod tests {
     fn a_known_name_without_its_data_is_refused() {
         let wiped = Own { id: 4711, session: 4711, ..fresh("a", Join::New) };
         let reason = refusal(decide(&wiped, &answers(vec![("b", member("b"))])));
-        assert!(reason.contains("knows a as 61") && reason.contains("raftsman member remove 61"), "{reason}");
+        assert!(reason.contains("a is member 61") && reason.contains("raftsman member remove 61"), "{reason}");
         let stranger = Hello { members: [known("b"), known("c")].into(), ..member("b") };
         let reason = refusal(decide(&wiped, &answers(vec![("b", stranger)])));
-        assert!(reason.contains("does not know a; add it"), "{reason}");
+        assert!(reason.contains("has no member a; add it"), "{reason}");
         let added = (id("a"), Member { name: String::new(), ..known("a").1 });
         let expecting = Hello { members: [added, known("b")].into(), ..member("b") };
         let reason = refusal(decide(&wiped, &answers(vec![("b", expecting)])));
-        assert!(reason.contains("has taken this member in; start it with --initial-cluster-state"), "{reason}");
+        assert!(reason.contains("this member has been added; start it with --initial-cluster-state"), "{reason}");
     }
 
     #[test]
@@ -415,7 +428,7 @@ mod tests {
         let reason = refusal(decide(&a, &answers(vec![("b", differs)])));
         assert!(reason.contains("--initial-cluster differs") && reason.contains("d=https://d:2380"), "{reason}");
         let reason = refusal(decide(&a, &answers(vec![("b", waiting("c"))])));
-        assert!(reason.contains("says that b is at https://b:2380, but there is c"), "{reason}");
+        assert!(reason.contains("says that b is at https://b:2380, but the member there is c"), "{reason}");
     }
 
     #[test]
@@ -425,7 +438,7 @@ mod tests {
         assert_eq!(decide(&c, &one), Step::AskForId(url("b")));
         assert!(matches!(decide(&c, &answers(vec![])), Step::Wait(_)));
         let groupless = answers(vec![("a", waiting("a")), ("b", waiting("b"))]);
-        assert!(refusal(decide(&c, &groupless)).contains("no member of --initial-cluster has a group"));
+        assert!(refusal(decide(&c, &groupless)).contains("no member in --initial-cluster belongs to a cluster"));
         let taken_in = Own { id: id("c"), cluster_id: GROUP, ..c };
         assert_eq!(decide(&taken_in, &one), Step::Go);
     }
@@ -447,10 +460,13 @@ mod tests {
         let behind = Hello { matched: Some(51), ..member("b") };
         let before = Hello { starts: 8, ..member("b") };
         for (peer, reason) in [
-            (foreign, "belongs to the group 5, this member to 4d"),
-            (gone, "member a (61) was removed from its group"),
-            (behind, "older copy of a's: member b at https://b:2380, the leader, saw its log reach entry 51"),
-            (before, "older copy of a's: member b at https://b:2380 has seen it start 8 times"),
+            (foreign, "belongs to cluster 5, but this member belongs to cluster 4d"),
+            (gone, "member a (61) was removed from its cluster"),
+            (
+                behind,
+                "older copy of the data of member a: member b at https://b:2380, the leader, saw its log reach entry 51",
+            ),
+            (before, "older copy of the data of member a: member b at https://b:2380 has seen it start 8 times"),
         ] {
             let said = refusal(decide(&old("a"), &answers(vec![("b", peer)])));
             assert!(said.contains(reason), "{said}");
@@ -464,11 +480,11 @@ mod tests {
         let twin = Hello { session: 999, ..member("a") };
         let itself = Hello { session: id("a"), ..member("a") };
         let reason = refusal(decide(&old("a"), &answers(vec![("a", twin.clone()), ("b", member("b"))])));
-        assert!(reason.contains("member a runs already at https://a:2380"), "{reason}");
+        assert!(reason.contains("member a is already running at https://a:2380"), "{reason}");
         assert_eq!(decide(&old("a"), &answers(vec![("a", itself), ("b", member("b"))])), Step::Go);
         // A fresh directory under the same name and URL.
         let other = Own { id: 4711, ..fresh("a", Join::New) };
         let reason = refusal(decide(&other, &answers(vec![("a", twin)])));
-        assert!(reason.contains("runs already"), "{reason}");
+        assert!(reason.contains("is already running"), "{reason}");
     }
 }

@@ -55,8 +55,8 @@ fn replaced(context: &Context) -> Option<String> {
     let published = group.published.get(&context.node.id())?;
     (published.starts > context.introduction.starts).then(|| {
         format!(
-            "another process has started as member {} from a copy of this data directory; a data directory belongs \
-             to one process: stop both, and go on with the newer directory alone",
+            "another process has started as member {} from a copy of this data directory; only one process may use a \
+             member's data: stop both, then start only the one with the newer directory",
             context.introduction.name
         )
     })

@@ -76,7 +76,7 @@ impl Introduction {
             match answer {
                 Ok(Ok(response)) => Ok(response.into_inner()),
                 Ok(Err(status)) => Err(cause(&status)),
-                Err(_) => Err("no answer in time".to_owned()),
+                Err(_) => Err("request timed out".to_owned()),
             }
         }
     }
@@ -143,7 +143,7 @@ impl Introduction {
                 },
                 Step::Refuse(reason) => return Err(Error::Group(reason)),
                 Step::Wait(reason) => reason,
-                Step::Found(_) | Step::Go => "for a member of the group".to_owned(),
+                Step::Found(_) | Step::Go => "for a member of the cluster".to_owned(),
             };
             pause.wait(&reason).await;
         }
@@ -152,8 +152,8 @@ impl Introduction {
     fn needs_peers(&self, own: &Own) -> String {
         let others = own.voters.values().cloned().collect::<Vec<_>>().join(", ");
         format!(
-            "the group of member {} has others ({others}), which can't be reached without a peer port; start it with \
-             --initial-cluster",
+            "the cluster of member {} has other members ({others}), which cannot be reached without a peer port; \
+             start it with --initial-cluster",
             self.name
         )
     }
@@ -196,7 +196,7 @@ impl Introduction {
                         // On disk before anybody hears of it, so that the group has one id.
                         identity.join(rand::random_range(1..=u64::MAX)).map_err(stopped)?;
                     }
-                    tracing::info!("founding the group {:x}", identity.cluster());
+                    tracing::info!("bootstrapping cluster {:x}", identity.cluster());
                     return node.initialize(members).await.map_err(stopped);
                 }
                 Step::Refuse(reason) => {
@@ -207,7 +207,7 @@ impl Introduction {
                     return Err(Error::Group(reason));
                 }
                 Step::Wait(reason) => pause.wait(&reason).await,
-                Step::AskForId(_) => pause.wait("for a member of the group").await,
+                Step::AskForId(_) => pause.wait("for a member of the cluster").await,
             }
         }
     }
@@ -242,7 +242,7 @@ fn cause(status: &Status) -> String {
         None => status.message().to_owned(),
     };
     match text.contains("certificate not valid yet") || text.contains("certificate expired") {
-        true => format!("{text}; is this machine's clock right?"),
+        true => format!("{text}; check this host's clock"),
         false => text,
     }
 }

@@ -73,7 +73,7 @@ pub async fn readdress(context: &Arc<Context>) -> Result<(), Error> {
             moved.map(|_| ()).map_err(|status| Error::Group(status.message().to_owned()))
         }
         Some(own) if !url.is_empty() && !own.peer_urls.contains(url) => {
-            tracing::warn!("the group reaches this member at {}, not at {url}", own.peer_urls.join(","));
+            tracing::warn!("this member's peer URL in the cluster is {}, not {url}", own.peer_urls.join(","));
             Ok(())
         }
         _ => Ok(()),

@@ -38,7 +38,7 @@ pub fn require_allowed(dir: &Path, marker: &Marker, max_version: u32) -> Result<
         return Ok(());
     }
     Err(Error::Group(format!(
-        "the cluster of data directory {} is above version {max_version} already, and its version cannot be lowered; \
+        "the cluster of data directory {} is already above version {max_version}, and its version cannot be lowered; \
          remove --max-cluster-version",
         dir.display()
     )))
@@ -49,7 +49,7 @@ pub async fn run(context: &Context) {
     while current(context) < context.introduction.max_version {
         tokio::time::sleep(INTERVAL).await;
         if let Err(status) = raise(context).await {
-            tracing::warn!("the cluster version was not raised, trying again: {}", status.message());
+            tracing::warn!("cannot raise the cluster version, retrying: {}", status.message());
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -110,7 +110,9 @@ pub async fn prepare(context: &Context, version: u32) -> Result<(), Status> {
     let file = context.marker.clone();
     let mark = move || file.update(|marker| marker.format = marker.format.max(format_at(version)));
     let marked = tokio::task::spawn_blocking(mark).await.map_err(|_| status::stopped())?;
-    marked.map_err(|error| Status::unavailable(format!("its data directory cannot be marked: {error}")))
+    marked.map_err(|error| {
+        Status::unavailable(format!("cannot record the cluster version in its data directory: {error}"))
+    })
 }
 
 /// Refuses a joining member that does not support the version in effect.

@@ -73,7 +73,7 @@ async fn take(
         };
         let Ok(Some(ProposeRequest { term, commands })) = request else { return };
         let Some(outcome) = context.node.take(term, commands).await else {
-            let status = Status::invalid_argument("raftsman: a proposal of a peer can't be read");
+            let status = Status::invalid_argument("raftsman: cannot decode a peer's proposal");
             // A follower that has gone away needs no reason.
             return drop(refusals.send(Err(status)).await);
         };

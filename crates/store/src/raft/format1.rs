@@ -100,11 +100,15 @@ pub fn finish(from: &Path, to: &Path, marker: &Marker) -> Result<u64, OpenError>
     machine::load(&disk, stored).map_err(damaged)?;
     if log.purged() > applied {
         let purged = log.purged();
-        return Err(OpenError::Damaged(format!("the state ends at entry {applied}, the log begins after {purged}")));
+        return Err(OpenError::Damaged(format!(
+            "the state ends at entry {applied}, but the log begins after entry {purged}"
+        )));
     }
     if cluster_id != 0 && ![0, cluster_id].contains(&marker.cluster_id) {
         let own = marker.cluster_id;
-        return Err(OpenError::Damaged(format!("the state belongs to cluster {cluster_id:x}, the member to {own:x}")));
+        return Err(OpenError::Damaged(format!(
+            "the state belongs to cluster {cluster_id:x}, but the member belongs to cluster {own:x}"
+        )));
     }
     // The state is at least as new as any kept snapshot, and a snapshot of it shares its files.
     let snapshots = SnapshotDir::open(&to.join("snapshots"))?;
@@ -161,7 +165,9 @@ fn convert_log(from: &Path, to: &Path) -> Result<(), OpenError> {
     let old = open(from)?;
     let found = old.latest_sequence_number();
     if found < synced {
-        return Err(OpenError::Damaged(format!("the log lost writes: {synced} were synced, {found} can be read")));
+        return Err(OpenError::Damaged(format!(
+            "the log lost writes: {synced} were synced, but only {found} can be read"
+        )));
     }
     let new = database::open(database::options(BATCH_BYTES), to, &[keys::log::ENTRIES], true)?;
     let families = [family(&new, keys::log::ENTRIES), family(&new, DEFAULT_COLUMN_FAMILY_NAME)];

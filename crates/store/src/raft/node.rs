@@ -257,11 +257,11 @@ impl Node {
             () = async { while server.changed().await.is_ok() {} } => {}
         }
         if let Some(text) = &*self.fault.borrow() {
-            return format!("the raft log can't be written: {text}");
+            return format!("cannot write the raft log: {text}");
         }
         let metrics = self.reach.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.running_state.as_ref().err().map_or_else(|| "raft has ended".into(), ToString::to_string)
+        metrics.running_state.as_ref().err().map_or_else(|| "raft has stopped".into(), ToString::to_string)
     }
 
     /// Hands leadership to another member; answers whether that one leads in time.
@@ -281,8 +281,8 @@ impl Node {
         self.reach.raft.runtime_config().elect(false);
         for to in self.heirs() {
             match self.transfer_leader(to).await {
-                Ok(()) => return tracing::info!("member {to:x} leads now"),
-                Err(error) => tracing::warn!("member {to:x} did not take over: {error}"),
+                Ok(()) => return tracing::info!("member {to:x} is now the leader"),
+                Err(error) => tracing::warn!("cannot transfer leadership to member {to:x}: {error}"),
             }
         }
     }

@@ -77,7 +77,9 @@ async fn complete(
     let applied = machine.progress().applied.as_ref().map_or(0, |id| id.index);
     if log.purged() > applied {
         let purged = log.purged();
-        return Err(OpenError::Damaged(format!("the state ends at entry {applied}, the log begins after {purged}")));
+        return Err(OpenError::Damaged(format!(
+            "the state ends at entry {applied}, but the log begins after entry {purged}"
+        )));
     }
     let worker = Handle::new(machine, disk.clone(), Unwatched, Pending::new(0, 0), Metrics::default());
     let mut reader = log.get_log_reader().await;

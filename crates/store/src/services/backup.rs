@@ -43,6 +43,6 @@ fn refusal(error: &io::Error) -> Status {
     match error.kind() {
         io::ErrorKind::InvalidData => Status::data_loss(format!("raftsman: {error}")),
         io::ErrorKind::StorageFull => Status::resource_exhausted(format!("raftsman: no space for a snapshot: {error}")),
-        _ => Status::internal(format!("raftsman: the snapshot can't be taken: {error}")),
+        _ => Status::internal(format!("raftsman: cannot take the snapshot: {error}")),
     }
 }

@@ -77,7 +77,7 @@ impl HttpBody for Limited {
             Poll::Pending => {
                 let late = self.late.get_or_insert_with(|| Box::pin(tokio::time::sleep(MESSAGE_MAX)));
                 ready!(late.as_mut().poll(cx));
-                let text = format!("raftsman: the message did not come within {} s", MESSAGE_MAX.as_secs());
+                let text = format!("raftsman: the request message did not arrive within {} s", MESSAGE_MAX.as_secs());
                 return Poll::Ready(Some(Err(Status::deadline_exceeded(text).into())));
             }
         };

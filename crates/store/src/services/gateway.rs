@@ -125,7 +125,7 @@ async fn answer(State(gateway): State<Arc<Gateway>>, Path(path): Path<String>, r
     let Some(method) = METHODS.get(path.as_str()) else { return not_found() };
     // Sent by browsers only, whose pages have no business here: with --insecure nothing else would keep them out.
     if request.headers().contains_key(header::ORIGIN) {
-        return refusal(&Status::permission_denied("requests of web pages are not taken"));
+        return refusal(&Status::permission_denied("requests from web browsers are not allowed"));
     }
     if request.method() != Method::POST {
         return refusal(&Status::unimplemented("Method Not Allowed"));
@@ -143,9 +143,14 @@ impl Gateway {
         let size = body.size_hint().upper().and_then(|size| size.try_into().ok());
         let _room = self.room.take(size.unwrap_or(BODY_BYTES_MAX).min(BODY_BYTES_MAX))?;
         let read = tokio::time::timeout(MESSAGE_MAX, axum::body::to_bytes(body, BODY_BYTES_MAX)).await;
-        let late = |_| Status::deadline_exceeded(format!("the body did not come within {} s", MESSAGE_MAX.as_secs()));
-        let cut =
-            |error| Status::resource_exhausted(format!("larger than {BODY_BYTES_MAX} bytes, or cut off: {error}"));
+        let late = |_| {
+            Status::deadline_exceeded(format!("the request body did not arrive within {} s", MESSAGE_MAX.as_secs()))
+        };
+        let cut = |error| {
+            Status::resource_exhausted(format!(
+                "the request body is larger than {BODY_BYTES_MAX} bytes or is truncated: {error}"
+            ))
+        };
         read.map_err(late)?.map_err(cut)
     }
 
@@ -167,7 +172,7 @@ impl Gateway {
             return Ok(lines(method.output(), answered.map(tonic::Response::into_inner)).await);
         }
         let message = answered?.into_inner().message().await?;
-        let text = text(&method.output(), message.ok_or_else(|| Status::internal("no answer"))?)?;
+        let text = text(&method.output(), message.ok_or_else(|| Status::internal("no response"))?)?;
         Ok((JSON, METADATA_CONTENT, text).into_response())
     }
 }

@@ -130,6 +130,6 @@ impl Maintenance for MaintenanceService {
         if request.get_ref().action() == DowngradeAction::Cancel {
             return Ok(Response::new(DowngradeResponse { header: self.0.header_now(), version: "3.6".into() }));
         }
-        Err(Status::unimplemented("raftsman: there is no older version to go to"))
+        Err(Status::unimplemented("raftsman: downgrade is not supported"))
     }
 }

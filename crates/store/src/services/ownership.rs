@@ -189,7 +189,9 @@ impl Drop for GivenUp<'_> {
         let (context, key, created) = (self.context.clone(), self.rank.key.clone(), self.rank.created);
         tokio::spawn(async move {
             if let Err(status) = leave(&context, key, created).await {
-                tracing::debug!("a key whose caller is gone stays in its queue until its lease ends: {status}");
+                tracing::debug!(
+                    "cannot delete the key of a disconnected caller; it stays queued until its lease expires: {status}"
+                );
             }
         });
     }

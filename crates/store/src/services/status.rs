@@ -49,7 +49,7 @@ pub fn of_leader(status: Status) -> Status {
     match status.message().starts_with("etcdserver: ") {
         true => status,
         false => {
-            tracing::debug!("the leader can't be asked: {}", status.message());
+            tracing::debug!("cannot reach the leader: {}", status.message());
             no_leader()
         }
     }
@@ -72,5 +72,5 @@ pub fn too_many_requests() -> Status {
 
 /// The machine answered another kind of command: a fault of ours.
 pub fn mismatch() -> Status {
-    Status::internal("raftsman: the machine answered another request")
+    Status::internal("raftsman: the state machine returned a response to a different request")
 }

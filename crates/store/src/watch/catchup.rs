@@ -37,7 +37,7 @@ pub fn run(shared: &Shared) {
         }
         drop(state);
         if let Err(error) = bring_up(shared, round) {
-            tracing::error!("watches can't be brought up: {error}");
+            tracing::error!("watches cannot catch up: {error}");
             let mut state = shared.state.lock();
             // Without its history a watch can't go on, and its client must learn that.
             let behind: Vec<_> = state.unsynced.iter().copied().collect();

@@ -67,7 +67,7 @@ fn read(view: &View<RocksDisk>, at: Revision) -> Option<mvccpb::KeyValue> {
     match view.value(at) {
         Ok(kv) => kv,
         Err(error) => {
-            tracing::error!("the version at revision {} can't be read: {error}", at.main);
+            tracing::error!("cannot read the key version at revision {}: {error}", at.main);
             None
         }
     }

@@ -99,7 +99,7 @@ async fn a_stopped_members_directory_can_be_saved() {
     let before = everything(&store).await;
     let mut to = fs::File::create(&file).unwrap();
     let running = backup::salvage(&old, &mut to).await.unwrap_err().to_string();
-    assert!(running.contains("runs; save from it by --store-endpoints, or stop it"), "{running}");
+    assert!(running.contains("is running; save from it with --store-endpoints, or stop it"), "{running}");
     // As kill -9 leaves it: what was written is in the log only.
     assert!(std::process::Command::new("cp").arg("-a").args([&old, &copy]).status().unwrap().success());
     store.stop().await.unwrap();
@@ -116,7 +116,7 @@ async fn a_stopped_members_directory_can_be_saved() {
     assert_eq!(everything(&store).await, before);
     store.stop().await.unwrap();
     let none = backup::salvage(dir.path(), &mut to).await.unwrap_err().to_string();
-    assert!(none.contains("is no store's directory"), "{none}");
+    assert!(none.contains("is not a store directory"), "{none}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -140,7 +140,7 @@ async fn a_backup_becomes_a_group_of_its_own() {
     let done = restore(&file, &restored, "b").unwrap();
     assert_eq!(done.info, info);
     let twice = restore(&file, &restored, "b").unwrap_err().to_string();
-    assert!(twice.contains("in use already"), "{twice}");
+    assert!(twice.contains("is not empty"), "{twice}");
     let other = try_start(&restored, "a").await.err().unwrap().to_string();
     assert!(other.contains("belongs to member \"b\""), "{other}");
 
@@ -174,7 +174,7 @@ async fn a_damaged_backup_is_refused_and_leaves_nothing() {
         let bad = dir.path().join("bad.snap");
         fs::write(&bad, bytes).unwrap();
         let reason = backup::verify(&bad).expect_err(&what).to_string();
-        assert!(reason.contains("bad.snap") && reason.contains("take another one"), "{what}: {reason}");
+        assert!(reason.contains("bad.snap") && reason.contains("take a new snapshot"), "{what}: {reason}");
         let target = dir.path().join("target");
         assert!(restore(&bad, &target, "a").is_err(), "{what}");
         assert!(!target.exists() && !target.with_extension("restoring").exists(), "{what}");

@@ -92,7 +92,7 @@ async fn a_copied_directory_is_refused_while_the_original_runs_and_when_it_is_ol
     let mut twin = Member::new("c").await;
     copy(&kept.path().join("data"), &twin.data());
     let reason = twin.refused(&initial, Join::New).await;
-    assert!(reason.contains("runs already at"), "{reason}");
+    assert!(reason.contains("is already running at"), "{reason}");
 
     group[2].stop().await;
     std::fs::remove_dir_all(group[2].data()).unwrap();
@@ -110,7 +110,7 @@ async fn two_fresh_directories_of_one_name_are_not_two_members() {
     let _waits = a.launch(&initial, Join::New).await;
     let mut twin = Member::new("a").await;
     let reason = twin.refused(&initial, Join::New).await;
-    assert!(reason.contains("member a runs already at"), "{reason}");
+    assert!(reason.contains("member a is already running at"), "{reason}");
     a.stop().await;
 }
 

@@ -43,9 +43,9 @@ async fn a_learner_is_added_catches_up_is_promoted_removed_and_added_again() {
 
     group[follower].remove(added.id).await.unwrap();
     let reason = d.refusal().await;
-    assert!(reason.contains(&format!("member d ({:x}) was removed from its group", added.id)), "{reason}");
+    assert!(reason.contains(&format!("member d ({:x}) was removed from its cluster", added.id)), "{reason}");
     let reason = d.refused(&initial, Join::Existing).await;
-    assert!(reason.contains("was removed from its group"), "{reason}");
+    assert!(reason.contains("was removed from its cluster"), "{reason}");
 
     d.wipe().await;
     let again = eventually(async || group[0].add(&d.url(), false).await).await;
@@ -65,7 +65,7 @@ async fn a_leader_that_is_removed_stops_and_the_others_go_on() {
     let id = group[first].id().await;
     eventually(async || group[first].remove(id).await).await;
     let reason = group[first].refusal().await;
-    assert!(reason.contains("was removed from its group"), "{reason}");
+    assert!(reason.contains("was removed from its cluster"), "{reason}");
     let others: Vec<usize> = (0..3).filter(|index| *index != first).collect();
     group[others[0]].writes("k").await;
     assert_eq!(group[others[1]].members().await.unwrap().len(), 2);
@@ -130,7 +130,7 @@ async fn a_group_founded_without_a_peer_port_can_grow_later() {
     let alone = a.launch_alone().await;
     assert!(alone.await.is_err());
     let reason = a.refusal().await;
-    assert!(reason.contains("has others") && reason.contains(&b.url()), "{reason}");
+    assert!(reason.contains("has other members") && reason.contains(&b.url()), "{reason}");
     b.stop().await;
 }
 
@@ -152,7 +152,7 @@ async fn wrong_changes_are_refused_in_etcds_words() {
     eventually(async || a.add(&impostor.url(), false).await).await;
     let initial = plan(&[&group[0], &group[2], &impostor]);
     let reason = impostor.refused(&initial, Join::Existing).await;
-    assert!(reason.contains("the group has a member b already"), "{reason}");
+    assert!(reason.contains("the cluster already has a member b"), "{reason}");
     // A URL that nobody added.
     let mut stranger = Member::new("e").await;
     let reason = stranger.refused(&plan(&[&group[0], &stranger]), Join::Existing).await;

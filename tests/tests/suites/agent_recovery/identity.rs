@@ -8,7 +8,7 @@ use tests::process::Ran;
 
 use super::{Site, expect_refused};
 
-const IN_USE: &str = "node n1 is already run by another agent";
+const IN_USE: &str = "node n1 is already in use by another agent";
 
 #[test]
 fn a_second_agent_is_refused_and_runs_nothing() {

@@ -78,6 +78,6 @@ fn image_commands_that_add_nothing_create_no_directory() {
         assert!(image(args, "mistyped").fails(1).contains("mistyped: no such directory"));
     }
     assert_eq!(image(&["list", "-o", "name"], "").ok(), "");
-    assert!(image(&["remove", "busybox"], "").fails(1).contains("there is no image"));
+    assert!(image(&["remove", "busybox"], "").fails(1).contains("not found"));
     assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 0);
 }

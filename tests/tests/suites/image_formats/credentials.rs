@@ -77,7 +77,7 @@ fn an_identity_token_is_traded_for_an_access_token() {
     let with =
         |token: &str| pull(&name, &json!({"auths": {&server.address: {"auth": "MDo=", "identitytoken": token}}}));
     with("a+b").ok();
-    assert!(with("expired").fails(1).contains("refuses the identity token"));
+    assert!(with("expired").fails(1).contains("rejected the identity token"));
     with("moved").fails(1);
     assert_eq!(elsewhere.requests()[0].body, "", "the token followed a redirect");
 
@@ -136,5 +136,5 @@ fn an_image_that_a_pods_secret_got_through_a_redirect_stays_private() {
     client.wait_for_pod("member", "Succeeded");
     create_pod(&client, "other", template(&image, "true", json!({})));
     let message = wait_for_reason(&client, "other", &["ErrImagePull", "ImagePullBackOff"]);
-    assert!(message.contains("asks for a user and password"), "{message}");
+    assert!(message.contains("requires credentials"), "{message}");
 }

@@ -24,13 +24,13 @@ const PREPARATION: TimeDelta = TimeDelta::seconds(5);
 pub struct CronArgs {
     #[command(flatten)]
     connection: Connection,
-    /// CronJobs that are due each minute
+    /// Number of CronJobs that are due every minute (1 to 100000)
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     cron_jobs: u32,
-    /// Minutes that are measured
+    /// Number of minutes to measure (1 to 60)
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=60))]
     minutes: u32,
-    /// Leave the CronJobs where they are
+    /// Keep the CronJobs instead of deleting them afterwards
     #[arg(long)]
     keep: bool,
 }
@@ -87,9 +87,15 @@ async fn measure(session: &Session, args: &CronArgs, run: &str) -> Result<(), Fa
         eprintln!("{} CronJobs are due in {}.", args.cron_jobs, duration::human(minute - Utc::now()));
         let limit = (minute - Utc::now()).to_std().unwrap_or_default() + Duration::from_secs(60);
         let delays = tokio::time::timeout(limit, delays(&mut watch, args.cron_jobs as usize, minute)).await;
-        let delays = delays.map_err(|_| Failure::Failed("not all Jobs were there after a minute".into()))??;
+        let delays = delays.map_err(|_| Failure::Failed("not all Jobs were created within a minute".into()))??;
         let at = |percent: usize| delays[(delays.len() * percent / 100).min(delays.len() - 1)].num_milliseconds();
-        println!("{} Jobs after their minute: p50 {} ms, p99 {} ms, last {} ms", delays.len(), at(50), at(99), at(100));
+        println!(
+            "delay from scheduled time to creation of {} Jobs: p50 {} ms, p99 {} ms, last {} ms",
+            delays.len(),
+            at(50),
+            at(99),
+            at(100)
+        );
         minute += TimeDelta::minutes(1);
     }
     if let Some(bytes) = memory::peak_of_server(&session.client.server().url) {
@@ -103,7 +109,7 @@ async fn delays(watch: &mut Watch<Metadata>, count: usize, minute: Instant) -> R
     let mut delays = Vec::with_capacity(count);
     while delays.len() < count {
         let Some(batch) = watch.next().await? else {
-            return Err(Failure::Unreachable("the server ended the watch".into()));
+            return Err(Failure::Unreachable("the server closed the watch".into()));
         };
         let delay = Utc::now() - minute;
         for event in batch.events {

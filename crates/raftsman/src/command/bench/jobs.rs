@@ -20,35 +20,36 @@ use crate::failure::Failure;
 pub struct JobsArgs {
     #[command(flatten)]
     connection: Connection,
-    /// Pods in all
+    /// Total number of Pods (at least --jobs)
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(i32).range(1..))]
     pods: i32,
-    /// Pods of one Job that are active at once
+    /// Maximum number of active Pods per Job (at least 1)
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..))]
     parallelism: i32,
-    /// Jobs that the Pods are spread over
+    /// Number of Jobs to spread the Pods over (at least 1)
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
     jobs: i32,
-    /// Give each Pod an index (completionMode Indexed)
+    /// Create Indexed Jobs (completionMode: Indexed)
     #[arg(long)]
     indexed: bool,
-    /// Watch the Pods too, and print how long after its last Pod a Job is Complete
+    /// Also watch the Pods, and print the delay between a Job's last Pod succeeding and the Job completing
     #[arg(long)]
     lag: bool,
-    /// How Pods end on simulated nodes, as the annotation raftsman.io/simulate says it
+    /// Run time and exit code of Pods on simulated nodes, as run=DURATION,exit=CODE (the raftsman.io/simulate
+    /// annotation)
     #[arg(long, default_value = "run=0ms,exit=0")]
     simulate: String,
-    /// Leave the Jobs where they are
+    /// Keep the Jobs instead of deleting them afterwards
     #[arg(long)]
     keep: bool,
-    /// Seconds after which it is given up
+    /// Fail if the Jobs have not finished after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     limit: u64,
 }
 
 pub async fn run(args: JobsArgs) -> Result<(), Failure> {
     if args.pods < args.jobs {
-        return Err(Failure::Usage("--pods is less than --jobs: each Job has at least one Pod".into()));
+        return Err(Failure::Usage("--pods must be at least --jobs, because each Job needs a Pod".into()));
     }
     let session = args.connection.open()?;
     let run = super::new_run();
@@ -143,7 +144,7 @@ impl Successes {
         loop {
             let batch = match watch.next().await {
                 Ok(Some(batch)) => batch,
-                Ok(None) => return Failure::Unreachable("the server ended the watch".into()),
+                Ok(None) => return Failure::Unreachable("the server closed the watch".into()),
                 Err(error) => return error.into(),
             };
             for event in batch.events {
@@ -188,7 +189,7 @@ async fn finished(watch: &mut Watch<Job>, args: &JobsArgs, begun: Instant) -> Re
             return Ok(ends);
         }
     }
-    Err(Failure::Unreachable("the server ended the watch".into()))
+    Err(Failure::Unreachable("the server closed the watch".into()))
 }
 
 fn report(session: &Session, args: &JobsArgs, took: Duration, ends: &Ends) {
@@ -208,6 +209,6 @@ fn report(session: &Session, args: &JobsArgs, took: Duration, ends: &Ends) {
     }
     match memory::peak_of_server(&session.client.server().url) {
         Some(bytes) => println!("peak memory of the server process (VmHWM): {:.0} MB", bytes as f64 / 1e6),
-        None => println!("peak memory of the server process: unknown, it runs on another machine"),
+        None => println!("peak memory of the server process: unknown, because it runs on another host"),
     }
 }

@@ -25,16 +25,16 @@ const CALLS_AT_ONCE: usize = 8;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Run Jobs of many Pods and print Pods per second and the server's peak memory
+    /// Measure Pod throughput and the server's peak memory
     #[command(after_help = "Example:\n  raftsman bench jobs --pods 10000 --parallelism 2000")]
     Jobs(jobs::JobsArgs),
-    /// Have many CronJobs due in the same minute and print how long after it their Jobs are seen
+    /// Measure the delay in creating Jobs when many CronJobs are due in the same minute
     #[command(after_help = "Example:\n  raftsman bench cron --cron-jobs 1000")]
     Cron(cron::CronArgs),
-    /// Run etcd's benchmark tool against etcd and against the store, three members each, and print the ratios
+    /// Compare the store with etcd, using etcd's benchmark tool and three members each
     #[command(after_help = "Example:\n  raftsman bench store --peers ~/.cache/raftsman/peers --rounds 1")]
     Store(store::StoreArgs),
-    /// Compare the latency of watches with etcd's in the same way
+    /// Compare the store's watch latency with etcd's, using etcd's benchmark tool and three members each
     #[command(after_help = "Example:\n  raftsman bench watch --peers ~/.cache/raftsman/peers --rate 500")]
     Watch(store::WatchArgs),
 }

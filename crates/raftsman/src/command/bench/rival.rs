@@ -195,7 +195,7 @@ impl Rival {
                 return Ok(*leader);
             }
             if begun.elapsed() > LEADER_WITHIN {
-                return Err(Failure::Failed(format!("no leader came up; see the logs in {}", self.dir.display())));
+                return Err(Failure::Failed(format!("no leader was elected; see the logs in {}", self.dir.display())));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -207,7 +207,7 @@ impl Rival {
             Some(Ok(Some(ended))) => {
                 let log = std::fs::read_to_string(self.dir.join(*name).join("log")).unwrap_or_default();
                 let last = log.lines().last().unwrap_or_default().to_owned();
-                Err(Failure::Failed(format!("{:?} {name} ended ({ended}): {last}", self.kind)))
+                Err(Failure::Failed(format!("{:?} {name} exited ({ended}): {last}", self.kind)))
             }
             _ => Ok(()),
         }

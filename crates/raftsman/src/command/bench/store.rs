@@ -15,13 +15,13 @@ use crate::failure::Failure;
 /// Flags of both benchmarks.
 #[derive(Debug, Args)]
 pub struct RivalArgs {
-    /// Directory with etcd's binaries `etcd` and `benchmark`, as `make peers` builds them
+    /// Directory that contains etcd's `etcd` and `benchmark` binaries, as built by `make peers`
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PEERS")]
     peers: PathBuf,
     /// Directory for the data of both stores; must be on a disk, not tmpfs
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// How often each workload runs on each store, alternating; medians are reported
+    /// Number of times to run each workload on each store, alternating between them (at least 1); medians are reported
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 }
@@ -30,13 +30,13 @@ pub struct RivalArgs {
 pub struct StoreArgs {
     #[command(flatten)]
     rivals: RivalArgs,
-    /// Requests of one client in a round
+    /// Number of requests per round in the single-client workloads (at least 1)
     #[arg(long, value_name = "N", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..))]
     single: u32,
-    /// Requests of a thousand clients in a round
+    /// Total number of requests per round in the 1000-client workloads (at least 1)
     #[arg(long, value_name = "N", default_value_t = 50000, value_parser = clap::value_parser!(u32).range(1..))]
     many: u32,
-    /// Fill both stores with this many keys afterwards, and time a restart and an empty member that catches up
+    /// Afterwards, write this many keys to both stores, then time a restart and the catch-up of an empty member
     #[arg(long, value_name = "N")]
     keys: Option<u64>,
 }
@@ -45,10 +45,10 @@ pub struct StoreArgs {
 pub struct WatchArgs {
     #[command(flatten)]
     rivals: RivalArgs,
-    /// Puts per second with 100 watchers
+    /// Puts per second in the 100-watcher workload (at least 1)
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// Puts in a round; at most 1000 of them with 1000 watchers
+    /// Number of puts per round (at least 1); the 1000-watcher workload uses at most 1000
     #[arg(long, value_name = "N", default_value_t = 10000, value_parser = clap::value_parser!(u32).range(1..))]
     puts: u32,
 }
@@ -125,7 +125,7 @@ async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u6
     let mut ours = Rival::start(Kind::Raftsman, &own, dir, &pki).await?;
     for rival in [&mut etcd, &mut ours] {
         let calls = sync::prove(rival, &tool).await?;
-        eprintln!("{:?}: {calls} sync calls of the leader in 200 puts", rival.kind);
+        eprintln!("{:?}: the leader made {calls} sync calls for 200 puts", rival.kind);
     }
     let mut table =
         Table::new(&["WORK", "ETCD", "RAFTSMAN", "RATIO", "P50 ETCD", "P50", "P99 ETCD", "P99", "P99 RATIO"]);
@@ -148,7 +148,8 @@ async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u6
         for rival in [&mut etcd, &mut ours] {
             let Growth { restart, catch_up, put_p99 } = growth::measure(rival, &tool, keys).await?;
             println!(
-                "{keys} keys, {:?}: restart {:.1} s, empty member caught up after {:.1} s (p99 of the others' puts {:.0} ms)",
+                "{keys} keys, {:?}: restart {:.1} s, empty member caught up after {:.1} s (p99 of concurrent puts \
+                 {:.0} ms)",
                 rival.kind,
                 restart.as_secs_f64(),
                 catch_up.as_secs_f64(),
@@ -162,7 +163,9 @@ async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u6
 async fn measure(rival: &Rival, tool: &Tool, work: &Work) -> Result<Figures, Failure> {
     let args: Vec<&str> = work.args.iter().map(String::as_str).collect();
     let figures = tool.run(rival, &args).await?;
-    let told = || Failure::Failed(format!("the benchmark tool printed {} summaries of {}", figures.len(), work.name));
+    let told = || {
+        Failure::Failed(format!("the benchmark tool printed too few summaries ({}) for {}", figures.len(), work.name))
+    };
     figures.get(work.summary).copied().ok_or_else(told)
 }
 

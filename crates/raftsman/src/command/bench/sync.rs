@@ -25,7 +25,7 @@ pub fn refuse_memory(dir: &Path) -> Result<(), Failure> {
     let system = statfs(dir).map_err(|error| Failure::Failed(format!("{}: {error}", dir.display())))?;
     match system.filesystem_type() == TMPFS_MAGIC {
         true => Err(Failure::Usage(format!(
-            "{} is in memory (tmpfs), where a sync costs nothing; name a directory on a disk with --dir",
+            "{} is in memory (tmpfs), where a sync costs nothing; choose a directory on a disk with --dir",
             dir.display()
         ))),
         false => Ok(()),
@@ -35,13 +35,17 @@ pub fn refuse_memory(dir: &Path) -> Result<(), Failure> {
 /// Counts the sync calls of the leader during 200 puts of one client; refuses a store that makes hardly any.
 pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
     let leader = rival.leader().await?;
-    let pid = rival.pid(leader).ok_or_else(|| Failure::failed("the leader has ended"))?;
+    let pid = rival.pid(leader).ok_or_else(|| Failure::failed("the leader has exited"))?;
     let strace = Command::new("strace")
         .args(["-f", "-c", "-e", "trace=fsync,fdatasync,sync_file_range,msync", "-p", &pid.to_string()])
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| Failure::Failed(format!("strace: {error}; it proves the syncs: apt-get install strace")))?;
+        .map_err(|error| {
+            Failure::Failed(format!(
+                "cannot run strace, which is needed to count sync calls: {error}; install it (apt-get install strace)"
+            ))
+        })?;
     tokio::time::sleep(ATTACH).await;
     tool.run(rival, &["put", "--total", PUTS, "--key-size", "8", "--val-size", "256"]).await?;
     if let Some(id) = strace.id() {
@@ -52,7 +56,7 @@ pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
     if calls < CALLS_MIN {
         let kind = rival.kind;
         return Err(Failure::Failed(format!(
-            "{kind:?} made {calls} sync calls for {PUTS} puts, so its figures are void"
+            "{kind:?} made only {calls} sync calls for {PUTS} puts, so its results are invalid"
         )));
     }
     Ok(calls)

@@ -49,7 +49,7 @@ impl Tool {
         let figures = parse(&text);
         if !output.status.success() || figures.is_empty() {
             let said = String::from_utf8_lossy(&output.stderr);
-            let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("it printed no figures");
+            let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("the tool printed no results");
             return Err(Failure::Failed(format!("{} {}: {last}", self.program.display(), args.join(" "))));
         }
         Ok(figures)
@@ -59,7 +59,7 @@ impl Tool {
 /// A program of the peers that can't be started.
 pub fn missing(program: &Path, error: &std::io::Error) -> Failure {
     Failure::Failed(format!(
-        "{}: {error}; build it with `make peers`, or name its directory with --peers",
+        "{}: {error}; build it with `make peers`, or specify its directory with --peers",
         program.display()
     ))
 }

@@ -25,7 +25,7 @@ pub struct ListArgs {
     connection: StoreConnection,
     #[command(flatten)]
     output: Output,
-    /// Exit with 1 unless every member is healthy and has no alarm
+    /// Exit with code 1 unless every member is healthy and has no alarm
     #[arg(long)]
     check: bool,
 }
@@ -67,7 +67,7 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
     let failing = rows.iter().filter(|row| row.health() != "healthy" || !row.alarms(&rows).is_empty());
     let failing: Vec<String> = failing.map(|row| super::shown(&row.member)).collect();
     if args.check && !failing.is_empty() {
-        return Err(Failure::Failed(format!("not healthy, or with an alarm: {}", failing.join(", "))));
+        return Err(Failure::Failed(format!("members that are unhealthy or have an alarm: {}", failing.join(", "))));
     }
     Ok(())
 }

@@ -20,19 +20,19 @@ pub enum MemberCommand {
     /// List the members with their role, health, revision, release and alarms
     #[command(after_help = "Example:\n  raftsman member list")]
     List(list::ListArgs),
-    /// Add a member; it gets its vote when it has caught up
+    /// Add a member; it joins as a learner and is promoted when it has caught up
     #[command(after_help = "Example:\n  raftsman member add d --peer-url https://10.0.0.4:2380")]
     Add(AddArgs),
-    /// Give a learner its vote
+    /// Promote a learner to a voting member
     #[command(after_help = "Example:\n  raftsman member promote d")]
     Promote(OneArgs),
-    /// Remove a member; it never comes back under the same id
+    /// Remove a member; its ID cannot be used again
     #[command(after_help = "Example:\n  raftsman member remove d")]
     Remove(OneArgs),
-    /// Hand leadership to a member
+    /// Transfer leadership to a member
     #[command(after_help = "Example:\n  raftsman member transfer b")]
     Transfer(OneArgs),
-    /// Clear the alarms NOSPACE and CORRUPT now; normally they clear when their cause is gone
+    /// Clear the NOSPACE and CORRUPT alarms now; they normally clear automatically once their cause is resolved
     #[command(after_help = "Example:\n  raftsman member disarm")]
     Disarm(StoreConnection),
 }
@@ -41,12 +41,12 @@ pub enum MemberCommand {
 pub struct AddArgs {
     #[command(flatten)]
     connection: StoreConnection,
-    /// The name that it will be started with
+    /// Name of the new member; start it with the same --name
     name: String,
-    /// Where the others will reach it, such as https://10.0.0.4:2380
+    /// URL at which the other members reach the new one, such as https://10.0.0.4:2380 (repeatable or comma-separated)
     #[arg(long = "peer-url", value_name = "URL", value_delimiter = ',', required = true)]
     peer_urls: Vec<String>,
-    /// Without a vote, until `raftsman member promote`
+    /// Keep the member a non-voting learner until `raftsman member promote`
     #[arg(long)]
     learner: bool,
 }
@@ -55,7 +55,7 @@ pub struct AddArgs {
 pub struct OneArgs {
     #[command(flatten)]
     connection: StoreConnection,
-    /// Its name or id, as `member list` prints them
+    /// Name or hexadecimal ID of the member, as shown by `member list`
     member: String,
 }
 
@@ -68,14 +68,14 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
             let (session, member) = args.find().await?;
             let request = MemberPromoteRequest { id: member.id };
             ClusterClient::new(session.channel).member_promote(request).await.map_err(refused)?;
-            eprintln!("member {} votes now", shown(&member));
+            eprintln!("member {} is now a voting member", shown(&member));
             Ok(())
         }
         MemberCommand::Remove(args) => {
             let (session, member) = args.find().await?;
             let request = MemberRemoveRequest { id: member.id };
             ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
-            eprintln!("member {} is removed; its data directory is of no use any more", shown(&member));
+            eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
             Ok(())
         }
         MemberCommand::Transfer(args) => transfer(args).await,
@@ -89,7 +89,7 @@ impl OneArgs {
         let members = members(&session.channel).await?;
         let found = choose(&members, &self.member).cloned();
         let known = || members.iter().map(shown).collect::<Vec<_>>().join(", ");
-        let missing = || Failure::Failed(format!("there is no member {:?}; there are {}", self.member, known()));
+        let missing = || Failure::Failed(format!("member {:?} not found; the members are {}", self.member, known()));
         Ok((session, found.ok_or_else(missing)?))
     }
 }
@@ -128,14 +128,14 @@ async fn disarm(connection: StoreConnection) -> Result<(), Failure> {
     let mut client = MaintenanceClient::new(connection.open().await?.channel);
     let alarms = client.alarm(AlarmRequest::default()).await.map_err(refused)?.into_inner().alarms;
     if alarms.is_empty() {
-        eprintln!("no cluster-wide alarm is raised");
+        eprintln!("no cluster-wide alarm is active");
     }
     for alarm in alarms {
         let request =
             AlarmRequest { action: AlarmAction::Deactivate.into(), member_id: alarm.member_id, alarm: alarm.alarm };
         client.alarm(request).await.map_err(refused)?;
         eprintln!(
-            "cleared alarm {} of member {:x}; it returns if its cause remains",
+            "cleared alarm {} of member {:x}; it is raised again if its cause remains",
             alarm.alarm().as_str_name(),
             alarm.member_id
         );
@@ -147,7 +147,7 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
     let session = args.connection.open().await?;
     if members(&session.channel).await?.iter().any(|member| member.name == args.name) {
         return Err(Failure::Failed(format!(
-            "there is a member {0} already; remove it first (raftsman member remove {0}), or choose another name",
+            "member {0} already exists; remove it first (raftsman member remove {0}), or choose another name",
             args.name
         )));
     }
@@ -156,7 +156,8 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
     let id = added.member.map_or(0, |member| member.id);
     println!("{id:x}");
     eprintln!(
-        "start it with an empty --data-dir and\n  --name {} --initial-cluster-state existing --initial-cluster {}",
+        "start the new member with an empty --data-dir and\n  --name {} --initial-cluster-state existing \
+         --initial-cluster {}",
         args.name,
         initial_cluster(&added.members, id, &args.name)
     );
@@ -179,12 +180,12 @@ async fn transfer(args: OneArgs) -> Result<(), Failure> {
     let leader = leader(&session.channel).await?;
     let all = members(&session.channel).await?;
     let Some(leader) = all.iter().find(|member| member.id == leader) else {
-        return Err(Failure::Failed("the group has no leader now; try again in a few seconds".into()));
+        return Err(Failure::Failed("the cluster has no leader; try again in a few seconds".into()));
     };
     let channel = session.at(&leader.client_urls).await?;
     let request = MoveLeaderRequest { target_id: target.id };
     MaintenanceClient::new(channel).move_leader(request).await.map_err(refused)?;
-    eprintln!("member {} leads now", shown(&target));
+    eprintln!("member {} is now the leader", shown(&target));
     Ok(())
 }
 

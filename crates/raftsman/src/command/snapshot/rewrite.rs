@@ -13,9 +13,9 @@ use store::backup::Edit;
 /// A stored object that cannot be paused.
 #[derive(Debug, thiserror::Error)]
 pub enum Undecodable {
-    #[error("cannot pause it: {0}")]
+    #[error("cannot suspend the object: {0}")]
     Envelope(#[from] EnvelopeError),
-    #[error("cannot pause it: {0}")]
+    #[error("cannot suspend the object: {0}")]
     Message(#[from] prost::DecodeError),
 }
 

@@ -55,7 +55,7 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting>
     drop((command, gate_read, told_write));
     let (mut told, within_ms) = (File::from(told_read), spec.begin_within_ms);
     if !is_told(&told, within_ms)? {
-        return Err(io::Error::other(too_late("the container was not made", within_ms)));
+        return Err(io::Error::other(too_late("the container was not created", within_ms)));
     }
     // It comes in one piece. Its end may not come: a container that was given up half-way has this open, too.
     let mut answer = [0; ANSWER_BYTES_MAX];
@@ -91,7 +91,7 @@ impl Waiting {
             // It is not waited for: who hangs in the kernel does not end even so.
             // SAFETY: no pointers; the process has not been reaped.
             unsafe { libc::kill(self.pid, libc::SIGKILL) };
-            return Ok(Err(too_late("the program did not begin", self.within_ms)));
+            return Ok(Err(too_late("the container's process did not start", self.within_ms)));
         }
         let mut told = String::new();
         self.told.read_to_string(&mut told)?;

@@ -37,7 +37,7 @@ const WRITE_AGAIN: Duration = Duration::from_secs(1);
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);
     let (Some(dir), None) = (arguments.next(), arguments.next()) else {
-        eprintln!("usage: raftsman-shim DIRECTORY (the agent starts it; see raftsman agent)");
+        eprintln!("usage: raftsman-shim DIRECTORY (started by the agent; see raftsman agent)");
         return ExitCode::from(2);
     };
     // The kernel names a process after its file, which here is a descriptor's number.
@@ -94,7 +94,7 @@ fn own(dir: &Path) -> Result<(), String> {
     };
     if let Err(error) = files.sync() {
         // How the container ended is worth more than that its output is safe.
-        log(&format!("output: {error}"));
+        log(&format!("cannot store the container's logs: {error}"));
     }
     keep_exit(dir, &exit).map_err(during("exit"))?;
     tell("exited");
@@ -125,7 +125,7 @@ fn keep_exit(dir: &Path, exit: &Exit) -> io::Result<()> {
             Err(error) if !dir.exists() => return Err(error),
             Err(error) => {
                 if !told {
-                    log(&format!("exit: {error}; trying again"));
+                    log(&format!("cannot record the container's exit: {error}; retrying"));
                 }
                 told = true;
                 std::thread::sleep(WRITE_AGAIN);
@@ -170,7 +170,7 @@ fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64
     let mut message = String::new();
     if let (true, Some(silence)) = (outcome.by_silence, &spec.silence) {
         let seconds = silence.after_ms.saturating_sub(silence.grace_ms) / 1000;
-        message = format!("the node's lease was not renewed for {seconds} s, so the container was ended");
+        message = format!("the node's lease was not renewed for {seconds} s, so the container was stopped");
     }
     if lost > 0 {
         let separator = if message.is_empty() { "" } else { "; " };

@@ -41,7 +41,7 @@ impl<'a> Deadline<'a> {
         }
         // Renewals have lapsed since the agent decided, and the control plane may have given the Pod up meanwhile.
         if self.silence.tenure.is_some_and(|tenure| tenure != self.renewal.tenure) {
-            return Err("the node was cut off while the container was about to start".to_owned());
+            return Err("the node was cut off from the control plane while the container was starting".to_owned());
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ impl RocksLog {
         let found = db.latest_sequence_number();
         if found < noted {
             return Err(OpenError::Damaged(format!(
-                "its newest writes are gone: {noted} were synced, {found} can be read"
+                "its latest writes are missing: {noted} were synced, but only {found} can be read"
             )));
         }
         for name in [keys::ENTRIES, DEFAULT_COLUMN_FAMILY_NAME] {
@@ -105,7 +105,7 @@ impl RocksLog {
 
 fn damaged(key: &[u8]) -> io::Error {
     let name = String::from_utf8_lossy(key).into_owned();
-    io::Error::new(io::ErrorKind::InvalidData, format!("the mark {name} is damaged"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the log metadata key {name} is damaged"))
 }
 
 /// Bytes with format and checksum in front.

@@ -106,7 +106,7 @@ fn check(backend: &dyn Backend, marks: &Marks) -> Result<Option<LogId>, OpenErro
                 )));
             }
             if last.is_some_and(|last| last.leader_id.term > id.leader_id.term) {
-                return Err(OpenError::Damaged(format!("the term falls at index {next}")));
+                return Err(OpenError::Damaged(format!("the term decreases at index {next}")));
             }
             last = Some(id);
             next += 1;
@@ -115,7 +115,7 @@ fn check(backend: &dyn Backend, marks: &Marks) -> Result<Option<LogId>, OpenErro
     let voted = marks.vote.map_or(0, |vote| vote.leader_id.term);
     match last {
         Some(last) if voted < last.leader_id.term => Err(OpenError::Damaged(format!(
-            "the vote is of term {voted}, the last entry of term {}",
+            "the vote is for term {voted}, but the last entry has term {}",
             last.leader_id.term
         ))),
         last => Ok(last),

@@ -71,7 +71,7 @@ impl LogStore {
         match marks.owner {
             Some(owner) if owner == member => return Ok(()),
             Some(owner) if !empty => {
-                let text = format!("it belongs to member {owner:x}, this directory to member {member:x}");
+                let text = format!("it belongs to member {owner:x}, but this directory belongs to member {member:x}");
                 return Err(OpenError::Damaged(text));
             }
             _ => {}
@@ -102,7 +102,10 @@ impl LogStore {
     }
 
     async fn submit_with(&self, write: Write, done: Done, room: Option<OwnedSemaphorePermit>) -> io::Result<()> {
-        self.queue.send(Task { write, done, room }).await.map_err(|_| io::Error::other("the log's writer has ended"))
+        self.queue
+            .send(Task { write, done, room })
+            .await
+            .map_err(|_| io::Error::other("the raft log writer has stopped"))
     }
 }
 
@@ -218,7 +221,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .tail
             .lock()
             .append(&sized)
-            .map_err(|index| io::Error::other(format!("entry {index} would leave a hole in the log")))?;
+            .map_err(|index| io::Error::other(format!("entry {index} would leave a gap in the log")))?;
         let bytes: usize = sized.iter().map(|(_, size)| size).sum();
         let entries = sized.into_iter().map(|(entry, _)| entry).collect();
         // A single append may be larger than the queue: it then waits for all of it.

@@ -77,7 +77,7 @@ fn run(backend: &dyn Backend, tail: &Mutex<Tail>, mut queue: mpsc::Receiver<Task
         && fault.borrow().is_none()
         && let Err(error) = backend.write(&[Write::Committed(committed)])
     {
-        tracing::warn!("how far the raft log is committed could not be noted: {error}");
+        tracing::warn!("cannot persist the raft commit index: {error}");
     }
 }
 
@@ -107,7 +107,7 @@ fn write(backend: &dyn Backend, tail: &Mutex<Tail>, tasks: Vec<Task>, fault: &Fa
             fault.send_if_modified(|fault| {
                 let first = fault.is_none();
                 if first {
-                    tracing::error!("the raft log can't be written, this member stops: {text}");
+                    tracing::error!("cannot write the raft log; stopping this member: {text}");
                     *fault = Some(text.clone());
                 }
                 first

@@ -69,7 +69,7 @@ impl PeerClient {
         match tokio::time::timeout(limit, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(failure(&self.name, &status)),
-            Err(_) => Err(failure(&self.name, &Status::deadline_exceeded("no answer in time"))),
+            Err(_) => Err(failure(&self.name, &Status::deadline_exceeded("request timed out"))),
         }
     }
 
@@ -145,7 +145,9 @@ async fn next_answer(
                 return answer;
             }
             Err(_) if waiting.load(Ordering::Relaxed) == 0 => stalled = false,
-            Err(_) if stalled => return Err(Status::deadline_exceeded("it takes entries without answering")),
+            Err(_) if stalled => {
+                return Err(Status::deadline_exceeded("the member accepts entries but does not respond"));
+            }
             // The requests may have been sent just now.
             Err(_) => stalled = true,
         }
@@ -164,7 +166,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let answer = self.stream_append(one, option).await?.next().await;
         match answer {
             Some(result) => Ok(result?.into()),
-            None => Err(failure(&self.name, &Status::unavailable("it ended a stream without an answer"))),
+            None => Err(failure(&self.name, &Status::unavailable("the member closed the stream without a response"))),
         }
     }
 

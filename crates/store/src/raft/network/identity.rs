@@ -63,7 +63,10 @@ impl Identity {
             return Ok(());
         }
         if group.cluster != 0 || cluster == 0 {
-            return Err(io::Error::other(format!("it is of group {:x}, not of {cluster:x}", group.cluster)));
+            return Err(io::Error::other(format!(
+                "this member belongs to cluster {:x}, not {cluster:x}",
+                group.cluster
+            )));
         }
         (self.adopt)(cluster)?;
         group.cluster = cluster;
@@ -89,7 +92,7 @@ impl Identity {
         let cluster = read(metadata, CLUSTER)?;
         if target != self.member {
             return Err(Status::failed_precondition(format!(
-                "raftsman: this is member {:x}, the call is for member {target:x}",
+                "raftsman: this is member {:x}, but the request is for member {target:x}",
                 self.member
             )));
         }
@@ -103,12 +106,12 @@ impl Identity {
 /// Whether the certificate that the other side has shown is named as a peer's. The store's authority has signed it, but
 /// that one signs certificates of the store's clients, too, which have no business among members.
 pub fn is_peer(shown: Option<&[CertificateDer<'_>]>) -> Result<(), String> {
-    let certificate = shown.and_then(<[_]>::first).ok_or("it shows no certificate")?;
+    let certificate = shown.and_then(<[_]>::first).ok_or("the peer presented no certificate")?;
     let (_, read) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
     let name = read.subject().iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default();
     match name.strip_prefix(PEER) {
         Some(member) if !member.is_empty() => Ok(()),
-        _ => Err(format!("the certificate is of {name:?}, not of a peer ({PEER}NAME)")),
+        _ => Err(format!("the certificate is for {name:?}, not for a peer ({PEER}NAME)")),
     }
 }
 
@@ -120,7 +123,7 @@ fn hex(id: u64) -> MetadataValue<Ascii> {
 fn read(metadata: &MetadataMap, name: &str) -> Result<u64, Status> {
     let id = metadata.get(name).and_then(|value| value.to_str().ok());
     id.and_then(|id| u64::from_str_radix(id, 16).ok())
-        .ok_or_else(|| Status::invalid_argument(format!("raftsman: a call of a peer needs the metadata {name}")))
+        .ok_or_else(|| Status::invalid_argument(format!("raftsman: a peer request requires the metadata {name}")))
 }
 
 #[cfg(test)]

@@ -157,14 +157,15 @@ async fn dial(
 
 async fn reach(url: &str, tls: Option<Arc<rustls::ClientConfig>>, timing: Timing) -> io::Result<Box<dyn Stream>> {
     let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidInput, reason.to_owned());
-    let uri: Uri = url.parse().map_err(|_| invalid("it is no URL"))?;
-    let host = uri.host().ok_or_else(|| invalid("it has no host"))?.trim_matches(['[', ']']).to_owned();
-    let port = uri.port_u16().ok_or_else(|| invalid("it has no port"))?;
+    let uri: Uri = url.parse().map_err(|_| invalid("invalid URL"))?;
+    let host = uri.host().ok_or_else(|| invalid("the URL has no host"))?.trim_matches(['[', ']']).to_owned();
+    let port = uri.port_u16().ok_or_else(|| invalid("the URL has no port"))?;
     let socket = tokio::time::timeout(timing.scale(CONNECT_MAX), TcpStream::connect((host.as_str(), port))).await??;
     socket.set_nodelay(true)?;
     match (uri.scheme_str(), tls) {
         (Some("https"), Some(tls)) => {
-            let name = ServerName::try_from(host).map_err(|_| invalid("its host is no name"))?;
+            let name =
+                ServerName::try_from(host).map_err(|_| invalid("the URL's host is not a valid TLS server name"))?;
             let stream =
                 tokio::time::timeout(timing.scale(HANDSHAKE_MAX), TlsConnector::from(tls).connect(name, socket))
                     .await??;
@@ -172,7 +173,7 @@ async fn reach(url: &str, tls: Option<Arc<rustls::ClientConfig>>, timing: Timing
             Ok(Box::new(stream))
         }
         (Some("http"), None) => Ok(Box::new(socket)),
-        (Some("https"), None) => Err(invalid("it needs TLS, which this member was started without")),
-        _ => Err(invalid("it is not https, which this member speaks")),
+        (Some("https"), None) => Err(invalid("the URL requires TLS, but this member was started without TLS")),
+        _ => Err(invalid("the URL must use https because this member uses TLS")),
     }
 }

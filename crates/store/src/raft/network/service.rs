@@ -80,7 +80,7 @@ impl Peer for PeerService {
         request: Request<Streaming<pb::SnapshotFrame>>,
     ) -> Result<Response<pb::SnapshotResponse>, Status> {
         let mut frames = request.into_inner();
-        let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("raftsman: an empty snapshot"))?;
+        let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("raftsman: empty snapshot"))?;
         let vote = wire::read_vote(first.vote.as_ref())?;
         let known = self.raft.metrics().borrow_watched().vote;
         if known > vote {

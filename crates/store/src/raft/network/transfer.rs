@@ -41,7 +41,7 @@ impl Transfer {
         match piece {
             Ok(data) => Some(pb::SnapshotFrame { vote: None, data }),
             Err(error) => {
-                *self.failure.lock() = Some(Status::internal(format!("the snapshot can't be read here: {error}")));
+                *self.failure.lock() = Some(Status::internal(format!("cannot read the local snapshot: {error}")));
                 None
             }
         }
@@ -59,7 +59,7 @@ impl Transfer {
             tokio::time::sleep(limit).await;
             let now = self.frames.load(Ordering::Relaxed);
             if now == taken {
-                return Err(Status::deadline_exceeded("it does not take the snapshot"));
+                return Err(Status::deadline_exceeded("the member stopped receiving the snapshot"));
             }
             taken = now;
         }

@@ -12,7 +12,7 @@ use crate::raft::types::{TypeConfig, Vote};
 
 /// A message that lacks a part.
 fn lacks(part: &str) -> Status {
-    Status::invalid_argument(format!("raftsman: a peer's message without {part}"))
+    Status::invalid_argument(format!("raftsman: a peer's message has no {part}"))
 }
 
 /// The vote that every message has.
@@ -34,7 +34,7 @@ pub fn read_append_request(request: pb::AppendRequest) -> Result<AppendEntriesRe
     let entries = entries.ok_or_else(|| lacks("readable entries"))?;
     let first = request.previous.as_ref().map_or(0, |id| id.index + 1);
     if entries.iter().zip(first..).any(|(entry, index)| entry.log_id.index != index) {
-        return Err(Status::invalid_argument("raftsman: a peer's entries do not follow each other"));
+        return Err(Status::invalid_argument("raftsman: a peer's entries are not consecutive"));
     }
     Ok(AppendEntriesRequest {
         vote: read_vote(request.vote.as_ref())?,

@@ -162,7 +162,7 @@ async fn run(calls: LeaderCalls, queue: Queue, pending: Arc<Pending>) {
     let request = calls.stream(queue.messages());
     let mut responses = match calls.client().propose(request).await {
         Ok(response) => response.into_inner(),
-        Err(status) => return tracing::debug!("proposals can't be sent to the leader: {}", status.message()),
+        Err(status) => return tracing::debug!("cannot forward proposals to the leader: {}", status.message()),
     };
     while let Some(response) = responses.next().await {
         match response {

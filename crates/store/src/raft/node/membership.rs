@@ -64,12 +64,16 @@ impl fmt::Display for Reshape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Reshape::Learner { id, peer_urls, joins_as_voter: true } => {
-                write!(f, "{id:x} at {} joins, to vote when it has caught up", peer_urls.join(","))
+                write!(
+                    f,
+                    "{id:x} at {} joins as learner and will be promoted when it has caught up",
+                    peer_urls.join(",")
+                )
             }
             Reshape::Learner { id, peer_urls, .. } => write!(f, "{id:x} at {} joins as learner", peer_urls.join(",")),
-            Reshape::Vote(id) => write!(f, "{id:x} gets its vote"),
+            Reshape::Vote(id) => write!(f, "{id:x} is promoted to voting member"),
             Reshape::Gone(id) => write!(f, "{id:x} is removed"),
-            Reshape::Moved { id, peer_urls } => write!(f, "{id:x} is at {}", peer_urls.join(",")),
+            Reshape::Moved { id, peer_urls } => write!(f, "{id:x} now has peer URLs {}", peer_urls.join(",")),
             Reshape::Settled => f.write_str("an earlier change is completed"),
         }
     }
@@ -141,7 +145,7 @@ impl Node {
                 Ok(response) => return Ok(response.membership.as_ref().map(list).unwrap_or_default()),
                 Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
                     // Another change is under way.
-                    tracing::debug!("a change of members is not taken: {error}");
+                    tracing::debug!("membership change rejected: {error}");
                 }
                 Err(error) => {
                     // Voters change in two steps, and the next leader may complete what this one began.

@@ -72,7 +72,8 @@ impl RocksDisk {
         let found = disk.applied()?;
         if found < noted {
             return Err(OpenError::Damaged(format!(
-                "it was on disk up to entry {noted}, and ends at entry {found}; {}/MANIFEST-* was damaged or cut short",
+                "it was persisted up to entry {noted}, but ends at entry {found}; {}/MANIFEST-* was damaged or \
+                 truncated",
                 current.display()
             )));
         }
@@ -275,7 +276,7 @@ fn remove(mut db: Arc<DB>, path: &Path) {
     };
     drop(closed);
     if let Err(error) = fs::remove_dir_all(path) {
-        tracing::warn!("the old state {} stays until the next start: {error}", path.display());
+        tracing::warn!("cannot remove the old state {} until the next start: {error}", path.display());
     }
 }
 

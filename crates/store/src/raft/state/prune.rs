@@ -37,7 +37,7 @@ impl Pruner {
             let target = *self.compacted.borrow_and_update();
             if let Err(error) = self.follow(target) {
                 // Whoever follows learns it by the end of this thread.
-                tracing::error!("garbage up to revision {target} stays: {error}");
+                tracing::error!("cannot remove compacted revisions up to {target}: {error}");
                 return;
             }
             // The thread belongs to no runtime, and the wait must end when the store does.

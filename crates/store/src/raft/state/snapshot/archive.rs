@@ -108,20 +108,20 @@ pub fn read(
     let mut reader = Summed { file, hash: Sha256::new() };
     let magic: [u8; 16] = reader.array()?;
     if &magic != MAGIC {
-        return Err(damaged("it does not begin like a snapshot of raftsman"));
+        return Err(damaged("not a raftsman snapshot"));
     }
     let length = u32::from_be_bytes(reader.array()?);
     if length > MANIFEST_BYTES_MAX {
-        return Err(damaged("its list of files is damaged"));
+        return Err(damaged("its file list is damaged"));
     }
     let sealed = reader.take(length as usize)?;
-    let manifest = manifest::unseal(&sealed).ok_or_else(|| damaged("its list of files is damaged"))?;
+    let manifest = manifest::unseal(&sealed).ok_or_else(|| damaged("its file list is damaged"))?;
     marker::check_format(manifest.format).map_err(|unknown| io::Error::new(io::ErrorKind::Unsupported, unknown))?;
     let manifest = manifest::check_files(manifest)?;
     let content = content_size(MAGIC.len() + 4 + sealed.len(), &manifest);
     let whole = padded(content) + SUM_BYTES as u64;
     if size != whole {
-        return Err(damaged(format!("it has {size} bytes instead of {whole}: it was cut short or is another file")));
+        return Err(damaged(format!("it has {size} bytes instead of {whole}: it is truncated or is a different file")));
     }
     for (number, entry) in manifest.files.iter().enumerate() {
         let mut hash = Sha256::new();
@@ -133,7 +133,7 @@ pub fn read(
             sink(&manifest, number, &part)?;
         }
         if hash.finalize()[..] != entry.sha256[..] {
-            return Err(damaged(format!("{} in it is damaged: its checksum differs", entry.name)));
+            return Err(damaged(format!("{} in the snapshot is damaged: checksum mismatch", entry.name)));
         }
     }
     reader.take((padded(content) - content) as usize)?;
@@ -141,7 +141,7 @@ pub fn read(
     let sum: [u8; SUM_BYTES] = reader.array()?;
     match found[..] == sum {
         true => Ok(manifest),
-        false => Err(damaged("its checksum differs")),
+        false => Err(damaged("checksum mismatch")),
     }
 }
 
@@ -157,13 +157,13 @@ impl Summed {
         let read = (&mut self.file).take(length as u64).read_to_end(&mut bytes)?;
         self.hash.update(&bytes);
         if read < length {
-            return Err(damaged("it ends too early"));
+            return Err(damaged("unexpected end of file"));
         }
         Ok(bytes)
     }
 
     fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let bytes = self.take(N)?;
-        bytes.try_into().map_err(|_| damaged("it ends too early"))
+        bytes.try_into().map_err(|_| damaged("unexpected end of file"))
     }
 }

@@ -24,7 +24,7 @@ impl Drop for Passing {
             // Renamed away, because it was kept.
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!("{} stays until the next start: {error}", self.0.display());
+            tracing::warn!("cannot remove {} until the next start: {error}", self.0.display());
         }
     }
 }

@@ -124,7 +124,10 @@ pub fn unseal(sealed: &[u8]) -> Option<pb::SnapshotManifest> {
 pub fn check(manifest: pb::SnapshotManifest) -> io::Result<pb::SnapshotManifest> {
     if !FORMATS.contains(&manifest.format) {
         let known = FORMATS.end();
-        return Err(damaged(format!("format {} of another version, this one knows {known}", manifest.format)));
+        return Err(damaged(format!(
+            "unsupported snapshot format {}; this release supports up to format {known}",
+            manifest.format
+        )));
     }
     check_files(manifest)
 }
@@ -136,11 +139,11 @@ pub fn check_files(manifest: pb::SnapshotManifest) -> io::Result<pb::SnapshotMan
         let name = file.name.as_str();
         let plain = !name.is_empty() && name.len() < 256 && !name.contains(['/', '\0']) && name != "." && name != "..";
         if !plain || is_incidental(name) || file.sha256.len() != 32 || !names.insert(name) {
-            return Err(damaged(format!("the list of files has the impossible entry {name:?}")));
+            return Err(damaged(format!("the file list has an invalid entry {name:?}")));
         }
     }
     if manifest.files.len() > FILES_MAX {
-        return Err(damaged(format!("{} files, at most {FILES_MAX} are taken", manifest.files.len())));
+        return Err(damaged(format!("the snapshot has {} files; the maximum is {FILES_MAX}", manifest.files.len())));
     }
     Ok(manifest)
 }
@@ -151,7 +154,7 @@ pub fn meta(manifest: &pb::SnapshotManifest) -> io::Result<SnapshotMeta> {
     Ok(SnapshotMeta {
         last_log_id: manifest.applied.as_ref().map(codec::read_log_id),
         last_membership: codec::read_stored_membership(&membership)
-            .ok_or_else(|| damaged("the snapshot's membership is impossible"))?,
+            .ok_or_else(|| damaged("the snapshot's membership is invalid"))?,
     })
 }
 
@@ -169,7 +172,7 @@ pub fn verify(folder: &Path, manifest: &pb::SnapshotManifest) -> io::Result<()> 
             return Err(damaged(format!("{} has {} bytes instead of {}", path.display(), found.0, file.size)));
         }
         if found.1[..] != file.sha256[..] {
-            return Err(damaged(format!("{} is damaged: its checksum differs", path.display())));
+            return Err(damaged(format!("{} is damaged: checksum mismatch", path.display())));
         }
     }
     Ok(())

@@ -47,10 +47,10 @@ fn write(
     let mut next = || -> io::Result<Option<Piece>> {
         let Some(bytes) = pieces.blocking_recv().transpose()? else { return Ok(None) };
         let piece = pb::SnapshotPiece::decode(bytes).ok().and_then(|piece| piece.piece);
-        piece.map(Some).ok_or_else(|| damaged("a piece of the snapshot can't be read"))
+        piece.map(Some).ok_or_else(|| damaged("cannot read a chunk of the snapshot"))
     };
     let Some(Piece::Manifest(manifest)) = next()? else {
-        return Err(damaged("the snapshot does not begin with its list of files"));
+        return Err(damaged("the snapshot does not begin with its file list"));
     };
     let manifest = manifest::check(manifest)?;
     let folder = dir.passing("receiving")?;
@@ -65,21 +65,21 @@ fn write(
         while file.offset < entry.size {
             match next()? {
                 Some(Piece::Chunk(chunk)) => file.take(&chunk)?,
-                Some(Piece::Manifest(_)) => return Err(damaged("the snapshot begins twice")),
-                None => return Err(damaged(format!("the snapshot ends within {}", entry.name))),
+                Some(Piece::Manifest(_)) => return Err(damaged("the snapshot has a second file list")),
+                None => return Err(damaged(format!("the snapshot is truncated in {}", entry.name))),
             }
         }
         file.finish()?;
     }
     if next()?.is_some() {
-        return Err(damaged("the snapshot goes on after its end"));
+        return Err(damaged("the snapshot has trailing data"));
     }
     manifest::write(folder.path(), &manifest)?;
     let meta = manifest::meta(&manifest)?;
     // Opens the database, so that one which can't be opened is refused here and not while it is installed.
     let (progress, membership) = read_meta(folder.path())?;
     if progress.applied != manifest.applied || membership != manifest.membership {
-        return Err(damaged("the snapshot's content is not what it says"));
+        return Err(damaged("the snapshot's content does not match its manifest"));
     }
     Ok((meta, folder))
 }
@@ -97,13 +97,13 @@ impl Incoming<'_> {
     fn take(&mut self, chunk: &pb::SnapshotChunk) -> io::Result<()> {
         let name = &self.entry.name;
         if (chunk.file, chunk.offset) != (self.number, self.offset) || chunk.data.is_empty() {
-            return Err(damaged(format!("a piece of {name} is missing or out of order")));
+            return Err(damaged(format!("a chunk of {name} is missing or out of order")));
         }
         if chunk.data.len() as u64 > self.entry.size - self.offset {
             return Err(damaged(format!("{name} is longer than its {} bytes", self.entry.size)));
         }
         if crc32c::crc32c(&chunk.data) != chunk.crc32c {
-            return Err(damaged(format!("a piece of {name} was damaged on its way")));
+            return Err(damaged(format!("a chunk of {name} was damaged in transit")));
         }
         self.file.write_all(&chunk.data)?;
         self.hash.update(&chunk.data);
@@ -113,7 +113,7 @@ impl Incoming<'_> {
 
     fn finish(self) -> io::Result<()> {
         if self.hash.finalize()[..] != self.entry.sha256[..] {
-            return Err(damaged(format!("{} differs from its checksum", self.entry.name)));
+            return Err(damaged(format!("{} does not match its checksum", self.entry.name)));
         }
         self.file.sync_all()
     }

@@ -65,8 +65,8 @@ async fn a_snapshot_arrives_whole_or_not_at_all() {
 
     assert!(refused(&dir, Vec::new()).await.contains("does not begin"));
     assert!(refused(&dir, sent[1..].to_vec()).await.contains("does not begin"));
-    assert!(refused(&dir, sent[..sent.len() - 1].to_vec()).await.contains("ends within"));
-    assert!(refused(&dir, [&sent[..], &sent[1..2]].concat()).await.contains("goes on"));
+    assert!(refused(&dir, sent[..sent.len() - 1].to_vec()).await.contains("is truncated"));
+    assert!(refused(&dir, [&sent[..], &sent[1..2]].concat()).await.contains("trailing data"));
     let mut swapped = sent.clone();
     swapped.swap(1, 2);
     assert!(refused(&dir, swapped).await.contains("out of order"));
@@ -98,25 +98,25 @@ async fn a_piece_that_was_changed_is_refused() {
             chunk.crc32c = crc32c::crc32c(&chunk.data);
         }
     };
-    assert!(refused(&dir, change(2, &|piece| flip(piece, false))).await.contains("on its way"));
+    assert!(refused(&dir, change(2, &|piece| flip(piece, false))).await.contains("in transit"));
     assert!(refused(&dir, change(2, &|piece| flip(piece, true))).await.contains("checksum"));
     for name in ["../out", "", "a/b", "..", "LOCK", "checksums"] {
         let renamed = change(0, &|piece| {
             let Piece::Manifest(manifest) = piece else { panic!("the manifest") };
             manifest.files[0].name = name.into();
         });
-        assert!(refused(&dir, renamed).await.contains("impossible entry"), "{name}");
+        assert!(refused(&dir, renamed).await.contains("invalid entry"), "{name}");
     }
     let other = change(0, &|piece| {
         let Piece::Manifest(manifest) = piece else { panic!("the manifest") };
         manifest.applied = Some(pb::LogId { term: 1, index: 99 });
     });
-    assert!(refused(&dir, other).await.contains("not what it says"));
+    assert!(refused(&dir, other).await.contains("does not match its manifest"));
     let other = change(0, &|piece| {
         let Piece::Manifest(manifest) = piece else { panic!("the manifest") };
         manifest.format = crate::keys::FORMATS.end() + 1;
     });
-    assert!(refused(&dir, other).await.contains("another version"));
+    assert!(refused(&dir, other).await.contains("unsupported snapshot format"));
 }
 
 #[tokio::test]
