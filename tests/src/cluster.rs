@@ -50,9 +50,9 @@ impl ReadyLine {
 }
 
 /// Pods run on this machine's own root, unless a test says otherwise: so they need no registry.
-const IMAGE_ROOT: &str = "RAFTSMAN_IMAGE_ROOT";
+pub const IMAGE_ROOT: &str = "RAFTSMAN_IMAGE_ROOT";
 /// The disk may be as full as the tests' machine has it.
-const EVICTION_HARD: (&str, &str) = ("RAFTSMAN_EVICTION_HARD", "memory.available<10Mi");
+pub const EVICTION_HARD: (&str, &str) = ("RAFTSMAN_EVICTION_HARD", "memory.available<10Mi");
 
 impl Daemon {
     /// Starts `raftsman ARGS`, its output into files of `folder`, and waits until it is ready.

@@ -62,7 +62,6 @@ mod rejected_writes;
 mod restore;
 mod snapshot;
 mod store_kills;
-mod tour;
 mod versions;
 mod volumes;
 mod workflows;

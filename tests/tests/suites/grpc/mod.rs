@@ -4,7 +4,6 @@
 
 mod apply;
 mod follow;
-mod guide;
 mod requests;
 mod sizes;
 mod stopping;

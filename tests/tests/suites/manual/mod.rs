@@ -1,1 +1,22 @@
-//! The commands and links of the manual.
+//! The manual: its examples run, its links resolve, and the commands that it names exist.
+//!
+//! | Code block | In the quickstart and the guides |
+//! |---|---|
+//! | `sh` | Runs. All blocks of a page form one `bash -euo pipefail` script: see [`examples`] |
+//! | `text` | Output of the `sh` block above it: see [`output`] |
+//! | `console` | Cannot run in a test. Its `$ raftsman ...` lines are compared with `--help`: see [`commands`] |
+//!
+//! `RAFTSMAN_PAGE=logs cargo test -p tests --test suites manual::examples` runs the examples of one page.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod commands;
+mod examples;
+mod links;
+mod output;
+mod page;
+
+#[track_caller]
+fn assert_none(problems: &[String]) {
+    assert!(problems.is_empty(), "\n{}\n", problems.join("\n"));
+}

@@ -1,0 +1,134 @@
+//! Runs the `sh` blocks of a page as one script, in an empty directory and with a home directory of its own.
+//!
+//! Each page gets a new `raftsman dev` cluster, unless it starts one itself. Pods run on the host's root directory.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+
+use tests::cluster::{Cluster, EVICTION_HARD, IMAGE_ROOT};
+use tests::peers::peer;
+use tests::process::{Ran, binary};
+use tests::turn::LIGHT;
+
+use super::assert_none;
+use super::output::missing_line;
+use super::page::{Block, Page};
+
+/// Names the command that failed, and stops whatever the page left running in the background.
+const PRELUDE: &str = r#"trap 'echo "failed: $BASH_COMMAND"' ERR
+trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
+"#;
+const TIMEOUT_SECONDS: &str = "400";
+const ANY_PORT: &str = "127.0.0.1:0";
+
+/// Returns the page's problems. `listen_api` is for a cluster that the page starts.
+fn run(page: &Page, listen_api: &str) -> Vec<String> {
+    let _turn = LIGHT.take();
+    let scripts: Vec<&Block> = page.blocks.iter().filter(|block| block.language == "sh").collect();
+    if scripts.is_empty() {
+        return vec![format!("{}: no `sh` block to run", page.path)];
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let home = directory.path();
+    let output = |block: &Block| home.join(format!("{}.out", block.line));
+    let redirected = scripts.iter().map(|block| format!("exec >'{}' 2>&1\n{}", output(block).display(), block.text));
+    fs::write(home.join("page.sh"), format!("{PRELUDE}{}", redirected.collect::<String>())).unwrap();
+
+    let mut command = shell(home, listen_api);
+    let starts_cluster =
+        scripts.iter().flat_map(|block| block.text.lines()).any(|line| line.starts_with("raftsman dev"));
+    let cluster = (!starts_cluster).then(|| Cluster::start(&[]));
+    if let Some(cluster) = &cluster {
+        fs::create_dir_all(home.join(".local/state")).unwrap();
+        std::os::unix::fs::symlink(cluster.data(), home.join(".local/state/raftsman")).unwrap();
+        // Without the data directory, `raftsman image` would prefer that of an installed agent.
+        command.env("KUBECONFIG", cluster.client().kubeconfig()).env("RAFTSMAN_DATA_DIR", cluster.data());
+    }
+    let ran = Ran::run(&mut command);
+
+    let printed = |block: &Block| fs::read_to_string(output(block)).unwrap();
+    let started = scripts.iter().take_while(|block| output(block).exists()).count();
+    assert!(started > 0, "{ran}");
+    if ran.code != Some(0) || started < scripts.len() {
+        let last = scripts[started - 1];
+        return vec![format!("{}:{}: the script ended with {:?}:\n{}", page.path, last.line, ran.code, printed(last))];
+    }
+    page.blocks.iter().filter_map(|block| check(page, block, &scripts, printed)).collect()
+}
+
+fn check(page: &Page, block: &Block, scripts: &[&Block], printed: impl Fn(&Block) -> String) -> Option<String> {
+    let above = scripts.iter().rfind(|script| script.line < block.line);
+    let problem = match (block.language.as_str(), above) {
+        ("bash" | "shell", _) => "use `sh` for commands that run as a test, and `console` for others".to_owned(),
+        ("text", None) => "a `text` block shows output, but no `sh` block is above it".to_owned(),
+        ("text", Some(script)) => {
+            let printed = printed(script);
+            format!("{:?} is not in the output:\n{printed}", missing_line(&block.text, &printed)?)
+        }
+        _ => return None,
+    };
+    Some(format!("{}:{}: {problem}", page.path, block.line))
+}
+
+/// Inherits only `PATH`, so that no example can reach the developer's own cluster.
+fn shell(home: &Path, listen_api: &str) -> Command {
+    let tools = [binary("raftsman"), peer("kubectl"), peer("grpcurl")].map(|tool| tool.parent().unwrap().to_owned());
+    let inherited = std::env::var_os("PATH").unwrap();
+    let path = std::env::join_paths(tools.into_iter().chain(std::env::split_paths(&inherited))).unwrap();
+    fs::create_dir(home.join("work")).unwrap();
+    let mut command = Command::new("timeout");
+    command.args(["--kill-after=10", TIMEOUT_SECONDS, "bash", "-euo", "pipefail", "../page.sh"]);
+    command.current_dir(home.join("work")).env_clear().env("PATH", path).env("HOME", home).env("TZ", "UTC");
+    command.envs([(IMAGE_ROOT, "*=/"), EVICTION_HARD]);
+    command.envs([("RAFTSMAN_LISTEN_API", listen_api), ("RAFTSMAN_LISTEN_CLIENT", ANY_PORT)]);
+    command
+}
+
+#[test]
+fn the_quickstart_and_every_guide_run() {
+    let only = std::env::var("RAFTSMAN_PAGE").unwrap_or_default();
+    let mut pages = Page::all();
+    pages.retain(|page| page.path == "docs/quickstart.md" || page.path.starts_with("docs/guides/"));
+    pages.retain(|page| page.path.contains(&only));
+    assert!(!pages.is_empty(), "no page has {only:?} in its path");
+    let problems: Vec<String> = std::thread::scope(|scope| {
+        let threads: Vec<_> = pages.iter().map(|page| scope.spawn(|| run(page, ANY_PORT))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    assert_none(&problems);
+}
+
+#[test]
+fn the_run_section_of_the_readme_runs() {
+    let mut readme = Page::read("README.md");
+    readme.blocks.retain(|block| block.section == "run");
+    assert_none(&run(&readme, ANY_PORT));
+}
+
+#[test]
+fn the_quickstart_shows_why_the_cluster_did_not_start() {
+    let taken = TcpListener::bind(ANY_PORT).unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    let mut page = Page::read("docs/quickstart.md");
+    page.blocks.retain(|block| block.section == "start-a-cluster" && block.language != "console");
+    let problems = run(&page, &address).concat();
+    assert!(problems.contains("is not in the output") && problems.contains(&address), "{problems}");
+}
+
+#[test]
+fn wrong_examples_are_found() {
+    // The first line keeps the harness from starting a cluster.
+    let start = "```sh\nraftsman dev --help\n```\n";
+    for (rest, expected) in [
+        ("```sh\nfalse | cat\n```\n```sh\ntrue\n```\n", "a.md:4: the script ended with Some(1)"),
+        ("```sh\nexit 0\n```\n```sh\ntrue\n```\n", "a.md:4: the script ended with Some(0)"),
+        ("```sh\necho a\n```\n```sh\necho b\n```\n```text\na\n```\n", "a.md:10: \"a\" is not in the output"),
+        ("```bash\ntrue\n```\n", "a.md:4: use `sh`"),
+    ] {
+        let problems = run(&Page::parse("a.md", &format!("{start}{rest}")), ANY_PORT).concat();
+        assert!(problems.starts_with(expected), "{rest}: {problems}");
+    }
+    assert_eq!(run(&Page::parse("a.md", "# Prose only"), ANY_PORT), ["a.md: no `sh` block to run"]);
+}
