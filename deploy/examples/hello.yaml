@@ -1,4 +1,4 @@
-# A Job every minute. One that could not start within ten seconds is skipped; three old ones are kept.
+# Runs a Job every minute. A run that cannot start within ten seconds is skipped. The last three successful Jobs are kept.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,4 +1,4 @@
-# Eight runs, two at a time: four waves of half a minute.
+# Runs eight Pods, two at a time. Each takes 30 seconds.
 apiVersion: batch/v1
 kind: Job
 metadata:

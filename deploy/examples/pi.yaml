@@ -1,4 +1,4 @@
-# One Job of one Pod: the first 2,000 digits of pi. Four retries, should it fail.
+# Computes pi to 2,000 digits in one Pod, with up to four retries.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,5 +1,5 @@
-# extract -> transform, in eight parts -> load. Then cleanup runs, however load has ended, and alarm if it has failed.
-# They may be created in any order: this file names the last ones first.
+# A DAG: extract -> transform (eight shards) -> load. Then cleanup runs whatever the result of load, and alarm only if it failed.
+# Jobs can be created in any order. This file lists them in reverse.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -8,7 +8,7 @@ spec:
   dependsOn:
   - name: load
     condition: Failed
-    whenFailed: Wait    # All is well: it waits on. Without this line it would fail, for it will never run.
+    whenFailed: Wait    # If load succeeds, keep waiting. By default this Job would then fail with DependencyFailed.
   template:
     spec:
       restartPolicy: Never
