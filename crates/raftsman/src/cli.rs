@@ -53,8 +53,10 @@ pub enum Command {
     Image(image::ImageCommand),
 
     /// Run a control plane server: store, API server, controllers and scheduler
+    #[command(after_help = "Example:\n  raftsman server --config /etc/raftsman/server.toml")]
     Server(Box<server::ServerArgs>),
     /// Run a node agent, which runs the Pods scheduled to this machine
+    #[command(after_help = "Example:\n  raftsman agent --config /etc/raftsman/agent.toml")]
     Agent(Box<agent::AgentArgs>),
     /// Create the certificates and kubeconfigs of a cluster
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! `raftsman`: the one binary. Its daemons are the components of a cluster; its commands are for people.
+//! `raftsman`: the one binary. Its daemons are the components of a cluster; its other commands are clients.
 //!
 //! This crate parses, layers configuration, makes credentials and wires the components together; what
 //! they do is theirs. Data goes to stdout, everything else to stderr.

@@ -22,7 +22,7 @@ pub struct ListArgs<K: Resource> {
     /// Add a column with the labels to the table
     #[arg(long)]
     show_labels: bool,
-    /// The verb is `get`, which prints a single named object without a `List` around it.
+    /// The verb is `get`, which prints a single named object without a `List` around it, and no managed fields.
     #[arg(skip)]
     is_get: bool,
 }
@@ -36,8 +36,17 @@ impl<K: Resource> ListArgs<K> {
         matches!(self.output.output, Format::Table | Format::Wide)
     }
 
-    /// `table` returns one row for each object. Its argument is whether to include the columns of `-o wide`.
-    pub fn print(&self, objects: &[K], failures: Failures, table: impl FnOnce(bool) -> Table) -> Result<(), Failure> {
+    /// `table` returns one row for each object. Its second argument is whether to include the columns of `-o wide`.
+    pub fn print(
+        &self,
+        mut objects: Vec<K>,
+        failures: Failures,
+        table: impl FnOnce(&[K], bool) -> Table,
+    ) -> Result<(), Failure> {
+        if self.is_get {
+            objects.iter_mut().for_each(print::hide_managed_fields);
+        }
+        let objects = objects.as_slice();
         let format = self.output.output;
         let is_single = self.is_get && self.filter.names.len() == 1 && !self.filter.spans_namespaces();
         match (format, objects) {
@@ -45,8 +54,8 @@ impl<K: Resource> ListArgs<K> {
             (Format::Json | Format::Yaml, [object]) if is_single => print::object(object, format)?,
             (Format::Json | Format::Yaml, _) => print::list(objects, format)?,
             (Format::Name, _) => objects.iter().for_each(|object| println!("{}", name::reference::<K>(object.name()))),
-            (_, []) => eprintln!("No {}s found.", K::INFO.kind),
-            _ => print!("{}", self.complete(table(format == Format::Wide), objects).render()),
+            (_, []) if K::INFO.namespaced => eprintln!("No {}s found.", K::INFO.kind),
+            _ => print!("{}", self.complete(table(objects, format == Format::Wide), objects).render()),
         }
         failures.finish()
     }

@@ -86,6 +86,11 @@ pub fn list<K: proto::Root>(objects: &[K], format: Format) -> Result<(), Failure
     value(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": items}), format)
 }
 
+/// kubectl omits them too, because they are longer than the rest of the object.
+pub fn hide_managed_fields<K: proto::Root>(object: &mut K) {
+    object.metadata_mut().managed_fields.clear();
+}
+
 /// Prints one object with its kind.
 pub fn object<K: proto::Root>(object: &K, format: Format) -> Result<(), Failure> {
     value(&serde_json::from_slice(&proto::json::to_vec(object)).map_err(Failure::failed)?, format)

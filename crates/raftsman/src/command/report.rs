@@ -157,7 +157,8 @@ impl<K: Resource> Report<K> {
     }
 
     /// Adds an object to the output of `-o`.
-    pub fn add(&mut self, object: K) {
+    pub fn add(&mut self, mut object: K) {
+        print::hide_managed_fields(&mut object);
         match self.format {
             Some(ObjectFormat::Name) => self.write(&name::reference::<K>(object.name())),
             Some(ObjectFormat::Json | ObjectFormat::Yaml) => self.objects.push(object),

@@ -2,7 +2,7 @@
 //!
 //! clap's own global arguments would also reach the daemons, whose `--kubeconfig` means something else.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Command;
@@ -32,6 +32,8 @@ pub enum Error {
     NotApplicable { flag: &'static str, command: String },
     #[error("`raftsman {command}` has its own {flag}, which is not the global option; put it after `{command}`")]
     OwnFlag { flag: &'static str, command: String },
+    #[error("unknown command {verb:?}; the kind of object comes first: {commands}")]
+    VerbFirst { verb: String, commands: String },
 }
 
 /// `raftsman -n a job --context b list` becomes `raftsman job list -n a --context b`.
@@ -54,6 +56,9 @@ pub fn move_behind_verb(root: &Command, args: &[OsString]) -> Result<Vec<OsStrin
         };
         rest = &rest[length..];
     }
+    if let Some(word) = rest.first().filter(|_| words.is_empty()) {
+        reject_verb(root, word)?;
+    }
     if command.has_subcommands() {
         // There is no verb, so clap prints help or an error.
         moved.clear();
@@ -71,6 +76,14 @@ fn recognize(arg: &[u8]) -> Option<(&'static Flag, usize)> {
         let value = long.or_else(|| arg.strip_prefix(flag.short?.as_bytes()))?;
         Some((flag, if value.is_empty() && flag.takes_value { 2 } else { 1 }))
     })
+}
+
+/// Explains `raftsman get jobs`, which has kubectl's word order.
+fn reject_verb(root: &Command, word: &OsStr) -> Result<(), Error> {
+    let verb = word.display().to_string();
+    let nouns = root.get_subcommands().filter(|noun| !noun.is_hide_set() && noun.find_subcommand(word).is_some());
+    let commands: Vec<String> = nouns.map(|noun| format!("`raftsman {} {verb}`", noun.get_name())).collect();
+    if commands.is_empty() { Ok(()) } else { Err(Error::VerbFirst { verb, commands: commands.join(", ") }) }
 }
 
 fn check(flag: &Flag, verb: &Command, command: String) -> Result<(), Error> {

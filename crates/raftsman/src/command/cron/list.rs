@@ -25,7 +25,7 @@ pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
     if args.is_table() && !crons.is_empty() {
         runs = latest(session.client.list::<Job>(ListOptions::namespace(args.filter.namespace(&session))).await?.items);
     }
-    args.print(&crons, failures, |wide| table(&crons, &runs, wide))
+    args.print(crons, failures, |crons, wide| table(crons, &runs, wide))
 }
 
 /// The latest run that is still there; if it was run again, its latest retry.

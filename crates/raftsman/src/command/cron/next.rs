@@ -49,7 +49,10 @@ struct Row {
 
 pub async fn run(args: NextArgs) -> Result<(), Failure> {
     let (now, mut failures, mut rows) = (Utc::now(), Failures::default(), Vec::new());
-    let is_preview = args.schedule.is_some() && args.selection.is_absent();
+    let is_preview = args.selection.is_absent();
+    if is_preview && args.schedule.is_none() {
+        return Err(Failure::Usage("no CronJob specified; pass names, -l SELECTOR, --all or --schedule".to_owned()));
+    }
     if is_preview {
         rows = times(CronJob::default(), &args, now)?;
     } else {

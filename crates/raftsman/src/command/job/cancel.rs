@@ -45,7 +45,27 @@ pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
         }
         Ok(())
     };
-    report.always_list().each(&targets, act).await
+    report.always_list().each(&dependents_first(targets), act).await
+}
+
+/// Orders listed Jobs so that the failure of one does not start another one that is about to be cancelled.
+fn dependents_first(mut rest: Vec<Target<Job>>) -> Vec<Target<Job>> {
+    let mut ordered = Vec::new();
+    loop {
+        let unfinished = rest.iter().flat_map(|target| &target.listed).filter(|job| !JobState::of(job).is_finished());
+        let mut awaited = HashSet::new();
+        for job in unfinished {
+            awaited.extend(dependency::of(job).into_iter().map(|on| (job.namespace().to_owned(), on.name)));
+        }
+        let before = ordered.len();
+        ordered.extend(rest.extract_if(.., |target| {
+            !target.listed.as_ref().is_some_and(|job| awaited.contains(&tries::identity(job)))
+        }));
+        if ordered.len() == before {
+            ordered.append(&mut rest);
+            return ordered;
+        }
+    }
 }
 
 async fn cancel(session: &Session, job: &Job) -> Result<(), client::Error> {

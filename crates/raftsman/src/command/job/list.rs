@@ -19,7 +19,7 @@ pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
     } else {
         args.filter.find(&session, &mut failures).await?
     };
-    args.print(&jobs, failures, |wide| table(&jobs, wide))
+    args.print(jobs, failures, table)
 }
 
 fn table(jobs: &[Job], wide: bool) -> Table {

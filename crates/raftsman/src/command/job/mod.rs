@@ -53,7 +53,8 @@ pub enum JobCommand {
     Logs(logs::LogsArgs),
     /// Stop and delete Jobs, including their retries and Pods
     #[command(visible_alias = "delete")]
-    #[command(after_help = "Jobs that depend on an unfinished Job treat its cancellation as a failure.\n\n\
+    #[command(after_help = "Jobs that depend on an unfinished Job treat its cancellation as a failure. -l and --all \
+        cancel dependents first.\n\n\
         Examples:\n  raftsman job cancel report\n  raftsman job cancel -l team=data --dry-run")]
     Cancel(ActionArgs<Job>),
     /// Stop the Pods of Jobs until the Jobs are resumed

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 pub async fn run(args: ListArgs<Node>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
     let nodes = args.filter.find(&session, &mut failures).await?;
-    args.print(&nodes, failures, |wide| table(&nodes, wide))
+    args.print(nodes, failures, table)
 }
 
 fn name(node: &Node) -> &str {
