@@ -1,0 +1,47 @@
+//! The verbs of `cron` with several CronJobs.
+
+use serde_json::{Value, json};
+use tests::cluster::{Cluster, job};
+use tests::patience::{eventually, seconds};
+
+use super::{IDLE, assert_has, json_of, lines, sh};
+
+#[test]
+fn every_verb_takes_names_selectors_and_an_output_format() {
+    let client = Cluster::shared("cron-habits");
+    for (name, team) in [("a", "x"), ("b", "x"), ("c", "y")] {
+        let job: Value = serde_json::from_str(&job(name, "true", IDLE)).unwrap();
+        let spec = json!({"schedule": "0 0 1 1 *", "jobTemplate": {"spec": job["spec"]}});
+        let metadata = json!({"name": name, "labels": {"team": team}});
+        client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec}));
+    }
+    let both = |suffix: &str| lines("cronjob.batch", &["a", "b"], suffix);
+    assert_eq!(sh(&client, "r cronjobs get -l team=x -o name").ok(), both(""));
+    assert_eq!(json_of(&client, "r cj get cj/c -o json")["kind"], "CronJob");
+    let paused = sh(&client, "r cron suspend a gone cronjob/b --note why");
+    assert_eq!(paused.stdout, both(" paused"));
+    assert_has(&paused.fails(1), "cronjobs.batch \"gone\" not found");
+    assert_has(&sh(&client, "r cron list b -o wide").ok(), "why");
+    assert_eq!(sh(&client, "r cron resume --all").ok(), both(" resumed"));
+
+    assert!(sh(&client, "r cron next a").ok().starts_with("TIME "));
+    assert!(sh(&client, "r cron next a b").ok().starts_with("NAME "));
+    let next = json_of(&client, "r cron next -l team=x -c 1 -o json");
+    assert_eq!(next["items"][1]["name"], "b");
+    assert_has(next["items"][1]["time"].as_str().unwrap(), "-01-01T00:00:00Z");
+
+    let range = "--from 2025-01-01 --to 2025-01-02";
+    assert_eq!(sh(&client, "r cron run --all --dry-run").ok().matches("created (dry run)").count(), 3);
+    let planned = sh(&client, &format!("r cron backfill a b {range} --dry-run -o name")).ok();
+    assert_eq!(sh(&client, "r job list -o name").ok(), "");
+    assert_eq!(sh(&client, &format!("r cron backfill -l team=x {range} -o name")).ok(), planned);
+    assert_eq!(planned.lines().count(), 2);
+    assert_eq!(json_of(&client, "r cron run c --name now -o json")["metadata"]["name"], "now");
+
+    assert_eq!(sh(&client, "r cron delete -l team=x --dry-run").ok(), both(" deleted (dry run)"));
+    assert_eq!(sh(&client, "r cron delete a b").ok(), both(" deleted"));
+    eventually(seconds(60), || match sh(&client, "r cron list -o name; r job list -o name").ok() {
+        left if left == "cronjob.batch/c\njob.batch/now\n" => Ok(()),
+        left => Err(left),
+    });
+}

@@ -1,0 +1,43 @@
+//! Cordoning and draining several nodes.
+
+use serde_json::json;
+use tests::cluster::Cluster;
+use tests::patience::{eventually, seconds};
+
+use super::{assert_has, json_of, lines, sh};
+
+#[test]
+fn nodes_are_cordoned_drained_and_uncordoned() {
+    let cluster = Cluster::start(&["--runtime", "simulated", "--nodes", "3", "--node-name", "n"]);
+    let client = cluster.client();
+    let running = || {
+        let args = ["get", "pods", "--field-selector=status.phase=Running", "-o=jsonpath={.items[*].spec.nodeName}"];
+        Some(client.kubectl(&args).ok()).filter(|node| !node.is_empty()).ok_or_else(|| "no Pod runs".to_owned())
+    };
+    eventually(seconds(60), || match sh(&client, "r nodes ls -o name").ok() {
+        nodes if nodes.lines().count() == 3 => Ok(()),
+        nodes => Err(nodes),
+    });
+    client.kubectl(&["label", "node", "n-0", "n-1", "rack=a"]).ok();
+    assert_eq!(sh(&client, "r node cordon n-2").ok(), "node/n-2 cordoned\n");
+    let again = sh(&client, "r node cordon gone node/n-2");
+    assert_eq!(again.stdout, "node/n-2 already cordoned\n");
+    assert_has(&again.fails(1), "nodes \"gone\" not found");
+    assert_has(&client.kubectl(&["get", "node", "n-2"]).ok(), "SchedulingDisabled");
+
+    client.create(&tests::simulated::job("long", "run=1h", json!({})));
+    let first = eventually(seconds(60), running);
+    assert_ne!(first, "n-2");
+    assert_has(&sh(&client, "r node drain -l rack=a --dry-run").ok(), "evicted (dry run)");
+    assert_eq!(running(), Ok(first));
+    assert_ne!(json_of(&client, "r node get n-0 -o json")["spec"]["unschedulable"], true);
+
+    let flags = "--timeout 1m30s --grace-period=-1 --force --ignore-daemonsets --delete-emptydir-data";
+    let drained = sh(&client, &format!("r node drain -l rack=a {flags}")).ok();
+    assert!(drained.starts_with(&lines("node", &["n-0", "n-1"], " cordoned")), "{drained}");
+    assert!(drained.matches(" evicted").count() == 1 && drained.ends_with("node/n-1 drained\n"), "{drained}");
+    assert_eq!(sh(&client, "r node drain n-0 --timeout 600 -o name").ok(), "node/n-0\n");
+    let piped = sh(&client, "r node list -l '!rack' -o name | xargs raftsman node uncordon").ok();
+    assert_eq!(piped, "node/n-2 uncordoned\n");
+    assert_eq!(eventually(seconds(60), running), "n-2");
+}
