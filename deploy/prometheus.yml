@@ -1,9 +1,9 @@
-# What Prometheus scrapes of a cluster; here, of deploy/docker-compose.yml (run Prometheus in its network, `deploy_default` unless
-# compose was given a project name, or put your machines in place of the names).
+# Prometheus scrape configuration for the cluster of deploy/docker-compose.yml. Run Prometheus in its network (`deploy_default`,
+# unless Compose was given a project name), or replace the targets with your machines.
 #
-# Every server shows all its metrics where --listen-metrics says, in plaintext: to whom, deploy/README.md says. A scraper that is
-# not in that network takes the second job instead. It reads what the API's port tells, everything but the store's metrics, with
-# a token that is good for /metrics alone.
+# Servers and agents serve their metrics at --listen-metrics, without TLS or authentication: see docs/operations/monitoring.md.
+# Where that is not acceptable, use the commented job instead. It scrapes the API port with a token that can read only /metrics,
+# and gets no store or agent metrics.
 
 global:
   scrape_interval: 15s
@@ -12,6 +12,10 @@ scrape_configs:
   - job_name: raftsman
     static_configs:
       - targets: [server-a:9090, server-b:9090, server-c:9090]
+
+  - job_name: raftsman-agent
+    static_configs:
+      - targets: [agent-1:9090, agent-2:9090, agent-3:9090]
 
 #  - job_name: raftsman-api
 #    scheme: https

@@ -22,6 +22,7 @@ mod folders;
 mod health;
 pub mod launch;
 mod memory;
+mod metrics;
 pub mod node;
 mod output;
 mod peers;
@@ -48,6 +49,7 @@ use tokio_util::sync::CancellationToken;
 use cdi::Devices;
 use containers::Containers;
 use images::Images;
+use metrics::Metrics;
 use node::capacity::Capacity;
 use node::heartbeat::Heartbeat;
 use node::holder::{Claimant, NameInUse};
@@ -96,6 +98,8 @@ pub struct Config {
     pub end_containers: bool,
     /// Whether the cluster's store lives and moves with this agent's directory, as in `raftsman dev`.
     pub is_embedded: bool,
+    /// Where its metrics are kept.
+    pub metrics: client::SharedRegistry,
     /// Told once the nodes are registered.
     pub ready: Option<oneshot::Sender<()>>,
 }
@@ -124,6 +128,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let lease_file = config.data_dir.join(directory::RENEWAL_FILE);
     let client = Client::connect(&config.client)?;
     let machine = machine(&config);
+    let metrics = Metrics::register(&mut config.metrics.lock(), &config.nodes);
     let (runtime, capacity): (Arc<dyn Runtime>, Capacity) = match config.runtime {
         RuntimeKind::Process => (
             Arc::new(process_runtime(&config)?.with_devices(machine.devices.clone())),
@@ -156,7 +161,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, volumes: volumes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
-    let mut heartbeat = Heartbeat::new(&client, &identity, claimant);
+    let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics);
     let serve = async {
         // Nothing is run for a node that does not exist, or that is another agent's.
         heartbeat.acquire().await?;
@@ -236,6 +241,7 @@ async fn work(
         residents: Arc::new(Residents::default()),
         node: identity.state.clone(),
         took_over_at: heartbeat.took_over_at(),
+        metrics: heartbeat.metrics().clone(),
     });
     let duties = async {
         tokio::join!(

@@ -45,9 +45,10 @@ impl Metrics {
             ended: Family::default(),
             took: Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.0001, 4.0, 10))),
         };
-        let help = "Keys that a controller has looked at, by how that ended";
+        let help =
+            "Reconciliations, by result: nothing (no write needed), committed, conflict, refused, unknown or panicked";
         registry.register("raftsman_reconcile", help, metrics.ended.clone());
-        let help = "Time from taking a key out of the queue to the answer of its Commit";
+        let help = "Time from dequeuing a key to the response to its writes";
         registry.register("raftsman_reconcile_duration_seconds", help, metrics.took.clone());
         registry.register_collector(Box::new(Census { informers: Arc::downgrade(informers), fence }));
         metrics
@@ -76,17 +77,17 @@ impl fmt::Debug for Census {
 impl Collector for Census {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let leads = ConstGauge::new(i64::from(self.fence.borrow().is_some()));
-        let help = "Whether the controllers of this process hold the claim and decide.";
+        let help = "1 if the controllers of this process hold the leader lock, otherwise 0.";
         leads.encode(encoder.encode_descriptor("raftsman_controllers_leading", help, None, MetricType::Gauge)?)?;
         let Some(informers) = self.informers.upgrade() else { return Ok(()) };
         let pods = count(&Phase::ALL.map(Phase::word), informers.pods.list().iter().map(|pod| pod.phase.word()));
-        let help = "Pods by phase, as the controllers of this process see them.";
+        let help = "Number of Pods in the cluster, by phase.";
         states(&mut encoder, "raftsman_pods", help, "phase", &pods)?;
         let jobs = count(&JOB_STATES, informers.jobs.list().iter().map(|job| job_state(job)));
-        let help = "Jobs by state, as the controllers of this process see them.";
+        let help = "Number of Jobs in the cluster, by state: active, suspended, complete or failed.";
         states(&mut encoder, "raftsman_jobs", help, "state", &jobs)?;
         let nodes = count(&READINESS, informers.nodes.list().iter().map(|node| readiness(node)));
-        let help = "Nodes by the status of their condition Ready.";
+        let help = "Number of nodes in the cluster, by Ready condition: true, false or unknown.";
         states(&mut encoder, "raftsman_nodes", help, "ready", &nodes)
     }
 }

@@ -24,12 +24,12 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: raftsman-runtime create DIRECTORY GATE TOLD (raftsman-shim starts it)
-       raftsman-runtime exec DIRECTORY LINE pipes|terminal COMMAND... (the agent starts it)
-       raftsman-runtime poststop DIRECTORY (the agent starts it)
-       raftsman-runtime check [DIRECTORY] (the agent starts it)
-       raftsman-runtime filter < PROFILE (the agent starts it)
-       raftsman-runtime unpack DIRECTORY < LAYER (the agent starts it)";
+const USAGE: &str = "usage: raftsman-runtime create DIRECTORY GATE TOLD (run by raftsman-shim)
+       raftsman-runtime exec DIRECTORY LINE pipes|terminal COMMAND... (run by the agent)
+       raftsman-runtime poststop DIRECTORY (run by the agent)
+       raftsman-runtime check [DIRECTORY] (run by the agent)
+       raftsman-runtime filter < PROFILE (run by the agent)
+       raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)";
 
 fn main() -> ExitCode {
     // What this program creates, and the programs in a container, must not depend on how the agent was started.
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
             _ => Err(USAGE.to_owned()),
         },
         // The agent asks before it takes Pods.
-        ["check"] => user::become_root().map(|()| 0),
+        ["check"] => user::check().map(|()| 0),
         ["check", dir] => user::become_root().and_then(|()| root::check(Path::new(dir))).map(|()| 0),
         ["hook", stage, hook] => Ok(hooks::run(stage, hook)),
         ["poststop", dir] => hooks::poststop(Path::new(dir)),
@@ -76,5 +76,5 @@ fn main() -> ExitCode {
 /// Goes on in a copy of this program in memory that can't be changed: a container sees the program that it begins in as
 /// `/proc/self/exe`, and could write to it as root.
 fn sealed() -> Result<(), String> {
-    pentacle::ensure_sealed().map_err(|error| format!("cannot run from a sealed copy: {error}"))
+    pentacle::ensure_sealed().map_err(|error| format!("cannot run from a sealed memory file: {error}"))
 }

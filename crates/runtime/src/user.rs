@@ -19,9 +19,30 @@ pub fn become_root() -> Result<(), String> {
     let maps =
         [("setgroups", "deny".to_owned()), ("uid_map", format!("0 {user} 1")), ("gid_map", format!("0 {group} 1"))];
     for (file, text) in maps {
-        fs::write(format!("/proc/self/{file}"), text).map_err(|error| format!("/proc/self/{file}: {error}"))?;
+        // Ubuntu 24.04 allows the `unshare`, and refuses these writes.
+        let path = format!("/proc/self/{file}");
+        fs::write(&path, text).map_err(|error| forbidden(&format!("cannot write {path}: {error}")))?;
     }
     Ok(())
+}
+
+/// Tries what every container needs: its namespaces, and a mount in them. The process is of no further use afterwards.
+pub fn check() -> Result<(), String> {
+    let is_root = geteuid().is_root();
+    become_root()?;
+    let kinds =
+        CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWUTS;
+    let none = None::<&str>;
+    let tried = unshare(kinds).map_err(|error| format!("unshare: {}", error.desc())).and_then(|()| {
+        let mounted = mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none);
+        mounted.map_err(|error| format!("mount: {}", error.desc()))
+    });
+    tried.map_err(|cause| {
+        if !is_root {
+            return forbidden(&cause);
+        }
+        format!("cannot create the namespaces of a container ({cause}). The agent needs CAP_SYS_ADMIN and permission to mount")
+    })
 }
 
 /// Enters the namespace of a container that this user has made.
@@ -29,7 +50,8 @@ pub fn join_root(namespace: &str) -> Result<(), String> {
     if geteuid().is_root() {
         return Ok(());
     }
-    let namespace = File::open(namespace).map_err(|error| format!("the container: {error}"))?;
+    let namespace =
+        File::open(namespace).map_err(|error| format!("cannot open the container's user namespace: {error}"))?;
     setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(refused)?;
     unshare(CloneFlags::CLONE_NEWNS).map_err(refused)
 }
@@ -47,7 +69,7 @@ pub fn hide_old_groups() -> Result<(), String> {
         true => mount(Some(unified), groups, none, MsFlags::MS_BIND, none),
         false => Ok(()),
     });
-    hidden.map_err(|error| format!("the control groups: {}", error.desc()))
+    hidden.map_err(|error| format!("cannot hide the cgroup v1 hierarchies: {}", error.desc()))
 }
 
 pub fn is_in_user_namespace() -> bool {
@@ -56,10 +78,14 @@ pub fn is_in_user_namespace() -> bool {
 }
 
 fn refused(error: Errno) -> String {
+    forbidden(error.desc())
+}
+
+/// `raftsman doctor` takes the first sentence as the cause.
+fn forbidden(cause: &str) -> String {
     format!(
-        "this machine lets normal users make no containers ({}). Run the agent as root, or permit user namespaces: \
-         sysctl user.max_user_namespaces=10000 kernel.unprivileged_userns_clone=1 \
-         kernel.apparmor_restrict_unprivileged_userns=0 (those of them that there are)",
-        error.desc()
+        "this machine does not allow user namespaces for normal users ({cause}). Run Raftsman as root, or set whichever of \
+         these sysctls exist: user.max_user_namespaces=10000 kernel.unprivileged_userns_clone=1 \
+         kernel.apparmor_restrict_unprivileged_userns=0"
     )
 }

@@ -25,12 +25,13 @@ impl Metrics {
             pending: Gauge::default(),
             leading: Gauge::default(),
         };
-        let help = "Attempts to give a Pod a node: scheduled, unschedulable (none fits), error (the bind failed)";
+        let help =
+            "Attempts to schedule a Pod, by result: scheduled, unschedulable (no node fits) or error (binding failed)";
         registry.register("scheduler_schedule_attempts", help, metrics.attempts.clone());
-        let help = "Duration of deciding about all Pods that wait, up to 256 at a time";
+        let help = "Duration of one scheduling pass over up to 256 pending Pods";
         registry.register("scheduler_scheduling_algorithm_duration_seconds", help, metrics.pass.clone());
-        registry.register("scheduler_pending_pods", "Pods that wait for a node", metrics.pending.clone());
-        let help = "Whether the scheduler of this process holds the claim and decides";
+        registry.register("scheduler_pending_pods", "Number of Pods waiting for a node", metrics.pending.clone());
+        let help = "1 if the scheduler of this process holds the leader lock, otherwise 0";
         registry.register("raftsman_scheduler_leading", help, metrics.leading.clone());
         metrics
     }

@@ -54,7 +54,7 @@ fn one_members_full_disk_affects_that_member_only() {
 
     // Completely full, and whatever the member releases is taken too, until one of its writes fails.
     let mut written = 0;
-    while !members.log(2).contains("starts again as soon as") {
+    while !members.log(2).contains("restarts as soon as") {
         assert!(written < 100, "no write has failed:\n{}", members.log(2));
         disk.fill(0);
         create_large(&healthy, written).ok();

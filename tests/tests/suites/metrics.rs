@@ -5,11 +5,16 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use serde_json::json;
 use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::exposition::{Exposition, metrics_of, scrape};
+use tests::image::Layer;
 use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::{Ran, binary, deployed, free_port};
+use tests::registry::{Registry, written};
+use tests::small_disk::SmallDisk;
+use tests::turn::LIGHT;
 
 /// What the API's port tells.
 fn api_port(client: &Client) -> Exposition {
@@ -184,6 +189,73 @@ fn components_of_their_own_have_metrics_of_their_own() {
     }
 }
 
+/// A Pod that runs one script in `image`, with little memory.
+fn pod(name: &str, image: &str, script: &str) -> serde_json::Value {
+    let resources = json!({"limits": {"memory": "32Mi"}});
+    let main = json!({"name": "main", "image": image, "command": ["/bin/sh", "-c", script], "resources": resources});
+    let spec = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 0, "containers": [main]});
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+}
+
+/// Waits until each metric, summed over the series with its label, has its value.
+#[track_caller]
+fn wait_for_values(address: &str, expected: &[(&str, &str, f64)]) -> Exposition {
+    eventually(seconds(60), || {
+        let seen = scrape(address)?;
+        let values = expected.iter().map(|(name, label, value)| (name, label, value, seen.value(name, label)));
+        let wrong: Vec<_> = values.filter(|(_, _, value, actual)| *actual != Some(**value)).collect();
+        if wrong.is_empty() { Ok(seen) } else { Err(format!("name, label, expected, actual: {wrong:?}")) }
+    })
+}
+
+#[test]
+fn the_agent_counts_what_happens_to_its_pods() {
+    let _turn = LIGHT.take();
+    let registry = Registry::start();
+    let pulled = registry.push("pulled:1", &[Layer::busybox().tar()], &json!({}));
+    let directory = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(&directory.path().join("data"), "size=160m");
+    let address = format!("127.0.0.1:{}", free_port());
+    let config = written(directory.path(), "dev.toml", &format!("listen-metrics = '{address}'"));
+    let mut args = vec!["dev", "--config", &config, "--data-dir", disk.path().to_str().unwrap(), "--image-root=own=/"];
+    args.extend(["--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", "--eviction-hard=nodefs.available<25%"]);
+    let _daemon = Daemon::start(directory.path(), "dev", &args);
+    let client = Client::at(disk.path(), "default");
+    let mut stays = pod("stays", "own", "sleep 600");
+    stays["spec"]["initContainers"] = json!([{"name": "init", "image": "own", "command": ["true"]}]);
+    let mut unstartable = pod("unstartable", "own", "");
+    unstartable["spec"]["containers"][0]["command"] = json!(["/no/such"]);
+    let absent = pod("absent", &format!("{}/absent:1", registry.address), "");
+    let hog = pod("hog", "own", "dd if=/dev/zero of=/dev/null bs=96M count=1");
+    let items = [stays, unstartable, absent, hog, pod("pulled", &pulled, "exit 3")];
+    client.create(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
+    client.wait_for_event("absent", "Failed to pull");
+    client.kubectl(&["delete", "pod", "absent"]).ok();
+    let seen = wait_for_values(
+        &address,
+        &[
+            ("kubelet_running_pods", "", 1.0),
+            ("kubelet_running_containers", "container_state=\"running\"", 1.0),
+            ("kubelet_started_pods_total", "", 3.0),
+            ("kubelet_started_containers_total", "\"container\"", 3.0),
+            ("kubelet_started_containers_total", "\"init_container\"", 1.0),
+            ("kubelet_started_containers_errors_total", "", 1.0),
+            ("kubelet_terminated_containers_total", "exit_code=\"3\",reason=\"Error\"", 1.0),
+            ("kubelet_terminated_containers_total", "reason=\"OOMKilled\"", 1.0),
+            ("kubelet_pod_start_duration_seconds_count", "", 3.0),
+            ("kubelet_image_pull_duration_seconds_count", "", 1.0),
+            ("raftsman_agent_image_pulls_total", "success", 1.0),
+            ("kubelet_evictions", "", 0.0),
+        ],
+    );
+    assert_eq!(seen.faults, Vec::<String>::new());
+    assert!(seen.value("raftsman_agent_image_pulls_total", "error") >= Some(1.0));
+    assert!(seen.value("raftsman_agent_lease_renewals_total", "success") >= Some(1.0));
+    assert!(seen.value("raftsman_agent_lease_renewal_timestamp_seconds", "") > Some(1e9));
+    disk.fill(15);
+    wait_for_values(&address, &[("kubelet_evictions", "nodefs.available", 1.0), ("kubelet_running_pods", "", 0.0)]);
+}
+
 #[test]
 fn the_monitoring_token_reads_metrics_and_nothing_else() {
     let client = Cluster::shared("monitoring");
@@ -197,19 +269,16 @@ fn the_monitoring_token_reads_metrics_and_nothing_else() {
 }
 
 #[test]
-fn the_scrape_file_names_the_servers_of_the_compose_file() {
+fn the_scrape_file_names_the_servers_and_agents_of_the_compose_file() {
     let (scrape, compose) = (deployed("prometheus.yml"), deployed("docker-compose.yml"));
-    let targets: Vec<&str> = scrape
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .filter_map(|line| line.trim().strip_prefix("- targets: [")?.strip_suffix(']'))
-        .flat_map(|list| list.split(", "))
-        .collect();
-    assert_eq!(targets.len(), 3, "{targets:?}");
-    let port = compose.lines().find_map(|line| line.trim().strip_prefix("RAFTSMAN_LISTEN_METRICS: 0.0.0.0:")).unwrap();
-    for target in targets {
-        let (host, at) = target.split_once(':').unwrap();
-        assert_eq!(at, port, "{target}");
-        assert!(compose.contains(&format!("\n  {host}:\n    <<: *server")), "{host} is no server");
+    let jobs = scrape.lines().filter_map(|line| line.trim().strip_prefix("- targets: [")?.strip_suffix(']'));
+    let jobs: Vec<Vec<&str>> = jobs.map(|list| list.split(", ").collect()).collect();
+    assert_eq!(jobs.iter().map(Vec::len).collect::<Vec<_>>(), [3, 3], "{jobs:?}");
+    for (role, targets) in ["server", "agent"].iter().zip(jobs) {
+        for target in targets {
+            let (host, port) = target.split_once(':').unwrap();
+            assert!(compose.contains(&format!("RAFTSMAN_LISTEN_METRICS: 0.0.0.0:{port}")), "{target} is not served");
+            assert!(compose.contains(&format!("\n  {host}:\n    <<: *{role}")), "{host} is not a {role}");
+        }
     }
 }

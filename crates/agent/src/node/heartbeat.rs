@@ -1,6 +1,7 @@
 //! Keeps the nodes alive for the control plane and for the shims: acquires and renews the Leases, and reports the Nodes' status.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -10,6 +11,7 @@ use super::Identity;
 use super::holder::{Claimant, NameInUse};
 use super::lease::{LeaseKeeper, Renewed};
 use crate::complaint::{Complaint, Throttle};
+use crate::metrics::Metrics;
 use crate::silence::Renewals;
 
 const RETRY: Duration = Duration::from_secs(1);
@@ -27,10 +29,11 @@ pub struct Heartbeat<'a> {
     leases: LeaseKeeper,
     lease_warnings: Throttle,
     report_warnings: Throttle,
+    metrics: Arc<Metrics>,
 }
 
 impl<'a> Heartbeat<'a> {
-    pub fn new(client: &'a Client, identity: &'a Identity, claimant: Claimant) -> Heartbeat<'a> {
+    pub fn new(client: &'a Client, identity: &'a Identity, claimant: Claimant, metrics: Arc<Metrics>) -> Heartbeat<'a> {
         let leases = LeaseKeeper::new(client.clone(), claimant, &identity.names);
         Heartbeat {
             client,
@@ -38,7 +41,12 @@ impl<'a> Heartbeat<'a> {
             leases,
             lease_warnings: Throttle::default(),
             report_warnings: Throttle::default(),
+            metrics,
         }
+    }
+
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.metrics
     }
 
     /// Registers the nodes and acquires their Leases. The status of an existing Node is written only then, because until then
@@ -100,7 +108,9 @@ impl<'a> Heartbeat<'a> {
     }
 
     async fn renew(&mut self) -> Result<Renewed, NameInUse> {
+        let begun = Instant::now();
         let mut renewed = self.leases.renew().await;
+        self.metrics.lease_renewal(renewed.all_at.is_some(), begun.elapsed());
         if let Some(refused) = renewed.refused.take() {
             return Err(refused);
         }

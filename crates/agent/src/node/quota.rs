@@ -7,6 +7,7 @@ use api::quantity::Quantity;
 use proto::core_v1::Pod;
 
 use super::residents::Notice;
+use crate::metrics::STORAGE_LIMIT;
 use crate::worker::Shared;
 use crate::worker::life::spec;
 
@@ -25,6 +26,7 @@ pub async fn run(shared: &Shared) {
             let (used, volumes) = used(&uid, &pod, shared).await;
             if let Some(why) = excess(&limits, &used, volumes) {
                 shared.residents.turn_out(&uid, Notice { why, for_the_node: false });
+                shared.metrics.evicted(STORAGE_LIMIT);
             }
         }
     }

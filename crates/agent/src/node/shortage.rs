@@ -32,6 +32,15 @@ const NAMES: [(&str, Signal); 6] = [
 ];
 
 impl Signal {
+    /// The names of all signals, as thresholds write them.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        NAMES.iter().map(|(name, _)| *name)
+    }
+
+    pub fn name(self) -> &'static str {
+        NAMES.iter().find(|(_, signal)| *signal == self).map(|(name, _)| *name).expect("every signal has a name")
+    }
+
     /// What Pods use of it.
     pub fn resource(self) -> &'static str {
         match self {
@@ -71,7 +80,7 @@ impl FromStr for Threshold {
     fn from_str(text: &str) -> Result<Threshold, String> {
         let (name, least) = text.split_once('<').ok_or("expected SIGNAL<AMOUNT, such as memory.available<100Mi")?;
         let signal = NAMES.iter().find(|(known, _)| *known == name).map(|(_, signal)| *signal).ok_or_else(|| {
-            let known: Vec<&str> = NAMES.iter().map(|(name, _)| *name).collect();
+            let known: Vec<&str> = Signal::names().collect();
             format!("unknown eviction signal {name:?}; expected one of {}", known.join(", "))
         })?;
         let least = match least.strip_suffix('%') {

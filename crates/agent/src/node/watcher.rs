@@ -212,6 +212,7 @@ impl Watcher {
                 let uid = candidate.pod.metadata.as_ref().map_or("", |metadata| &metadata.uid);
                 let notice = Notice { why: message(shortage, candidate), for_the_node: true };
                 shared.residents.turn_out(uid, notice);
+                shared.metrics.evicted(shortage.signal.name());
                 self.leaving = Some((uid.to_owned(), Instant::now()));
             }
             None if self.complaint.is_new(&resource) => {

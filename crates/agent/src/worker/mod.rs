@@ -39,6 +39,7 @@ use tokio::sync::watch;
 use crate::containers::Containers;
 use crate::health::{self, Check, Checks, Health};
 use crate::launch::downward::Facts;
+use crate::metrics::{EMPTY_DIR_LIMIT, Metrics, PodMetrics};
 use crate::node::NodeFacts;
 use crate::node::eviction;
 use crate::node::residents::{Notice, Residents, Seat};
@@ -61,6 +62,7 @@ pub struct Shared {
     pub containers: Containers,
     pub reporter: Arc<Reporter>,
     pub teller: Teller,
+    pub metrics: Arc<Metrics>,
     pub renewals: Arc<Renewals>,
     pub residents: Arc<Residents>,
     pub node: watch::Receiver<State>,
@@ -98,6 +100,7 @@ struct Worker {
     volumes: Upkeep,
     peers: Peers,
     checks: Checks,
+    metrics: PodMetrics,
     ends: FuturesUnordered<End>,
     since: DateTime<Utc>,
     /// See [`Circumstances::stopping_since`].
@@ -137,6 +140,7 @@ pub async fn run(
     let fence_grace = fence_grace(&spec(&pod).tolerations, grace_of(&pod).to_std().unwrap_or_default());
     let _short = shared.renewals.take_in(ends_after.map(|after| after.saturating_sub(fence_grace)));
     let mut worker = Worker {
+        metrics: PodMetrics::new(shared.metrics.clone()),
         shared,
         node,
         mailbox,
@@ -223,6 +227,7 @@ impl Worker {
 
     fn ended(&mut self, index: usize, exit: Exit) {
         let member = self.member(index);
+        self.shared.metrics.exited(member.role, &exit);
         if member.restarts_after(&exit) && !self.is_ending() {
             self.shared.teller.will_restart(&self.pod, member.container, &self.lives[index], &exit);
         }
@@ -254,7 +259,10 @@ impl Worker {
             () = alarm => {}
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}
-            why = containers.volumes.keep(&facts, &mut self.volumes), if !is_evicted => self.evict(why),
+            why = containers.volumes.keep(&facts, &mut self.volumes), if !is_evicted => {
+                self.shared.metrics.evicted(EMPTY_DIR_LIMIT);
+                self.evict(why);
+            }
             notice = notice(&mut self.seat), if !is_evicted => self.leave(notice),
             () = containers.keep_names(&facts, &mut self.peers) => {}
         }

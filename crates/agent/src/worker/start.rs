@@ -5,7 +5,7 @@ use images::{Image, Refused};
 
 use super::Worker;
 use super::decide::Plan;
-use super::life::{Blocked, CANNOT_RUN, Exit, Run};
+use super::life::{Blocked, CANNOT_RUN, Exit, Role, Run, members, spec};
 use crate::launch::downward::Facts;
 use crate::runtime::{Deadline, Start, StartId};
 
@@ -19,8 +19,12 @@ impl Worker {
             return Some(Ok(Image::default()));
         }
         let (shared, pod, container) = (self.shared.clone(), self.pod.clone(), self.member(index).container.clone());
+        let count_pull = self.metrics.pull_observer();
         let mut obtaining = Box::pin(async move {
-            let tell = |event| shared.teller.image(&pod, &container, event);
+            let tell = |event: images::Event| {
+                count_pull(event.reason);
+                shared.teller.image(&pod, &container, event);
+            };
             shared.containers.image(&pod, &container, &tell).await
         });
         // Most images are there.
@@ -77,6 +81,9 @@ impl Worker {
 
     fn started(&mut self, index: usize, id: StartId, image: &Image, run: Run) {
         self.shared.teller.started(&self.pod, self.member(index).container, &run);
+        let earlier = members(spec(&self.pod)).filter(|member| self.lives[member.index].starts > 0);
+        let earlier: Vec<Role> = earlier.map(|member| member.role).collect();
+        self.metrics.started(self.member(index).role, &run, &earlier);
         self.lives[index].started(run);
         self.stopping_since = None;
         self.lives[index].image_id.clone_from(&image.id);
@@ -98,6 +105,7 @@ impl Worker {
     fn block(&mut self, index: usize, reason: &str, message: String) {
         let container = self.member(index).container;
         self.shared.teller.failed(&self.pod, container, &message);
+        self.shared.metrics.start_failed(self.member(index).role, reason);
         let until = Utc::now() + BLOCKED;
         self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), message, until });
     }

@@ -63,6 +63,7 @@ impl Worker {
 
     /// Reports the status if it has changed, and returns the channel for the response.
     pub(super) fn report(&mut self, over: bool) -> Option<Receiver<Answer>> {
+        self.metrics.set_running(self.lives.iter().filter(|life| life.is_running()).count());
         let circumstances = self.circumstances(self.shared.renewals.standing());
         let status = status::status(&self.pod, &self.lives, circumstances, over, &self.node);
         let mut hasher = DefaultHasher::new();

@@ -30,7 +30,7 @@ impl Gauges {
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(registry) = self.0.upgrade() else { return Ok(()) };
-        let help = "Objects that are stored, by resource.";
+        let help = "Number of stored objects, by resource.";
         let mut family = encoder.encode_descriptor("apiserver_resource_objects", help, None, MetricType::Gauge)?;
         for resource in registry.resources() {
             let count = registry.caches.kind(resource).len() as i64;
@@ -39,12 +39,12 @@ impl Collector for Gauges {
         let values = [
             (
                 "apiserver_watch_cache_resource_version",
-                "The store's revision that all caches have reached.",
+                "Store revision that the watch cache has reached.",
                 registry.caches.revision(),
             ),
             (
                 "raftsman_agent_streams",
-                "Nodes whose agent holds its stream to this API server.",
+                "Number of nodes whose agent is connected to this API server.",
                 registry.agents.connected() as i64,
             ),
         ];

@@ -65,11 +65,11 @@ impl Drop for Inflight {
 
 impl Requests {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "REST requests that were answered; a watch counts when it is opened or refused";
+        let help = "REST requests, by response code. A watch counts when it is opened or rejected";
         registry.register("apiserver_request", help, self.answered.clone());
-        let help = "Duration of REST requests until the head of their answer, watches left out";
+        let help = "Latency of REST requests until the response headers, excluding watches";
         registry.register("apiserver_request_duration_seconds", help, self.took.clone());
-        let help = "REST requests under way, watches left out once they are opened";
+        let help = "Number of REST requests in progress, excluding open watches";
         registry.register("apiserver_current_inflight_requests", help, self.inflight.clone());
     }
 

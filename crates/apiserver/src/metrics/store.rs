@@ -39,13 +39,13 @@ impl Default for Store {
 
 impl Store {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Duration of calls to the store, each attempt by itself";
+        let help = "Latency of requests to the store. Each retry counts separately";
         registry.register("etcd_request_duration_seconds", help, self.took.clone());
-        let help = "Calls to the store that failed, each attempt by itself";
+        let help = "Failed requests to the store. Each retry counts separately";
         registry.register("etcd_request_errors", help, self.failed.clone());
-        let help = "Groups of Commits by what became of them; a conflict is a group that found another version";
+        let help = "Atomic write groups in Commit requests, by outcome. A conflict means that an object had changed";
         registry.register("raftsman_commit_groups", help, self.groups.clone());
-        let help = "Groups that went into one Txn of the store";
+        let help = "Number of write groups in one store transaction";
         registry.register("raftsman_commit_size_groups", help, self.commit_groups.clone());
     }
 
@@ -53,9 +53,8 @@ impl Store {
     pub fn called(&self, operation: &'static str, took: Duration, ok: bool) {
         let operation = Operation { operation };
         self.took.get_or_create(&operation).observe(took.as_secs_f64());
-        if !ok {
-            self.failed.get_or_create(&operation).inc();
-        }
+        // The series exists before the first failure, so that `rate` sees that one.
+        self.failed.get_or_create(&operation).inc_by(u64::from(!ok));
     }
 
     /// A Commit of these many groups was answered.

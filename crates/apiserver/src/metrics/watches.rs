@@ -63,13 +63,13 @@ impl Drop for Watch {
 
 impl Watches {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Changes that the watch cache has received from the store";
+        let help = "Events that the watch cache received from the store";
         registry.register("apiserver_watch_cache_events_received", help, self.received.clone());
-        let help = "Events that were handed to watches, REST and gRPC alike";
+        let help = "Events sent to REST and gRPC watches";
         registry.register("apiserver_watch_events", help, self.sent.clone());
-        let help = "Watches that were ended because they were too slow or asked for a forgotten past";
+        let help = "Watches closed because they fell behind or requested an expired resource version";
         registry.register("apiserver_terminated_watchers", help, self.expired.clone());
-        let help = "Open watches, REST and gRPC alike";
+        let help = "Number of open REST and gRPC watches";
         registry.register("apiserver_longrunning_requests", help, self.open.clone());
     }
 

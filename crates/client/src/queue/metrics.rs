@@ -42,7 +42,7 @@ impl fmt::Debug for Depths {
 
 impl Collector for Depths {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let help = "Keys that are due and wait to be looked at.";
+        let help = "Number of keys that are due and waiting in the queue.";
         let mut family = encoder.encode_descriptor("workqueue_depth", help, None, MetricType::Gauge)?;
         for (queue, look) in self.0.lock().iter() {
             if let Some(due) = look() {
@@ -75,11 +75,11 @@ impl QueueMetrics {
     /// Families that `registry` knows.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = QueueMetrics::default();
-        registry.register("workqueue_adds", "Keys that were added to the queue", metrics.adds.clone());
-        registry.register("workqueue_retries", "Keys that were added again after a failure", metrics.retries.clone());
-        let help = "How long keys waited after they were due";
+        registry.register("workqueue_adds", "Keys added to the queue", metrics.adds.clone());
+        registry.register("workqueue_retries", "Keys requeued after a failure", metrics.retries.clone());
+        let help = "Time that a key waited in the queue after it was due";
         registry.register("workqueue_queue_duration_seconds", help, metrics.waited.clone());
-        let help = "How long keys were worked on, until the effects were known here";
+        let help = "Time to process a key, until the controller observed its own writes";
         registry.register("workqueue_work_duration_seconds", help, metrics.worked.clone());
         registry.register_collector(Box::new(metrics.depths.clone()));
         metrics

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, crypto::ring,
-};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+const NO_ROOTS: &str = "no CA root certificates found; install the ca-certificates package, or use --registry-ca";
 
 /// `authorities` are PEM files.
 pub fn tls(authorities: &[PathBuf]) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
-    // Without any, a pull says that the certificate's issuer is unknown.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let mut named = Vec::new();
     for file in authorities {
@@ -28,25 +28,31 @@ pub fn tls(authorities: &[PathBuf]) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?;
-    if roots.is_empty() {
-        return Ok(builder.with_root_certificates(roots).with_no_client_auth());
-    }
-    let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let trust = Trust { usual: usual.map_err(|error| error.to_string())?, named };
+    let algorithms = provider.signature_verification_algorithms;
+    let usual = if roots.is_empty() {
+        tracing::warn!("image pulls over HTTPS will fail: {NO_ROOTS}; run `raftsman doctor` to check this machine");
+        None
+    } else {
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        Some(usual.map_err(|error| error.to_string())?)
+    };
+    let trust = Trust { usual, named, algorithms };
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(trust)).with_no_client_auth())
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let certificates = read.map_err(|error| error.to_string())?;
-    if certificates.is_empty() { Err("it holds no certificate".to_owned()) } else { Ok(certificates) }
+    if certificates.is_empty() { Err("no PEM certificate found".to_owned()) } else { Ok(certificates) }
 }
 
 /// The usual rules, and one exception: most private registries have a certificate that signs itself and calls itself an
 /// authority, for so openssl makes them. Where the node names that very certificate, it is trusted.
 #[derive(Debug)]
 struct Trust {
-    usual: Arc<WebPkiServerVerifier>,
+    /// `None`: there is no root at all, and every certificate is rejected.
+    usual: Option<Arc<WebPkiServerVerifier>>,
+    algorithms: WebPkiSupportedAlgorithms,
     named: Vec<CertificateDer<'static>>,
 }
 
@@ -59,7 +65,8 @@ impl ServerCertVerifier for Trust {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.usual.verify_server_cert(certificate, chain, name, ocsp, now) {
+        let usual = self.usual.as_ref().ok_or_else(|| Error::General(NO_ROOTS.to_owned()))?;
+        match usual.verify_server_cert(certificate, chain, name, ocsp, now) {
             // One that has expired or is for another host has an error of its own, and stays refused.
             Err(Error::InvalidCertificate(CertificateError::Other(_))) if self.named.contains(certificate) => {
                 verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
@@ -75,7 +82,7 @@ impl ServerCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -84,10 +91,10 @@ impl ServerCertVerifier for Trust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

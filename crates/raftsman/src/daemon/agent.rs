@@ -8,10 +8,13 @@ use agent::node::shortage::Threshold;
 use agent::runtime::Settings;
 use apiserver::Inside;
 use clap::{Args, ValueEnum};
+use futures::TryFutureExt;
 use nix::sys::stat::{Mode, umask};
 use rand::seq::SliceRandom;
 
 use super::components::Components;
+use super::metrics::Metrics;
+use super::needs::{DOCTOR, Listener, Needs, NodeNeeds};
 use super::ready::Ready;
 use super::registries::RegistryArgs;
 use super::{Common, data_dir, remote};
@@ -22,9 +25,9 @@ use crate::helpers;
 /// What runs containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Runtime {
-    /// In containers that it makes itself; needs no container engine
+    /// Run real containers with the built-in runtime; needs no container engine
     Process,
-    /// Not at all: Pods end as their annotation raftsman.io/simulate says
+    /// Run nothing, for tests: the annotation raftsman.io/simulate decides how each Pod ends
     Simulated,
 }
 
@@ -35,32 +38,34 @@ const EVICTION_HARD: &str =
 /// Flags of the node itself, which `dev` has too.
 #[derive(Clone, Debug, Args)]
 pub struct NodeArgs {
-    /// The node's name [default: this machine's host name]
+    /// Name of the node [default: the hostname]
     #[arg(long, value_name = "NAME", env = "RAFTSMAN_NODE_NAME")]
     pub node_name: Option<String>,
-    /// The IP address of the node and its Pods [default: the source address toward the API servers, else that of the default route]
+    /// IP address of the node and its Pods [default: the source address toward the API servers, or else the address of the default route]
     #[arg(long, value_name = "IP", env = "RAFTSMAN_NODE_IP", value_parser = node_ip)]
     pub node_ip: Option<IpAddr>,
-    /// What runs the containers
+    /// Container runtime
     #[arg(long, value_enum, env = "RAFTSMAN_RUNTIME", default_value = "process")]
     pub runtime: Runtime,
-    /// How many nodes this process is; more than one only with --runtime simulated
+    /// Number of nodes to register, up to 100000; more than one requires --runtime simulated
     #[arg(long, value_name = "N", env = "RAFTSMAN_NODES", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub nodes: u32,
-    /// Pods that a node takes at most
+    /// Maximum number of Pods on the node
     #[arg(long, value_name = "N", env = "RAFTSMAN_MAX_PODS", default_value_t = 110, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_pods: u32,
-    /// The root filesystem that an image name means (repeatable); `*=/` runs every other image on this machine's own root
+    /// Use a directory as the root file system of an image instead of pulling it (repeatable). The name `*` matches all other
+    /// images, so `*=/` runs them on this machine's own files
     #[arg(long, value_name = "NAME=DIR", env = "RAFTSMAN_IMAGE_ROOT", value_parser = image_root)]
     pub image_root: Vec<(String, PathBuf)>,
-    /// What the node keeps for itself, such as cpu=500m,memory=1Gi,ephemeral-storage=10Gi
+    /// Resources reserved for the system and not offered to Pods, such as cpu=500m,memory=1Gi,ephemeral-storage=10Gi
     #[arg(long, value_name = "RESOURCE=AMOUNT", env = "RAFTSMAN_RESERVE", value_delimiter = ',')]
     pub reserve: Vec<Capacity>,
-    /// When the node is short of something: then it takes no more Pods, and turns out one after the other [default: as a kubelet,
-    /// memory.available<100Mi,nodefs.available<10% and some more; `dev` only minds the last GiB of the disk]
+    /// Comma-separated thresholds below which the node rejects new Pods and evicts running ones [default: memory.available<100Mi,
+    /// nodefs.available<10%, nodefs.inodesFree<5%, imagefs.available<15%, imagefs.inodesFree<5%; for `dev`:
+    /// memory.available<100Mi, nodefs.available<1Gi, imagefs.available<1Gi]
     #[arg(long, value_name = "SIGNAL<AMOUNT", env = "RAFTSMAN_EVICTION_HARD", value_delimiter = ',')]
     pub eviction_hard: Vec<Threshold>,
-    /// Directories with Container Device Interface files; the last one that describes a kind of device replaces the others
+    /// Comma-separated directories with Container Device Interface (CDI) specs; for each device kind, the last directory wins
     #[arg(
         long,
         value_name = "DIR",
@@ -78,7 +83,7 @@ pub struct NodeArgs {
 /// Flags that apply to every container started from now on.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ContainerArgs {
-    /// On an OOM kill, end only the process that the kernel chose instead of failing the whole container
+    /// On an OOM kill, kill only the process that the kernel chose instead of failing the whole container
     #[arg(long, env = "RAFTSMAN_SINGLE_PROCESS_OOM_KILL")]
     single_process_oom_kill: bool,
     /// Soft limit on a container's open files, capped at the agent's hard limit
@@ -87,7 +92,7 @@ pub struct ContainerArgs {
     /// Size at which a container's log file is rotated, from 1Ki to 1Ti
     #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_CONTAINER_LOG_MAX_SIZE", default_value = "10Mi", value_parser = log_size)]
     container_log_max_size: u64,
-    /// Log files kept for each run of a container, including the current one, from 2 to 1000
+    /// Number of log files kept for each run of a container, including the current one, from 2 to 1000
     #[arg(long, value_name = "N", env = "RAFTSMAN_CONTAINER_LOG_MAX_FILES", default_value_t = Settings::DEFAULT.log_max_files, value_parser = clap::value_parser!(u64).range(2..=1000))]
     container_log_max_files: u64,
 }
@@ -128,11 +133,26 @@ impl NodeArgs {
         self.runtime == Runtime::Simulated
     }
 
+    fn mounts_overlays(&self) -> bool {
+        !self.image_root.iter().any(|(name, root)| name == "*" && root == Path::new("/"))
+    }
+
+    /// `thresholds` are the daemon's default. Simulated nodes need nothing.
+    pub fn needs(&self, thresholds: &str) -> Result<Option<NodeNeeds>, Failure> {
+        self.check()?;
+        Ok((!self.is_simulated()).then(|| NodeNeeds {
+            thresholds: self.clone().or_evict(thresholds).eviction_hard,
+            mounts_overlays: self.mounts_overlays(),
+            pulls_images: !self.image_root.iter().any(|(name, _)| name == "*"),
+            has_registry_ca: self.registries.has_ca(),
+        }))
+    }
+
     /// What `--nodes` may be depends on the runtime.
     pub fn check(&self) -> Result<(), Failure> {
         match self.nodes > 1 && !self.is_simulated() {
             true => Err(Failure::Usage(format!(
-                "--nodes {} needs --runtime simulated: one machine is one node otherwise",
+                "--nodes {} requires --runtime simulated: an agent that runs containers is exactly one node",
                 self.nodes
             ))),
             false => Ok(()),
@@ -154,7 +174,7 @@ impl NodeArgs {
             let wrong = api::names::dns_subdomain(name);
             return match wrong.first() {
                 None => Ok(name.clone()),
-                Some(why) => Err(Failure::Usage(format!("--node-name {name:?}: {why}"))),
+                Some(why) => Err(Failure::Usage(format!("invalid --node-name {name:?}: {why}"))),
             };
         }
         let host = nix::unistd::gethostname().map_err(Failure::failed)?;
@@ -178,17 +198,31 @@ fn image_root(text: &str) -> Result<(String, PathBuf), String> {
 pub struct AgentArgs {
     #[command(flatten)]
     pub common: Common,
-    /// URLs of the API servers [default: that of the kubeconfig]
+    /// Comma-separated URLs of the API servers [default: from the kubeconfig]
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_SERVER")]
     server: Vec<String>,
-    /// The node's credentials, as `raftsman pki create` writes them
+    /// Path to the node's kubeconfig file, from `raftsman pki create`
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG")]
     kubeconfig: Option<PathBuf>,
-    /// Where images, volumes, and containers' records and output are kept
+    /// Directory for images, volumes, container state and logs
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     data_dir: PathBuf,
+    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
+    listen_metrics: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
+}
+
+impl AgentArgs {
+    pub fn needs(&self) -> Result<Needs, Failure> {
+        Ok(Needs {
+            data_dir: self.data_dir.clone(),
+            listeners: Listener::all([("--listen-metrics", self.listen_metrics.clone())]),
+            store_quota: None,
+            node: self.node.needs(EVICTION_HARD)?,
+        })
+    }
 }
 
 pub async fn run(args: AgentArgs, components: &mut Components) -> Result<Ready, Failure> {
@@ -196,7 +230,9 @@ pub async fn run(args: AgentArgs, components: &mut Components) -> Result<Ready, 
     agent::directory::check_format(&args.data_dir.join("agent")).map_err(Failure::failed)?;
     components.hold(data_dir::lock(&args.data_dir)?);
     let ready = remote::ready(args.kubeconfig.as_deref());
+    let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let node = Node {
+        metrics: metrics.plane,
         data_dir: args.data_dir.join("agent"),
         kubeconfig: args.kubeconfig,
         servers: args.server,
@@ -220,6 +256,7 @@ pub struct Node {
     pub args: NodeArgs,
     /// Whether stopping ends the containers too.
     pub end_containers: bool,
+    pub metrics: client::SharedRegistry,
 }
 
 /// Starts an agent and waits until its node is registered.
@@ -235,6 +272,8 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
     // Containers run as any user, and must be able to read the files and directories that the agent creates for them. Everything
     // private has an explicit mode.
     umask(Mode::from_bits_truncate(0o022));
+    let helpers = helpers::shim().and_then(|shim| Ok(agent::runtime::Helpers { shim, runtime: helpers::runtime()? }));
+    let helpers = helpers.map_err(|error| Failure::Failed(format!("{error}; {DOCTOR}")))?;
     let config = agent::Config {
         client,
         images: node.args.registries.clone().settings(&data_dir, node.args.image_root.clone())?,
@@ -246,17 +285,22 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         },
         node_ip: node.args.node_ip,
         containers: node.args.containers.settings(),
-        needs_overlay: !node.args.image_root.iter().any(|(name, root)| name == "*" && root == Path::new("/")),
+        needs_overlay: node.args.mounts_overlays(),
         max_pods: node.args.max_pods,
         reserved: node.args.reserve,
         thresholds: node.args.eviction_hard,
         descriptions: node.args.cdi_spec_dir,
-        helpers: agent::runtime::Helpers { shim: helpers::shim()?, runtime: helpers::runtime()? },
+        helpers,
+        metrics: node.metrics,
         end_containers: node.end_containers,
         is_embedded: node.inside.is_some(),
         version: git_version(),
         ready: None,
     };
-    let run = |said, stop| agent::run(agent::Config { ready: Some(said), ..config }, stop);
+    let explain = |error| match error {
+        agent::Error::Runtime(_) | agent::Error::DataDir { .. } => format!("{error}; {DOCTOR}"),
+        error => error.to_string(),
+    };
+    let run = |said, stop| agent::run(agent::Config { ready: Some(said), ..config }, stop).map_err(explain);
     components.start("agent", run).await
 }

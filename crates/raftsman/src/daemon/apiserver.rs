@@ -19,16 +19,16 @@ use crate::pki::member::MemberFiles;
 /// Which etcd cluster, and how to reach it. Flags of `apiserver` and `server`.
 #[derive(Clone, Debug, Args)]
 pub struct StoreFlags {
-    /// Client URLs of the etcd cluster, or of stores
+    /// Comma-separated client URLs of an external store: an etcd cluster, or `raftsman store` members
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_STORE_ENDPOINTS")]
     pub store_endpoints: Vec<String>,
-    /// The authority that signed its certificates
+    /// CA certificate for verifying the external store [default: from --pki-dir]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_STORE_CA")]
     pub store_ca: Option<PathBuf>,
-    /// Our certificate for it
+    /// Client certificate for the external store
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_STORE_CERT", requires = "store_key")]
     pub store_cert: Option<PathBuf>,
-    /// The certificate's key
+    /// Private key of --store-cert
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_STORE_KEY", requires = "store_cert")]
     pub store_key: Option<PathBuf>,
 }
@@ -37,16 +37,16 @@ pub struct StoreFlags {
 pub struct ApiserverArgs {
     #[command(flatten)]
     pub common: Common,
-    /// Where the API listens, REST and gRPC alike
+    /// Address to serve the REST and gRPC APIs on
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API", default_value = "127.0.0.1:6443")]
     listen_api: String,
-    /// The member's folder that `raftsman pki create` wrote
+    /// Directory with this member's certificates and keys, from `raftsman pki create`
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
-    /// Plaintext, and everybody is admin; only on a loopback address
+    /// Disable TLS and authentication, making every client an admin; allowed only on loopback addresses
     #[arg(long, env = "RAFTSMAN_INSECURE", conflicts_with = "pki_dir")]
     insecure: bool,
-    /// Serve metrics here too, in plaintext
+    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub struct ApiserverArgs {
     pod_defaults: PodDefaults,
     #[command(flatten)]
     version: VersionFlags,
-    /// Accept agents that play many nodes (for scale tests)
+    /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
 }
@@ -63,15 +63,14 @@ pub struct ApiserverArgs {
 pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Ready, Failure> {
     if args.store.store_endpoints.is_empty() {
         return Err(Failure::Usage(
-            "no store is named; give --store-endpoints the client URLs of a store or an etcd cluster".into(),
+            "--store-endpoints is required; set it to the client URLs of a store or an etcd cluster".into(),
         ));
     }
     let files = group::credentials(args.pki_dir.as_ref(), args.insecure)?;
     let store = args.store.endpoint(files.as_ref())?;
     let port = listen::bind("--listen-api", &args.listen_api, !args.insecure).await?;
     let ready = Ready::default().with("api", &port.url);
-    let metrics = Metrics::default();
-    metrics.serve(components, listen::bind_metrics(args.listen_metrics.as_deref()).await?).await?;
+    let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let server = Apiserver {
         store,
         files,
@@ -94,7 +93,7 @@ impl StoreFlags {
             }
             (Some(url), None) => {
                 return Err(Failure::Usage(format!(
-                    "--store-ca is missing; name the authority that signed the certificate of {url} (--store-endpoints)"
+                    "--store-ca is required; set it to the CA that signed the certificate of {url} (--store-endpoints)"
                 )));
             }
             _ => {}

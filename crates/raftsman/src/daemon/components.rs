@@ -134,7 +134,7 @@ impl Components {
 
 fn ended_early(name: &str, ended: Result<Result<(), String>, tokio::task::JoinError>) -> Failure {
     match ended {
-        Ok(Ok(())) => Failure::Failed(format!("{name} ended by itself")),
+        Ok(Ok(())) => Failure::Failed(format!("{name} stopped unexpectedly")),
         Ok(Err(message)) => Failure::Failed(message),
         Err(panicked) => Failure::Failed(format!("{name} failed: {panicked}")),
     }

@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use super::needs::DOCTOR;
 use crate::failure::Failure;
 use crate::pki::files;
 
@@ -19,20 +20,15 @@ pub fn lock(directory: &Path) -> Result<File, Failure> {
 
 fn take(directory: &Path) -> Result<File, Failure> {
     let shown = directory.display();
-    files::make_private_folder(directory)
-        .map_err(|error| Failure::Failed(format!("{error}; choose a folder that can be written (--data-dir)")))?;
-    let lock =
-        OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(directory.join("lock")).map_err(
-            |error| {
-                Failure::Failed(format!(
-                    "cannot write in {shown}: {error}; choose a folder that can be written (--data-dir)"
-                ))
-            },
-        )?;
+    let unwritable =
+        |problem: String| Failure::Failed(format!("{problem}; choose a writable directory (--data-dir); {DOCTOR}"));
+    files::make_private_folder(directory).map_err(|error| unwritable(error.to_string()))?;
+    let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(directory.join("lock"));
+    let lock = lock.map_err(|error| unwritable(format!("cannot write to {shown}: {error}")))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(Failure::Failed(format!(
-            "{shown} is in use by another raftsman; stop that one or choose another folder (--data-dir)"
+            "{shown} is in use by another raftsman process; stop it or choose another directory (--data-dir)"
         ))),
         Err(TryLockError::Error(error)) => Err(Failure::Failed(format!("cannot lock {shown}: {error}"))),
     }

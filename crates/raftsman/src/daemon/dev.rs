@@ -9,6 +9,7 @@ use super::agent::{self, Node, NodeArgs};
 use super::components::Components;
 use super::member::{Member, MemberStore};
 use super::metrics::Metrics;
+use super::needs::{Listener, Needs};
 use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
 use super::store::Store;
@@ -20,15 +21,18 @@ use crate::pki::cluster;
 pub struct DevArgs {
     #[command(flatten)]
     pub common: Common,
-    /// Where everything is kept [default: $XDG_STATE_HOME/raftsman, else ~/.local/state/raftsman]
+    /// Directory for the cluster's data and credentials [default: $XDG_STATE_HOME/raftsman, or else ~/.local/state/raftsman]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Where the API listens, REST and gRPC alike; port 0 draws one
+    /// Address to serve the REST and gRPC APIs on; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API", default_value = "127.0.0.1:6443")]
     listen_api: String,
-    /// Where the store serves etcd clients
+    /// Address to serve the store's etcd API on
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_CLIENT", default_value = "127.0.0.1:2379")]
     listen_client: String,
+    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
+    listen_metrics: Option<String>,
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
@@ -38,16 +42,29 @@ pub struct DevArgs {
 /// A laptop's disk is often nearly full, and not with what Pods write.
 const EVICTION_HARD: &str = "memory.available<100Mi,nodefs.available<1Gi,imagefs.available<1Gi";
 
+impl DevArgs {
+    fn data_dir(&self) -> Result<PathBuf, Failure> {
+        self.data_dir.clone().map_or_else(default_data_dir, Ok)
+    }
+
+    pub fn needs(&self) -> Result<Needs, Failure> {
+        let listeners = Listener::all([
+            ("--listen-api", Some(self.listen_api.clone())),
+            ("--listen-client", Some(self.listen_client.clone())),
+            ("--listen-metrics", self.listen_metrics.clone()),
+        ]);
+        Ok(Needs { data_dir: self.data_dir()?, listeners, store_quota: Some(0), node: self.node.needs(EVICTION_HARD)? })
+    }
+}
+
 pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Failure> {
     args.node.check()?;
-    let data = match args.data_dir {
-        Some(data) => data,
-        None => default_data_dir()?,
-    };
+    let data = args.data_dir()?;
     components.hold(data_dir::lock(&data)?);
     let files = cluster::ensure_dev(&data, Utc::now())?;
     let api = listen::bind("--listen-api", &args.listen_api, true).await?;
     let client = listen::bind("--listen-client", &args.listen_client, true).await?;
+    let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
 
     let kubeconfig = data.join("admin.kubeconfig");
     cluster::point_at(&kubeconfig, &api.url)?;
@@ -69,7 +86,7 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
         pod_defaults: args.pod_defaults,
         max_cluster_version: None,
         node_grace: controllers::node::GRACE,
-        metrics: Metrics::default(),
+        metrics: metrics.clone(),
     };
     let inside = member.start(components).await?;
     let node = Node {
@@ -80,6 +97,7 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
         args: args.node.or_evict(EVICTION_HARD),
         // Nobody comes back for the containers of a cluster that was tried out.
         end_containers: true,
+        metrics: metrics.plane,
     };
     agent::start(components, node).await?;
     Ok(ready)
@@ -89,7 +107,7 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
 pub fn default_data_dir() -> Result<PathBuf, Failure> {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let state = set("XDG_STATE_HOME").or_else(|| set("HOME").map(|home| home.join(".local/state")));
-    state
-        .map(|state| state.join("raftsman"))
-        .ok_or_else(|| Failure::Usage("neither HOME nor XDG_STATE_HOME is set; name a folder by --data-dir".into()))
+    state.map(|state| state.join("raftsman")).ok_or_else(|| {
+        Failure::Usage("neither HOME nor XDG_STATE_HOME is set; choose a directory with --data-dir".into())
+    })
 }

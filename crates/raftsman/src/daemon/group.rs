@@ -17,6 +17,7 @@ use clap::{Args, ValueEnum};
 use http::Uri;
 
 use super::listen;
+use super::needs::Listener;
 use super::store::Store;
 use super::version::VersionFlags;
 use crate::failure::Failure;
@@ -32,38 +33,40 @@ const NOTIFY_MIN: Duration = Duration::from_millis(100);
 /// Whether the group of members begins with this start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClusterState {
+    /// Bootstrap a new cluster
     New,
+    /// Join a running cluster, after `raftsman member add`
     Existing,
 }
 
 /// Flags of a member of the group, which `server` and `store` share.
 #[derive(Clone, Debug, Args)]
 pub struct GroupFlags {
-    /// The member's name
+    /// Name of this member
     #[arg(long, env = "RAFTSMAN_NAME", default_value = "default")]
     pub name: String,
-    /// Where everything is kept
+    /// Directory for the store's data
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     pub data_dir: PathBuf,
-    /// All members with their peer URLs, such as a=https://10.0.0.1:2380 [default: this one alone]
+    /// Comma-separated names and peer URLs of all members, such as a=https://10.0.0.1:2380 [default: a single member]
     #[arg(long, value_name = "NAME=URL", value_delimiter = ',', env = "RAFTSMAN_INITIAL_CLUSTER")]
     initial_cluster: Vec<String>,
-    /// Whether the group begins now or has taken this member in (`raftsman member add`)
+    /// Whether to bootstrap a new cluster or join an existing one; ignored once the member has data
     #[arg(long, value_enum, env = "RAFTSMAN_INITIAL_CLUSTER_STATE", default_value = "new")]
     initial_cluster_state: ClusterState,
-    /// Where other members reach this one [default: the port of its URL in --initial-cluster]
+    /// Address to listen on for other members [default: the port of this member's URL in --initial-cluster]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_PEER")]
     listen_peer: Option<String>,
-    /// Where the store serves etcd clients [default: 127.0.0.1:2379; 0.0.0.0:2379 with --initial-cluster]
+    /// Address to serve the store's etcd API on [default: 127.0.0.1:2379; 0.0.0.0:2379 with --initial-cluster and TLS]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_CLIENT")]
     listen_client: Option<String>,
-    /// The store's URL for others [default: where it listens]
+    /// Client URL of the store to advertise to members and clients [default: from --listen-client]
     #[arg(long, value_name = "URL", env = "RAFTSMAN_ADVERTISE_CLIENT")]
     advertise_client: Option<String>,
-    /// Bytes that the store may take before it refuses to grow (alarm NOSPACE); 0 is 2 GiB
+    /// Size of the store at which it raises the NOSPACE alarm and rejects new objects; 0 means 2 GiB
     #[arg(long, value_name = "BYTES", env = "RAFTSMAN_QUOTA_BACKEND_BYTES", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
-    quota_backend_bytes: i64,
-    /// Entries of the log between two snapshots, and with it what the log keeps; 0 is 50,000
+    pub quota_backend_bytes: i64,
+    /// Number of Raft log entries between snapshots, which also bounds the log; 0 means 50,000
     #[arg(long, value_name = "ENTRIES", env = "RAFTSMAN_SNAPSHOT_COUNT", default_value_t = 0)]
     snapshot_count: u64,
     /// Interval of Raft heartbeats, from 20ms to 1s (a bare number is milliseconds); it must exceed the round trip between members. Elections start after
@@ -72,19 +75,19 @@ pub struct GroupFlags {
     heartbeat_interval: Option<store::Timing>,
     #[command(flatten)]
     pub version: VersionFlags,
-    /// How the store's own compaction counts what it keeps; API servers compact in any case
+    /// Whether --auto-compaction-retention is a duration or a number of revisions. API servers compact the store regardless
     #[arg(long, value_name = "MODE", env = "RAFTSMAN_AUTO_COMPACTION_MODE", default_value = PERIODIC, value_parser = [PERIODIC, "revision"])]
     auto_compaction_mode: String,
-    /// What it keeps: a time such as 1h30m, or a number of revisions; 0 is all
+    /// History that the store's own compaction keeps: a duration such as 1h30m, or a number of revisions; 0 disables it
     #[arg(long, value_name = "AMOUNT", env = "RAFTSMAN_AUTO_COMPACTION_RETENTION", default_value = "0")]
     auto_compaction_retention: String,
-    /// How often a quiet etcd watch that asked for it is told its progress, such as 5s; at least 100ms [default: 10m]
+    /// Interval of progress notifications on idle etcd watches that request them, such as 5s; at least 100ms [default: 10m]
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_WATCH_PROGRESS_NOTIFY_INTERVAL")]
     watch_progress_notify_interval: Option<String>,
-    /// The member's folder that `raftsman pki create` wrote
+    /// Directory with this member's certificates and keys, from `raftsman pki create`
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
-    /// Plaintext, and everybody is admin; only on loopback addresses
+    /// Disable TLS and authentication, making every client an admin; allowed only on loopback addresses
     #[arg(long, env = "RAFTSMAN_INSECURE", conflicts_with = "pki_dir")]
     pub insecure: bool,
 }
@@ -138,7 +141,7 @@ impl GroupFlags {
             () => return Ok(()),
         };
         Err(Failure::Usage(format!(
-            "{flag} is of a store of ours, and --store-endpoints names another; give one of the two"
+            "{flag} configures the built-in store and cannot be used with --store-endpoints; remove one of them"
         )))
     }
 
@@ -160,14 +163,26 @@ impl GroupFlags {
         Ok(())
     }
 
+    fn client_address(&self, group: Option<&Group>) -> String {
+        let host = if group.is_some() && !self.insecure { "0.0.0.0" } else { "127.0.0.1" };
+        self.listen_client.clone().unwrap_or_else(|| format!("{host}:{CLIENT_PORT}"))
+    }
+
+    fn peer_address(&self, group: Option<&Group>) -> Option<String> {
+        self.listen_peer.clone().or_else(|| Some(peer_address(&group?.own)))
+    }
+
+    /// The addresses that [`GroupFlags::store`] binds.
+    pub fn listeners(&self) -> Result<Vec<Listener>, Failure> {
+        let group = self.group()?;
+        let (client, peer) = (self.client_address(group.as_ref()), self.peer_address(group.as_ref()));
+        Ok(Listener::all([("--listen-client", Some(client)), ("--listen-peer", peer)]))
+    }
+
     /// The store that the flags describe, with its ports bound.
     pub async fn store(&self, files: Option<&MemberFiles>) -> Result<Store, Failure> {
         let group = self.group()?;
-        let address = match (&self.listen_client, &group) {
-            (Some(address), _) => address.clone(),
-            (None, Some(_)) if !self.insecure => format!("0.0.0.0:{CLIENT_PORT}"),
-            (None, _) => format!("127.0.0.1:{CLIENT_PORT}"),
-        };
+        let address = self.client_address(group.as_ref());
         let client = listen::bind("--listen-client", &address, !self.insecure).await?;
         let advertise_client = match (&self.advertise_client, &group) {
             (Some(url), _) => self.url("--advertise-client", url)?.1,
@@ -188,7 +203,7 @@ impl GroupFlags {
 
     /// The peer port, and who is expected there; None where nobody is.
     async fn peers(&self, group: Option<Group>, files: Option<&MemberFiles>) -> Result<Option<store::Peers>, Failure> {
-        let Some(address) = self.listen_peer.clone().or_else(|| Some(peer_address(&group.as_ref()?.own))) else {
+        let Some(address) = self.peer_address(group.as_ref()) else {
             return Ok(None);
         };
         let port = listen::bind("--listen-peer", &address, !self.insecure).await?;
@@ -197,7 +212,7 @@ impl GroupFlags {
             // A group of one that others may join later: its URL is where it listens.
             None if port.is_unspecified() => {
                 return Err(Failure::Usage(format!(
-                    "--listen-peer {address} does not say where others reach this member; add --initial-cluster \
+                    "--listen-peer {address} is not an address that other members can connect to; add --initial-cluster \
                      {}=https://HOST:PORT",
                     self.name
                 )));
@@ -225,7 +240,7 @@ impl GroupFlags {
             return match state {
                 ClusterState::New => Ok(None),
                 ClusterState::Existing => Err(Failure::Usage(
-                    "--initial-cluster-state existing needs --initial-cluster with the group's members and this one"
+                    "--initial-cluster-state existing requires --initial-cluster with all members, including this one"
                         .into(),
                 )),
             };
@@ -239,10 +254,10 @@ impl GroupFlags {
             };
             let (uri, url) = self.url("--initial-cluster", url)?;
             if !names.insert(name) {
-                return Err(Failure::Usage(format!("--initial-cluster names {name:?} twice")));
+                return Err(Failure::Usage(format!("--initial-cluster lists {name:?} twice")));
             }
             if !urls.insert(url.clone()) {
-                return Err(Failure::Usage(format!("--initial-cluster gives {url} to two members")));
+                return Err(Failure::Usage(format!("--initial-cluster assigns {url} to two members")));
             }
             if name == self.name {
                 own = Some(uri);
@@ -251,7 +266,7 @@ impl GroupFlags {
         }
         let own = own.ok_or_else(|| {
             Failure::Usage(format!(
-                "--initial-cluster does not name this member; add {}=https://HOST:2380, or give --name one of its names",
+                "--initial-cluster does not include this member; add {}=https://HOST:2380, or set --name to a listed name",
                 self.name
             ))
         })?;
@@ -261,7 +276,7 @@ impl GroupFlags {
     /// A URL of a port of ours: scheme, host and port, and nothing else.
     fn url(&self, flag: &str, url: &str) -> Result<(Uri, String), Failure> {
         let scheme = if self.insecure { "http" } else { "https" };
-        let wrong = |why: &str| Failure::Usage(format!("{flag} {url:?}: {why}; write {scheme}://HOST:PORT"));
+        let wrong = |why: &str| Failure::Usage(format!("invalid {flag} {url:?}: {why}; expected {scheme}://HOST:PORT"));
         let uri: Uri = url.parse().map_err(|error| wrong(&format!("{error}")))?;
         match (uri.scheme_str(), uri.host(), uri.port_u16()) {
             (Some(found), ..) if found != scheme => Err(wrong(&format!("its scheme is {found}"))),
@@ -282,13 +297,13 @@ pub fn credentials(pki_dir: Option<&PathBuf>, insecure: bool) -> Result<Option<M
     match pki_dir {
         // The file of --config may say the one and a flag the other.
         Some(_) if insecure => {
-            Err(Failure::Usage("--pki-dir and --insecure contradict each other; give one of them".into()))
+            Err(Failure::Usage("--pki-dir cannot be used with --insecure; remove one of them".into()))
         }
         Some(folder) => Ok(Some(MemberFiles::at(folder))),
         None if insecure => Ok(None),
         None => Err(Failure::Usage(
-            "--pki-dir is missing; name the member's folder that `raftsman pki create` wrote (on a loopback address \
-             --insecure goes without)"
+            "--pki-dir is required; set it to this member's directory from `raftsman pki create`, or use --insecure on a \
+             loopback address"
                 .into(),
         )),
     }
@@ -345,15 +360,15 @@ mod tests {
     #[test]
     fn a_group_that_cannot_be_is_refused_with_its_reason() {
         for (args, reason) in [
-            (vec!["--initial-cluster", "a=https://h:1"], "does not name this member"),
-            (vec!["--name", "a", "--initial-cluster", "a=https://h:1,a=https://h:2"], "names \"a\" twice"),
-            (vec!["--name", "a", "--initial-cluster", "a=https://h:1,b=https://h:1"], "gives https://h:1 to two"),
+            (vec!["--initial-cluster", "a=https://h:1"], "does not include this member"),
+            (vec!["--name", "a", "--initial-cluster", "a=https://h:1,a=https://h:2"], "lists \"a\" twice"),
+            (vec!["--name", "a", "--initial-cluster", "a=https://h:1,b=https://h:1"], "assigns https://h:1 to two"),
             (vec!["--name", "a", "--initial-cluster", "a=http://h:1"], "its scheme is http"),
             (vec!["--name", "a", "--initial-cluster", "a=https://h:1", "--insecure"], "its scheme is https"),
             (vec!["--name", "a", "--initial-cluster", "a=https://h"], "it has no port"),
             (vec!["--name", "a", "--initial-cluster", "a=https://h:1/x"], "it has a path"),
             (vec!["--name", "a", "--initial-cluster", "a"], "expected NAME=URL"),
-            (vec!["--initial-cluster-state", "existing"], "needs --initial-cluster"),
+            (vec!["--initial-cluster-state", "existing"], "requires --initial-cluster"),
         ] {
             let refused = group(&args).unwrap_err();
             assert!(refused.contains(reason), "{args:?}: {refused}");

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use tokio::net::TcpListener;
 
+use super::needs::DOCTOR;
 use crate::failure::Failure;
 
 /// A port that is bound, and the URL by which this machine reaches it.
@@ -27,28 +28,20 @@ impl Bound {
     }
 }
 
-/// Binds the port of `--listen-metrics`, where it is given. Metrics are plaintext by their nature.
-pub async fn bind_metrics(address: Option<&str>) -> Result<Option<Bound>, Failure> {
-    match address {
-        Some(address) => bind("--listen-metrics", address, true).await.map(Some),
-        None => Ok(None),
-    }
-}
-
 /// Binds what `flag` names; port 0 draws one. Who is not `secure` gets a loopback address only.
 pub async fn bind(flag: &str, address: &str, secure: bool) -> Result<Bound, Failure> {
     let listener = TcpListener::bind(address).await.map_err(|error| {
         let advice = match error.kind() {
-            ErrorKind::AddrInUse => "stop what listens there or choose another port",
+            ErrorKind::AddrInUse => "stop the process that uses the port, or choose another port",
             ErrorKind::PermissionDenied => "choose a port above 1023",
-            _ => "give it HOST:PORT with an address of this machine",
+            _ => "use HOST:PORT with an address of this machine",
         };
-        Failure::Failed(format!("cannot listen on {address}: {error}; {advice} ({flag})"))
+        Failure::Failed(format!("cannot listen on {address}: {error}; {advice} ({flag}); {DOCTOR}"))
     })?;
     let local = listener.local_addr().map_err(Failure::failed)?;
     if !secure && !local.ip().is_loopback() {
         return Err(Failure::Usage(format!(
-            "--insecure allows plaintext on a loopback address only, not on {local} ({flag}); give --pki-dir"
+            "--insecure is allowed only on a loopback address, not on {local} ({flag}); use --pki-dir instead"
         )));
     }
     let host = match local.ip() {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   store                                  -> store  \
-//!   API server, controllers, scheduler     -> plane  / -> --listen-metrics: both
+//!   every other component                  -> plane  / -> --listen-metrics: both
 //!   this process itself (memory, CPU time) -> both
 //! ```
 //!
@@ -21,8 +21,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::oneshot;
 
 use super::components::Components;
-use super::listen::Bound;
-use super::process;
+use super::{listen, process};
 use crate::failure::Failure;
 
 /// Handles of both registries; clones are the same.
@@ -44,10 +43,13 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Serves everything at `/metrics` of this port, in plaintext, to whoever reaches it.
-    pub async fn serve(&self, components: &mut Components, port: Option<Bound>) -> Result<(), Failure> {
-        let Some(port) = port else { return Ok(()) };
-        let metrics = self.clone();
+    /// New registries, served at `/metrics` of the `--listen-metrics` address if there is one, in plaintext.
+    pub async fn listening(components: &mut Components, address: Option<&str>) -> Result<Metrics, Failure> {
+        let registries = Metrics::default();
+        let Some(address) = address else { return Ok(registries) };
+        // `secure` only permits addresses other than loopback.
+        let port = listen::bind("--listen-metrics", address, true).await?;
+        let metrics = registries.clone();
         let router = Router::new().route("/metrics", get(move || async move { metrics.answer() }));
         let run = |said: oneshot::Sender<()>, stop| async move {
             // Its port is bound, so it serves from now on.
@@ -55,7 +57,8 @@ impl Metrics {
             transport::listener::serve(port.listener, None, router, stop).await;
             Ok::<_, Infallible>(())
         };
-        components.start("metrics", run).await
+        components.start("metrics", run).await?;
+        Ok(registries)
     }
 
     fn answer(&self) -> Response {

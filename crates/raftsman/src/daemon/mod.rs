@@ -26,6 +26,7 @@ mod group;
 mod listen;
 mod member;
 mod metrics;
+pub mod needs;
 mod pod_defaults;
 mod process;
 mod ready;
@@ -43,10 +44,10 @@ use ready::Ready;
 /// Flags of every daemon.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Common {
-    /// A TOML file with settings; flags and RAFTSMAN_* variables win over it
+    /// Path to a TOML configuration file whose keys are the flag names; flags and RAFTSMAN_* variables override it
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_CONFIG")]
     config: Option<PathBuf>,
-    /// What a log line on stderr looks like; RUST_LOG filters them
+    /// Format of the logs on stderr; RUST_LOG sets the levels
     #[arg(long, value_enum, default_value = "text", env = "RAFTSMAN_LOG_FORMAT")]
     log_format: LogFormat,
 }
@@ -92,7 +93,7 @@ fn raise_open_files() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map(|()| hard));
     match raised {
-        Ok(limit) => tracing::debug!(limit, "open files"),
-        Err(error) => tracing::warn!("cannot raise the limit of open files: {error}"),
+        Ok(limit) => tracing::debug!(limit, "raised the open file limit"),
+        Err(error) => tracing::warn!("cannot raise the open file limit: {error}"),
     }
 }

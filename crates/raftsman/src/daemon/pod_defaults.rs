@@ -12,7 +12,7 @@ const TOLERATION_MAX: Duration = Duration::from_secs(87_600 * 3600);
 #[derive(Clone, Copy, Debug, Args)]
 pub struct PodDefaults {
     /// How long a new Pod keeps running while its node cannot reach the control plane, such as 30m, 12h or `forever`. A
-    /// bare number is seconds; nodes wait at least 20. A Pod's own toleration of node.kubernetes.io/unreachable wins
+    /// bare number is seconds; nodes wait at least 20 seconds. A Pod's own toleration of node.kubernetes.io/unreachable overrides it
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_DEFAULT_UNREACHABLE_TOLERATION", default_value = "300s", value_parser = toleration)]
     pub default_unreachable_toleration: Stay,
 }

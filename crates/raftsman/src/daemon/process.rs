@@ -20,20 +20,24 @@ struct Process;
 
 impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let mut build =
-            encoder.encode_descriptor("raftsman_build", "The program; always 1.", None, MetricType::Gauge)?;
+        let mut build = encoder.encode_descriptor(
+            "raftsman_build",
+            "Version of Raftsman; the value is always 1.",
+            None,
+            MetricType::Gauge,
+        )?;
         ConstGauge::new(1_i64).encode(build.encode_family(&[("version", env!("CARGO_PKG_VERSION"))])?)?;
         // A system without /proc has no more to tell.
         let Some(usage) = Usage::read() else { return Ok(()) };
         let cpu = ConstCounter::new(usage.cpu_seconds);
-        let help = "User and system CPU time.";
+        let help = "Total user and system CPU time, in seconds.";
         cpu.encode(encoder.encode_descriptor("process_cpu_seconds", help, None, MetricType::Counter)?)?;
         let gauges = [
-            ("process_resident_memory_bytes", "Resident memory.", usage.resident_bytes),
-            ("process_virtual_memory_bytes", "Virtual memory.", usage.virtual_bytes),
-            ("process_open_fds", "Open file descriptors.", usage.open_files),
-            ("process_max_fds", "Open file descriptors that this process may have.", max_open_files()),
-            ("process_threads", "Threads.", usage.threads),
+            ("process_resident_memory_bytes", "Resident memory size in bytes.", usage.resident_bytes),
+            ("process_virtual_memory_bytes", "Virtual memory size in bytes.", usage.virtual_bytes),
+            ("process_open_fds", "Number of open file descriptors.", usage.open_files),
+            ("process_max_fds", "Limit on the number of open file descriptors.", max_open_files()),
+            ("process_threads", "Number of OS threads.", usage.threads),
         ];
         for (name, help, value) in gauges {
             ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;

@@ -7,7 +7,6 @@ use clap::Args;
 use client::{Client, Config, Identity};
 
 use super::components::Components;
-use super::listen;
 use super::metrics::Metrics;
 use super::ready::Ready;
 use crate::failure::Failure;
@@ -15,13 +14,13 @@ use crate::failure::Failure;
 /// Flags of controllers and of a scheduler that run alone.
 #[derive(Clone, Debug, Args)]
 pub struct RemoteFlags {
-    /// URLs of the API servers [default: that of the kubeconfig]
+    /// Comma-separated URLs of the API servers [default: from the kubeconfig]
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_SERVER")]
     server: Vec<String>,
-    /// A member's control-plane.kubeconfig, as `raftsman pki create` writes it
+    /// Path to a member's control-plane.kubeconfig, from `raftsman pki create`
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG")]
     kubeconfig: Option<PathBuf>,
-    /// Serve metrics here, in plaintext
+    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
 }
@@ -34,9 +33,7 @@ impl RemoteFlags {
 
     /// The registry of this process's metrics, which are served from now on where the flags say so.
     pub async fn metrics(&self, components: &mut Components) -> Result<Metrics, Failure> {
-        let metrics = Metrics::default();
-        metrics.serve(components, listen::bind_metrics(self.listen_metrics.as_deref()).await?).await?;
-        Ok(metrics)
+        Metrics::listening(components, self.listen_metrics.as_deref()).await
     }
 
     pub fn ready(&self) -> Ready {
@@ -59,7 +56,7 @@ pub fn within(config: &Config, server: &Inside) -> Result<Config, Failure> {
         _ => None,
     };
     let line = server.line(certificate);
-    let line = line.ok_or_else(|| Failure::Failed("the client certificate in the kubeconfig can't be read".into()))?;
+    let line = line.ok_or_else(|| Failure::Failed("cannot parse the client certificate in the kubeconfig".into()))?;
     Ok(Config { line: Some(line), ..config.clone() })
 }
 
@@ -74,14 +71,14 @@ pub fn config(kubeconfig: Option<&Path>, servers: Vec<String>) -> Result<Config,
         return match !servers.is_empty() && servers.iter().all(|url| url.starts_with("http://")) {
             true => Ok(Config { servers, ..Default::default() }),
             false => Err(Failure::Usage(
-                "--kubeconfig is missing; name one that `raftsman pki create` wrote (servers started with --insecure, \
-                 --server http://..., go without)"
+                "--kubeconfig is required; set it to a file from `raftsman pki create`, or use --server http://HOST:PORT for \
+                 a server started with --insecure"
                     .into(),
             )),
         };
     };
     let mut config = Config::from_kubeconfig(kubeconfig).map_err(|error| {
-        Failure::Failed(format!("{error}; name a kubeconfig that `raftsman pki create` wrote (--kubeconfig)"))
+        Failure::Failed(format!("{error}; use a kubeconfig from `raftsman pki create` (--kubeconfig)"))
     })?;
     if !servers.is_empty() {
         config.servers = servers;

@@ -16,7 +16,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Waits until the store in `dir` has space, then runs this command again. Returns only at `shutdown` or on an error.
 pub async fn when_there_is_space(dir: &Path, cause: Failure, shutdown: CancellationToken) -> Failure {
-    tracing::error!("{cause}; this member starts again as soon as the disk of {} has free space", dir.display());
+    tracing::error!("{cause}; this member restarts as soon as the disk of {} has free space", dir.display());
     loop {
         if shutdown.run_until_cancelled(tokio::time::sleep(CHECK_EVERY)).await.is_none() {
             return cause;
@@ -25,11 +25,11 @@ pub async fn when_there_is_space(dir: &Path, cause: Failure, shutdown: Cancellat
             break;
         }
     }
-    tracing::info!("the disk has free space; starting again");
+    tracing::info!("the disk has free space; restarting");
     // The file is gone if an upgrade has replaced it meanwhile.
     let binary = std::env::current_exe().ok().filter(|path| path.exists());
     let mut command = Command::new(binary.unwrap_or_else(|| PathBuf::from("/proc/self/exe")));
     let mut args = std::env::args_os();
     let error = command.arg0(args.next().unwrap_or_default()).args(args).exec();
-    Failure::Failed(format!("cannot start again after the disk was full: {error}"))
+    Failure::Failed(format!("cannot restart after the disk was full: {error}"))
 }

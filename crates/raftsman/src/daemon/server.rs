@@ -8,6 +8,7 @@ use super::controllers::ControllerFlags;
 use super::group::GroupFlags;
 use super::member::{Member, MemberStore};
 use super::metrics::Metrics;
+use super::needs::{Listener, Needs};
 use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
 use super::{Common, data_dir, listen};
@@ -22,13 +23,13 @@ pub struct ServerArgs {
     pub common: Common,
     #[command(flatten)]
     group: GroupFlags,
-    /// Where the API listens, REST and gRPC alike [default: 0.0.0.0:6443; 127.0.0.1:6443 with --insecure]
+    /// Address to serve the REST and gRPC APIs on [default: 0.0.0.0:6443; 127.0.0.1:6443 with --insecure]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API")]
     listen_api: Option<String>,
-    /// Serve metrics here too, in plaintext
+    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
-    /// The API's URL for others [default: where it listens]
+    /// API URL to print in the `ready` line [default: from --listen-api]
     #[arg(long, value_name = "URL", env = "RAFTSMAN_ADVERTISE_API")]
     advertise_api: Option<String>,
     #[command(flatten)]
@@ -37,9 +38,31 @@ pub struct ServerArgs {
     controllers: ControllerFlags,
     #[command(flatten)]
     pod_defaults: PodDefaults,
-    /// Accept agents that play many nodes (for scale tests)
+    /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
+}
+
+impl ServerArgs {
+    fn api_address(&self) -> String {
+        let host = if self.group.insecure { "127.0.0.1" } else { "0.0.0.0" };
+        self.listen_api.clone().unwrap_or_else(|| format!("{host}:{API_PORT}"))
+    }
+
+    pub fn needs(&self) -> Result<Needs, Failure> {
+        let mut listeners = Listener::all([
+            ("--listen-api", Some(self.api_address())),
+            ("--listen-metrics", self.listen_metrics.clone()),
+        ]);
+        let has_store = self.store.store_endpoints.is_empty();
+        if has_store {
+            listeners.extend(self.group.listeners()?);
+        } else {
+            self.group.refuse_with_foreign_store()?;
+        }
+        let store_quota = has_store.then_some(self.group.quota_backend_bytes);
+        Ok(Needs { data_dir: self.group.data_dir.clone(), listeners, store_quota, node: None })
+    }
 }
 
 pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready, Failure> {
@@ -48,11 +71,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         files.require(&["control-plane.kubeconfig"])?;
     }
     components.hold(data_dir::lock(&args.group.data_dir)?);
-    let address = args.listen_api.unwrap_or_else(|| match args.group.insecure {
-        true => format!("127.0.0.1:{API_PORT}"),
-        false => format!("0.0.0.0:{API_PORT}"),
-    });
-    let api = listen::bind("--listen-api", &address, !args.group.insecure).await?;
+    let api = listen::bind("--listen-api", &args.api_address(), !args.group.insecure).await?;
     let mut ready = Ready::default().with("api", args.advertise_api.as_ref().unwrap_or(&api.url));
     let store = match args.store.store_endpoints.is_empty() {
         true => {
@@ -65,8 +84,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
             MemberStore::Foreign(args.store.endpoint(files.as_ref())?)
         }
     };
-    let metrics = Metrics::default();
-    metrics.serve(components, listen::bind_metrics(args.listen_metrics.as_deref()).await?).await?;
+    let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let member = Member {
         name: args.group.name,
         store,

@@ -39,7 +39,7 @@ impl Collector for Gauges {
             ("etcd_cluster_version", "cluster_version", CLUSTER_VERSION),
         ];
         for (name, label, version) in versions {
-            let help = "Version of etcd whose behaviour this is; the value is always 1.";
+            let help = "The etcd version that the store is compatible with; the value is always 1.";
             labelled(&mut encoder, name, help, (label, version))?;
         }
         Ok(())
@@ -50,19 +50,24 @@ fn raft(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let status = context.node.status();
     let leader = status.leadership.leader;
     let leads = leader == Some(context.node.id());
-    gauge(encoder, "etcd_server_has_leader", "Whether this member knows a leader.", i64::from(leader.is_some()))?;
-    gauge(encoder, "etcd_server_is_leader", "Whether this member leads.", i64::from(leads))?;
-    gauge(encoder, "etcd_server_is_learner", "Whether this member only learns.", i64::from(status.learner))?;
+    gauge(
+        encoder,
+        "etcd_server_has_leader",
+        "1 if this member has a leader, otherwise 0.",
+        i64::from(leader.is_some()),
+    )?;
+    gauge(encoder, "etcd_server_is_leader", "1 if this member is the leader, otherwise 0.", i64::from(leads))?;
+    gauge(encoder, "etcd_server_is_learner", "1 if this member is a learner, otherwise 0.", i64::from(status.learner))?;
     // etcd has these two as gauges, whatever their names say.
-    let help = "Index of the last entry of this member's log.";
+    let help = "Index of the last entry in this member's Raft log.";
     gauge(encoder, "etcd_server_proposals_committed_total", help, whole(status.last_index))?;
-    let help = "Index of the last entry that this member has applied.";
+    let help = "Index of the last Raft entry that this member has applied.";
     gauge(encoder, "etcd_server_proposals_applied_total", help, whole(status.applied_index))?;
-    gauge(encoder, "raftsman_store_raft_term", "Term of the group.", whole(status.leadership.term))?;
+    gauge(encoder, "raftsman_store_raft_term", "Current Raft term.", whole(status.leadership.term))?;
     let members = context.node.members().len() as i64;
-    gauge(encoder, "raftsman_store_members", "Members of the group, learners among them.", members)?;
+    gauge(encoder, "raftsman_store_members", "Number of members, including learners.", members)?;
     let id = format!("{:x}", context.node.id());
-    labelled(encoder, "etcd_server_id", "The id of this member; the value is always 1.", ("server_id", &id))
+    labelled(encoder, "etcd_server_id", "ID of this member in hexadecimal; the value is always 1.", ("server_id", &id))
 }
 
 fn state(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
@@ -72,18 +77,18 @@ fn state(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let version = i64::from(shared.group.read().cluster_version);
     let keys = shared.index.read().alive() as i64;
     let leases = shared.leases.read().iter().count() as i64;
-    gauge(encoder, "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state database.", total)?;
-    let help = "Bytes of what is alive in the state database.";
+    gauge(encoder, "etcd_mvcc_db_total_size_in_bytes", "Size of the state database on disk, in bytes.", total)?;
+    let help = "Size of the live data in the state database, in bytes.";
     gauge(encoder, "etcd_mvcc_db_total_size_in_use_in_bytes", help, in_use)?;
-    let help = "Bytes that the state may take before growth is refused.";
+    let help = "Size in bytes at which the store raises the NOSPACE alarm.";
     gauge(encoder, "etcd_server_quota_backend_bytes", help, context.quota.bytes())?;
-    gauge(encoder, "etcd_debugging_mvcc_keys_total", "Keys that exist.", keys)?;
-    gauge(encoder, "etcd_debugging_mvcc_current_revision", "The newest revision.", shared.visible())?;
-    let help = "The revision up to which history is forgotten.";
+    gauge(encoder, "etcd_debugging_mvcc_keys_total", "Number of keys.", keys)?;
+    gauge(encoder, "etcd_debugging_mvcc_current_revision", "Current revision of the store.", shared.visible())?;
+    let help = "Revision of the last compaction.";
     gauge(encoder, "etcd_debugging_mvcc_compact_revision", help, shared.compacted())?;
-    gauge(encoder, "raftsman_store_leases", "Leases that have not ended.", leases)?;
+    gauge(encoder, "raftsman_store_leases", "Number of active etcd leases.", leases)?;
     gauge(encoder, "raftsman_store_cluster_version", "The cluster version in effect.", version)?;
-    gauge(encoder, "raftsman_store_alarms", "Raised alarms, including this member's own LOWDISK.", alarms)
+    gauge(encoder, "raftsman_store_alarms", "Number of active alarms, including this member's own LOWDISK.", alarms)
 }
 
 fn peers(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
@@ -93,7 +98,7 @@ fn peers(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     if peers.is_empty() {
         return Ok(());
     }
-    let help = "Whether the other member responded to the last probe.";
+    let help = "1 if the other member responded to the last probe, otherwise 0.";
     let mut family = encoder.encode_descriptor("etcd_network_active_peers", help, None, MetricType::Gauge)?;
     for peer in peers {
         let labels = [("Local", format!("{own:x}")), ("Remote", format!("{:x}", peer.id))];
@@ -104,12 +109,12 @@ fn peers(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
 
 fn watches(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let counts = context.hub.counts();
-    gauge(encoder, "etcd_debugging_mvcc_watch_stream_total", "Open streams of watches.", counts.streams)?;
-    gauge(encoder, "etcd_debugging_mvcc_watcher_total", "Watches.", counts.watchers)?;
-    let help = "Watches that are behind and read what they missed from disk.";
+    gauge(encoder, "etcd_debugging_mvcc_watch_stream_total", "Number of open watch streams.", counts.streams)?;
+    gauge(encoder, "etcd_debugging_mvcc_watcher_total", "Number of watchers.", counts.watchers)?;
+    let help = "Number of watchers that are catching up from disk.";
     gauge(encoder, "etcd_debugging_mvcc_slow_watcher_total", help, counts.behind)?;
     let events = ConstCounter::new(counts.events);
-    let help = "Events that were handed to watches.";
+    let help = "Events sent to watchers.";
     let metric = encoder.encode_descriptor("etcd_debugging_mvcc_events", help, None, events.metric_type())?;
     events.encode(metric)
 }

@@ -70,21 +70,21 @@ impl Metrics {
         };
         let wal_fsync = histogram(
             "etcd_disk_wal_fsync_duration_seconds",
-            "Duration of writing to the raft log, with the fsync that makes it durable",
+            "Latency of writes to the Raft log, including the fsync",
             disk(),
         );
         let backend_commit = histogram(
             "etcd_disk_backend_commit_duration_seconds",
-            "Duration of writing one batch to the state database",
+            "Latency of writing one batch to the state database",
             disk(),
         );
         let apply = histogram(
             "etcd_server_apply_duration_seconds",
-            "Duration of applying one batch of committed entries",
+            "Latency of applying one batch of committed entries",
             Histogram::new(exponential_buckets(0.0001, 2.0, 20)),
         );
         let proposals_pending = Gauge::default();
-        let help = "Proposals that wait for their outcome";
+        let help = "Number of proposals waiting to be committed and applied";
         registry.register("etcd_server_proposals_pending", help, proposals_pending.clone());
         let mut counter = |name: &str, help: &str| {
             let counter = Counter::default();
@@ -97,30 +97,30 @@ impl Metrics {
             apply,
             peers,
             proposals_pending,
-            wal_entries: counter("raftsman_store_log_entries", "Entries that were written to the raft log"),
+            wal_entries: counter("raftsman_store_log_entries", "Entries written to the Raft log"),
             slow_apply: counter("etcd_server_slow_apply", "Batches that took longer than 100 ms to apply"),
-            leader_changes: counter("etcd_server_leader_changes_seen", "Changes of leader that this member has seen"),
+            leader_changes: counter("etcd_server_leader_changes_seen", "Leader changes seen by this member"),
             proposals_failed: counter(
                 "etcd_server_proposals_failed",
-                "Proposals without an outcome: no leader, a change of leader, or no answer in time",
+                "Proposals that failed because of a missing leader, a leader change or a timeout",
             ),
             read_indexes_failed: counter(
                 "etcd_server_read_indexes_failed",
-                "Linearizable reads that were not confirmed in time",
+                "Linearizable reads that the leader did not confirm in time",
             ),
-            ranges: counter("etcd_mvcc_range", "Range requests that clients sent to this member"),
-            puts: counter("etcd_mvcc_put", "Put requests that clients sent to this member"),
-            deletes: counter("etcd_mvcc_delete", "Delete requests that clients sent to this member"),
-            txns: counter("etcd_mvcc_txn", "Transactions that clients sent to this member"),
-            leases_granted: counter("etcd_debugging_lease_granted", "Leases that were granted through this member"),
-            leases_revoked: counter("etcd_debugging_lease_revoked", "Leases that were revoked through this member"),
+            ranges: counter("etcd_mvcc_range", "Range requests received by this member"),
+            puts: counter("etcd_mvcc_put", "Put requests received by this member"),
+            deletes: counter("etcd_mvcc_delete", "Delete requests received by this member"),
+            txns: counter("etcd_mvcc_txn", "Transactions received by this member"),
+            leases_granted: counter("etcd_debugging_lease_granted", "Leases granted through this member"),
+            leases_revoked: counter("etcd_debugging_lease_revoked", "Leases revoked through this member"),
             leases_renewed: counter(
                 "etcd_debugging_lease_renewed",
-                "Renewals of leases that this member granted as the leader",
+                "Lease renewals handled by this member as the leader",
             ),
             leases_expired: counter(
                 "etcd_server_lease_expired",
-                "Leases that this member, as the leader, found expired",
+                "Leases that expired while this member was the leader",
             ),
         }
     }

@@ -26,7 +26,7 @@ impl PeerMetrics {
         let failures = Family::default();
         registry.register(
             "etcd_network_peer_sent_failures",
-            "Probes that a member did not respond to",
+            "Probes to another member that got no response",
             failures.clone(),
         );
         Self { round_trips, failures }

@@ -44,7 +44,8 @@ fn a_lone_executable_runs_containers_even_after_it_was_deleted() {
     });
 
     let prefix = format!("raftsman-shim\0{}", data.display());
-    let is_shim = |process: &_| fs::read(format!("{process}/cmdline")).is_ok_and(|line| line.starts_with(prefix.as_bytes()));
+    let is_shim =
+        |process: &_| fs::read(format!("{process}/cmdline")).is_ok_and(|line| line.starts_with(prefix.as_bytes()));
     let mut processes = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path().display().to_string());
     let shim = processes.find(|process: &String| is_shim(process)).expect("ps shows the shim by its name");
     assert_eq!(fs::read_to_string(format!("{shim}/comm")).unwrap(), "raftsman-shim\n");

@@ -52,7 +52,12 @@ fn a_server_and_an_agent_share_a_machine_with_the_shipped_configuration() {
     let raftsman = || network.command(0, &binary("raftsman"));
 
     let node = fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_lowercase();
-    Ran::run(raftsman().args(["pki", "create", "--out", "pki", "--server", "a=127.0.0.1", "--node", &node]).current_dir(root)).ok();
+    Ran::run(
+        raftsman()
+            .args(["pki", "create", "--out", "pki", "--server", "a=127.0.0.1", "--node", &node])
+            .current_dir(root),
+    )
+    .ok();
     let etc = root.join("etc/raftsman");
     fs::create_dir_all(&etc).unwrap();
     fs::rename(root.join("pki/a"), etc.join("pki")).unwrap();

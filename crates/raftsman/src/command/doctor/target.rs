@@ -1,0 +1,142 @@
+//! Which daemons to check for, and their effective settings: flags over variables over the file over defaults.
+
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+
+use super::DoctorArgs;
+use super::report::Check;
+use crate::cli::Command;
+use crate::daemon::needs::Needs;
+use crate::failure::Failure;
+use crate::settings;
+
+/// Where the systemd units read `server.toml` and `agent.toml`.
+const INSTALLED: &str = "/etc/raftsman";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Role {
+    Dev,
+    Server,
+    Agent,
+}
+
+impl Role {
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Dev => "dev",
+            Role::Server => "server",
+            Role::Agent => "agent",
+        }
+    }
+}
+
+pub struct Target {
+    pub role: Role,
+    pub config: Option<PathBuf>,
+    pub needs: Needs,
+    /// What the daemon would log about its configuration file.
+    warnings: Vec<String>,
+}
+
+/// The flags that are passed on to the daemon's own parser.
+type Flags<'a> = [(&'static str, &'a OsStr)];
+
+impl Target {
+    fn load(role: Role, config: Option<&Path>, flags: &Flags) -> Result<Target, Failure> {
+        let file = config.map(|path| ("--config", path.as_os_str()));
+        // Joined by `=`, so that a value may begin with a dash.
+        let flags = flags.iter().chain(&file).map(|(flag, value)| [OsStr::new(flag), value].join(OsStr::new("=")));
+        let cli = settings::parse(["raftsman", role.name()].map(OsString::from).into_iter().chain(flags))?;
+        let needs = match &cli.command {
+            Command::Dev(args) => args.needs()?,
+            Command::Server(args) => args.needs()?,
+            Command::Agent(args) => args.needs()?,
+            _ => unreachable!("each role is one of these commands"),
+        };
+        Ok(Target { role, config: config.map(Path::to_owned), needs, warnings: cli.warnings })
+    }
+
+    pub fn ignored_settings(&self) -> impl Iterator<Item = Check> {
+        let fix = "remove the setting, unless another daemon reads the same file";
+        self.warnings.iter().map(move |warning| Check::warning("config", warning, fix))
+    }
+}
+
+pub fn choose(args: &DoctorArgs, is_root: bool) -> Result<Vec<Target>, Failure> {
+    let flags = [
+        ("--data-dir", args.data_dir.as_deref().map(Path::as_os_str)),
+        ("--listen-api", args.listen_api.as_deref().map(OsStr::new)),
+        ("--listen-client", args.listen_client.as_deref().map(OsStr::new)),
+        ("--listen-peer", args.listen_peer.as_deref().map(OsStr::new)),
+        ("--listen-metrics", args.listen_metrics.as_deref().map(OsStr::new)),
+    ];
+    let flags: Vec<_> = flags.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect();
+    let config = args.config_file.as_deref();
+    if let Some(role) = args.role {
+        if let Some(flag) = foreign_flag(role, &flags) {
+            return Err(Failure::Usage(format!(
+                "`raftsman {}` has no {flag}; remove it or change --role",
+                role.name()
+            )));
+        }
+        return Ok(vec![Target::load(role, config, &flags)?]);
+    }
+    if is_root && config.is_none() && flags.is_empty() {
+        let installed = installed(Path::new(INSTALLED))?;
+        if !installed.is_empty() {
+            return Ok(installed);
+        }
+    }
+    Ok(vec![infer(config, &flags)?])
+}
+
+/// A flag that this daemon does not have.
+fn foreign_flag(role: Role, flags: &Flags) -> Option<&'static str> {
+    let lacks: &[&str] = match role {
+        Role::Dev => &["--listen-peer"],
+        Role::Server => &[],
+        Role::Agent => &["--listen-api", "--listen-client", "--listen-peer"],
+    };
+    flags.iter().map(|(flag, _)| *flag).find(|flag| lacks.contains(flag))
+}
+
+/// The daemons that have a configuration file in `directory`.
+fn installed(directory: &Path) -> Result<Vec<Target>, Failure> {
+    let files = [Role::Server, Role::Agent].map(|role| (role, directory.join(format!("{}.toml", role.name()))));
+    files.iter().filter(|(_, file)| file.exists()).map(|(role, file)| Target::load(*role, Some(file), &[])).collect()
+}
+
+/// The first daemon that uses every flag and every setting of the file.
+fn infer(config: Option<&Path>, flags: &Flags) -> Result<Target, Failure> {
+    for role in [Role::Dev, Role::Server, Role::Agent] {
+        if foreign_flag(role, flags).is_none() {
+            let target = Target::load(role, config, flags)?;
+            if target.warnings.is_empty() {
+                return Ok(target);
+            }
+        }
+    }
+    Err(Failure::Usage("the settings are for more than one daemon; choose one with --role dev, server or agent".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_installed_files_name_the_daemons_and_their_settings() {
+        let directory = tempfile::tempdir().unwrap();
+        assert!(installed(directory.path()).unwrap().is_empty());
+        let server = "name = 'a'\ndata-dir = '/s'\ninitial-cluster = ['a=https://10.0.0.1:2390']";
+        std::fs::write(directory.path().join("server.toml"), server).unwrap();
+        std::fs::write(directory.path().join("agent.toml"), "data-dir = '/a'\nkubeconfig = '/k'").unwrap();
+        let [server, agent] = &installed(directory.path()).unwrap()[..] else { panic!("two files") };
+        let addresses: Vec<&str> = server.needs.listeners.iter().map(|listener| listener.address.as_str()).collect();
+        assert_eq!(addresses, ["0.0.0.0:6443", "0.0.0.0:2379", "0.0.0.0:2390"]);
+        assert_eq!((server.needs.store_quota, &server.needs.node), (Some(0), &None));
+        assert_eq!((agent.needs.data_dir.as_path(), agent.needs.store_quota), (Path::new("/a"), None));
+        for target in [server, agent] {
+            assert_eq!(infer(target.config.as_deref(), &[]).unwrap().role, target.role);
+        }
+    }
+}
