@@ -1,6 +1,7 @@
 //! How a command ends when it does not end well: one line on stderr and an exit code.
 
 use std::fmt::Display;
+use std::io::Write;
 use std::process::ExitCode;
 
 /// A failed command. Each variant is an exit code that scripts may rely on.
@@ -16,6 +17,8 @@ pub enum Failure {
     Unreachable(String),
     /// 4: the server knows the caller and refuses, or does not know it.
     Denied(String),
+    /// Any other code: `job run` passes on that of its command.
+    Exit(u8, String),
 }
 
 impl Failure {
@@ -32,6 +35,19 @@ impl Failure {
         })
     }
 
+    /// Appends what the caller should also know, such as what has been done so far. The exit code stays the same.
+    pub fn and(mut self, more: &str) -> Failure {
+        match &mut self {
+            Failure::Clap(_) => {}
+            Failure::Failed(message)
+            | Failure::Usage(message)
+            | Failure::Unreachable(message)
+            | Failure::Denied(message)
+            | Failure::Exit(_, message) => *message += &format!("; {more}"),
+        }
+        self
+    }
+
     /// Prints the report and turns into the process's exit code.
     pub fn exit(self) -> ExitCode {
         let (code, message) = match self {
@@ -44,9 +60,11 @@ impl Failure {
             Failure::Usage(message) => (2, message),
             Failure::Unreachable(message) => (3, message),
             Failure::Denied(message) => (4, message),
+            Failure::Exit(code, message) => (code, message),
         };
         if !message.is_empty() {
-            eprintln!("raftsman: {}", one_line(&message));
+            // A closed stderr must not replace the exit code with that of a panic.
+            writeln!(std::io::stderr(), "raftsman: {}", one_line(&message)).ok();
         }
         ExitCode::from(code)
     }
@@ -59,7 +77,8 @@ impl Display for Failure {
             Failure::Failed(message)
             | Failure::Usage(message)
             | Failure::Unreachable(message)
-            | Failure::Denied(message) => f.write_str(message),
+            | Failure::Denied(message)
+            | Failure::Exit(_, message) => f.write_str(message),
         }
     }
 }

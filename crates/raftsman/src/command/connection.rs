@@ -84,11 +84,6 @@ impl Connection {
         Ok(Session { client: Client::connect(&config)?, namespace })
     }
 
-    /// Whether `--namespace` was given.
-    pub fn names_namespace(&self) -> bool {
-        non_empty(&self.namespace).is_some()
-    }
-
     /// The value of `--namespace`, for a command that a message suggests.
     pub fn namespace_flag(&self) -> Option<&str> {
         non_empty(&self.namespace)
@@ -146,17 +141,6 @@ fn default_config(context: Option<&str>) -> Result<Config, Failure> {
     }
     let missing: String = candidates.iter().map(|path| format!("{} does not exist; ", path.display())).collect();
     Err(Failure::Unreachable(format!("no cluster is configured: {missing}start `raftsman dev`, or pass --kubeconfig")))
-}
-
-/// [`Session::change`] for a caller that needs only to know whether anything changed.
-pub async fn change<K: Resource>(
-    client: &Client,
-    namespace: &str,
-    name: &str,
-    change: impl Fn(&mut K) -> bool,
-) -> Result<bool, client::Error> {
-    let session = Session { client: client.clone(), namespace: namespace.to_owned() };
-    session.change(name, false, change).await.map(|(_, changed)| changed)
 }
 
 impl From<client::Error> for Failure {

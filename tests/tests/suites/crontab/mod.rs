@@ -1,1 +1,129 @@
 //! `raftsman cron import`.
+
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::{Value, json};
+use tests::cluster::Cluster;
+use tests::process::Ran;
+
+use crate::job_run::{offline, raftsman};
+
+fn import(flags: &str, crontab: &str) -> Ran {
+    let mut command = offline(&format!("cron import --image busybox -o json {flags}"));
+    Ran::with_input(command.env("TZ", "America/Lima"), crontab.as_bytes())
+}
+
+fn cron_jobs(ran: &Ran) -> Vec<Value> {
+    let printed: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran}"));
+    printed["items"].as_array().cloned().unwrap_or_else(|| vec![printed])
+}
+
+fn container(cron_job: &Value) -> &Value {
+    &cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
+}
+
+#[test]
+fn a_command_reaches_its_shell_as_cron_would_pass_it() {
+    let client = Cluster::shared("crontab-shell");
+    let directory = tempfile::tempdir().unwrap();
+    let shell = directory.path().join("shell");
+    std::fs::write(&shell, "#!/bin/sh\nprintf '[%s]' \"$@\" \"$V\" \"$PWD\"; cat\n").unwrap();
+    std::fs::set_permissions(&shell, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let cases = [
+        (r#"echo "$(V)" $$ $(date +\%F) 'a	b' # c "#, r#"echo "$(V)" $$ $(date +%F) 'a	b' # c "#, ""),
+        (r#"mail "it's"%$(V) `id` $$%%100\% \n"#, r#"mail "it's""#, "$(V) `id` $$\n\n100% \\n\n"),
+        (r"a\\b \x%-n%", r"a\b \x", "-n\n"),
+    ];
+    let entries = cases.map(|(written, ..)| format!("0\t0 1 1\t*\t{written}")).join("\r\n");
+    let crontab = format!("\u{feff}# comment\r\nSHELL=/mnt/shell\r\nHOME = /usr\r\nV=' $(HOME) $$ '\r\n\r\n{entries}");
+    let words = format!("cron import - --image busybox --dialect debian -v {}:/mnt", directory.path().display());
+    let yaml = Ran::with_input(&mut raftsman(&client, &words), crontab.as_bytes()).ok();
+    let names = client.kubectl_with(&["apply", "-f", "-", "-o", "name"], &yaml).ok();
+    assert_eq!(names.lines().count(), cases.len());
+    for (index, name) in names.lines().enumerate() {
+        client.raftsman(&["cron", "run", name, "--name", &format!("run-{index}")]).ok();
+    }
+    for (index, (_, command, input)) in cases.iter().enumerate() {
+        let recorded = client.raftsman(&["job", "logs", "-f", &format!("run-{index}")]).ok();
+        assert_eq!(recorded, format!("[-c][{command}][ $(HOME) $$ ][/usr]{input}"));
+    }
+}
+
+#[test]
+fn variables_apply_to_the_entries_below_them() {
+    let ran = import("-", "@daily a\nCRON_TZ=Asia/Tokyo\nRANDOM_DELAY=2\n@daily b\nCRON_TZ=\nTZ=UTC\n@daily c\n");
+    let cron_jobs = cron_jobs(&ran);
+    let zones: Vec<&Value> = cron_jobs.iter().map(|cron_job| &cron_job["spec"]["timeZone"]).collect();
+    assert_eq!(zones, ["America/Lima", "Asia/Tokyo", "America/Lima"]);
+    assert_eq!(container(&cron_jobs[0])["env"], json!([{"name": "TZ", "value": "America/Lima"}]));
+    assert_eq!(container(&cron_jobs[2])["env"][2], json!({"name": "TZ", "value": "UTC"}));
+    let spec = &cron_jobs[1]["spec"];
+    assert_eq!(
+        json!([spec["jitterSeconds"], spec["catchUp"], spec["jobTemplate"]["spec"]["backoffLimit"]]),
+        json!([120, "None", 0])
+    );
+    assert!(ran.stderr.contains("line 6: TZ applies to the commands only"), "{ran}");
+}
+
+#[test]
+fn warnings_and_errors_name_their_lines() {
+    let crontab = "MAILTO=ops\n@reboot a\n@daily /opt/b >/dev/null\n";
+    let ran = import("-", crontab);
+    for warning in ["line 1: MAILTO", "line 2: @reboot", "line 3: host paths are not visible in the container: /opt/b;"]
+    {
+        assert!(ran.code == Some(0) && ran.stderr.contains(warning), "{warning}: {ran}");
+    }
+    assert!(!import("- -v /opt", crontab).stderr.contains("host paths"));
+
+    let ran = import("-", "61 * * * * a\n@daily b\nCRON_TZ=Mars\n@daily c\n");
+    assert_eq!(cron_jobs(&ran).len(), 1);
+    let stderr = ran.fails(1);
+    for error in ["line 1: invalid minute", "line 3: CRON_TZ", "line 4: CRON_TZ", "3 line(s)"] {
+        assert!(stderr.contains(error), "{error}: {stderr}");
+    }
+    assert!(import("-", "# nothing\n").fails(1).contains("no entries"));
+    assert!(import("/dev/zero", "").fails(1).contains("larger than 1 MiB"));
+}
+
+#[test]
+fn the_user_column_is_read_by_flag_or_location() {
+    let crontab = "17 * * * *\troot\tdate\n@daily no-such-user date\n";
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("cron.d/jobs");
+    std::fs::create_dir(file.parent().unwrap()).unwrap();
+    std::fs::write(&file, crontab).unwrap();
+    for ran in [import("- --system", crontab), import(file.to_str().unwrap(), "")] {
+        let cron_jobs = cron_jobs(&ran);
+        assert_eq!(container(&cron_jobs[0])["command"], json!(["/bin/sh", "-c", "date"]));
+        assert_eq!(container(&cron_jobs[0])["securityContext"]["runAsUser"], 0);
+        assert!(ran.stderr.contains("line 2: user no-such-user does not exist"), "{ran}");
+    }
+    assert!(import("-", crontab).stderr.contains("pass --system"));
+}
+
+#[test]
+fn importing_again_is_safe() {
+    let client = Cluster::shared("crontab-again");
+    let apply = |flags: &str, crontab: &str| {
+        Ran::with_input(
+            &mut raftsman(&client, &format!("cron import --image busybox --apply {flags}")),
+            crontab.as_bytes(),
+        )
+    };
+    let verbs = |ran: Ran| ran.ok().lines().map(|line| line.split_once(' ').unwrap().1).collect::<Vec<_>>().join(" ");
+    let crontab = "@yearly one\n@yearly two\n@yearly two\n";
+    assert!(apply("-", &format!("{crontab}nonsense\n")).fails(1).contains("nothing was applied"));
+    assert_eq!(verbs(apply("- --suspend", crontab)), "created created created");
+    assert_eq!(verbs(apply("-", crontab)), "unchanged unchanged unchanged");
+    assert!(apply("/dev/fd/0 -e A=b", crontab).fails(1).contains("use --prefix"));
+    assert_eq!(verbs(apply("- --prefix other", "@yearly one")), "created");
+
+    let edited = "@monthly one\n@yearly two\nA=b\n@yearly two\n";
+    let ran = apply("-", edited);
+    assert!(ran.stderr.contains("--prune deletes it"), "{ran}");
+    assert_eq!(verbs(ran), "created unchanged configured");
+    assert_eq!(verbs(apply("- --prune", edited)), "unchanged unchanged unchanged pruned");
+    let left = client.list("cronjobs", "raftsman.io/crontab");
+    let paused: Vec<&Value> = left.iter().map(|cron_job| &cron_job["spec"]["suspend"]).collect();
+    assert_eq!(paused, [false, false, true, true]);
+}

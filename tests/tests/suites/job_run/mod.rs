@@ -1,1 +1,106 @@
-//! `raftsman job run` and `raftsman cron create`.
+//! `raftsman job run`, `raftsman cron create` and `raftsman job submit --dry-run`.
+
+mod exit_codes;
+mod manifests;
+
+use std::process::Command;
+
+use tests::cluster::{Client, Cluster, Daemon};
+use tests::patience::{eventually, seconds};
+use tests::process::{Ran, binary};
+
+/// `raftsman WORDS` in the client's namespace. Unlike `Client::raftsman`, it allows a `--` to follow.
+pub fn raftsman(client: &Client, words: &str) -> Command {
+    let mut words = words.split(' ');
+    let mut command = Command::new(binary("raftsman"));
+    command.args(words.by_ref().take(2)).args(["--namespace", &client.namespace]).args(words);
+    command.env("RAFTSMAN_KUBECONFIG", client.kubeconfig());
+    command
+}
+
+/// `raftsman WORDS` without a reachable cluster.
+pub fn offline(words: &str) -> Command {
+    let mut command = Command::new(binary("raftsman"));
+    command.args(words.split(' ')).env("RAFTSMAN_KUBECONFIG", "/nonexistent");
+    command
+}
+
+/// `raftsman WORDS --image busybox -- sh -c SCRIPT`.
+fn script(client: &Client, words: &str, script: &str) -> Command {
+    let mut command = raftsman(client, words);
+    command.args(["--image", "busybox", "--", "sh", "-c", script]);
+    command
+}
+
+fn run(client: &Client, words: &str, text: &str) -> Ran {
+    Ran::run(&mut script(client, words, text))
+}
+
+#[test]
+fn arguments_and_variables_arrive_as_typed() {
+    let client = Cluster::shared("run-arguments");
+    let arguments = ["$(A)", "$$", "$$(A)$", "", "a  b", "two\nlines", "-n", "--namespace", "--help", "--", "é"];
+    let mut command = raftsman(&client, "job run --rm --image busybox -e A=1 -e B=$(A)$$=x -e MINE -w /usr -- sh -c");
+    command.args([r#"printf '[%s]' "$B" "$MINE" "$PWD" "$@""#, "sh"]).args(arguments).env("MINE", "copied");
+    let expected: String =
+        ["$(A)$$=x", "copied", "/usr"].iter().chain(&arguments).map(|it| format!("[{it}]")).collect();
+    assert_eq!(Ran::run(&mut command).ok(), expected);
+    assert_eq!(client.kubectl(&["get", "jobs", "-o", "name"]).ok(), "");
+}
+
+#[test]
+fn a_job_says_what_it_waits_for_and_its_timeout_does_not_run_meanwhile() {
+    let client = Cluster::shared("run-after");
+    let name = run(&client, "job run -d --name second --after first-step --timeout 1h", "echo got $OUTPUT_FIRST_STEP");
+    assert!(name.stderr.contains("Job first-step does not exist yet"), "{name}");
+    let name = name.ok();
+    let mut third = Attached::start(script(&client, &format!("job run --after {}=finished", name.trim()), "true"));
+    third.wait_for("waits for second");
+    assert_eq!(client.get("job", "second")["status"]["startTime"], serde_json::Value::Null);
+    run(&client, "job run --name first-step", "echo 42 > /dev/termination-log").ok();
+    assert_eq!(third.finish().0, Some(0));
+    assert_eq!(client.raftsman(&["job", "logs", name.trim()]).ok(), "got 42\n");
+}
+
+#[test]
+fn three_cron_jobs_pass_a_value() {
+    let client = Cluster::shared("run-chain");
+    for (step, text) in [
+        ("extract", "echo 21 > /dev/termination-log"),
+        ("transform --after extract", "echo $((OUTPUT_EXTRACT * 2)) > /dev/termination-log"),
+        ("load --after cronjob.batch/transform", "echo loaded $OUTPUT_TRANSFORM"),
+    ] {
+        let created = run(&client, &format!("cron create {step} --schedule @yearly --time-zone Asia/Tokyo"), text);
+        assert!(created.stderr.ends_with("-01-01T00:00:00+09:00 (Asia/Tokyo)\n"), "{created}");
+    }
+    for step in ["extract", "transform", "load"] {
+        client.raftsman(&["cron", "run", step, "--name", &format!("{step}-now")]).ok();
+    }
+    assert_eq!(client.raftsman(&["job", "logs", "-f", "load-now"]).ok(), "loaded 42\n");
+}
+
+/// A `job run` in the background, with its stderr in a file.
+struct Attached {
+    daemon: Daemon,
+    _directory: tempfile::TempDir,
+}
+
+impl Attached {
+    fn start(command: Command) -> Attached {
+        let directory = tempfile::tempdir().unwrap();
+        Attached { daemon: Daemon::launch(directory.path(), "run", command), _directory: directory }
+    }
+
+    #[track_caller]
+    fn wait_for(&self, words: &str) {
+        eventually(seconds(60), || {
+            Some(self.daemon.log()).filter(|log| log.contains(words)).ok_or_else(|| self.daemon.log())
+        });
+    }
+
+    /// The exit code and stderr.
+    fn finish(&mut self) -> (Option<i32>, String) {
+        let status = eventually(seconds(60), || self.daemon.ended().ok_or_else(|| self.daemon.log()));
+        (status.code(), self.daemon.log())
+    }
+}

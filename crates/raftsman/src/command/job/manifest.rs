@@ -61,7 +61,7 @@ pub fn read(paths: &[PathBuf], recursive: bool) -> Result<Manifests, Error> {
     let mut manifests = Manifests::default();
     for path in &files {
         let file = shown(path);
-        let bytes = content(path).map_err(|source| Error::Read { file: file.clone(), source })?;
+        let bytes = content(path, manifest::MAX_BYTES).map_err(|source| Error::Read { file: file.clone(), source })?;
         let documents = manifest::read(&bytes).map_err(|source| Error::Parse { file: file.clone(), source })?;
         if documents.is_empty() {
             manifests.warnings.push(format!("no objects in {file}"));
@@ -94,12 +94,12 @@ fn list(directory: &Path, recursive: bool, files: &mut Vec<PathBuf>) -> Result<(
     Ok(())
 }
 
-/// Reads one byte more than the reader accepts, so that an endless input ends in its size error.
-fn content(path: &Path) -> std::io::Result<Vec<u8>> {
+/// Reads a file or stdin, up to one byte more than `max`, so that an endless input ends in the caller's size error.
+pub fn content(path: &Path, max: usize) -> std::io::Result<Vec<u8>> {
     let source: Box<dyn Read> =
         if is_stdin(path) { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
     let mut bytes = Vec::new();
-    source.take(manifest::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    source.take(max as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -107,6 +107,7 @@ fn is_stdin(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-fn shown(path: &Path) -> String {
+/// The name of an input in messages.
+pub fn shown(path: &Path) -> String {
     if is_stdin(path) { "stdin".to_owned() } else { path.display().to_string() }
 }

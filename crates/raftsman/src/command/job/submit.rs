@@ -8,7 +8,9 @@ use client::Client;
 
 use super::manifest;
 use crate::command::connection::Connection;
+use crate::command::workload::delivery::{self, DeliveryArgs, DryRun, Format, warn};
 use crate::failure::Failure;
+use object::Created;
 use plan::{Plan, Step, Validation};
 
 mod object;
@@ -24,7 +26,7 @@ pub struct SubmitArgs {
     /// Manifest files (YAML or JSON) or directories of them; `-` is stdin
     #[arg(value_name = "FILE", required_unless_present = "filename")]
     files: Vec<PathBuf>,
-    /// The same, as kubectl writes it
+    /// A manifest file or directory, as with kubectl
     #[arg(short = 'f', long, value_name = "FILE")]
     filename: Vec<PathBuf>,
     /// Also read the subdirectories of each directory
@@ -33,44 +35,91 @@ pub struct SubmitArgs {
     /// Whether an unknown field is an error, a warning, or ignored
     #[arg(long, value_enum, value_name = "MODE", default_value = "strict")]
     validate: Validation,
+    #[command(flatten)]
+    delivery: DeliveryArgs,
 }
 
 pub async fn run(args: SubmitArgs) -> Result<(), Failure> {
     let manifests = manifest::read(&[args.files, args.filename].concat(), args.recursive).map_err(Failure::failed)?;
     let mut plan = Plan::decode(manifests, args.validate).map_err(Failure::failed)?;
-    let session = args.connection.open()?;
-    plan.resolve(&session.namespace, args.connection.names_namespace()).map_err(Failure::failed)?;
+    let session = (args.delivery.dry_run != DryRun::Client).then(|| args.connection.open()).transpose()?;
+    let flag = args.connection.namespace_flag();
+    let namespace = session.as_ref().map_or(flag.unwrap_or("default"), |session| &session.namespace);
+    let unplaced: Vec<bool> = plan.steps.iter().map(|step| step.object.object_meta().namespace.is_empty()).collect();
+    plan.resolve(namespace, flag.is_some()).map_err(Failure::failed)?;
     warn(&plan.warnings);
+    let (client, is_dry_run) = (session.as_ref().map(|session| &session.client), args.delivery.dry_run != DryRun::None);
+    let mut checked = Vec::new();
     // Creating a single object is its own check.
-    if plan.steps.len() > 1 {
+    if plan.steps.len() > 1 || is_dry_run {
         for step in &plan.steps {
-            check(&session.client, step).await.map_err(|failure| locate(failure, step, "; nothing was created"))?;
+            checked.push(check(client, step).await.map_err(|failure| locate(failure, step, "; nothing was created"))?);
         }
     }
-    create(&session.client, &plan.steps).await
+    let mut report = Report { args: args.delivery, objects: Vec::new(), printed: Ok(()) };
+    if let Some(client) = client.filter(|_| !is_dry_run) {
+        let created = create(client, &plan.steps, &mut report).await;
+        return created.and(report.finish());
+    }
+    for (mut created, was_unplaced) in checked.into_iter().zip(unplaced) {
+        // Without a kubeconfig, the namespace that the object would get is not known.
+        if was_unplaced && client.is_none() && flag.is_none() {
+            created.object["metadata"].as_object_mut().map(|metadata| metadata.remove("namespace"));
+        }
+        report.add(created);
+    }
+    report.finish()
 }
 
-async fn check(client: &Client, step: &Step) -> Result<(), Failure> {
-    if step.needs_earlier_step {
-        return step.object.validate_locally().map_err(|error| Failure::failed(error.message()));
+/// A dry run on the server, or in this process if there is no server or it would lack an earlier object.
+async fn check(client: Option<&Client>, step: &Step) -> Result<Created, Failure> {
+    if let Some(client) = client.filter(|_| !step.needs_earlier_step) {
+        return Ok(step.object.create(client, true).await?);
     }
-    step.object.create(client, true).await?;
-    Ok(())
+    step.object.validate_locally().map_err(|error| Failure::failed(error.message()))?;
+    Ok(step.object.preview())
 }
 
 /// Stops at the first failure, because later objects may need the one that failed.
-async fn create(client: &Client, steps: &[Step]) -> Result<(), Failure> {
-    // A closed stdout must not leave half of the objects uncreated.
-    let mut printed = Ok(());
+async fn create(client: &Client, steps: &[Step], report: &mut Report) -> Result<(), Failure> {
     for (index, step) in steps.iter().enumerate() {
-        let created = step.object.create(client, false).await.map_err(|error| {
+        report.add(step.object.create(client, false).await.map_err(|error| {
             let outcome = outcome(steps, index, error.may_have_been_stored());
             locate(error.into(), step, &outcome)
-        })?;
-        warn(&created.warnings);
-        printed = printed.and(writeln!(std::io::stdout(), "{} created", step.reference(&created.name)));
+        })?);
     }
-    printed.map_err(|error| Failure::Failed(format!("all objects were created, but stdout failed: {error}")))
+    Ok(())
+}
+
+/// Prints a line for each object at once, and JSON or YAML at the end.
+struct Report {
+    args: DeliveryArgs,
+    objects: Vec<serde_json::Value>,
+    /// A closed stdout must not leave half of the objects uncreated.
+    printed: std::io::Result<()>,
+}
+
+impl Report {
+    fn add(&mut self, created: Created) {
+        warn(&created.warnings);
+        let reference = delivery::reference(&created.object);
+        let line = match self.args.output {
+            None => format!("{reference} {}", self.args.dry_run.outcome()),
+            Some(Format::Name) => reference,
+            Some(_) => return self.objects.push(created.object),
+        };
+        if self.printed.is_ok() {
+            self.printed = writeln!(std::io::stdout(), "{line}");
+        }
+    }
+
+    fn finish(self) -> Result<(), Failure> {
+        if let Some(format) = self.args.output.filter(|_| !self.objects.is_empty()) {
+            delivery::print(&self.objects, format)?;
+        }
+        let outcome = self.args.dry_run.outcome();
+        self.printed.map_err(|error| Failure::Failed(format!("all objects were {outcome}, but stdout failed: {error}")))
+    }
 }
 
 /// What exists after step `failed` failed.
@@ -99,11 +148,4 @@ fn locate(mut failure: Failure, step: &Step, outcome: &str) -> Failure {
         *message = format!("{}: {message}{outcome}", step.origin);
     }
     failure
-}
-
-fn warn(warnings: &[String]) {
-    for warning in warnings {
-        // A warning can quote the manifest, which must not control the terminal. A closed stderr stops nothing.
-        writeln!(std::io::stderr(), "Warning: {}", warning.replace(char::is_control, " ")).ok();
-    }
 }

@@ -1,1 +1,77 @@
-//! Builds a Job from the flags that `job run` and `cron create` share.
+//! Builds Jobs from flags, for `job run`, `cron create` and `cron import`.
+//!
+//! Manifests are built as JSON, so that `--dry-run` prints only the fields that were asked for.
+
+mod after;
+pub mod cron_job;
+pub mod delivery;
+pub mod template;
+mod values;
+
+use api::indexes::INDEXED;
+use serde_json::{Value, json};
+
+pub use after::BareName;
+use after::Dependency;
+use template::{Process, TemplateArgs};
+
+use super::connection::Session;
+
+/// The API's limit for an Indexed Job with `backoffLimitPerIndex` and no `maxFailedIndexes`.
+const ARRAY_MAX: i64 = 100_000;
+/// Keeps a large array from filling the scheduler's queue.
+const DEFAULT_PARALLEL_MAX: i32 = 1_000;
+
+/// The flags that `job run` and `cron create` share.
+#[derive(Debug, clap::Args)]
+pub struct WorkloadArgs {
+    #[command(flatten)]
+    pub template: TemplateArgs,
+    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
+    array: Option<i32>,
+    /// How many indexes of the array run at once [default: all, up to 1000]
+    #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
+    parallel: Option<i32>,
+    /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
+    /// (default), Failed, Finished or IndexComplete. Repeatable
+    #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
+    after: Vec<Dependency>,
+    /// Pass COMMAND as arguments to the image's entrypoint instead of replacing it
+    #[arg(long)]
+    keep_entrypoint: bool,
+    /// The program and its arguments, passed unchanged and without a shell [default: the image's command]
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<String>,
+}
+
+impl WorkloadArgs {
+    /// The `spec` of the Job.
+    pub fn job_spec(&self, bare: BareName) -> Value {
+        let process =
+            Process { argv: self.command.clone(), keep_entrypoint: self.keep_entrypoint, ..Process::default() };
+        let mut spec = self.template.job_spec(&process);
+        if let Some(size) = self.array {
+            spec["completionMode"] = json!(INDEXED);
+            spec["completions"] = json!(size);
+            spec["parallelism"] = json!(self.parallel.unwrap_or(size.min(DEFAULT_PARALLEL_MAX)));
+            // A failed index must not stop the others.
+            spec["backoffLimitPerIndex"] = spec["backoffLimit"].take();
+        }
+        spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
+        template::without_unset(spec)
+    }
+
+    /// A misspelled dependency is valid, because it may be created later, so the Job would wait forever.
+    pub async fn warn_of_missing_dependencies(&self, session: &Session, bare: BareName) {
+        for dependency in &self.after {
+            delivery::warn(dependency.missing(session, bare).await.as_slice());
+        }
+    }
+}
+
+/// `text` as a part of an object name: lowercase letters and digits joined by `-`, at most `max` bytes. May be empty.
+pub fn slug(text: &str, max: usize) -> String {
+    let words: Vec<&str> = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    api::meta::cut(&words.join("-"), max).trim_end_matches('-').to_ascii_lowercase()
+}

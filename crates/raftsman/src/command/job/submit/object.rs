@@ -10,9 +10,11 @@ use proto::meta_v1::ObjectMeta;
 use proto::{Root, core_v1, events_v1};
 use serde_json::Value;
 
-/// The name that an object received, and the server's warnings.
+use crate::command::workload::delivery;
+
+/// An object as it was stored, and the server's warnings.
 pub struct Created {
-    pub name: String,
+    pub object: Value,
     pub warnings: Vec<String>,
 }
 
@@ -26,6 +28,8 @@ pub trait Submittable {
     fn service_account(&self) -> Option<&str>;
     /// Runs the server's validation rules in this process.
     fn validate_locally(&self) -> Result<(), api::status::StatusError>;
+    /// The result of a dry run without a server.
+    fn preview(&self) -> Created;
     fn create<'a>(&'a self, client: &'a Client, dry_run: bool) -> LocalBoxFuture<'a, Result<Created, client::Error>>;
 }
 
@@ -52,22 +56,17 @@ impl<K: Kind> Submittable for K {
     }
 
     fn validate_locally(&self) -> Result<(), api::status::StatusError> {
-        let mut object = self.clone();
-        let meta = Root::metadata_mut(&mut object);
-        if meta.name.is_empty() && !meta.generate_name.is_empty() {
-            meta.name = api::meta::generate_name(&meta.generate_name, 0);
-        }
-        meta.uid = uuid::Uuid::nil().to_string();
-        object.set_defaults();
-        object.prepare_create();
-        let errors = api::kind::validate_create(&object);
-        if errors.is_empty() { Ok(()) } else { Err(api::status::invalid(K::INFO, object.name(), &errors)) }
+        delivery::validate(self)
+    }
+
+    fn preview(&self) -> Created {
+        Created { object: delivery::to_value(self), warnings: self.warnings(None) }
     }
 
     fn create<'a>(&'a self, client: &'a Client, dry_run: bool) -> LocalBoxFuture<'a, Result<Created, client::Error>> {
         Box::pin(async move {
             let (created, warnings) = client.create_with_warnings(self.clone(), dry_run).await?;
-            Ok(Created { name: created.name().to_owned(), warnings })
+            Ok(Created { object: delivery::to_value(&created), warnings })
         })
     }
 }

@@ -1,0 +1,227 @@
+//! Reads a crontab as Debian's cron and cronie do.
+//!
+//! ```text
+//! NAME = "value"                                       applies to the entries below it, without expansion
+//! [-] MIN HOUR DAY MONTH WEEKDAY [USER] [-n] COMMAND[%INPUT]
+//! [-] @MACRO                     [USER] [-n] COMMAND[%INPUT]
+//! ```
+
+use std::borrow::Cow;
+
+use super::schedule;
+
+pub const FILE_BYTES_MAX: usize = 1 << 20;
+/// Of one line, and of all variables together. The kernel allows twice as much in one argument.
+const LINE_BYTES_MAX: usize = 64 << 10;
+const ENTRIES_MAX: usize = 1_000;
+const BLANKS: [char; 2] = [' ', '\t'];
+
+/// The implementations differ in one rule for commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Dialect {
+    /// Debian, Ubuntu: two backslashes in a command become one
+    Debian,
+    /// Fedora, RHEL, SUSE, Arch: they stay two
+    Cronie,
+}
+
+/// A line that is neither blank nor a comment.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Line {
+    Variable { name: String, value: String },
+    Entry(Entry),
+    Reboot,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// In the syntax of a CronJob.
+    pub schedule: String,
+    pub user: Option<String>,
+    /// The command and its input as written.
+    pub text: String,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileError {
+    #[error("the file is larger than 1 MiB")]
+    TooLarge,
+    #[error("the file has more than {ENTRIES_MAX} entries; split it")]
+    TooManyEntries,
+    #[error("the variables are larger than 64 KiB in total")]
+    TooManyVariables,
+    #[error("the file starts with a UTF-16 byte order mark but is not valid UTF-16; save it as UTF-8")]
+    Utf16,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LineError {
+    #[error("the line is not UTF-8 text; convert the file with iconv")]
+    Encoding,
+    #[error("the line is longer than 64 KiB")]
+    TooLong,
+    #[error("a quoted value must end with its closing quote; a comment cannot follow it")]
+    Quote,
+    #[error("expected NAME=VALUE, or five time fields and a command")]
+    Fields,
+    #[error(transparent)]
+    Schedule(#[from] schedule::Error),
+    #[error("the command is missing")]
+    NoCommand,
+    #[error("the command starts with {0:?}; cron has five time fields, without seconds or years")]
+    SixthField(char),
+    #[error("{0:?} is not a user name; if the file has no user column, pass --system=false")]
+    User(String),
+    #[error("the command option {0} is not supported")]
+    Option(String),
+}
+
+/// A line's number and content.
+pub type Numbered = (usize, Result<Line, LineError>);
+
+/// `has_users`: the file is a system crontab.
+pub fn read(bytes: &[u8], has_users: bool) -> Result<Vec<Numbered>, FileError> {
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(FileError::TooLarge);
+    }
+    let bytes = without_byte_order_mark(bytes)?;
+    let line_end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
+    let (mut lines, mut entries, mut variable_bytes) = (Vec::new(), 0, 0);
+    for (number, text) in (1..).zip(bytes.split(|byte| *byte == line_end)) {
+        // A comment may be in any encoding.
+        let text = text.trim_ascii_start();
+        if text.is_empty() || text.starts_with(b"#") {
+            continue;
+        }
+        let line = parse(text, has_users);
+        match line {
+            Ok(Line::Variable { .. }) => variable_bytes += text.len(),
+            _ => entries += 1,
+        }
+        if entries > ENTRIES_MAX {
+            return Err(FileError::TooManyEntries);
+        }
+        if variable_bytes > LINE_BYTES_MAX {
+            return Err(FileError::TooManyVariables);
+        }
+        lines.push((number, line));
+    }
+    Ok(lines)
+}
+
+fn without_byte_order_mark(bytes: &[u8]) -> Result<Cow<'_, [u8]>, FileError> {
+    let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
+        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
+        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(rest.into()),
+    };
+    let (pairs, []) = rest.as_chunks() else { return Err(FileError::Utf16) };
+    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+    Ok(String::from_utf16(&units).map_err(|_| FileError::Utf16)?.into_bytes().into())
+}
+
+fn parse(bytes: &[u8], has_users: bool) -> Result<Line, LineError> {
+    if bytes.len() > LINE_BYTES_MAX {
+        return Err(LineError::TooLong);
+    }
+    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or(LineError::Encoding)?;
+    let text = text.trim_end_matches('\r');
+    if let Some((name, value)) = text.split_once('=')
+        && let Some(name) = variable_name(name)
+    {
+        return Ok(Line::Variable { name: name.to_owned(), value: variable_value(value)?.to_owned() });
+    }
+    // cronie does not log an entry that starts with a dash.
+    entry(text.strip_prefix('-').unwrap_or(text), has_users)
+}
+
+/// `None` if what precedes the first `=` is the start of an entry.
+fn variable_name(text: &str) -> Option<&str> {
+    let text = text.trim_end_matches(BLANKS);
+    unquoted(text).or(Some(text).filter(|name| !name.contains(BLANKS))).filter(|name| !name.is_empty())
+}
+
+fn variable_value(text: &str) -> Result<&str, LineError> {
+    let text = text.trim_matches(BLANKS);
+    if text.starts_with(['"', '\'']) { unquoted(text).ok_or(LineError::Quote) } else { Ok(text) }
+}
+
+/// The content of matching quotes. There is no way to escape a quote.
+fn unquoted(text: &str) -> Option<&str> {
+    ['"', '\'']
+        .into_iter()
+        .find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote).filter(|inner| !inner.contains(quote)))
+}
+
+fn entry(mut rest: &str, has_users: bool) -> Result<Line, LineError> {
+    let first = next_word(&mut rest);
+    let schedule = match first {
+        "@reboot" => return Ok(Line::Reboot),
+        _ if first.starts_with('@') => schedule::of_macro(first)?,
+        _ => {
+            let fields =
+                [first, next_word(&mut rest), next_word(&mut rest), next_word(&mut rest), next_word(&mut rest)];
+            if fields.contains(&"") {
+                return Err(LineError::Fields);
+            }
+            schedule::of_fields(fields)?
+        }
+    };
+    if let Some(first @ ('*' | '?')) = rest.chars().next() {
+        return Err(LineError::SixthField(first));
+    }
+    let user = has_users.then(|| next_word(&mut rest).to_owned());
+    if let Some(user) =
+        user.as_ref().filter(|user| !user.chars().all(|c| c.is_ascii_alphanumeric() || "._-@$".contains(c)))
+    {
+        return Err(LineError::User(user.clone()));
+    }
+    // cronie's -n only decides when mail is sent.
+    if rest.starts_with('-') {
+        match next_word(&mut rest) {
+            "-n" => {}
+            option => return Err(LineError::Option(option.to_owned())),
+        }
+    }
+    if rest.is_empty() {
+        return Err(LineError::NoCommand);
+    }
+    Ok(Line::Entry(Entry { schedule, user, text: rest.to_owned() }))
+}
+
+/// Takes a word and the blanks after it.
+fn next_word<'a>(rest: &mut &'a str) -> &'a str {
+    let (word, after) = rest.split_once(BLANKS).unwrap_or((rest, ""));
+    *rest = after.trim_start_matches(BLANKS);
+    word
+}
+
+impl Entry {
+    /// What cron passes to `SHELL -c`, and what it writes to the shell's stdin. The first unescaped `%` separates them.
+    pub fn command_and_input(&self, dialect: Dialect) -> (String, String) {
+        let (mut command, mut characters) = (String::new(), self.text.chars());
+        while let Some(character) = characters.next() {
+            match character {
+                '%' => break,
+                '\\' => match characters.next() {
+                    Some('%') => command.push('%'),
+                    Some('\\') if dialect == Dialect::Debian => command.push('\\'),
+                    other => command.extend(['\\'].into_iter().chain(other)),
+                },
+                other => command.push(other),
+            }
+        }
+        (command, input(characters.as_str()))
+    }
+}
+
+/// In the input a backslash escapes only `%`, even if it follows another backslash.
+fn input(text: &str) -> String {
+    let pieces: Vec<String> = text.split("\\%").map(|piece| piece.replace('%', "\n")).collect();
+    let mut input = pieces.join("%");
+    // Cron ends the last line with a newline, unless that line has only backslashes.
+    if input.trim_end_matches('\\').ends_with(|last| last != '\n') {
+        input.push('\n');
+    }
+    input
+}

@@ -1,0 +1,76 @@
+//! Each way in which a Job can end has its exit code and message.
+
+use tests::cluster::Cluster;
+use tests::process::Ran;
+
+use super::{Attached, raftsman, run, script};
+
+#[test]
+fn each_failure_has_its_code() {
+    let client = &Cluster::shared("run-codes");
+    let program = |words: &str| raftsman(client, &format!("job run {words}"));
+    let cases = [
+        (script(client, "job run --name three", "exit 3"), 3, "exited with code 3"),
+        (script(client, "job run", "kill -TERM $$; sleep 5"), 143, "signal 15"),
+        (script(client, "job run --timeout 1s", "sleep 600"), 124, "timed out after 1s"),
+        (script(client, "job run --after three", "true"), 123, "three"),
+        (program("--image busybox -- no-such-program"), 127, "no-such-program"),
+        (program("--image busybox -- /etc/passwd"), 126, "permission denied"),
+        (program("--image busybox --name no-command"), 125, "no command specified; the Job was deleted"),
+        (program("--image busybox --start-timeout 2s"), 125, "StartDeadlineExceeded"),
+    ];
+    std::thread::scope(|scope| {
+        for (mut command, code, message) in cases {
+            scope.spawn(move || {
+                let stderr = Ran::run(&mut command).fails(code);
+                assert!(stderr.lines().last().unwrap().contains(message), "{stderr}");
+            });
+        }
+    });
+    client.kubectl(&["get", "job", "no-command"]).fails(1);
+    assert!(run(client, "job run --name three", "true").fails(1).contains("already exists"));
+}
+
+#[test]
+fn an_array_finishes_all_indexes_and_reports_the_lowest_failed_one() {
+    let client = Cluster::shared("run-array");
+    let text = "echo part $JOB_COMPLETION_INDEX; exit $((JOB_COMPLETION_INDEX % 2 * (10 + JOB_COMPLETION_INDEX)))";
+    let ran = run(&client, "job run --array 4", text);
+    assert!((0..4).all(|index| ran.stdout.contains(&format!("] part {index}\n"))), "{ran}");
+    assert!(ran.fails(11).contains("failed indexes: 1,3"));
+}
+
+#[test]
+fn the_last_attempt_decides() {
+    let client = Cluster::shared("run-retry");
+    let directory = tempfile::tempdir().unwrap();
+    let words = format!("job run --retries 1 -v {}:/mnt", directory.path().display());
+    let ran = run(&client, &words, "test -e /mnt/tried && echo second && exit 6; touch /mnt/tried; echo first; exit 5");
+    assert_eq!(ran.stdout, "first\nsecond\n");
+    assert!(ran.fails(6).contains("2 attempts"));
+}
+
+#[test]
+fn ctrl_c_leaves_the_job_and_a_cancelled_job_is_no_success() {
+    let client = Cluster::shared("run-signal");
+    let start = |name: &str| Attached::start(script(&client, &format!("job run --name {name} --gpus 99"), "true"));
+    let (mut interrupted, mut cancelled) = (start("interrupted"), start("cancelled"));
+    interrupted.wait_for("nvidia.com/gpu");
+    interrupted.daemon.signal(libc::SIGINT);
+    let (code, stderr) = interrupted.finish();
+    assert!(code == Some(130) && stderr.contains("raftsman job cancel interrupted -n run-signal"), "{code:?} {stderr}");
+    client.raftsman(&["job", "cancel", "interrupted"]).ok();
+
+    cancelled.wait_for("waits for a node");
+    client.raftsman(&["job", "cancel", "cancelled"]).ok();
+    assert_eq!(cancelled.finish().0, Some(122));
+}
+
+#[test]
+fn logs_that_cannot_be_written_are_no_success() {
+    let client = Cluster::shared("run-full");
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    let output = script(&client, "job run", "echo lost").stdout(full).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(121) && stderr.contains("No space left"), "{output:?}");
+}
