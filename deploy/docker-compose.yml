@@ -36,6 +36,7 @@ x-agent: &agent
 x-agent-environment: &agent-environment
   RAFTSMAN_SERVER: https://server-a:6443,https://server-b:6443,https://server-c:6443
   RAFTSMAN_KUBECONFIG: /etc/raftsman/node.kubeconfig
+  RAFTSMAN_AGENT_LISTEN_METRICS: 0.0.0.0:9090
   # A plain Debian replaces every image, so that the cluster needs no registry. Without it images are pulled.
   RAFTSMAN_IMAGE_ROOT: "*=/opt/pod-root"
   # A laptop's disk may be nearly full. With Kubernetes' default thresholds the node would then reject Pods.

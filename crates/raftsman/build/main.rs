@@ -1,13 +1,13 @@
 //! Makes `raftsman` one self-contained executable. `docs/internals/packaging.md` explains the design.
 
-mod helpers;
+mod embedded;
 mod link;
 
 use std::path::PathBuf;
 use std::process::Command;
 
 fn main() {
-    helpers::build();
+    embedded::build();
     link::static_libstdcxx();
     link::fold_identical_functions();
 }

@@ -6,9 +6,9 @@
 mod cli;
 mod command;
 mod daemon;
+mod embedded;
 mod failure;
 mod glibc;
-mod helpers;
 mod logs;
 mod memory;
 mod pki;

@@ -119,6 +119,16 @@ fn select(command: &Command, daemon: &str, file: File) -> Result<(Vec<Setting>, 
         };
         ignored.push(Error { line: *line, message: format!("{key} is ignored: {reason}") });
     }
+    // Agents of release 0.1.0 had no such flag. In a file that they share with a server, it is the server's port.
+    let is_shared = daemon == "agent" && !ignored.is_empty();
+    let servers_port =
+        |setting: &mut Setting| is_shared && setting.section.is_none() && setting.key == "listen-metrics";
+    ignored.extend(used.extract_if(.., servers_port).map(|Setting { key, line, .. }| Error {
+        line,
+        message: format!(
+            "{key} is ignored: this file also configures another daemon, so set the agent's under [agent]"
+        ),
+    }));
     Ok((used, ignored))
 }
 

@@ -34,7 +34,7 @@ pub use duration::parse_duration;
 pub use error::Error;
 pub use metrics::SharedRegistry;
 pub use peers::{Join, Peers};
-pub use quota::{is_disk_full, make_room};
+pub use quota::{effective_quota, is_disk_full, make_room, space_needed};
 pub use server::{Config, Ready, run};
 pub use timing::Timing;
 pub use tls::{PeerTls, Tls};

@@ -47,8 +47,22 @@ struct Decision {
     ballast: Option<bool>,
 }
 
+/// The free bytes and inodes that a store with this `--quota-backend-bytes` needs on a disk of `total` bytes.
+pub fn space_needed(quota: i64, total: u64) -> (u64, u64) {
+    (low_disk_bytes(effective_quota(quota), total).max(REOPEN_BYTES), INODES_MIN)
+}
+
+/// The quota in bytes that a `--quota-backend-bytes` means.
+pub fn effective_quota(quota: i64) -> u64 {
+    (if quota > 0 { quota } else { QUOTA_BYTES }) as u64
+}
+
+fn low_disk_bytes(quota: u64, total: u64) -> u64 {
+    (total / 100 * SHORT_PERCENT).min(quota.saturating_mul(ENOUGH_QUOTAS))
+}
+
 fn decide(quota: u64, space: Space, was_low: bool) -> Decision {
-    let short = (space.total / 100 * SHORT_PERCENT).min(quota.saturating_mul(ENOUGH_QUOTAS));
+    let short = low_disk_bytes(quota, space.total);
     let low =
         space.free.saturating_sub(space.released) < short + if was_low { short / 100 * HYSTERESIS_PERCENT } else { 0 };
     let ballast = match space.ballast {
@@ -70,8 +84,7 @@ pub struct Quota {
 impl Quota {
     /// A quota of `bytes` (0 or less: the default) for the store in `dir`.
     pub fn new(bytes: i64, dir: &Path) -> Self {
-        let bytes = if bytes > 0 { bytes } else { QUOTA_BYTES } as u64;
-        Self { bytes, ballast: dir.join("ballast"), dir: dir.to_owned(), low: false.into() }
+        Self { bytes: effective_quota(bytes), ballast: dir.join("ballast"), dir: dir.to_owned(), low: false.into() }
     }
 
     /// The quota in bytes.

@@ -274,10 +274,11 @@ fn the_scrape_file_names_the_servers_and_agents_of_the_compose_file() {
     let jobs = scrape.lines().filter_map(|line| line.trim().strip_prefix("- targets: [")?.strip_suffix(']'));
     let jobs: Vec<Vec<&str>> = jobs.map(|list| list.split(", ").collect()).collect();
     assert_eq!(jobs.iter().map(Vec::len).collect::<Vec<_>>(), [3, 3], "{jobs:?}");
-    for (role, targets) in ["server", "agent"].iter().zip(jobs) {
+    let roles = [("server", "RAFTSMAN_LISTEN_METRICS"), ("agent", "RAFTSMAN_AGENT_LISTEN_METRICS")];
+    for ((role, variable), targets) in roles.iter().zip(jobs) {
         for target in targets {
             let (host, port) = target.split_once(':').unwrap();
-            assert!(compose.contains(&format!("RAFTSMAN_LISTEN_METRICS: 0.0.0.0:{port}")), "{target} is not served");
+            assert!(compose.contains(&format!("{variable}: 0.0.0.0:{port}")), "{target} is not served");
             assert!(compose.contains(&format!("\n  {host}:\n    <<: *{role}")), "{host} is not a {role}");
         }
     }

@@ -19,8 +19,8 @@ use super::ready::Ready;
 use super::registries::RegistryArgs;
 use super::{Common, data_dir, remote};
 use crate::command::version::git_version;
+use crate::embedded;
 use crate::failure::Failure;
-use crate::helpers;
 
 /// What runs containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -208,7 +208,8 @@ pub struct AgentArgs {
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     data_dir: PathBuf,
     /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
-    #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
+    // Not RAFTSMAN_LISTEN_METRICS: where a server and an agent share their environment, that is the server's port.
+    #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_AGENT_LISTEN_METRICS")]
     listen_metrics: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
@@ -272,7 +273,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
     // Containers run as any user, and must be able to read the files and directories that the agent creates for them. Everything
     // private has an explicit mode.
     umask(Mode::from_bits_truncate(0o022));
-    let helpers = helpers::shim().and_then(|shim| Ok(agent::runtime::Helpers { shim, runtime: helpers::runtime()? }));
+    let helpers = embedded::shim().and_then(|shim| Ok(agent::runtime::Helpers { shim, runtime: embedded::runtime()? }));
     let helpers = helpers.map_err(|error| Failure::Failed(format!("{error}; {DOCTOR}")))?;
     let config = agent::Config {
         client,

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use images::{Mirror, Settings};
 
+use crate::embedded;
 use crate::failure::Failure;
-use crate::helpers;
 
 #[derive(Clone, Debug, Default, Args)]
 pub struct RegistryArgs {
@@ -37,7 +37,7 @@ impl RegistryArgs {
         let docker = docker.or_else(|| Some(std::env::home_dir()?.join(".docker")));
         Ok(Settings {
             folder: agent.join("images"),
-            program: helpers::runtime()?,
+            program: embedded::runtime()?,
             roots,
             mirrors: self.registry_mirror,
             authorities: self.registry_ca,

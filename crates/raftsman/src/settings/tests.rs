@@ -34,6 +34,15 @@ fn keys_for_other_daemons_cause_warnings() {
 }
 
 #[test]
+fn an_agent_does_not_take_the_metrics_port_of_a_server() {
+    let address = |file: &str| layered(file, &["agent"]).unwrap().0.remove_one::<String>("listen_metrics");
+    assert_eq!(address("listen-metrics = ':1'\nmax-pods = 5").as_deref(), Some(":1"));
+    assert_eq!(address("listen-metrics = ':1'\npki-dir = 'p'"), None);
+    assert_eq!(address("listen-metrics = ':1'\n[server]\nname = 'a'"), None);
+    assert_eq!(address("listen-metrics = ':1'\nname = 'a'\n[agent]\nlisten-metrics = ':2'").as_deref(), Some(":2"));
+}
+
+#[test]
 fn errors_name_the_line() {
     let cases: [(&[u8], &str); 14] = [
         (b"name = \"a\"\ninsecure = true\ninsecure = false", "line 3: duplicate key"),

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::report::Check;
 use crate::daemon::needs::NodeNeeds;
-use crate::helpers;
+use crate::embedded;
 
 const MEMFD: &str = "memfd";
 const USER_NAMESPACES: &str = "user-namespaces";
@@ -56,7 +56,7 @@ pub struct Runtime {
 impl Runtime {
     pub fn gather() -> Runtime {
         let forbidding = NAMESPACE_SYSCTLS.into_iter().chain([MEMFD_NOEXEC]).filter(Sysctl::is_forbidding).collect();
-        match helpers::runtime() {
+        match embedded::runtime() {
             Ok(path) => Runtime { namespaces: check(&path, None), path, forbidding },
             Err(error) => {
                 Runtime { path: PathBuf::new(), namespaces: Trial::NotExecuted(error.to_string()), forbidding }

@@ -28,13 +28,6 @@ const SYNC_ROUNDS: usize = 15;
 /// No further round starts after this time.
 const SYNC_BUDGET: Duration = Duration::from_millis(500);
 
-// The store's own limits, as in `store::quota`.
-const DEFAULT_QUOTA: i64 = 2 << 30;
-const LOW_DISK_PERCENT: i64 = 5;
-const LOW_DISK_QUOTAS: i64 = 4;
-const STORE_BYTES_MIN: i64 = 16 << 20;
-const STORE_INODES_MIN: i64 = 64;
-
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Medium {
     Local,
@@ -170,11 +163,12 @@ fn judge_space(needs: &Needs, volume: Volume) -> Check {
     let free =
         format!("{} has {} of {}{counted} free", needs.data_dir.display(), size(bytes.available), size(bytes.all));
     let fix = "free some space, or choose a --data-dir on a larger disk";
-    let quota = needs.store_quota.map(|quota| if quota > 0 { quota } else { DEFAULT_QUOTA });
+    let quota = needs.store_quota.map(|quota| store::effective_quota(quota).cast_signed());
     if let Some(quota) = quota {
-        let low = (bytes.all / 100 * LOW_DISK_PERCENT).min(quota.saturating_mul(LOW_DISK_QUOTAS)).max(STORE_BYTES_MIN);
-        if bytes.available < low || (inodes.all > 0 && inodes.available < STORE_INODES_MIN) {
-            let least = format!("{} and {STORE_INODES_MIN} inodes", size(low));
+        let (bytes_min, inodes_min) = store::space_needed(quota, bytes.all.unsigned_abs());
+        let (bytes_min, inodes_min) = (bytes_min.cast_signed(), inodes_min.cast_signed());
+        if bytes.available < bytes_min || (inodes.all > 0 && inodes.available < inodes_min) {
+            let least = format!("{} and {inodes_min} inodes", size(bytes_min));
             return Check::failure(SPACE, format!("{free}; the store needs {least} to accept writes"), fix);
         }
     }

@@ -89,8 +89,7 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
 }
 
 fn timed_out(message: &str) -> Failure {
-    eprintln!("raftsman: {message}");
-    std::process::exit(TIMED_OUT.into())
+    Failure::Exit(TIMED_OUT, message.to_owned())
 }
 
 /// `None`: the deadline passed first. A future that is ready at once always completes.

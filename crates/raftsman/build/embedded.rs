@@ -1,4 +1,4 @@
-//! Builds the shim and the runtime, which `src/helpers.rs` embeds.
+//! Builds the shim and the runtime, which `src/embedded.rs` embeds.
 //!
 //! Stable Cargo cannot depend on another package's binary, so this runs Cargo a second time.
 
