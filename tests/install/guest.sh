@@ -23,8 +23,8 @@ expect "its output" "$(tail -n 1 output)" hello
 expect "the services" "$(state)" "active active"
 expect "the server's user" "$(stat --format %U "/proc/$(systemctl show --property MainPID --value raftsman-server)")" raftsman
 ls /usr/share/man/man1/raftsman{,-server,-agent,-job-run}.1.gz /usr/share/bash-completion/completions/raftsman
-raftsman doctor --role server --config /etc/raftsman/server.toml
-raftsman doctor --role agent --config /etc/raftsman/agent.toml
+raftsman doctor | tee report
+grep -q /var/lib/raftsman-agent report
 
 # A container and a changed setting survive an upgrade and the restarts after it.
 raftsman job run --image busybox --name long --detach -- sh -c 'echo started; trap "echo finished; exit" USR1; while :; do sleep 1; done'

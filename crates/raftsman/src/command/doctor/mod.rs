@@ -39,7 +39,7 @@ Examples:
 #[command(after_help = AFTER_HELP)]
 pub struct DoctorArgs {
     /// The daemon to check for [default: the one that --config is for, otherwise dev. For root without any flag: the daemons
-    /// configured in /etc/raftsman, if there are any]
+    /// whose systemd units are enabled, with their files in /etc/raftsman]
     #[arg(long, value_enum)]
     role: Option<Role>,
     // An argument with the id `config` would make this command a daemon for `settings`.

@@ -12,6 +12,8 @@ use crate::settings;
 
 /// Where the systemd units read `server.toml` and `agent.toml`.
 const INSTALLED: &str = "/etc/raftsman";
+/// Where `systemctl enable` links the units.
+const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Role {
@@ -82,7 +84,7 @@ pub fn choose(args: &DoctorArgs, is_root: bool) -> Result<Vec<Target>, Failure> 
         return Ok(vec![Target::load(role, config, &flags)?]);
     }
     if is_root && config.is_none() && flags.is_empty() {
-        let installed = installed(Path::new(INSTALLED))?;
+        let installed = installed(Path::new(INSTALLED), Path::new(ENABLED))?;
         if !installed.is_empty() {
             return Ok(installed);
         }
@@ -100,10 +102,13 @@ fn foreign_flag(role: Role, flags: &Flags) -> Option<&'static str> {
     flags.iter().map(|(flag, _)| *flag).find(|flag| lacks.contains(flag))
 }
 
-/// The daemons that have a configuration file in `directory`.
-fn installed(directory: &Path) -> Result<Vec<Target>, Failure> {
-    let files = [Role::Server, Role::Agent].map(|role| (role, directory.join(format!("{}.toml", role.name()))));
-    files.iter().filter(|(_, file)| file.exists()).map(|(role, file)| Target::load(*role, Some(file), &[])).collect()
+/// The daemons that have a configuration file in `directory` and a unit in `enabled`. The file alone says nothing,
+/// because the package installs both files everywhere.
+fn installed(directory: &Path, enabled: &Path) -> Result<Vec<Target>, Failure> {
+    let is_enabled = |role: &Role| enabled.join(format!("raftsman-{}.service", role.name())).exists();
+    let roles = [Role::Server, Role::Agent].into_iter().filter(is_enabled);
+    let files = roles.map(|role| (role, directory.join(format!("{}.toml", role.name()))));
+    files.filter(|(_, file)| file.exists()).map(|(role, file)| Target::load(role, Some(&file), &[])).collect()
 }
 
 /// The first daemon that uses every flag and every setting of the file.
@@ -126,11 +131,15 @@ mod tests {
     #[test]
     fn the_installed_files_name_the_daemons_and_their_settings() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(installed(directory.path()).unwrap().is_empty());
+        let found = || installed(directory.path(), directory.path()).unwrap();
         let server = "name = 'a'\ndata-dir = '/s'\ninitial-cluster = ['a=https://10.0.0.1:2390']";
         std::fs::write(directory.path().join("server.toml"), server).unwrap();
         std::fs::write(directory.path().join("agent.toml"), "data-dir = '/a'\nkubeconfig = '/k'").unwrap();
-        let [server, agent] = &installed(directory.path()).unwrap()[..] else { panic!("two files") };
+        assert!(found().is_empty(), "no unit is enabled");
+        for unit in ["raftsman-server.service", "raftsman-agent.service"] {
+            std::fs::write(directory.path().join(unit), "").unwrap();
+        }
+        let [server, agent] = &found()[..] else { panic!("two files") };
         let addresses: Vec<&str> = server.needs.listeners.iter().map(|listener| listener.address.as_str()).collect();
         assert_eq!(addresses, ["0.0.0.0:6443", "0.0.0.0:2379", "0.0.0.0:2390"]);
         assert_eq!((server.needs.store_quota, &server.needs.node), (Some(0), &None));
