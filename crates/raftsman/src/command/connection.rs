@@ -3,8 +3,10 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
+use api::meta::Object;
 use client::kubeconfig::KubeconfigError;
 use client::{Client, Config, Resource};
+use proto::meta_v1::{DeleteOptions, Preconditions};
 
 use crate::daemon::dev;
 use crate::failure::Failure;
@@ -38,6 +40,16 @@ pub struct Session {
 impl Session {
     pub fn in_namespace(&self, namespace: &str) -> Session {
         Session { client: self.client.clone(), namespace: namespace.to_owned() }
+    }
+
+    /// Deletes exactly this object, and never a newer one of the same name.
+    pub async fn delete<K: Resource>(&self, object: &K, propagation: &str) -> Result<(), client::Error> {
+        let options = DeleteOptions {
+            propagation_policy: Some(propagation.to_owned()),
+            preconditions: Some(Preconditions { uid: Some(object.uid().to_owned()), resource_version: None }),
+            ..DeleteOptions::default()
+        };
+        self.client.delete::<K>(object.namespace(), object.name(), options).await.map(drop)
     }
 
     /// Reads an object, changes it and, unless this is a dry run, writes it back. `change` returns whether it changed

@@ -14,6 +14,7 @@ pub mod listing;
 pub mod member;
 pub mod name;
 pub mod node;
+pub mod order;
 pub mod pki;
 pub mod print;
 pub mod report;

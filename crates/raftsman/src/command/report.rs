@@ -21,10 +21,23 @@ pub enum ObjectFormat {
 
 /// kubectl's values of `--dry-run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum DryRun {
+pub enum DryRun {
+    #[value(alias = "false")]
     None,
+    #[value(alias = "true")]
     Client,
     Server,
+}
+
+impl DryRun {
+    /// What kubectl prints after an object's name.
+    pub fn outcome(self) -> &'static str {
+        match self {
+            DryRun::None => "created",
+            DryRun::Client => "created (dry run)",
+            DryRun::Server => "created (server dry run)",
+        }
+    }
 }
 
 /// The flags of every command that changes objects.

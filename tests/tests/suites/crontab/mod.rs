@@ -104,25 +104,32 @@ fn the_user_column_is_read_by_flag_or_location() {
 #[test]
 fn importing_again_is_safe() {
     let client = Cluster::shared("crontab-again");
-    let apply = |flags: &str, crontab: &str| {
+    let import = |flags: &str, crontab: &str| {
         Ran::with_input(
             &mut raftsman(&client, &format!("cron import --image busybox --apply {flags}")),
             crontab.as_bytes(),
         )
     };
+    let directory = tempfile::tempdir().unwrap();
+    let apply = |flags: &str, crontab: &str| {
+        std::fs::write(directory.path().join("mine"), crontab).unwrap();
+        import(&format!("{}/mine{flags}", directory.path().display()), "")
+    };
     let verbs = |ran: Ran| ran.ok().lines().map(|line| line.split_once(' ').unwrap().1).collect::<Vec<_>>().join(" ");
     let crontab = "@yearly one\n@yearly two\n@yearly two\n";
-    assert!(apply("-", &format!("{crontab}nonsense\n")).fails(1).contains("nothing was applied"));
-    assert_eq!(verbs(apply("- --suspend", crontab)), "created created created");
-    assert_eq!(verbs(apply("-", crontab)), "unchanged unchanged unchanged");
-    assert!(apply("/dev/fd/0 -e A=b", crontab).fails(1).contains("use --prefix"));
-    assert_eq!(verbs(apply("- --prefix other", "@yearly one")), "created");
+    assert!(apply("", &format!("{crontab}nonsense\n")).fails(1).contains("nothing was applied"));
+    assert_eq!(verbs(apply(" --suspend", crontab)), "created created created");
+    assert_eq!(verbs(apply("", crontab)), "unchanged unchanged unchanged");
+    assert!(import("-", crontab).fails(1).contains("use --prefix"), "another crontab has the same entries");
+    assert!(import("- --prune", "@yearly other").fails(2).contains("--prune needs --prefix"));
+    assert_eq!(verbs(import("- --prefix other", "@yearly one")), "created");
 
     let edited = "@monthly one\n@yearly two\nA=b\n@yearly two\n";
-    let ran = apply("-", edited);
-    assert!(ran.stderr.contains("--prune deletes it"), "{ran}");
+    let ran = apply("", edited);
+    assert!(ran.stderr.contains("--prune deletes it") && ran.stderr.contains("is active"), "{ran}");
     assert_eq!(verbs(ran), "created unchanged configured");
-    assert_eq!(verbs(apply("- --prune", edited)), "unchanged unchanged unchanged pruned");
+    assert!(apply(" --prune --dry-run", edited).ok().ends_with(" pruned (dry run)\n"));
+    assert_eq!(verbs(apply(" --prune", edited)), "unchanged unchanged unchanged pruned");
     let left = client.list("cronjobs", "raftsman.io/crontab");
     let paused: Vec<&Value> = left.iter().map(|cron_job| &cron_job["spec"]["suspend"]).collect();
     assert_eq!(paused, [false, false, true, true]);

@@ -45,3 +45,37 @@ fn every_verb_takes_names_selectors_and_an_output_format() {
         left => Err(left),
     });
 }
+
+#[test]
+fn a_chain_starts_upstream_first_and_shows_which_day_failed() {
+    let client = Cluster::shared("cron-chain");
+    let create = "r cron create --schedule '0 2 * * *' --suspend --image busybox";
+    sh(
+        &client,
+        &format!("{create} z --keep-successful 0 -- sh -c 'echo $CRONJOB_SCHEDULED_TIME | grep -v 2025-03-04'"),
+    )
+    .ok();
+    sh(&client, &format!("{create} m --after z -- true; {create} a --after m -- true")).ok();
+    let steps = sh(&client, "r cron run --all --dry-run -o name | cut -c11 | xargs").ok();
+    assert_eq!(steps, "z m a\n");
+
+    let range = "--from 2025-03-03 --to 2025-03-05";
+    let started = sh(&client, &format!("r cron backfill a m z {range}"));
+    assert_has(
+        &started.stderr,
+        "CronJob z has 2 scheduled times in the range, from 2025-03-03T02:00:00Z to 2025-03-04T",
+    );
+    assert!(started.ok().starts_with("job.batch/z-29016120 created\n"));
+    let failed = sh(&client, "r job watch a-29016120 a-29017560").fails(1);
+    assert_has(&failed, "(scheduled for 2025-03-04T02:00:00Z)");
+    assert_has(&sh(&client, "r job list a-29017560 -o wide").ok(), "2025-03-04T02:00:00Z");
+    assert_has(&sh(&client, "r job retry a-29017560").fails(1), "retry z-29017560");
+
+    // The history limit deletes the successful Job, so only the CronJob's record knows of it.
+    eventually(seconds(60), || match sh(&client, &format!("r cron backfill z {range} --dry-run")) {
+        ran if ran.stderr.contains("z-29016120 repeats a run that has succeeded") => Ok(()),
+        ran => Err(ran.to_string()),
+    });
+    assert_eq!(sh(&client, &format!("r cron backfill z {range} --skip-succeeded")).ok(), "");
+    assert_has(&sh(&client, "r cron backfill z --from 2025-03-05 --to 2025-03-03").fails(2), "is before --from");
+}

@@ -43,19 +43,28 @@ fn several_names_continue_past_a_missing_one() {
 }
 
 #[test]
-fn a_selector_cancels_dependents_before_the_failure_of_their_dependency_starts_them() {
-    let client = Cluster::shared("cancel-order");
-    create_job(&client, "a", "x", "true", IDLE);
-    for (name, on) in [("b", "a"), ("c", "b")] {
-        create_job(
-            &client,
-            name,
-            "x",
-            "true",
-            &format!(r#""dependsOn": [{{"name": "{on}", "condition": "Finished"}}]"#),
-        );
+fn dependents_are_cancelled_before_the_failure_of_their_dependency_starts_them() {
+    for (namespace, selection) in [("cancel-order-all", "--all"), ("cancel-order-names", "a b c")] {
+        let client = Cluster::shared(namespace);
+        create_job(&client, "a", "x", "true", IDLE);
+        for (name, on) in [("b", "a"), ("c", "b")] {
+            let spec = format!(r#""dependsOn": [{{"name": "{on}", "condition": "Finished"}}]"#);
+            create_job(&client, name, "x", "true", &spec);
+        }
+        assert_eq!(sh(&client, &format!("r job cancel {selection}")).ok(), jobs(&["c", "b", "a"], " cancelled"));
     }
-    assert_eq!(sh(&client, "r job cancel --all").ok(), jobs(&["c", "b", "a"], " cancelled"));
+}
+
+#[test]
+fn queued_runs_are_cancelled_before_the_one_that_holds_their_slot() {
+    let client = Cluster::shared("cancel-queue");
+    sh(&client, "r cron create one --schedule @yearly --concurrency forbid --image busybox -- sleep 600").ok();
+    sh(&client, "r cron run one --name a").ok();
+    tests::patience::eventually(tests::patience::seconds(60), || {
+        client.get("job", "a")["status"].get("startTime").cloned().ok_or_else(|| "it has not started".to_owned())
+    });
+    sh(&client, "r cron run one --name b; r cron run one --name c").ok();
+    assert_eq!(sh(&client, "r job cancel --all").ok(), jobs(&["b", "c", "a"], " cancelled"));
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! Each way in which a Job can end has its exit code and message.
 
+use std::io::Read;
+use std::process::Stdio;
+
 use tests::cluster::Cluster;
+use tests::patience::{eventually, seconds};
 use tests::process::Ran;
 
 use super::{Attached, raftsman, run, script};
@@ -14,7 +18,7 @@ fn each_failure_has_its_code() {
         (script(client, "job run", "kill -TERM $$; sleep 5"), 143, "signal 15"),
         (script(client, "job run --timeout 1s", "sleep 600"), 124, "timed out after 1s"),
         (script(client, "job run --after three", "true"), 123, "three"),
-        (program("--image busybox -- no-such-program"), 127, "no-such-program"),
+        (program("--image busybox --name missing -- no-such-program"), 127, "no-such-program"),
         (program("--image busybox -- /etc/passwd"), 126, "permission denied"),
         (program("--image busybox --name no-command"), 125, "no command specified; the Job was deleted"),
         (program("--image busybox --start-timeout 2s"), 125, "StartDeadlineExceeded"),
@@ -27,7 +31,8 @@ fn each_failure_has_its_code() {
             });
         }
     });
-    client.kubectl(&["get", "job", "no-command"]).fails(1);
+    client.kubectl(&["wait", "--for=delete", "job/no-command", "--timeout=60s"]).ok();
+    assert!(client.raftsman(&["job", "logs", "missing"]).stderr.contains("could not start"));
     assert!(run(client, "job run --name three", "true").fails(1).contains("already exists"));
 }
 
@@ -73,4 +78,36 @@ fn logs_that_cannot_be_written_are_no_success() {
     let output = script(&client, "job run", "echo lost").stdout(full).output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(121) && stderr.contains("No space left"), "{output:?}");
+}
+
+#[test]
+fn a_failed_job_whose_logs_were_not_printed_is_kept() {
+    let client = Cluster::shared("run-keep");
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    // Without a line break the text is held, so that the Job may fail before the write does.
+    let output = script(&client, "job run --rm --name kept", "printf why; exit 7").stdout(full).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"), "{output:?}");
+    assert_eq!(client.raftsman(&["job", "logs", "-f", "kept"]).ok(), "why");
+}
+
+#[test]
+fn a_job_that_cannot_start_fails_its_dependents() {
+    let client = Cluster::shared("run-hopeless");
+    let mut dependent = Attached::start(script(&client, "job run --after hopeless", "true"));
+    dependent.wait_for("hopeless");
+    Ran::run(&mut raftsman(&client, "job run --image busybox --name hopeless")).fails(125);
+    assert_eq!(dependent.finish().0, Some(123));
+}
+
+#[test]
+fn a_signal_ends_the_command_while_stdout_is_blocked() {
+    let client = Cluster::shared("run-blocked");
+    let mut command = script(&client, "job run --name loud", "seq 300000");
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    client.wait_for_job("loud", "Complete", seconds(60));
+    // SAFETY: no pointers; the child has not been waited for.
+    unsafe { libc::kill(child.id().cast_signed(), libc::SIGTERM) };
+    eventually(seconds(30), || child.try_wait().unwrap().ok_or_else(|| "it still runs".to_owned()));
+    assert_eq!(child.wait().unwrap().code(), Some(143));
 }

@@ -2,6 +2,7 @@
 //!
 //! All Jobs are created at once, and the CronJob controller lets them start in order. So this command need not stay.
 
+use api::job_state::JobState;
 use api::meta::Object;
 use api::schedule::{Schedule, Zone};
 use api::time::{self, Instant};
@@ -10,6 +11,7 @@ use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use clap::Args;
 use proto::batch_v1::{CronJob, Job, JobDependency};
 
+use super::chain::upstream_first;
 use crate::command::report::{ActionArgs, Report};
 use crate::command::select::Target;
 use crate::failure::Failure;
@@ -30,10 +32,14 @@ pub struct BackfillArgs {
     /// Maximum concurrent runs of each CronJob, within the CronJob's own concurrency limit
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
+    /// Skip the times that the CronJob has recorded as succeeded, even if their Jobs have been deleted
+    #[arg(long)]
+    skip_succeeded: bool,
 }
 
 pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
-    let (targets, report) = args.action.start::<Job>().await?;
+    let (targets, mut report) = args.action.start::<Job>().await?;
+    let targets = upstream_first(targets, &mut report.failures).await?;
     report.always_list().each(&targets, async |target, report| backfill(target, &args, report).await).await
 }
 
@@ -43,10 +49,15 @@ async fn backfill(target: &Target<CronJob>, args: &BackfillArgs, report: &mut Re
     let now = Utc::now();
     let from = read(&args.from, schedule.zone())?;
     let to = args.to.as_deref().map_or(Ok(now), |to| read(to, schedule.zone()))?;
+    if let Some(text) = args.to.as_ref().filter(|_| to < from) {
+        return Err(Failure::Usage(format!("--to {text} is before --from {}", args.from)));
+    }
     let mut jobs = jobs(&cron_job, &schedule, (from, to.min(now)), args.parallel.into())?;
-    if jobs.is_empty() {
-        let (from, to) = (time::rfc3339(from), time::rfc3339(to.min(now)));
-        eprintln!("CronJob {} has no scheduled times between {from} and {to}.", target.name);
+    eprintln!("CronJob {} has {}.", target.name, describe(&jobs, (from, to.min(now))));
+    if args.skip_succeeded {
+        for job in jobs.extract_if(.., |job| has_succeeded(&cron_job, job)) {
+            eprintln!("{}", report.describe(&job, "has already succeeded"));
+        }
     }
     if session.client.cluster_version().await? < cron_slot::SINCE {
         chain(&mut jobs, args.parallel.into());
@@ -59,19 +70,49 @@ async fn backfill(target: &Target<CronJob>, args: &BackfillArgs, report: &mut Re
         );
     }
     for job in jobs {
-        if report.is_dry_run {
-            report.message(&report.describe(&job, "would be created"));
-            report.add(job);
-            continue;
-        }
-        let exists = report.describe(&job, "already exists");
-        match session.client.create(job).await {
+        let (name, exists) = (job.name().to_owned(), report.describe(&job, "already exists"));
+        let repeats = has_succeeded(&cron_job, &job);
+        let result = if report.is_dry_run {
+            // The server tells whether the Job exists.
+            session.client.create_with_warnings(job.clone(), true).await.map(|_| job)
+        } else {
+            session.client.create(job).await
+        };
+        match result {
+            Ok(job) if report.is_dry_run => {
+                report.message(&report.describe(&job, "would be created"));
+                report.add(job);
+            }
             Ok(created) => report.done(created, "created"),
-            Err(error) if error.is_already_exists() => eprintln!("{exists}"),
+            Err(error) if error.is_already_exists() => {
+                eprintln!("{exists}");
+                continue;
+            }
             Err(error) => return Err(error.into()),
+        }
+        if repeats {
+            eprintln!("Warning: {name} repeats a run that has succeeded; --skip-succeeded leaves those out");
         }
     }
     Ok(())
+}
+
+/// Job names do not show their dates, so this says which times the range includes.
+fn describe(jobs: &[Job], (from, to): (Instant, Instant)) -> String {
+    let times: Vec<&str> = jobs.iter().filter_map(|job| job.annotation(cron_run::SCHEDULED_TIMESTAMP)).collect();
+    match times[..] {
+        [] => {
+            let (from, to) = (time::rfc3339(from), time::rfc3339(to));
+            format!("no scheduled times between {from} and {to}; a date alone means 00:00, also in --to")
+        }
+        [only] => format!("1 scheduled time in the range: {only}"),
+        [first, .., last] => format!("{} scheduled times in the range, from {first} to {last}", times.len()),
+    }
+}
+
+fn has_succeeded(cron_job: &CronJob, job: &Job) -> bool {
+    let mut records = cron_job.status.iter().flat_map(|status| &status.runs);
+    records.any(|run| run.name == job.name() && run.result == JobState::Complete.word())
 }
 
 /// The Jobs of all times from one to another, of which `parallel` run at once.

@@ -13,6 +13,8 @@ use crate::command::workload::{BareName, WorkloadArgs};
 use crate::failure::Failure;
 
 const AFTER_HELP: &str = "\
+Each run gets its scheduled time, also when it is backfilled or retried, as $CRONJOB_SCHEDULED_TIME.
+
 Examples:
   raftsman cron create extract --schedule '0 2 * * *' --time-zone Europe/Berlin --image busybox \\
     -- sh -c 'echo 42 > /dev/termination-log'

@@ -1,8 +1,6 @@
 //! `raftsman cron delete`
 
-use api::meta::Object;
 use proto::batch_v1::CronJob;
-use proto::meta_v1::{DeleteOptions, Preconditions};
 
 use crate::command::report::{ActionArgs, Report};
 use crate::command::select::Target;
@@ -16,12 +14,7 @@ pub async fn run(args: ActionArgs<CronJob>) -> Result<(), Failure> {
 async fn delete(target: &Target<CronJob>, report: &mut Report<CronJob>) -> Result<(), Failure> {
     let cron_job = target.get().await?;
     if !report.is_dry_run {
-        let options = DeleteOptions {
-            propagation_policy: Some("Background".to_owned()),
-            preconditions: Some(Preconditions { uid: Some(cron_job.uid().to_owned()), resource_version: None }),
-            ..Default::default()
-        };
-        target.session.client.delete::<CronJob>(cron_job.namespace(), cron_job.name(), options).await?;
+        target.session.delete(&cron_job, "Background").await?;
     }
     report.done(cron_job, "deleted");
     Ok(())

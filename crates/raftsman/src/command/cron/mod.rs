@@ -9,6 +9,7 @@ use super::restored::ResumeArgs;
 use crate::failure::Failure;
 
 pub mod backfill;
+mod chain;
 mod create;
 mod delete;
 mod import;
@@ -42,8 +43,8 @@ pub enum CronCommand {
     Run(run::RunArgs),
     /// Create the Jobs for past scheduled times
     #[command(
-        after_help = "Times whose Job exists are skipped. A Job that ran and was deleted runs again. One command \
-        creates at most 1000 Jobs for each CronJob.\n\n\
+        after_help = "Times whose Job exists are skipped. A Job that ran and was deleted, for example by the history \
+        limit, runs again unless --skip-succeeded applies. One command creates at most 1000 Jobs for each CronJob.\n\n\
         Example:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08 --parallel 3"
     )]
     Backfill(backfill::BackfillArgs),

@@ -5,6 +5,7 @@ use api::{cron_run, cron_slot};
 use clap::Args;
 use proto::batch_v1::{CronJob, Job};
 
+use super::chain::upstream_first;
 use crate::command::name;
 use crate::command::report::{ActionArgs, Report};
 use crate::command::select::Target;
@@ -23,7 +24,8 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     if args.job.is_some() && !args.action.selection.is_single_name() {
         return Err(Failure::Usage("--name requires exactly one CronJob, given by name".to_owned()));
     }
-    let (targets, report) = args.action.start().await?;
+    let (targets, mut report) = args.action.start().await?;
+    let targets = upstream_first(targets, &mut report.failures).await?;
     report.each(&targets, async |target, report| start(target, args.job.as_deref(), report).await).await
 }
 

@@ -7,10 +7,10 @@ use api::job_state::{self, JobState};
 use api::meta::{self, Object};
 use api::{condition, cron_run, cron_slot, dependency};
 use proto::batch_v1::Job;
-use proto::meta_v1::{DeleteOptions, Preconditions};
 
 use super::tries;
 use crate::command::connection::Session;
+use crate::command::order;
 use crate::command::report::{ActionArgs, Report};
 use crate::command::select::Target;
 use crate::failure::Failure;
@@ -21,72 +21,60 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 
 /// Deletes Jobs and their retries; their Pods are stopped and go with them.
 pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
-    let (targets, report) = args.start::<Job>().await?;
+    let (targets, mut report) = args.start::<Job>().await?;
     // A name includes its retries, which the user may have named too, as `job list -o name | xargs` does.
-    let mut cancelled = HashSet::new();
-    let act = async |target: &Target<Job>, report: &mut Report<Job>| -> Result<(), Failure> {
-        let session = &target.session;
-        if target.listed.is_none() && cancelled.contains(&target.name) {
-            return Ok(());
-        }
-        let jobs = match &target.listed {
+    let (mut jobs, mut seen) = (Vec::new(), HashSet::new());
+    for target in &targets {
+        let found = match &target.listed {
             Some(job) => vec![job.clone()],
-            None => tries::all(session, &target.name).await?,
+            None => report.failures.check(tries::all(&target.session, &target.name).await)?.unwrap_or_default(),
         };
-        for job in jobs {
-            if target.listed.is_none() && !cancelled.insert(job.name().to_owned()) {
-                continue;
-            }
-            let result = if report.is_dry_run { Ok(()) } else { cancel(session, &job).await };
-            match result {
-                Err(error) if !error.is_not_found() => return Err(error.into()),
-                _ => report.done(job, "cancelled"),
-            }
+        let new = found.into_iter().filter(|job| seen.insert(job.uid().to_owned()));
+        jobs.extend(new.map(|job| (&target.session, job)));
+    }
+    let targets: Vec<_> = waiting_first(jobs).into_iter().map(|(session, job)| Target::listed(session, job)).collect();
+    let act = async |target: &Target<Job>, report: &mut Report<Job>| -> Result<(), Failure> {
+        let job = target.get().await?;
+        let result = if report.is_dry_run { Ok(()) } else { cancel(&target.session, &job).await };
+        match result {
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => report.done(job, "cancelled"),
         }
         Ok(())
     };
-    report.always_list().each(&dependents_first(targets), act).await
+    report.always_list().each(&targets, act).await
 }
 
-/// Orders listed Jobs so that the failure of one does not start another one that is about to be cancelled.
-fn dependents_first(mut rest: Vec<Target<Job>>) -> Vec<Target<Job>> {
-    let mut ordered = Vec::new();
-    loop {
-        let unfinished = rest.iter().flat_map(|target| &target.listed).filter(|job| !JobState::of(job).is_finished());
-        let mut awaited = HashSet::new();
-        for job in unfinished {
-            awaited.extend(dependency::of(job).into_iter().map(|on| (job.namespace().to_owned(), on.name)));
-        }
-        let before = ordered.len();
-        ordered.extend(rest.extract_if(.., |target| {
-            !target.listed.as_ref().is_some_and(|job| awaited.contains(&tries::identity(job)))
-        }));
-        if ordered.len() == before {
-            ordered.append(&mut rest);
-            return ordered;
-        }
-    }
+/// The end of one Job can start another: a dependent, or the next run in a CronJob's queue. So those come first.
+fn waiting_first<T>(jobs: Vec<(T, Job)>) -> Vec<(T, Job)> {
+    let awaited = |(_, job): &(T, Job)| {
+        let dependencies = dependency::of(job).into_iter().filter(|_| !JobState::of(job).is_finished());
+        dependencies.map(|on| (job.namespace().to_owned(), on.name)).collect()
+    };
+    let is_waiting = |job: &Job| {
+        let may_wait = cron_run::is_by_user(job) || !dependency::of(job).is_empty();
+        may_wait && !JobState::of(job).is_finished() && !job.status.as_ref().is_some_and(job_state::has_started)
+    };
+    let mut jobs = order::dependents_first(jobs, |(_, job)| tries::identity(job), awaited);
+    jobs.sort_by_cached_key(|(_, job)| !is_waiting(job));
+    jobs
 }
 
-async fn cancel(session: &Session, job: &Job) -> Result<(), client::Error> {
+/// Stops and deletes one Job. Its dependents treat it as failed, unless it had finished.
+pub async fn cancel(session: &Session, job: &Job) -> Result<(), client::Error> {
     // Later dependents of a manual run that just disappears would take the run before it.
     let is_manual_run = cron_run::is_manual(job) && cron_slot::backfill(job).is_none();
     let needs_result = (is_awaited(job) || is_manual_run) && !job.is_deleting() && !JobState::of(job).is_finished();
     let is_ours = job.spec.as_ref().and_then(job_state::other_manager).is_none();
-    if needs_result && is_ours { fail_and_delete(session, job).await } else { delete(session, job).await }
+    if needs_result && is_ours {
+        fail_and_delete(session, job).await
+    } else {
+        session.delete(job, job_state::stopping_propagation(job)).await
+    }
 }
 
 fn is_awaited(job: &Job) -> bool {
     meta::has_finalizer(job.meta(), dependency::FINALIZER)
-}
-
-async fn delete(session: &Session, job: &Job) -> Result<(), client::Error> {
-    let options = DeleteOptions {
-        propagation_policy: Some(job_state::stopping_propagation(job).to_owned()),
-        preconditions: Some(Preconditions { uid: Some(job.uid().to_owned()), resource_version: None }),
-        ..Default::default()
-    };
-    session.client.delete::<Job>(&session.namespace, job.name(), options).await.map(drop)
 }
 
 /// Dependents of a Job that just disappears keep waiting for another one of its name. So this Job fails first, and its TTL

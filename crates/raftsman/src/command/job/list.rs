@@ -1,5 +1,6 @@
 //! `raftsman job list`
 
+use api::cron_run::SCHEDULED_TIMESTAMP;
 use api::duration;
 use api::meta::Object;
 use chrono::Utc;
@@ -28,6 +29,8 @@ fn table(jobs: &[Job], wide: bool) -> Table {
     if wide {
         header.extend(["RUNNING", "FAILED", "MESSAGE"]);
     }
+    let has_times = wide && jobs.iter().any(|job| job.annotation(SCHEDULED_TIMESTAMP).is_some());
+    header.extend(has_times.then_some("SCHEDULED"));
     let mut table = Table::new(&header);
     for job in jobs {
         let progress = Progress::of(job);
@@ -42,6 +45,7 @@ fn table(jobs: &[Job], wide: bool) -> Table {
             let message = progress.warning.filter(|_| progress.message.is_empty()).unwrap_or(progress.message);
             row.extend([progress.running.to_string(), progress.failed.to_string(), message]);
         }
+        row.extend(job.annotation(SCHEDULED_TIMESTAMP).filter(|_| has_times).map(str::to_owned));
         table.row(row);
     }
     table

@@ -24,7 +24,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub struct DrainArgs {
     #[command(flatten)]
     action: ActionArgs<Node>,
-    /// How long to wait for the Pods of each node to terminate, such as 90s or 1h30m
+    /// How long to wait for the Pods of each node to terminate, such as 90s or 1h30m; 0 means no limit
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse)]
     timeout: Duration,
     /// Seconds that each Pod gets to terminate [default: the Pod's terminationGracePeriodSeconds, also selected by -1]
@@ -62,7 +62,7 @@ async fn drain(target: &Target<Node>, args: &DrainArgs, report: &mut Report<Node
             alive.iter().for_each(|pod| report.message(&format!("pod/{} evicted (dry run)", shown(pod))));
             break;
         }
-        if Instant::now() >= deadline {
+        if !args.timeout.is_zero() && Instant::now() >= deadline {
             return Err(Failure::Failed(format!(
                 "timed out after {:?}: node {name} still has {} Pod(s), including {}; run the command again, or set \
                  --grace-period",

@@ -18,7 +18,10 @@ pub enum CatchUp {
     None,
 }
 
-/// The flags that say when a due run starts.
+/// Kubernetes keeps 3 and 1, which would lose most logs of a backfilled week, and failed nights before they are retried.
+const HISTORY: i32 = 10;
+
+/// The flags that say when a due run starts, and how long it is kept.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct PolicyArgs {
     /// What happens when the previous run is still active [default: allow]
@@ -30,6 +33,12 @@ pub struct PolicyArgs {
     /// Start no runs until `raftsman cron resume`
     #[arg(long, alias = "paused")]
     pub suspend: bool,
+    /// How many successful Jobs to keep, with their logs
+    #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
+    keep_successful: i32,
+    /// How many failed Jobs to keep, with their logs; only those can be retried
+    #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
+    keep_failed: i32,
 }
 
 /// What distinguishes one CronJob from another with the same flags.
@@ -52,6 +61,8 @@ impl Scheduled<'_> {
                 "concurrencyPolicy": policy.concurrency,
                 "catchUp": policy.catch_up,
                 "suspend": policy.suspend.then_some(true),
+                "successfulJobsHistoryLimit": policy.keep_successful,
+                "failedJobsHistoryLimit": policy.keep_failed,
                 "jobTemplate": {"metadata": {"labels": template.labels()}, "spec": self.job_spec},
             },
         }))

@@ -9,36 +9,12 @@ use serde_json::{Value, json};
 
 use crate::command::connection::{Connection, Session};
 use crate::command::print;
-pub use crate::command::report::ObjectFormat as Format;
+pub use crate::command::report::{DryRun, ObjectFormat as Format};
 use crate::failure::Failure;
-
-/// As in kubectl.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum DryRun {
-    /// Create the objects
-    #[value(alias = "false")]
-    None,
-    /// Validate without a cluster
-    #[value(alias = "true")]
-    Client,
-    /// Have the server validate, and store nothing
-    Server,
-}
-
-impl DryRun {
-    /// What kubectl prints after an object's name.
-    pub fn outcome(self) -> &'static str {
-        match self {
-            DryRun::None => "created",
-            DryRun::Client => "created (dry run)",
-            DryRun::Server => "created (server dry run)",
-        }
-    }
-}
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct DeliveryArgs {
-    /// Validate, but create nothing; without a value it means client
+    /// Validate, but create nothing: `client`, the default, needs no cluster, and `server` has the server validate
     #[arg(long, value_enum, value_name = "MODE", default_value = "none", hide_default_value = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     pub dry_run: DryRun,

@@ -85,9 +85,12 @@ pub fn again(failed: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
         true => format!("it {why}"),
         false => format!("its retry {} {why}", start.name()),
     })?;
-    let causes: BTreeSet<&str> = brought_down_by(start).collect();
-    let is_cause = |job: &&&Job| causes.contains(job.uid()) && JobState::of(job) == JobState::Failed;
-    if let Some(cause) = meant.values().find(is_cause) {
+    let cause_of = |job: &Job| {
+        let causes: BTreeSet<&str> = brought_down_by(job).collect();
+        meant.values().copied().find(|job| causes.contains(job.uid()) && JobState::of(job) == JobState::Failed)
+    };
+    // The first failure of the chain, because a retry of any later one would be rejected too.
+    if let Some(cause) = std::iter::successors(cause_of(start), |job| cause_of(job)).take(meant.len()).last() {
         let name = known_as(cause);
         return Err(format!(
             "it failed because its dependency {name} failed; retry {name}, which also retries this Job"

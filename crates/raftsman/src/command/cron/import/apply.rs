@@ -6,7 +6,6 @@ use api::meta::Object;
 use client::ListOptions;
 use proto::Root;
 use proto::batch_v1::CronJob;
-use proto::meta_v1::DeleteOptions;
 use serde_json::Value;
 
 use super::convert::SOURCE;
@@ -25,9 +24,22 @@ enum Action {
     Keep,
 }
 
+impl Action {
+    fn verb(self) -> &'static str {
+        match self {
+            Action::Create => "created",
+            Action::Update => "configured",
+            Action::Keep => "unchanged",
+        }
+    }
+}
+
 pub struct Options<'a> {
     pub source: &'a str,
+    /// Whether `source` means only this crontab.
+    pub is_identified: bool,
     pub prune: bool,
+    pub dry_run: bool,
     pub output: Option<Format>,
 }
 
@@ -40,25 +52,36 @@ pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Optio
         let planned = plan(session, &wanted, existing.iter().find(|it| it.name() == wanted.name())).await;
         steps.push((planned.map_err(|failure| failure.and("nothing was changed"))?, wanted));
     }
+    let earlier: Vec<&CronJob> = existing.iter().filter(|it| it.label(SOURCE) == Some(options.source)).collect();
+    let has_paused = earlier.iter().any(|it| is_suspended(it));
     let mut applied = Vec::new();
     for (action, wanted) in steps {
         let progress = format!("applied {} of {} CronJobs; run the import again", applied.len(), drafts.len());
-        let (verb, stored) =
-            write(session, action, &wanted).await.map_err(|error| Failure::from(error).and(&progress))?;
-        announce(options, wanted.name(), verb);
-        applied.push(stored);
+        let stored = if options.dry_run { Ok(wanted.clone()) } else { write(session, action, &wanted).await };
+        applied.push(delivery::to_value(&stored.map_err(|error| Failure::from(error).and(&progress))?));
+        announce(options, wanted.name(), action.verb());
+        if action == Action::Create && has_paused && !is_suspended(&wanted) {
+            let name = wanted.name();
+            delivery::warn(&[format!("cronjob.batch/{name} is active, although others of this crontab are paused")]);
+        }
     }
     let is_imported = |cron_job: &CronJob| drafts.iter().any(|draft| draft.object.name() == cron_job.name());
-    for stale in existing.iter().filter(|it| it.label(SOURCE) == Some(options.source) && !is_imported(it)) {
+    for stale in earlier.into_iter().filter(|it| !is_imported(it)) {
         if options.prune {
-            let background = DeleteOptions { propagation_policy: Some("Background".to_owned()), ..Default::default() };
-            session.client.delete::<CronJob>(&session.namespace, stale.name(), background).await?;
+            if !options.dry_run {
+                session.delete(stale, "Background").await?;
+            }
             announce(options, stale.name(), "pruned");
         } else {
             let (name, source) = (stale.name(), options.source);
             let text =
                 format!("cronjob.batch/{name} from an earlier import of {source} matches no line and still exists");
-            delivery::warn(&[format!("{text}; --prune deletes it")]);
+            let advice = if options.is_identified {
+                "--prune deletes it"
+            } else {
+                "if its line was edited or removed, delete it with `raftsman cron delete`"
+            };
+            delivery::warn(&[format!("{text}; {advice}")]);
         }
     }
     options.output.map_or(Ok(()), |format| delivery::print(&applied, format))
@@ -66,7 +89,7 @@ pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Optio
 
 /// A closed stdout must not leave the import half done.
 fn announce(options: &Options<'_>, name: &str, verb: &str) {
-    let line = format!("cronjob.batch/{name} {verb}");
+    let line = format!("cronjob.batch/{name} {verb}{}", if options.dry_run { " (dry run)" } else { "" });
     if options.output.is_some() {
         writeln!(std::io::stderr(), "{line}")
     } else {
@@ -95,20 +118,17 @@ async fn plan(session: &Session, wanted: &CronJob, existing: Option<&CronJob>) -
         delivery::warn(&warnings.into_iter().filter(|warning| !known.contains(warning)).collect::<Vec<_>>());
         return Ok(Action::Create);
     };
-    let is_current = existing.annotation(IMPORTED) == wanted.annotation(IMPORTED);
-    if is_current && (is_suspended(existing) || !is_suspended(wanted)) {
-        Ok(Action::Keep)
-    } else if existing.label(SOURCE) == wanted.label(SOURCE) {
-        Ok(Action::Update)
-    } else {
+    // Two crontabs cannot share a CronJob: pruning one would silently stop the other's entry.
+    if existing.label(SOURCE) != wanted.label(SOURCE) {
         let name = wanted.name();
-        Err(Failure::Failed(format!(
-            "cronjob.batch/{name} exists and was not imported from this crontab; use --prefix"
-        )))
+        let message = format!("cronjob.batch/{name} exists and was not imported from this crontab; use --prefix");
+        return Err(Failure::Failed(message));
     }
+    let is_current = existing.annotation(IMPORTED) == wanted.annotation(IMPORTED);
+    Ok(if is_current && (is_suspended(existing) || !is_suspended(wanted)) { Action::Keep } else { Action::Update })
 }
 
-async fn write(session: &Session, action: Action, wanted: &CronJob) -> Result<(&'static str, Value), client::Error> {
+async fn write(session: &Session, action: Action, wanted: &CronJob) -> Result<CronJob, client::Error> {
     let Session { client, namespace, .. } = session;
     let update = |current: &mut CronJob| {
         // A CronJob that somebody has paused stays paused.
@@ -119,10 +139,9 @@ async fn write(session: &Session, action: Action, wanted: &CronJob) -> Result<(&
         current.metadata_mut().annotations.extend(wanted.meta().annotations.clone());
         true
     };
-    let (verb, stored) = match action {
-        Action::Create => ("created", client.create(wanted.clone()).await?),
-        Action::Update => ("configured", session.change(wanted.name(), false, update).await?.0),
-        Action::Keep => ("unchanged", client.get(namespace, wanted.name()).await?),
-    };
-    Ok((verb, delivery::to_value(&stored)))
+    match action {
+        Action::Create => client.create(wanted.clone()).await,
+        Action::Update => Ok(session.change(wanted.name(), false, update).await?.0),
+        Action::Keep => client.get(namespace, wanted.name()).await,
+    }
 }

@@ -41,9 +41,13 @@ pub struct ImportArgs {
     /// Create or update the CronJobs instead of printing them
     #[arg(long)]
     apply: bool,
-    /// Delete the CronJobs of earlier imports of this file name (or --prefix) whose line was edited or removed
+    /// Delete the CronJobs of earlier imports of this file name (or --prefix) whose line was edited or removed; with
+    /// stdin it needs --prefix
     #[arg(long, requires = "apply")]
     prune: bool,
+    /// With --apply, only say what would be created, changed and pruned
+    #[arg(long)]
+    dry_run: bool,
     /// The file has a user column [default: true for /etc/crontab and files in cron.d]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     system: Option<bool>,
@@ -69,6 +73,19 @@ pub struct ImportArgs {
 
 pub async fn run(args: ImportArgs) -> Result<(), Failure> {
     let (file, source, time_zone) = (manifest::shown(&args.file), args.source()?, args.time_zone()?);
+    // All crontabs from pipes have the same name, so one would prune the others.
+    let is_identified = args.prefix.is_some()
+        || !["-", "/dev/stdin", "/dev/fd", "/proc"].iter().any(|pipe| args.file.starts_with(pipe));
+    if args.prune && !is_identified {
+        return Err(Failure::Usage(
+            "--prune needs --prefix to tell this crontab from others that came from stdin".into(),
+        ));
+    }
+    if args.prune && args.connection.has_empty_namespace() {
+        return Err(Failure::Usage(
+            "--namespace is empty; name a namespace, or omit the flag to use the default".into(),
+        ));
+    }
     let bytes = manifest::content(&args.file, crontab::FILE_BYTES_MAX)
         .map_err(|error| Failure::Failed(format!("cannot read {file}: {error}")))?;
     let has_users = args.system.unwrap_or_else(|| host::is_system_crontab(&args.file));
@@ -109,7 +126,13 @@ pub async fn run(args: ImportArgs) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("{file} has no entries to import")));
     }
     if args.apply {
-        let options = apply::Options { source: &source, prune: args.prune, output: args.output };
+        let options = apply::Options {
+            source: &source,
+            is_identified,
+            prune: args.prune,
+            dry_run: args.dry_run,
+            output: args.output,
+        };
         apply::apply(&args.connection.open()?, &cron_jobs, &options).await?;
     }
     Ok(())

@@ -91,8 +91,12 @@ impl Selected<'_> {
         self.state().is_some_and(|state| state.running.is_some())
     }
 
-    /// Why it is shown without having been asked for.
+    /// Why its log is empty, or why it is shown without having been asked for.
     pub fn note(&self) -> Option<String> {
+        let ended = self.state().and_then(|state| state.terminated.as_ref());
+        if let Some(ended) = ended.filter(|ended| ended.reason == "StartError") {
+            return Some(format!("{self} could not start: {}", ended.message.replace(char::is_control, " ")));
+        }
         self.blocks_with.map(|code| format!("init {self} failed with exit code {code}"))
     }
 

@@ -1,48 +1,66 @@
 //! Stays with a Job until it has ended, its container turns out to be unable to start, or a signal arrives.
 
+use std::time::Duration;
+
 use api::job_state::JobState;
 use api::meta::Object;
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
-use proto::meta_v1::{DeleteOptions, Preconditions};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::outcome::{self, Code};
 use super::waiting;
 use crate::command::connection::{Connection, Session};
-use crate::command::job::logs;
+use crate::command::job::{cancel, logs};
+use crate::command::workload::delivery::report;
 use crate::failure::Failure;
 
 /// What a shell reports for a program that SIGPIPE has killed.
 const BROKEN_PIPE: u8 = 141;
+/// How long the message after a signal may wait for a blocked stderr.
+const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
 pub async fn attach(session: &Session, connection: &Connection, job: &Job, remove: bool) -> Result<(), Failure> {
     let name = job.name();
     let flag = connection.namespace_flag().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let detached = format!(
         "Job {name} was not stopped: follow it with `raftsman job logs -f {name}{flag}`, \
-         or stop it with `raftsman job cancel {name}{flag}`"
+         wait for its result with `raftsman job watch {name}{flag}`, or stop it with `raftsman job cancel {name}{flag}`"
     );
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::failed)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;
-    let stay = async {
-        let logs = tokio::select! {
-            logs = logs::follow_job(session, job) => logs,
-            obstacle = waiting::explain(session, job) => return give_up(session, job, &obstacle).await,
-        };
-        conclude(session, job, logs, &detached, remove).await
+    exit_on_signal(detached.clone()).map_err(Failure::failed)?;
+    let logs = tokio::select! {
+        logs = logs::follow_job(session, job) => logs,
+        obstacle = waiting::explain(session, job) => return give_up(session, job, &obstacle).await,
     };
-    tokio::select! {
-        result = stay => result,
-        _ = interrupt.recv() => Err(Failure::Exit(130, format!("interrupted; {detached}"))),
-        _ = terminate.recv() => Err(Failure::Exit(143, format!("terminated; {detached}"))),
-    }
+    conclude(session, job, logs, &detached, remove).await
+}
+
+/// Uses a thread of its own, because the main thread can be blocked in a write to stdout.
+fn exit_on_signal(detached: String) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (mut interrupt, mut terminate) = {
+        let _context = runtime.enter();
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
+    };
+    let wait = async move {
+        let (code, what) = tokio::select! {
+            _ = interrupt.recv() => (130, "interrupted"),
+            _ = terminate.recv() => (143, "terminated"),
+        };
+        let farewell = tokio::task::spawn_blocking(move || report("raftsman", &format!("{what}; {detached}")));
+        tokio::time::timeout(FAREWELL_MAX, farewell).await.ok();
+        code
+    };
+    std::thread::Builder::new().spawn(move || std::process::exit(runtime.block_on(wait))).map(drop)
 }
 
 /// The node would retry forever, and run the command at a time when nobody expects it.
 async fn give_up(session: &Session, job: &Job, obstacle: &str) -> Result<(), Failure> {
     let failure = Code::CannotStart.failure(format!("Job {} cannot start: {obstacle}", job.name()));
-    Err(match delete(session, job).await {
+    // Jobs that depend on this one have marked it in the meantime.
+    let current = session.client.get::<Job>(&session.namespace, job.name()).await.ok();
+    let current = current.filter(|current| current.uid() == job.uid());
+    Err(match cancel::cancel(session, current.as_ref().unwrap_or(job)).await.or_else(already_gone) {
         Ok(()) => failure.and("the Job was deleted"),
         Err(error) => failure.and(&format!("the Job keeps trying, because it could not be deleted: {error}")),
     })
@@ -66,9 +84,16 @@ async fn conclude(
     // The log reader reports a closed stdout with an empty message.
     let is_pipe_closed = matches!(&logs, Err(Failure::Failed(message)) if message.is_empty());
     let result = match (JobState::of(&current), logs) {
-        (JobState::Failed, _) => {
+        (JobState::Failed, logs) => {
             let pods = session.client.list::<Pod>(waiting::pods_of(job, "Failed")).await;
-            Err(outcome::of_failed(&current, &pods.map(|pods| pods.items).unwrap_or_default()))
+            let pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;
+            let failure = outcome::of_failed(&current, &pods);
+            // Without a Pod there were no logs to lose.
+            if let Some(lost) = logs.err().filter(|_| !pods.is_empty() && !is_pipe_closed) {
+                report("Warning", &format!("not all logs were printed, so Job {name} is kept: {lost}"));
+                return Err(failure);
+            }
+            Err(failure)
         }
         (JobState::Complete, Ok(())) => Ok(()),
         (JobState::Complete, Err(_)) if is_pipe_closed => Err(Failure::Exit(BROKEN_PIPE, String::new())),
@@ -85,17 +110,12 @@ async fn conclude(
         (_, logs) => return Err(logs.err().unwrap_or_else(|| Failure::failed("the logs ended early")).and(detached)),
     };
     outcome::warn_of_missing_outputs(&current);
-    if remove && let Err(error) = delete(session, job).await {
+    if remove && let Err(error) = session.delete(job, "Background").await {
         eprintln!("Warning: Job {name} could not be deleted: {error}");
     }
     result
 }
 
-async fn delete(session: &Session, job: &Job) -> Result<(), client::Error> {
-    let options = DeleteOptions {
-        propagation_policy: Some("Background".to_owned()),
-        preconditions: Some(Preconditions { uid: Some(job.uid().to_owned()), resource_version: None }),
-        ..DeleteOptions::default()
-    };
-    session.client.delete::<Job>(job.namespace(), job.name(), options).await.map(drop)
+fn already_gone(error: client::Error) -> Result<(), client::Error> {
+    if error.is_not_found() { Ok(()) } else { Err(error) }
 }

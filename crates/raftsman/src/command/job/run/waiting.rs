@@ -31,7 +31,7 @@ enum Wait {
     Reason(String),
     /// Worth a message only if it lasts.
     Routine(String),
-    /// No container has started, and one has failed to.
+    /// No container has started, and all that a node has tried have failed to.
     Hopeless(String),
 }
 
@@ -93,11 +93,15 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
         _ => return None,
     }
     let is_idle = usize::try_from(status.active).is_ok_and(|active| active <= pending.len());
-    let mut waiting = pending.iter().filter_map(|pod| container_state(pod)?.waiting.as_ref());
-    if let Some(blocked) = waiting.find(|waiting| OBSTACLES.contains(&waiting.reason.as_str())) {
+    let waiting = pending.iter().filter_map(|pod| container_state(pod)?.waiting.as_ref());
+    let (blocked, starting): (Vec<_>, Vec<_>) = waiting.partition(|it| OBSTACLES.contains(&it.reason.as_str()));
+    if let Some(blocked) = blocked.first() {
         let cause = format!("{}: {}", blocked.reason, blocked.message);
         // With --start-timeout the node decides when to give up.
-        let is_hopeless = is_idle && status.succeeded + status.failed == 0 && spec.start_deadline_seconds.is_none();
+        let is_hopeless = is_idle
+            && starting.is_empty()
+            && status.succeeded + status.failed == 0
+            && spec.start_deadline_seconds.is_none();
         return Some(if is_hopeless {
             Wait::Hopeless(cause)
         } else {

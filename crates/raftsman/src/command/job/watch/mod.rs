@@ -5,6 +5,7 @@ mod display;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use api::cron_run;
 use api::job_state::JobState;
 use api::meta::Object;
 use client::Client;
@@ -64,7 +65,7 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
     let mut report = Report::new(args.output, &args.selection);
     // The first response decides between "no such Job", "no such server" and going on.
     let Some(found) = until(first_deadline, resolve(&args.selection, &mut report.failures)).await else {
-        return Err(timed_out("timed out waiting for a response from the API server"));
+        return Err(Failure::Exit(TIMED_OUT, "timed out waiting for a response from the API server".to_owned()));
     };
     let (client, jobs) = found?;
     let mut watcher = Watcher::new(jobs, args.selection.filter.spans_namespaces(), args.output.is_none());
@@ -74,22 +75,18 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
     for Watched { label, job, progress } in watcher.jobs.into_iter().filter(|one| one.progress.state.is_finished()) {
         progress.warning.iter().for_each(|warning| eprintln!("Warning: {warning}"));
         if progress.state == JobState::Failed {
-            report
-                .failures
-                .check(Err::<(), _>(Failure::Failed(format!("Job {label} failed: {}", progress.message))))?;
+            let time = job.annotation(cron_run::SCHEDULED_TIMESTAMP).map(|time| format!(" (scheduled for {time})"));
+            let message = format!("Job {label} failed: {}{}", progress.message, time.unwrap_or_default());
+            report.failures.check(Err::<(), _>(Failure::Failed(message)))?;
         }
         report.add(job);
     }
     match end {
         Some(end) => report.finish(end),
-        None if report.failures.is_empty() => report.finish(Ok(())).and_then(|()| Err(timed_out(&waiting))),
+        None if report.failures.is_empty() => report.finish(Err(Failure::Exit(TIMED_OUT, waiting))),
         // Waiting longer would not make the command succeed.
         None => report.finish(Err(Failure::Failed(waiting))),
     }
-}
-
-fn timed_out(message: &str) -> Failure {
-    Failure::Exit(TIMED_OUT, message.to_owned())
 }
 
 /// `None`: the deadline passed first. A future that is ready at once always completes.
