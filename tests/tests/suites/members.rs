@@ -88,7 +88,7 @@ fn an_operator_adds_transfers_kills_removes_and_replaces_members() {
     std::fs::remove_dir_all(group.data_dir(d)).unwrap();
     group.launch(d);
     let log = end(&mut group, d);
-    assert!(log.contains(&format!("knows d as {id}")) && log.contains("raftsman member remove"), "{log}");
+    assert!(log.contains(&format!("d is member {id}")) && log.contains("raftsman member remove"), "{log}");
     let exists = group.member(&[0], &["add", "d", "--peer-url", "https://127.0.0.1:1"]).fails(1);
     assert!(exists.contains("member d already exists"), "{exists}");
     done(|| group.member(&[0], &["remove", "d"]));

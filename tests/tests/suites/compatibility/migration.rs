@@ -101,7 +101,7 @@ fn a_directory_that_the_old_release_has_open_is_left_alone() {
     let whole = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
     fcntl(&lock, FcntlArg::F_SETLK(&whole)).unwrap();
     assert_refused(store(&data), "in use by another process");
-    assert_refused(raftsman(&["snapshot", "save", text(&file), "--data-dir", text(&data)]), "runs");
+    assert_refused(raftsman(&["snapshot", "save", text(&file), "--data-dir", text(&data)]), "is running");
     assert_eq!(checksums(&data), before);
     drop(lock);
     assert_whole(&data);

@@ -61,12 +61,12 @@ pub async fn run(args: SubmitArgs) -> Result<(), Failure> {
         let created = create(client, &plan.steps, &mut report).await;
         return created.and(report.finish());
     }
-    for (mut created, was_unplaced) in checked.into_iter().zip(unplaced) {
+    for ((mut created, was_unplaced), step) in checked.into_iter().zip(unplaced).zip(&plan.steps) {
         // Without a kubeconfig, the namespace that the object would get is not known.
         if was_unplaced && client.is_none() && flag.is_none() {
             created.object["metadata"].as_object_mut().map(|metadata| metadata.remove("namespace"));
         }
-        report.add(created);
+        report.add(step, created);
     }
     report.finish()
 }
@@ -83,10 +83,13 @@ async fn check(client: Option<&Client>, step: &Step) -> Result<Created, Failure>
 /// Stops at the first failure, because later objects may need the one that failed.
 async fn create(client: &Client, steps: &[Step], report: &mut Report) -> Result<(), Failure> {
     for (index, step) in steps.iter().enumerate() {
-        report.add(step.object.create(client, false).await.map_err(|error| {
-            let outcome = outcome(steps, index, error.may_have_been_stored());
-            locate(error.into(), step, &outcome)
-        })?);
+        report.add(
+            step,
+            step.object.create(client, false).await.map_err(|error| {
+                let outcome = outcome(steps, index, error.may_have_been_stored());
+                locate(error.into(), step, &outcome)
+            })?,
+        );
     }
     Ok(())
 }
@@ -100,9 +103,10 @@ struct Report {
 }
 
 impl Report {
-    fn add(&mut self, created: Created) {
+    fn add(&mut self, step: &Step, created: Created) {
         warn(&created.warnings);
-        let reference = delivery::reference(&created.object);
+        let name = created.object["metadata"]["name"].as_str();
+        let reference = name.map_or_else(|| step.planned_reference(), |name| step.reference(name));
         let line = match self.args.output {
             None => format!("{reference} {}", self.args.dry_run.outcome()),
             Some(Format::Name) => reference,

@@ -7,7 +7,6 @@ use proto::core_v1::{Namespace, ServiceAccount};
 
 use super::object::{self, Decoded, Submittable};
 use crate::command::job::manifest::{Manifests, Origin};
-use crate::command::workload::delivery;
 
 /// What an unknown field causes, as with `kubectl create --validate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -29,9 +28,16 @@ pub struct Step {
 }
 
 impl Step {
-    /// `job.batch/NAME`, or the `generateName` if the server is to choose the name.
+    /// `job.batch/NAME`, as kubectl prints it.
+    pub fn reference(&self, name: &str) -> String {
+        let dot = if self.info.group.is_empty() { "" } else { "." };
+        format!("{}{dot}{}/{name}", self.info.singular(), self.info.group)
+    }
+
+    /// The same before the server has generated a name.
     pub fn planned_reference(&self) -> String {
-        delivery::reference(&self.object.preview().object)
+        let meta = self.object.object_meta();
+        self.reference(if meta.name.is_empty() { &meta.generate_name } else { &meta.name })
     }
 }
 
