@@ -136,6 +136,9 @@ fn suspended_it_starts_nothing_and_resumed_it_starts_what_was_missed() {
     create(&client, &cron_job("s", "* * * * *", "date", json!({"suspend": true})));
     std::thread::sleep(seconds(62));
     assert_eq!(all(&client, "jobs").len(), 0);
+    // Just before a minute ends, the next scheduled run would follow the missed one at once.
+    let second = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() % 60;
+    std::thread::sleep(seconds(if second < 45 { 0 } else { 61 - second }));
     client.kubectl(&["patch", "cronjob", "s", "-p", r#"{"spec":{"suspend":false}}"#]).ok();
     until_jobs(&client, 30, |jobs| jobs.len() == 1);
 }
