@@ -1,11 +1,14 @@
 //! The command line: nouns with verbs for client commands, and one word for each daemon.
 
+use std::ffi::OsString;
+
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::command::connection::Connection;
 use crate::command::{
     bench, completion, cron, doctor, generate, image, job, member, node, pki, snapshot, token, version,
 };
+use crate::daemon::needs::Needs;
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
 use crate::failure::Failure;
 
@@ -117,8 +120,21 @@ fn documented() -> clap::Command {
         .subcommands(all.get_subcommands().filter(|noun| !noun.is_hide_set()).cloned())
 }
 
-/// Carries out one command line.
-pub fn run(cli: Cli) -> Result<(), Failure> {
+impl Cli {
+    /// What the daemon of this command line needs from its machine, and the warnings about its configuration file.
+    pub fn needs(self) -> Result<(Needs, Vec<String>), Failure> {
+        let needs = match &self.command {
+            Command::Dev(args) => args.needs()?,
+            Command::Server(args) => args.needs()?,
+            Command::Agent(args) => args.needs()?,
+            _ => return Err(Failure::Usage("only dev, server and agent can be checked".to_owned())),
+        };
+        Ok((needs, self.warnings))
+    }
+}
+
+/// Runs one command line. `doctor` reads the daemons' settings with `parse`.
+pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result<(), Failure> {
     // Every TLS connection of this process uses ring, whoever else brought another provider.
     if rustls::crypto::ring::default_provider().install_default().is_err() {
         return Err(Failure::failed("a TLS provider was installed twice"));
@@ -150,7 +166,7 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Member(command) => person(member::run(command)),
         Command::Snapshot(command) => person(snapshot::run(command)),
         Command::Bench(command) => person(bench::run(command)),
-        Command::Doctor(args) => person(doctor::run(*args)),
+        Command::Doctor(args) => person(doctor::run(*args, &|line| parse(line)?.needs())),
         Command::Version(args) => person(version::run(args)),
         Command::Pki(command) => pki::run(command),
         Command::Token(command) => token::run(command),

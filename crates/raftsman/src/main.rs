@@ -23,7 +23,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(failure) => return failure.exit(),
     };
-    match cli::run(cli) {
+    match cli::run(cli, settings::parse) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.exit(),
     }

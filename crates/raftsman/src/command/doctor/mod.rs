@@ -72,9 +72,9 @@ enum Format {
     Json,
 }
 
-pub async fn run(args: DoctorArgs) -> Result<(), Failure> {
+pub async fn run(args: DoctorArgs, parse: target::Parse<'_>) -> Result<(), Failure> {
     let is_root = geteuid().is_root();
-    let targets = target::choose(&args, is_root)?;
+    let targets = target::choose(&args, is_root, parse)?;
     let report = Report::new(is_root, &targets, examine(&targets, is_root));
     match args.output {
         Format::Text => print!("{report}"),

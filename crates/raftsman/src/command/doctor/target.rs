@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::DoctorArgs;
 use super::report::Check;
-use crate::cli::Command;
 use crate::daemon::needs::Needs;
 use crate::failure::Failure;
-use crate::settings;
 
 /// Where the systemd units read `server.toml` and `agent.toml`.
 const INSTALLED: &str = "/etc/raftsman";
@@ -43,19 +41,17 @@ pub struct Target {
 /// The flags that are passed on to the daemon's own parser.
 type Flags<'a> = [(&'static str, &'a OsStr)];
 
+/// Parses a daemon's command line as the daemon would. Returns what it needs, and its warnings about its configuration file.
+pub type Parse<'a> = &'a dyn Fn(Vec<OsString>) -> Result<(Needs, Vec<String>), Failure>;
+
 impl Target {
-    fn load(role: Role, config: Option<&Path>, flags: &Flags) -> Result<Target, Failure> {
+    fn load(role: Role, config: Option<&Path>, flags: &Flags, parse: Parse) -> Result<Target, Failure> {
         let file = config.map(|path| ("--config", path.as_os_str()));
         // Joined by `=`, so that a value may begin with a dash.
         let flags = flags.iter().chain(&file).map(|(flag, value)| [OsStr::new(flag), value].join(OsStr::new("=")));
-        let cli = settings::parse(["raftsman", role.name()].map(OsString::from).into_iter().chain(flags))?;
-        let needs = match &cli.command {
-            Command::Dev(args) => args.needs()?,
-            Command::Server(args) => args.needs()?,
-            Command::Agent(args) => args.needs()?,
-            _ => unreachable!("each role is one of these commands"),
-        };
-        Ok(Target { role, config: config.map(Path::to_owned), needs, warnings: cli.warnings })
+        let (needs, warnings) =
+            parse(["raftsman", role.name()].map(OsString::from).into_iter().chain(flags).collect())?;
+        Ok(Target { role, config: config.map(Path::to_owned), needs, warnings })
     }
 
     pub fn ignored_settings(&self) -> impl Iterator<Item = Check> {
@@ -64,7 +60,7 @@ impl Target {
     }
 }
 
-pub fn choose(args: &DoctorArgs, is_root: bool) -> Result<Vec<Target>, Failure> {
+pub fn choose(args: &DoctorArgs, is_root: bool, parse: Parse) -> Result<Vec<Target>, Failure> {
     let flags = [
         ("--data-dir", args.data_dir.as_deref().map(Path::as_os_str)),
         ("--listen-api", args.listen_api.as_deref().map(OsStr::new)),
@@ -81,15 +77,15 @@ pub fn choose(args: &DoctorArgs, is_root: bool) -> Result<Vec<Target>, Failure> 
                 role.name()
             )));
         }
-        return Ok(vec![Target::load(role, config, &flags)?]);
+        return Ok(vec![Target::load(role, config, &flags, parse)?]);
     }
     if is_root && config.is_none() && flags.is_empty() {
-        let installed = installed(Path::new(INSTALLED), Path::new(ENABLED))?;
+        let installed = installed(Path::new(INSTALLED), Path::new(ENABLED), parse)?;
         if !installed.is_empty() {
             return Ok(installed);
         }
     }
-    Ok(vec![infer(config, &flags)?])
+    Ok(vec![infer(config, &flags, parse)?])
 }
 
 /// A flag that this daemon does not have.
@@ -104,18 +100,18 @@ fn foreign_flag(role: Role, flags: &Flags) -> Option<&'static str> {
 
 /// The daemons that have a configuration file in `directory` and a unit in `enabled`. The file alone says nothing,
 /// because the package installs both files everywhere.
-fn installed(directory: &Path, enabled: &Path) -> Result<Vec<Target>, Failure> {
+fn installed(directory: &Path, enabled: &Path, parse: Parse) -> Result<Vec<Target>, Failure> {
     let is_enabled = |role: &Role| enabled.join(format!("raftsman-{}.service", role.name())).exists();
     let roles = [Role::Server, Role::Agent].into_iter().filter(is_enabled);
     let files = roles.map(|role| (role, directory.join(format!("{}.toml", role.name()))));
-    files.filter(|(_, file)| file.exists()).map(|(role, file)| Target::load(role, Some(&file), &[])).collect()
+    files.filter(|(_, file)| file.exists()).map(|(role, file)| Target::load(role, Some(&file), &[], parse)).collect()
 }
 
 /// The first daemon that uses every flag and every setting of the file.
-fn infer(config: Option<&Path>, flags: &Flags) -> Result<Target, Failure> {
+fn infer(config: Option<&Path>, flags: &Flags, parse: Parse) -> Result<Target, Failure> {
     for role in [Role::Dev, Role::Server, Role::Agent] {
         if foreign_flag(role, flags).is_none() {
-            let target = Target::load(role, config, flags)?;
+            let target = Target::load(role, config, flags, parse)?;
             if target.warnings.is_empty() {
                 return Ok(target);
             }
@@ -131,7 +127,8 @@ mod tests {
     #[test]
     fn the_installed_files_name_the_daemons_and_their_settings() {
         let directory = tempfile::tempdir().unwrap();
-        let found = || installed(directory.path(), directory.path()).unwrap();
+        let parse = |line| crate::settings::parse(line)?.needs();
+        let found = || installed(directory.path(), directory.path(), &parse).unwrap();
         let server = "name = 'a'\ndata-dir = '/s'\ninitial-cluster = ['a=https://10.0.0.1:2390']";
         std::fs::write(directory.path().join("server.toml"), server).unwrap();
         std::fs::write(directory.path().join("agent.toml"), "data-dir = '/a'\nkubeconfig = '/k'").unwrap();
@@ -145,7 +142,7 @@ mod tests {
         assert_eq!((server.needs.store_quota, &server.needs.node), (Some(0), &None));
         assert_eq!((agent.needs.data_dir.as_path(), agent.needs.store_quota), (Path::new("/a"), None));
         for target in [server, agent] {
-            assert_eq!(infer(target.config.as_deref(), &[]).unwrap().role, target.role);
+            assert_eq!(infer(target.config.as_deref(), &[], &parse).unwrap().role, target.role);
         }
     }
 }
