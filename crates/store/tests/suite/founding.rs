@@ -59,7 +59,7 @@ async fn a_member_without_its_data_is_refused_until_it_is_added_anew() {
     group[2].stop().await;
     group[2].wipe().await;
     let reason = group[2].refused(&initial, Join::New).await;
-    assert!(reason.contains(&format!("knows c as {old:x}")), "{reason}");
+    assert!(reason.contains(&format!("c is member {old:x}")), "{reason}");
     // Nor does its URL give it the id that the lost data had.
     let reason = group[2].refused(&initial, Join::Existing).await;
     assert!(reason.contains("another data directory"), "{reason}");

@@ -147,7 +147,7 @@ mod tests {
         let own = identity(7, 3);
         assert!(own.check(&addressed(3, 7)).is_ok());
         assert!(own.check(&addressed(3, 8)).unwrap_err().message().contains("for member 8"));
-        assert!(own.check(&addressed(4, 7)).unwrap_err().message().contains("not of 4"));
+        assert!(own.check(&addressed(4, 7)).unwrap_err().message().contains("belongs to cluster 3, not 4"));
         assert!(own.check(&MetadataMap::new()).is_err());
     }
 
