@@ -1,19 +1,18 @@
-# make demo              run a Job on a temporary cluster
-# make build             build the release executable
-# make dist              build the tarball, the .deb and SHA256SUMS into dist/
-# make images            build the image of deploy/docker-compose.yml
-# make test              run the tests
-# make verify            check formatting, lints and structure; changes nothing
-# make fix               fix what the formatter and the linter can
-# make docs              regenerate the CLI, metrics and gRPC references
-# make peers             build the real clients and servers that tests use
-# make bench             measure Jobs, CronJobs, the store against etcd, and containers against Docker
-# make bench-kubernetes  measure the same Jobs on Kubernetes
-# make test-install      run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
-# make test-upgrade      run a rolling upgrade from the last release
-# make test-chaos        inject random faults for 30 minutes
-# make test-cgroup2      test container limits in an emulated Debian
-# make test-ecosystem    test Spark, Airflow, Helm and other tools
+# make demo            run a Job on a temporary cluster
+# make build           build the release executable
+# make dist            build the tarball, the .deb and SHA256SUMS into dist/
+# make images          build the image of deploy/docker-compose.yml
+# make test            run the tests
+# make verify          check formatting, lints and structure; changes nothing
+# make fix             fix what the formatter and the linter can
+# make docs            regenerate the CLI, metrics and gRPC references
+# make peers           build the real clients and servers that tests use
+# make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
+# make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
+# make test-upgrade    run a rolling upgrade from the last release
+# make test-chaos      inject random faults for 30 minutes
+# make test-cgroup2    test container limits in an emulated Debian
+# make test-ecosystem  test Spark, Airflow, Helm and other tools
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -35,7 +34,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-ecosystem docs verify fix bench bench-kubernetes peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-ecosystem docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -107,10 +106,6 @@ fix: rocksdb
 bench: build peers
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	cargo bench --locked --workspace --bench store --bench containers --bench cron
-
-bench-kubernetes:
-	@scripts/peers.sh etcd kubernetes
-	scripts/bench_kubernetes.py "$(RAFTSMAN_PEERS)"
 
 peers:
 	@scripts/peers.sh

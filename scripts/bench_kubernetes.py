@@ -3,9 +3,9 @@
 
     bench_kubernetes.py BIN [PODS] [PARALLELISM] [JOBS]
 
-BIN is a folder with etcd, kube-apiserver, kube-controller-manager, kube-scheduler (k8s.io/kubernetes v1.36) and kwok v0.8, whose
+BIN is a folder with etcd, kube-apiserver, kube-controller-manager, kube-scheduler (v1.34 or newer) and kwok v0.8, whose
 20 nodes end each Pod at once. The control plane is tuned as far as its flags go: no limit of requests, protobuf, 20 Jobs at a
-time. `make bench-kubernetes` builds all of them. First comes one Indexed Job of PODS Pods, then JOBS Jobs of one Pod
+time. `go install sigs.k8s.io/kwok/cmd/kwok@v0.8.0` builds kwok. First comes one Indexed Job of PODS Pods, then JOBS Jobs of one Pod
 each, created over 8 connections. Everything listens on loopback, and its data is thrown away.
 """
 import glob

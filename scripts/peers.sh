@@ -3,7 +3,6 @@
 # $RAFTSMAN_PEERS. Without names, all of them. Does nothing for one that is there at that version.
 # `porcupine` is ours, the checker of tests/porcupine.
 #   peers.sh [kubectl] [grpcurl] [etcd] [etcdctl] [benchmark] [porcupine]
-# `kubernetes`, which only benchmarks need and which is built only by name, is the control plane and kwok.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -23,23 +22,13 @@ for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
   ldflags="$ldflags -X $package.gitVersion=$kubernetes -X $package.gitMajor=1 -X $package.gitMinor=$minor"
 done
 
-build() { # name package [flags of go build]
+build() { # name package
   local stamp="$RAFTSMAN_PEERS/.$1.pins"
   [ -x "$RAFTSMAN_PEERS/$1" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$pins" ] && return 0
   echo "building $1 ($2)" >&2
-  CGO_ENABLED=0 go build -trimpath -ldflags "$ldflags" "${@:3}" -o "$RAFTSMAN_PEERS/$1.new" "$2"
+  CGO_ENABLED=0 go build -trimpath -ldflags "$ldflags" -o "$RAFTSMAN_PEERS/$1.new" "$2"
   mv "$RAFTSMAN_PEERS/$1.new" "$RAFTSMAN_PEERS/$1"
   echo "$pins" >"$stamp"
-}
-
-# The servers need more modules than go.mod lists. A copy of it takes them.
-control_plane() {
-  cp go.mod "$RAFTSMAN_PEERS/.kubernetes.mod"
-  cp go.sum "$RAFTSMAN_PEERS/.kubernetes.sum"
-  for server in kube-apiserver kube-controller-manager kube-scheduler; do
-    build "$server" "k8s.io/kubernetes/cmd/$server" -mod=mod -modfile="$RAFTSMAN_PEERS/.kubernetes.mod"
-  done
-  CGO_ENABLED=0 GOBIN="$RAFTSMAN_PEERS" go install -trimpath sigs.k8s.io/kwok/cmd/kwok@v0.8.0
 }
 
 for name in "${@:-kubectl grpcurl etcd etcdctl benchmark porcupine}"; do
@@ -50,7 +39,6 @@ for name in "${@:-kubectl grpcurl etcd etcdctl benchmark porcupine}"; do
       etcd) build etcd go.etcd.io/etcd/server/v3 ;;
       etcdctl) build etcdctl go.etcd.io/etcd/etcdctl/v3 ;;
       benchmark) build benchmark go.etcd.io/etcd/v3/tools/benchmark ;;
-      kubernetes) control_plane ;;
       porcupine) (cd ../porcupine; pins=$(cat go.mod ./*.go | sha256sum | cut -c1-16); build porcupine .) ;;
       *) echo "peers.sh: no peer is named $peer" >&2; exit 2 ;;
     esac
