@@ -14,6 +14,7 @@ install -D -m 644 -t "$out/share/raftsman" deploy/systemd/*.toml
 
 mkdir -p "$out/share/man/man1"
 "$raftsman" generate man "$out/share/man/man1"
+gzip --no-name --force "$out"/share/man/man1/*.1
 completion() { "$raftsman" completion "$1" | install -D -m 644 /dev/stdin "$out/share/$2"; }
 completion bash bash-completion/completions/raftsman
 completion zsh zsh/site-functions/_raftsman

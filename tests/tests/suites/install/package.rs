@@ -34,7 +34,7 @@ fn the_deb_takes_every_file_of_the_tarball() {
     staged.sort();
     packed.sort();
     assert_eq!(packed, staged);
-    for file in ["share/man/man1/raftsman-job-run.1", "share/doc/raftsman/docs/operations/install.md"] {
+    for file in ["share/man/man1/raftsman-job-run.1.gz", "share/doc/raftsman/docs/operations/install.md"] {
         assert!(staged.iter().any(|staged| staged == file), "{file} is missing");
     }
 }
