@@ -27,14 +27,15 @@ raftsman doctor | tee report
 grep -q /var/lib/raftsman-agent report
 
 # A container and a changed setting survive an upgrade and the restarts after it.
-raftsman job run --image busybox --name long --detach -- sh -c 'echo started; trap "echo finished; exit" USR1; while :; do sleep 1; done'
+raftsman job run --image busybox --name long --volume /srv/gate:/gate --detach -- \
+  sh -c 'echo started; until [ -e /gate/open ]; do sleep 1; done; echo finished'
 soon bash -c 'raftsman job logs long | grep started'
 echo 'max-pods = 50' >>/etc/raftsman/agent.toml
 dpkg --install /mnt/raftsman_*.deb
 expect "the changed setting" "$(tail -n 1 /etc/raftsman/agent.toml)" 'max-pods = 50'
 systemctl restart raftsman-server raftsman-agent
 soon raftsman job run --image busybox -- true
-busybox pkill -USR1 -f '^sh -c echo started'
+touch /srv/gate/open
 raftsman job watch long --timeout 5m
 expect "the logs" "$(raftsman job logs long | xargs)" "started finished"
 
