@@ -137,7 +137,6 @@ pub fn shortages(thresholds: &[Threshold], observed: &BTreeMap<Signal, Amount>) 
 
 /// How much this machine has now.
 pub fn observe(data: &Path, images: &Path) -> io::Result<BTreeMap<Signal, Amount>> {
-    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let meminfo = std::fs::read_to_string("/proc/meminfo")?;
     let mut observed = BTreeMap::from([
         (Signal::Memory, Amount { available: memory(&meminfo, "MemAvailable")?, all: memory(&meminfo, "MemTotal")? }),
@@ -146,12 +145,21 @@ pub fn observe(data: &Path, images: &Path) -> io::Result<BTreeMap<Signal, Amount
     for (folder, space, inodes) in
         [(data, Signal::Disk, Signal::Inodes), (images, Signal::ImageDisk, Signal::ImageInodes)]
     {
-        let disk = statvfs(folder)?;
-        let bytes = |blocks: u64| number(blocks.saturating_mul(disk.fragment_size()));
-        observed.insert(space, Amount { available: bytes(disk.blocks_available()), all: bytes(disk.blocks()) });
-        observed.insert(inodes, Amount { available: number(disk.files_available()), all: number(disk.files()) });
+        let (bytes, files) = disk(folder)?;
+        observed.extend([(space, bytes), (inodes, files)]);
     }
     Ok(observed)
+}
+
+/// The bytes and the inodes of the file system that has `path`.
+pub fn disk(path: &Path) -> io::Result<(Amount, Amount)> {
+    let disk = statvfs(path)?;
+    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    let bytes = |blocks: u64| number(blocks.saturating_mul(disk.fragment_size()));
+    Ok((
+        Amount { available: bytes(disk.blocks_available()), all: bytes(disk.blocks()) },
+        Amount { available: number(disk.files_available()), all: number(disk.files()) },
+    ))
 }
 
 /// Each thread has a number, too.

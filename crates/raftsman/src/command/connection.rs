@@ -86,8 +86,12 @@ impl Connection {
         command.get_arguments().any(|arg| arg.get_id() == "context")
     }
 
-    pub fn has_empty_namespace(&self) -> bool {
-        self.namespace.as_deref() == Some("")
+    /// For commands that delete or change many objects: an unset shell variable must not mean the default namespace.
+    pub fn reject_empty_namespace(&self) -> Result<(), String> {
+        if self.namespace.as_deref() == Some("") {
+            return Err("--namespace is empty; name a namespace, or omit the flag to use the default".to_owned());
+        }
+        Ok(())
     }
 
     pub fn open(&self) -> Result<Session, Failure> {

@@ -1,5 +1,6 @@
 //! Object names on the command line. Commands print `job.batch/pi`, as kubectl does, and accept that form too.
 
+use api::kind::KindInfo;
 use client::Resource;
 use proto::batch_v1::{CronJob, Job};
 
@@ -43,8 +44,13 @@ pub fn parse<K: Resource>(text: &str) -> Result<String, InvalidName> {
 
 /// Such as `job.batch/pi` or `node/n1`.
 pub fn reference<K: Resource>(name: &str) -> String {
-    let dot = if K::INFO.group.is_empty() { "" } else { "." };
-    format!("{}{dot}{}/{name}", K::INFO.singular(), K::INFO.group)
+    of_kind(K::INFO, name)
+}
+
+/// Like [`reference`], for a kind that is known only at run time.
+pub fn of_kind(info: &KindInfo, name: &str) -> String {
+    let dot = if info.group.is_empty() { "" } else { "." };
+    format!("{}{dot}{}/{name}", info.singular(), info.group)
 }
 
 #[cfg(test)]

@@ -80,10 +80,16 @@ impl Table {
 
 /// Prints objects as kubectl does: a `List` whose items say their kinds.
 pub fn list<K: proto::Root>(objects: &[K], format: Format) -> Result<(), Failure> {
-    let items: Result<Vec<Value>, _> =
-        objects.iter().map(|object| serde_json::from_slice(&proto::json::to_vec(object))).collect();
-    let items = items.map_err(Failure::failed)?;
+    values(&objects.iter().map(to_value).collect::<Vec<_>>(), format)
+}
+
+/// Like [`list`], for objects that are JSON already.
+pub fn values(items: &[Value], format: Format) -> Result<(), Failure> {
     value(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": items}), format)
+}
+
+pub fn to_value<K: proto::Root>(object: &K) -> Value {
+    serde_json::from_slice(&proto::json::to_vec(object)).expect("the encoder writes JSON")
 }
 
 /// kubectl omits them too, because they are longer than the rest of the object.
@@ -93,7 +99,7 @@ pub fn hide_managed_fields<K: proto::Root>(object: &mut K) {
 
 /// Prints one object with its kind.
 pub fn object<K: proto::Root>(object: &K, format: Format) -> Result<(), Failure> {
-    value(&serde_json::from_slice(&proto::json::to_vec(object)).map_err(Failure::failed)?, format)
+    value(&to_value(object), format)
 }
 
 /// Prints a JSON value in the given machine form.

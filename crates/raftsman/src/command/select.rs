@@ -167,6 +167,9 @@ impl<K: Resource> Selection<K> {
 
     fn validate(&self) -> Result<(), String> {
         let (filter, kind) = (&self.filter, K::INFO.kind);
+        if filter.names.is_empty() && !self.is_absent() && K::INFO.namespaced {
+            filter.connection.reject_empty_namespace()?;
+        }
         let problem = match (filter.names.is_empty(), &filter.selector) {
             (false, Some(_)) => "names cannot be combined with --selector; use one or the other".to_owned(),
             (false, None) if filter.spans_namespaces() => {
@@ -174,9 +177,6 @@ impl<K: Resource> Selection<K> {
             }
             (false, None) => return Ok(()),
             (true, None) if !self.all => format!("no {kind} specified; pass one or more names, -l SELECTOR or --all"),
-            (true, _) if filter.connection.has_empty_namespace() && K::INFO.namespaced => {
-                "--namespace is empty; name a namespace, or omit the flag to use the default".to_owned()
-            }
             (true, None) => return Ok(()),
             (true, Some(text)) => match LabelSelector::parse(text) {
                 Ok(selector) if !selector.is_empty() => return Ok(()),

@@ -6,11 +6,10 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use agent::node::shortage::{Amount, Signal, Threshold, shortages};
+use agent::node::shortage::{self, Amount, Signal, Threshold, shortages};
 use indicatif::BinaryBytes;
 use nix::errno::Errno;
 use nix::sys::statfs::statfs;
-use nix::sys::statvfs::statvfs;
 use nix::unistd::{AccessFlags, access};
 
 use super::report::Check;
@@ -89,14 +88,8 @@ pub fn gather(needs: &Needs, scratch: Result<&Path, &io::Error>) -> Facts {
 }
 
 fn volume(path: &Path) -> Option<Volume> {
-    let disk = statvfs(path).ok()?;
-    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let size = |blocks: u64| number(blocks.saturating_mul(disk.fragment_size()));
-    Some(Volume {
-        magic: statfs(path).ok()?.filesystem_type().0 as u32,
-        bytes: Amount { available: size(disk.blocks_available()), all: size(disk.blocks()) },
-        inodes: Amount { available: number(disk.files_available()), all: number(disk.files()) },
-    })
+    let (bytes, inodes) = shortage::disk(path).ok()?;
+    Some(Volume { magic: statfs(path).ok()?.filesystem_type().0 as u32, bytes, inodes })
 }
 
 /// Appends to a new file as the Raft log does, and returns the median time.

@@ -41,7 +41,7 @@ pub fn parse(text: &str) -> Result<Dependency, Error> {
         None => (text.trim(), None),
     };
     let (kind, name) = match (name::job(target), name::cron_job(target)) {
-        (Ok(name), Ok(_)) if !name.is_empty() => (None, name),
+        (Ok(name), Ok(_)) => (None, name),
         (Ok(name), Err(_)) => (Some(BareName::Job), name),
         (Err(_), Ok(name)) => (Some(BareName::CronJob), name),
         _ => return Err(Error::Name),

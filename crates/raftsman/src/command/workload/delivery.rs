@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::command::connection::{Connection, Session};
 use crate::command::print;
+pub use crate::command::print::to_value;
 pub use crate::command::report::{DryRun, ObjectFormat as Format};
 use crate::failure::Failure;
 
@@ -92,10 +93,6 @@ pub fn validate<K: Kind>(object: &K) -> Result<(), api::status::StatusError> {
     if errors.is_empty() { Ok(()) } else { Err(api::status::invalid(K::INFO, object.name(), &errors)) }
 }
 
-pub fn to_value<K: Root>(object: &K) -> Value {
-    serde_json::from_slice(&proto::json::to_vec(object)).expect("the encoder writes JSON")
-}
-
 /// `job.batch/NAME`, as kubectl prints it.
 pub fn reference(object: &Value) -> String {
     let text = |pointer| object.pointer(pointer).and_then(Value::as_str);
@@ -112,9 +109,7 @@ pub fn print(objects: &[Value], format: Format) -> Result<(), Failure> {
     match (format, objects) {
         (Format::Name, _) => objects.iter().for_each(|object| println!("{}", reference(object))),
         (Format::Json, [object]) => print::value(object, print::Format::Json)?,
-        (Format::Json, _) => {
-            print::value(&json!({"apiVersion": "v1", "kind": "List", "items": objects}), print::Format::Json)?;
-        }
+        (Format::Json, _) => print::values(objects, print::Format::Json)?,
         (Format::Yaml, _) => {
             for (index, object) in objects.iter().enumerate() {
                 if index > 0 {

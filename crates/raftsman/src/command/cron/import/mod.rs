@@ -81,10 +81,8 @@ pub async fn run(args: ImportArgs) -> Result<(), Failure> {
             "--prune needs --prefix to tell this crontab from others that came from stdin".into(),
         ));
     }
-    if args.prune && args.connection.has_empty_namespace() {
-        return Err(Failure::Usage(
-            "--namespace is empty; name a namespace, or omit the flag to use the default".into(),
-        ));
+    if args.prune {
+        args.connection.reject_empty_namespace().map_err(Failure::Usage)?;
     }
     let bytes = manifest::content(&args.file, crontab::FILE_BYTES_MAX)
         .map_err(|error| Failure::Failed(format!("cannot read {file}: {error}")))?;

@@ -30,8 +30,7 @@ pub struct Step {
 impl Step {
     /// `job.batch/NAME`, as kubectl prints it.
     pub fn reference(&self, name: &str) -> String {
-        let dot = if self.info.group.is_empty() { "" } else { "." };
-        format!("{}{dot}{}/{name}", self.info.singular(), self.info.group)
+        crate::command::name::of_kind(self.info, name)
     }
 
     /// The same before the server has generated a name.
