@@ -43,6 +43,13 @@ impl SideKeys {
         under.map(|(_, side)| side.value.clone()).collect()
     }
 
+    /// All keys with this prefix and their states, in key order.
+    pub fn entries(&self, prefix: &str) -> Vec<(String, Side)> {
+        let keys = self.keys.read();
+        let under = keys.range(prefix.to_owned()..).take_while(|(key, _)| key.starts_with(prefix));
+        under.map(|(key, side)| (key.clone(), side.clone())).collect()
+    }
+
     /// The revision that wrote the key; 0 when it does not exist.
     pub fn revision(&self, key: &str) -> i64 {
         self.keys.read().get(key).map_or(0, |side| side.revision)
