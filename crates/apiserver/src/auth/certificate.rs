@@ -1,4 +1,5 @@
-//! A client certificate's identity: its common name is the user, its organizations are the groups.
+//! A client certificate's identity: its common name is the user, its organizations are the groups, and
+//! Kubernetes' UID attribute is the uid.
 
 use std::sync::Arc;
 
@@ -6,6 +7,9 @@ use chrono::{DateTime, Utc};
 
 use super::authenticated;
 use crate::context::Identity;
+
+/// The OID of the subject attribute in which Kubernetes carries a uid.
+const UID: &str = "1.3.6.1.4.1.57683.2";
 
 /// What a certificate says that is known to be good.
 #[derive(Clone, Debug)]
@@ -24,6 +28,16 @@ impl Certificate {
         let name = subject.iter_common_name().next()?.as_str().ok()?.to_string();
         let groups = subject.iter_organization().filter_map(|group| group.as_str().ok().map(str::to_string)).collect();
         let ends = DateTime::from_timestamp(certificate.validity().not_after.timestamp(), 0)?;
-        Some(Certificate { identity: Arc::new(authenticated(name, String::new(), groups)), ends })
+        let uid = match subject.iter_attributes().find(|attribute| attribute.attr_type().to_id_string() == UID) {
+            Some(attribute) => attribute.as_str().ok()?.to_string(),
+            None => String::new(),
+        };
+        Some(Certificate { identity: Arc::new(authenticated(name, uid, groups)), ends })
+    }
+
+    /// The name and uid of the Node that the certificate is bound to. Certificates from `pki create` are bound to none.
+    pub(super) fn node_uid(&self) -> Option<(&str, &str)> {
+        let uid = Some(self.identity.uid.as_str()).filter(|uid| !uid.is_empty());
+        self.identity.node().zip(uid)
     }
 }

@@ -7,6 +7,7 @@ mod nodes;
 mod service_account;
 mod subprotocol;
 mod tokens;
+mod user_token;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ pub use certificate::Certificate;
 pub use service_account::{Account, Claims, ISSUER, KeyError, Named, ServiceAccountKeys};
 pub(crate) use subprotocol::authorization;
 pub use tokens::{TokenFile, TokenFileError};
+pub use user_token::UserToken;
 
 use crate::cache::Caches;
 use crate::context::Identity;
@@ -66,18 +68,51 @@ impl Credential {
     pub fn is_shown(&self) -> bool {
         self.authorization.is_some() || self.certificate.is_some()
     }
+
+    fn bearer_token(&self) -> Option<&str> {
+        let (scheme, token) = self.authorization.as_ref()?.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    }
 }
 
 impl Authenticator {
+    /// Identifies the sender of a new request. Unlike [`Authenticator::identify`], it accepts a credential that was created a moment
+    /// ago through another server.
+    ///
+    /// # Errors
+    /// 401 as [`Authenticator::identify`]; 503 or 504 if the answer depends on a store that is unavailable.
+    pub async fn authenticate(&self, credential: &Credential) -> Result<Arc<Identity>, StatusError> {
+        let ready = self.caches.ready();
+        let identity = self.identify(credential);
+        let needs_fresh = match (&identity, credential.bearer_token()) {
+            // The store may hold the revocation of a token from the tokens file. Scrapers must work without quorum.
+            (Ok(identity), Some(_)) => !ready && !only_monitors(identity),
+            (Ok(_), None) => false,
+            (Err(_), Some(token)) => {
+                token.starts_with(UserToken::SECRET_PREFIX)
+                    || self.keys.identify(token, self.storage.clock.now()).is_some()
+            }
+            (Err(_), None) => credential.certificate.as_ref().is_some_and(|shown| shown.node_uid().is_some()),
+        };
+        if !needs_fresh {
+            return identity;
+        }
+        self.caches.consistent().await?;
+        self.identify(credential)
+    }
+
     /// The identity of a request: its bearer token where it shows one, else the connection's certificate.
     ///
     /// # Errors
-    /// 401 for a token that is unknown, expired or malformed, and for a certificate that has ended.
+    /// 401 for a token that is unknown, expired or malformed, and for a certificate that has expired or was revoked.
     pub fn identify(&self, credential: &Credential) -> Result<Arc<Identity>, StatusError> {
         let now = self.storage.clock.now();
         let identity = match (&credential.authorization, &credential.certificate) {
-            (Some(header), _) => Arc::new(self.bearer(header, now).ok_or_else(status::unauthorized)?),
-            (None, Some(certificate)) if certificate.ends > now => certificate.identity.clone(),
+            (Some(_), _) => {
+                let identity = credential.bearer_token().and_then(|token| self.bearer(token, now));
+                Arc::new(identity.ok_or_else(status::unauthorized)?)
+            }
+            (None, Some(certificate)) if self.accepts(certificate, now) => certificate.identity.clone(),
             (None, Some(_)) => return Err(status::unauthorized()),
             (None, None) => return Ok(Arc::new(Identity::anonymous())),
         };
@@ -87,13 +122,21 @@ impl Authenticator {
         Ok(identity)
     }
 
-    fn bearer(&self, header: &str, now: DateTime<Utc>) -> Option<Identity> {
-        let (scheme, token) = header.split_once(' ')?;
-        if !scheme.eq_ignore_ascii_case("bearer") {
-            return None;
+    /// Checked on each request, because a connection may outlive its certificate. Deleting a joined Node revokes the certificate
+    /// that carries its uid.
+    fn accepts(&self, certificate: &Certificate, now: DateTime<Utc>) -> bool {
+        let node_exists = |(name, uid): (&str, &str)| {
+            let nodes = crate::strategy::resources().iter().find(|resource| resource.info.kind == "Node");
+            nodes.and_then(|nodes| self.caches.kind(nodes).get(name)).is_some_and(|node| node.uid() == uid)
+        };
+        certificate.ends > now && certificate.node_uid().is_none_or(node_exists)
+    }
+
+    fn bearer(&self, token: &str, now: DateTime<Utc>) -> Option<Identity> {
+        match UserToken::find(&self.caches, &UserToken::hash(token)) {
+            Some(stored) => stored.is_valid(now).then(|| stored.into_identity()),
+            None => self.tokens.identify(token, now).or_else(|| self.account(token, now)),
         }
-        let token = token.trim();
-        self.tokens.identify(token, now).or_else(|| self.account(token, now))
     }
 
     /// A service account's token ends with the account, and with the Pod, Secret or Node that it was bound to. An object of the
@@ -115,6 +158,10 @@ impl Authenticator {
             && account.node.iter().all(|node| stands("Node", node));
         all.then_some(identity)
     }
+}
+
+fn only_monitors(identity: &Identity) -> bool {
+    identity.in_group(MONITORING) && identity.groups.iter().all(|group| group == MONITORING || group == AUTHENTICATED)
 }
 
 /// Adds what every authenticated identity is a member of.

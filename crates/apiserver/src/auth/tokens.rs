@@ -94,6 +94,15 @@ impl TokenFile {
         Ok(TokenFile { path: path.map(Path::to_path_buf), state: Mutex::new(state) })
     }
 
+    /// Like [`TokenFile::open`] for a file that need not exist.
+    ///
+    /// # Errors
+    /// [`TokenFileError`], which names the file.
+    pub fn open_optional(path: Option<&Path>) -> Result<Self, TokenFileError> {
+        // SKELETON
+        Self::open(path.filter(|path| path.exists()))
+    }
+
     /// The identity of a token that is known and has not expired.
     pub fn identify(&self, token: &str, now: DateTime<Utc>) -> Option<Identity> {
         let hash = hex(&Sha256::digest(token.as_bytes()));

@@ -117,7 +117,8 @@ impl Registry {
         hold: Duration,
     ) -> Result<Vec<GroupAnswer>, StatusError> {
         let due = tokio::time::Instant::now() + hold;
-        let groups = self.admit(ctx, groups, hold)?;
+        require_limits(groups)?;
+        require_writer(&ctx.identity, groups, hold)?;
         let lease = if dry_run { 0 } else { self.lease_for(groups).await? };
         let mut progress: Vec<Progress> = groups.iter().map(|group| Progress::new(ctx, group)).collect();
         while progress.iter().any(|group| group.answer.is_none()) {
@@ -177,19 +178,6 @@ impl Registry {
             self.committer.others_first().await;
         }
         Ok(progress.into_iter().map(|group| group.answer.expect("the loop ended")).collect())
-    }
-
-    /// Checks the request as a whole, and fills in the cluster's defaults.
-    fn admit<'g, 'a>(
-        &self,
-        ctx: &RequestContext,
-        groups: &'g mut [GroupAsk<'a>],
-        hold: Duration,
-    ) -> Result<&'g [GroupAsk<'a>], StatusError> {
-        require_limits(groups)?;
-        require_writer(&ctx.identity, groups, hold)?;
-        groups.iter_mut().flat_map(|group| &mut group.writes).for_each(|ask| self.default_toleration(ask));
-        Ok(groups)
     }
 
     /// Prepares all writes and checks of one group.

@@ -14,6 +14,7 @@
 //! All errors are [`StatusError`]: code, reason and message as Kubernetes words them.
 
 mod account;
+mod admission;
 mod ask;
 mod bind;
 mod committing;
@@ -37,7 +38,6 @@ mod retry;
 mod review;
 mod running;
 mod token;
-mod toleration;
 mod write_rate;
 
 use std::sync::Arc;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::status;
 use bytes::Bytes;
 
+use super::admission::{Admission, Effects, Request};
 use super::ask::{Ask, Effect, Part};
 use super::{DeleteOptions, Registry, StatusError, Target, delete, metadata, restriction};
 use crate::auth::Permit;
@@ -56,6 +57,20 @@ impl Before {
 }
 
 impl Prepared {
+    /// A write of `object` under the condition on its own key, with what admission has added.
+    fn admitted(object: AnyObject, own: Condition, effects: Effects) -> Self {
+        Prepared {
+            conditions: std::iter::once(own).chain(effects.conditions).collect(),
+            changes: Vec::new(),
+            object,
+            effect: Effect::Stored,
+            unchanged: None,
+            warnings: effects.warnings,
+            retry: true,
+            needs_fresh: effects.needs_fresh,
+        }
+    }
+
     /// There is nothing to write: the object is so already.
     fn keep(&mut self, current: &CachedObject) {
         self.effect = Effect::Unchanged;
@@ -137,55 +152,27 @@ impl Registry {
         let named = Target { name: &name, ..target };
         // Before its name was known an agent could only be told that it may create some.
         self.permit(ctx, "create", named, "")?;
-        restriction::require_created(&ctx.identity, &*object)?;
-        let namespace = self.require_namespace(named)?;
+        let request = Request { registry: self, ctx, target: named, part: Part::Main, old: None };
+        let mut admission = Admission::admit(request, &mut *object)?;
         let strategy = resource.strategy;
         strategy.prepare_create(&mut *object);
-        self.name_runs(named, None, ctx.now, &mut *object);
         if begun {
             strategy.keep_status(&mut *object, &**sent);
         }
-        let knows_account = self.with_account(target.namespace, &mut *object)?;
+        admission.mutate(&mut *object)?;
         let errors = strategy.validate_create(&*object);
         if !errors.is_empty() {
             return Err(status::invalid(resource.info, &name, &errors));
         }
         strategy.complete_create(&mut *object);
-        let mut prepared = Prepared {
-            conditions: vec![Condition { key: keys::object(resource, target.namespace, &name), revision: 0 }],
-            changes: Vec::new(),
-            warnings: strategy.warnings(&*object, None),
-            effect: Effect::Stored,
-            unchanged: None,
-            retry: generated,
-            needs_fresh: !knows_account,
-            object,
-        };
-        prepared.conditions.extend(namespace);
+        let mut effects = admission.validate(&*object)?;
+        effects.warnings.extend(strategy.warnings(&*object, None));
+        let own = Condition { key: keys::object(resource, target.namespace, &name), revision: 0 };
+        let mut prepared = Prepared { retry: generated, ..Prepared::admitted(object, own, effects) };
         self.with_dependencies(named, None, &mut prepared)?;
         prepared.changes.insert(0, put(resource, target.namespace, &name, &prepared.object));
         self.with_companions(ctx, named, &mut prepared)?;
         Ok(prepared)
-    }
-
-    /// A namespaced object needs a namespace that is not being deleted. That it is still so is compared in the store, for
-    /// another API server, or this one a moment ago, may have begun its end.
-    fn require_namespace(&self, target: Target<'_>) -> Result<Option<Condition>, StatusError> {
-        if !target.resource.info.namespaced {
-            return Ok(None);
-        }
-        let namespaces = crate::strategy::namespaces();
-        let namespace = self.caches.kind(namespaces).get(target.namespace);
-        match namespace {
-            None => Err(status::not_found(namespaces.info, target.namespace)),
-            Some(namespace) if namespace.field("status.phase") == "Terminating" => {
-                Err(status::namespace_terminating(target.resource.info, target.name, target.namespace))
-            }
-            Some(namespace) => Ok(Some(Condition {
-                key: keys::object(namespaces, "", target.namespace),
-                revision: namespace.revision(),
-            })),
-        }
     }
 
     fn prepare_update(
@@ -205,40 +192,32 @@ impl Registry {
             // An agent reports; labels, finalizers and owners are not its to change.
             metadata::keep(&mut *new, &**old);
         }
-        if part != Part::Status {
-            restriction::require_changed(&ctx.identity, &*new, &**old)?;
+        let changed = finalizing(&ctx.identity, resource, part);
+        let request = Request { registry: self, ctx, target, part: changed, old: Some(&**old) };
+        let mut admission = Admission::admit(request, &mut *new)?;
+        match changed {
+            Part::Main => strategy.prepare_update(&mut *new, &**old, ctx.now),
+            Part::Status => strategy.prepare_status(&mut *new, &**old, ctx.now),
+            Part::Finalize => strategy.prepare_finalize(&mut *new, &**old),
+            Part::Binding | Part::Metadata => {}
         }
-        let errors = match finalizing(&ctx.identity, resource, part) {
-            Part::Main => {
-                strategy.prepare_update(&mut *new, &**old, ctx.now);
-                self.name_runs(target, Some(&**old), ctx.now, &mut *new);
-                strategy.validate_update(&*new, &**old)
-            }
-            Part::Status => {
-                strategy.prepare_status(&mut *new, &**old, ctx.now);
-                strategy.validate_status(&*new, &**old)
-            }
-            Part::Finalize => {
-                strategy.prepare_finalize(&mut *new, &**old);
-                strategy.validate_update(&*new, &**old)
-            }
+        admission.mutate(&mut *new)?;
+        let errors = match changed {
+            Part::Main | Part::Finalize => strategy.validate_update(&*new, &**old),
+            Part::Status => strategy.validate_status(&*new, &**old),
             Part::Binding | Part::Metadata => Vec::new(),
         };
         if !errors.is_empty() {
             return Err(status::invalid(resource.info, target.name, &errors));
         }
+        let mut effects = admission.validate(&*new)?;
+        if part == Part::Main {
+            effects.warnings.extend(strategy.warnings(&*new, Some(&**old)));
+        }
         delete::end_grace_if_lost(&mut *new);
         let key = keys::object(resource, target.namespace, target.name);
-        let mut prepared = Prepared {
-            conditions: vec![Condition { key: key.clone(), revision: current.revision() }],
-            changes: Vec::new(),
-            effect: Effect::Stored,
-            unchanged: None,
-            warnings: if part == Part::Main { strategy.warnings(&*new, Some(&**old)) } else { Vec::new() },
-            retry: true,
-            needs_fresh: false,
-            object: new,
-        };
+        let own = Condition { key: key.clone(), revision: current.revision() };
+        let mut prepared = Prepared::admitted(new, own, effects);
         if part == Part::Main {
             self.with_dependencies(target, Some(&**old), &mut prepared)?;
         }
@@ -275,16 +254,8 @@ impl Registry {
         let gone = delete::begin(&mut *object, resource, options, ctx.now);
         object.metadata_mut().resource_version.clear();
         let key = keys::object(resource, target.namespace, target.name);
-        let mut prepared = Prepared {
-            conditions: vec![Condition { key: key.clone(), revision: current.revision() }],
-            changes: Vec::new(),
-            object,
-            effect: Effect::Stored,
-            unchanged: None,
-            warnings: Vec::new(),
-            retry: true,
-            needs_fresh: false,
-        };
+        let own = Condition { key: key.clone(), revision: current.revision() };
+        let mut prepared = Prepared::admitted(object, own, Effects::default());
         if gone {
             prepared.effect = Effect::Removed;
             prepared.changes.push(Change::Delete { key });

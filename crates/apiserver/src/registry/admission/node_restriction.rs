@@ -1,0 +1,17 @@
+//! Limits what an agent may write to its own objects. The rules are in `registry/restriction.rs`.
+
+use super::{Effects, Plugin, Request};
+use crate::object::Object;
+use crate::registry::{Part, StatusError, restriction};
+
+pub(super) struct NodeRestriction;
+
+impl Plugin for NodeRestriction {
+    fn admit(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
+        match request.old {
+            None => restriction::require_created(&request.ctx.identity, object),
+            Some(_) if request.part == Part::Status => Ok(()),
+            Some(old) => restriction::require_changed(&request.ctx.identity, object, old),
+        }
+    }
+}

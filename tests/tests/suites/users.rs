@@ -1,0 +1,1 @@
+//! `raftsman user`, and tokens in the store.
