@@ -1,0 +1,1 @@
+//! Scheduled snapshots, and the restore of a cluster from one.
