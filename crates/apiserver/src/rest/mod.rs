@@ -83,6 +83,11 @@ pub(crate) fn router(registry: Arc<Registry>, requests: Requests, metrics: Share
     Router::new().fallback(handle).with_state(face)
 }
 
+/// An error as a REST response.
+pub fn error_response(error: &StatusError) -> Response {
+    answer::error(error)
+}
+
 /// A request that was let in, taken apart.
 struct Call {
     face: Arc<Face>,

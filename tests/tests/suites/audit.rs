@@ -1,0 +1,1 @@
+//! The audit log, as an operator reads it.

@@ -1,0 +1,1 @@
+//! Per-caller fairness: one caller cannot use up what others need.
