@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use api::status::{self, StatusError};
 use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
 use http_body::{Body, Frame, SizeHint};
 use tokio::time::Sleep;
 
@@ -73,6 +75,15 @@ impl From<StatusError> for Refused {
     fn from(answer: StatusError) -> Self {
         Refused { source: crate::grpc::grpc(answer.clone()), answer }
     }
+}
+
+/// An error in the form of the caller's protocol.
+pub(crate) fn refusal(request: &Parts, error: StatusError) -> http::Response<axum::body::Body> {
+    if is_grpc(request) { crate::grpc::grpc(error).into_http() } else { crate::rest::error_response(&error) }
+}
+
+fn is_grpc(request: &Parts) -> bool {
+    request.headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 impl<B> Body for Bounded<B>
