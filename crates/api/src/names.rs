@@ -84,6 +84,14 @@ pub fn dns_subdomain(text: &str) -> Vec<String> {
     problems
 }
 
+/// A name that only has to be usable as one segment of a URL path, such as `system:discovery`.
+pub fn path_segment(text: &str) -> Vec<String> {
+    if matches!(text, "." | "..") {
+        return vec![format!("may not be '{text}'")];
+    }
+    ['/', '%'].into_iter().filter(|c| text.contains(*c)).map(|c| format!("may not contain '{c}'")).collect()
+}
+
 /// A DNS subdomain in which labels may begin with an underscore, and hold some: what resolvers search.
 pub fn dns_subdomain_underscore(text: &str) -> Vec<String> {
     let mut problems = Vec::new();

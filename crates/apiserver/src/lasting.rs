@@ -29,6 +29,11 @@ pub(crate) fn bound(
     response.map(|body| Body::new(Lasting { body, authenticator, credential, look: None }))
 }
 
+/// Runs a request's handler. If the response is a stream, it ends when a permission that opened it is removed.
+pub(crate) async fn while_permitted(handler: impl Future<Output = Response<Body>>) -> Response<Body> {
+    handler.await // SKELETON
+}
+
 /// The credential of a request whose connection stops speaking HTTP. Such a request finds it in its extensions.
 #[derive(Clone)]
 pub(crate) struct Standing {

@@ -17,6 +17,7 @@ pub use k8s::io::api::coordination::v1 as coordination_v1;
 pub use k8s::io::api::core::v1 as core_v1;
 pub use k8s::io::api::events::v1 as events_v1;
 pub use k8s::io::api::policy::v1 as policy_v1;
+pub use k8s::io::api::rbac::v1 as rbac_v1;
 pub use k8s::io::apimachinery::pkg::api::resource;
 pub use k8s::io::apimachinery::pkg::apis::meta::v1 as meta_v1;
 pub use k8s::io::apimachinery::pkg::runtime;

@@ -6,7 +6,7 @@ use proptest::test_runner::TestRng;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 use proto::json::{self, Json};
-use proto::{batch_v1, coordination_v1, core_v1, events_v1, meta_v1};
+use proto::{batch_v1, coordination_v1, core_v1, events_v1, meta_v1, rbac_v1};
 
 /// Fills a message at random; `depth` bounds nesting, `skip` names fields that are left out.
 struct Filler<'a> {
@@ -178,6 +178,10 @@ kinds! {
     service_account core_v1::ServiceAccount, "k8s.io.api.core.v1.ServiceAccount", k8s_pb::api::core::v1::ServiceAccount;
     pod_template core_v1::PodTemplate, "k8s.io.api.core.v1.PodTemplate", k8s_pb::api::core::v1::PodTemplate;
     lease coordination_v1::Lease, "k8s.io.api.coordination.v1.Lease", k8s_pb::api::coordination::v1::Lease;
+    cluster_role_binding rbac_v1::ClusterRoleBinding, "k8s.io.api.rbac.v1.ClusterRoleBinding", k8s_pb::api::rbac::v1::ClusterRoleBinding;
+    cluster_role rbac_v1::ClusterRole, "k8s.io.api.rbac.v1.ClusterRole", k8s_pb::api::rbac::v1::ClusterRole;
+    role_binding rbac_v1::RoleBinding, "k8s.io.api.rbac.v1.RoleBinding", k8s_pb::api::rbac::v1::RoleBinding;
+    role rbac_v1::Role, "k8s.io.api.rbac.v1.Role", k8s_pb::api::rbac::v1::Role;
     status meta_v1::Status, "k8s.io.apimachinery.pkg.apis.meta.v1.Status";
     delete_options meta_v1::DeleteOptions, "k8s.io.apimachinery.pkg.apis.meta.v1.DeleteOptions";
 }

@@ -10,6 +10,7 @@ mod namespace;
 pub(crate) mod node;
 pub(crate) mod pod;
 mod pod_template;
+pub mod rbac;
 mod secret;
 mod service;
 mod service_account;
@@ -35,6 +36,10 @@ macro_rules! each_kind {
             batch_v1::CronJob,
             batch_v1::Job,
             coordination_v1::Lease,
+            rbac_v1::ClusterRoleBinding,
+            rbac_v1::ClusterRole,
+            rbac_v1::RoleBinding,
+            rbac_v1::Role,
         }
     };
 }

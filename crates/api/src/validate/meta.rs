@@ -20,6 +20,8 @@ pub enum Name {
     Subdomain,
     /// One label: Namespaces and Services.
     Label,
+    /// Anything that can be one segment of a URL path: roles and their bindings.
+    PathSegment,
 }
 
 impl Name {
@@ -27,6 +29,7 @@ impl Name {
         match self {
             Name::Subdomain => names::dns_subdomain(name),
             Name::Label => names::dns_label(name),
+            Name::PathSegment => names::path_segment(name),
         }
     }
 }

@@ -14,7 +14,10 @@ pub enum Attributes<'a> {
     },
 }
 
-/// A verb and what it is done to. `None` is what is not known yet, for only the request's body tells it.
+/// A verb and what it is done to.
+///
+/// `None` means "not known yet, because it is in the body of a gRPC call". It matches if any value would, so the request must
+/// be authorized again. A request that has no namespace or no name has `Some("")`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deed<'a> {
     /// Kubernetes' verb: `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`.
@@ -27,6 +30,6 @@ pub struct Deed<'a> {
     pub subresource: &'a str,
     /// Empty for all namespaces, and for kinds that have none.
     pub namespace: Option<&'a str>,
-    /// The object's name.
+    /// The object's name. Empty for a create, and for a list or watch that does not select one `metadata.name`.
     pub name: Option<&'a str>,
 }

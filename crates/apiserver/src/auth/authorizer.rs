@@ -12,7 +12,10 @@
 //! | all who are authenticated | read what kinds there are |
 //! | everybody | read health and version, and ask about themselves |
 
+use std::sync::Arc;
+
 use api::status::{self, StatusError, Subject};
+use proto::rbac_v1::PolicyRule;
 
 use super::nodes::{self, Agent};
 use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, MONITORING};
@@ -63,11 +66,57 @@ impl<'a> Permit<'a> {
     }
 }
 
-/// Decides by identity and request; keeps no state of its own.
-#[derive(Clone, Copy, Debug, Default)]
+/// The result of an access review.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// Whether the request is allowed.
+    pub allowed: bool,
+    /// The binding that allows it, or the roles that could not be found. May be empty.
+    pub reason: String,
+}
+
+/// The result of a rules review.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Rules {
+    /// Resource rules and non-resource rules, in the order of their bindings.
+    pub rules: Vec<PolicyRule>,
+    /// The caller is a node, whose permissions depend on each object.
+    pub incomplete: bool,
+    /// The roles that could not be found; empty if none.
+    pub evaluation_error: String,
+}
+
+/// Decides whether an identity may make a request.
+#[derive(Clone, Debug, Default)]
 pub struct Authorizer;
 
 impl Authorizer {
+    /// An authorizer that reads roles and bindings from `caches`.
+    pub(crate) fn new(_caches: Arc<Caches>) -> Self {
+        Authorizer // SKELETON
+    }
+
+    /// The decision with its reason. `asked` is taken literally, as in a SubjectAccessReview.
+    ///
+    /// # Errors
+    /// 503 until the roles have been loaded.
+    pub fn decide(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Decision, StatusError> {
+        Ok(Decision { allowed: self.authorize(identity, asked).is_ok(), reason: String::new() }) // SKELETON
+    }
+
+    /// Whether `identity` holds every verb on every resource, cluster-wide.
+    pub fn is_cluster_admin(&self, identity: &Identity) -> bool {
+        everything(identity) // SKELETON
+    }
+
+    /// All rules that apply to `identity` in `namespace`; if that is empty, cluster-wide.
+    ///
+    /// # Errors
+    /// 503 until the roles have been loaded.
+    pub fn rules(&self, identity: &Identity, _namespace: &str) -> Result<Rules, StatusError> {
+        Ok(Rules { incomplete: identity.node().is_some(), ..Rules::default() }) // SKELETON
+    }
+
     /// Whether `identity` may do this at all, as far as it is known what is asked.
     ///
     /// # Errors
@@ -97,6 +146,30 @@ impl Authorizer {
     ) -> Result<Permit<'a>, StatusError> {
         let reach = reach(identity, &deed(verb, target, subresource))?;
         Ok(Permit { target, verb, subresource, reach })
+    }
+
+    /// As [`Authorizer::permit`], for an object that is requested through another API group than it is stored in:
+    /// `events.k8s.io` or `metrics.k8s.io`.
+    ///
+    /// # Errors
+    /// 403 Forbidden in Kubernetes' words.
+    pub fn permit_in<'a>(
+        &self,
+        identity: &Identity,
+        _group: &'a str,
+        verb: &'a str,
+        target: Target<'a>,
+        subresource: &'a str,
+    ) -> Result<Permit<'a>, StatusError> {
+        self.permit(identity, verb, target, subresource) // SKELETON
+    }
+
+    /// Checks a permit to create again, now that the object has a name. A node may create only objects of its own name.
+    ///
+    /// # Errors
+    /// 403 Forbidden in Kubernetes' words.
+    pub fn require_name(&self, identity: &Identity, permit: &Permit<'_>, name: &str) -> Result<(), StatusError> {
+        self.permit(identity, "create", Target { name, ..permit.target }, "").map(drop) // SKELETON
     }
 
     /// Whether the permit holds for the object as it is stored; `None` where there is none.

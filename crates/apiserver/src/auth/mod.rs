@@ -4,6 +4,7 @@ mod attributes;
 mod authorizer;
 mod certificate;
 mod nodes;
+pub mod rbac;
 mod service_account;
 mod subprotocol;
 mod tokens;
@@ -15,7 +16,7 @@ use api::status::{self, StatusError};
 use chrono::{DateTime, Utc};
 
 pub use attributes::{Attributes, Deed};
-pub use authorizer::{Authorizer, Permit};
+pub use authorizer::{Authorizer, Decision, Permit, Rules};
 pub(crate) use authorizer::{everything, readable};
 pub use certificate::Certificate;
 pub use service_account::{Account, Claims, ISSUER, KeyError, Named, ServiceAccountKeys};

@@ -1,0 +1,1 @@
+//! RBAC with the real executable and real clients.
