@@ -1,5 +1,6 @@
 //! Who asks, and when: what every registry call gets from the face that received the request.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
@@ -13,6 +14,19 @@ pub struct Identity {
     pub uid: String,
     /// Groups, `system:authenticated` among them for all but the anonymous user.
     pub groups: Vec<String>,
+    /// Further attributes, such as the Pod that a token is bound to. RBAC ignores them.
+    pub extra: BTreeMap<String, Vec<String>>,
+    /// Set if this identity comes from `Impersonate-*` headers, not from a credential.
+    pub impersonation: Option<Arc<Impersonation>>,
+}
+
+/// How an impersonated identity came about.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Impersonation {
+    /// The authenticated user who sent the headers.
+    pub caller: Arc<Identity>,
+    /// What the headers ask for, without the groups that the server adds.
+    pub requested: Identity,
 }
 
 impl Identity {
@@ -21,17 +35,22 @@ impl Identity {
         self.groups.iter().any(|g| g == group)
     }
 
+    /// The user who showed the credential: the impersonator, if there is one.
+    pub fn authenticated_as(&self) -> &Identity {
+        self.impersonation.as_ref().map_or(self, |impersonation| &impersonation.caller)
+    }
+
     /// The caller that showed no credential.
     pub fn anonymous() -> Self {
-        Identity { name: "system:anonymous".into(), uid: String::new(), groups: vec!["system:unauthenticated".into()] }
+        Identity { name: "system:anonymous".into(), groups: vec!["system:unauthenticated".into()], ..Self::default() }
     }
 
     /// The API server itself: its own bootstrap objects are written as this.
     pub fn internal() -> Self {
         Identity {
             name: "system:apiserver".into(),
-            uid: String::new(),
             groups: vec!["system:masters".into(), "system:authenticated".into()],
+            ..Self::default()
         }
     }
 

@@ -90,7 +90,7 @@ fn acting(caller: &Arc<Identity>, headers: &HeaderMap) -> Result<Arc<Identity>, 
     if !groups.iter().any(|group| group == known) {
         groups.push(known.to_string());
     }
-    Ok(Arc::new(Identity { name: name.to_string(), uid, groups }))
+    Ok(Arc::new(Identity { name: name.to_string(), uid, groups, ..Identity::default() }))
 }
 
 #[cfg(test)]

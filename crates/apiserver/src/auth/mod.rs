@@ -3,9 +3,10 @@
 mod attributes;
 mod authorizer;
 mod certificate;
+pub(crate) mod impersonation;
 mod nodes;
 pub mod rbac;
-mod service_account;
+pub(crate) mod service_account;
 mod subprotocol;
 mod tokens;
 mod user_token;
@@ -89,10 +90,7 @@ impl Authenticator {
             // The store may hold the revocation of a token from the tokens file. Scrapers must work without quorum.
             (Ok(identity), Some(_)) => !ready && !only_monitors(identity),
             (Ok(_), None) => false,
-            (Err(_), Some(token)) => {
-                token.starts_with(UserToken::SECRET_PREFIX)
-                    || self.keys.identify(token, self.storage.clock.now()).is_some()
-            }
+            (Err(_), Some(token)) => token.starts_with(UserToken::SECRET_PREFIX) || self.keys.verify(token).is_some(),
             (Err(_), None) => credential.certificate.as_ref().is_some_and(|shown| shown.node_uid().is_some()),
         };
         if !needs_fresh {
@@ -110,8 +108,8 @@ impl Authenticator {
         let now = self.storage.clock.now();
         let identity = match (&credential.authorization, &credential.certificate) {
             (Some(_), _) => {
-                let identity = credential.bearer_token().and_then(|token| self.bearer(token, now));
-                Arc::new(identity.ok_or_else(status::unauthorized)?)
+                let token = credential.bearer_token().ok_or_else(status::unauthorized)?;
+                Arc::new(self.bearer(token, now)?)
             }
             (None, Some(certificate)) if self.accepts(certificate, now) => certificate.identity.clone(),
             (None, Some(_)) => return Err(status::unauthorized()),
@@ -133,31 +131,14 @@ impl Authenticator {
         certificate.ends > now && certificate.node_uid().is_none_or(node_exists)
     }
 
-    fn bearer(&self, token: &str, now: DateTime<Utc>) -> Option<Identity> {
-        match UserToken::find(&self.caches, &UserToken::hash(token)) {
-            Some(stored) => stored.is_valid(now).then(|| stored.into_identity()),
-            None => self.tokens.identify(token, now).or_else(|| self.account(token, now)),
+    fn bearer(&self, token: &str, now: DateTime<Utc>) -> Result<Identity, StatusError> {
+        if let Some(stored) = UserToken::find(&self.caches, &UserToken::hash(token)) {
+            return stored.is_valid(now).then(|| stored.into_identity()).ok_or_else(status::unauthorized);
         }
-    }
-
-    /// A service account's token ends with the account, and with the Pod, Secret or Node that it was bound to. An object of the
-    /// same name that has come after it is another one.
-    fn account(&self, token: &str, now: DateTime<Utc>) -> Option<Identity> {
-        let (identity, account) = self.keys.identify(token, now)?;
-        let stands = |kind: &str, named: &Named| {
-            let resource = crate::strategy::resources().iter().find(|resource| resource.info.kind == kind);
-            let found = resource.and_then(|resource| {
-                let namespaced = format!("{}/{}", account.namespace, named.name);
-                let key = if resource.info.namespaced { &namespaced } else { &named.name };
-                self.caches.kind(resource).get(key)
-            });
-            found.is_some_and(|found| found.uid() == named.uid)
-        };
-        let all = stands("ServiceAccount", &account.serviceaccount)
-            && account.pod.iter().all(|pod| stands("Pod", pod))
-            && account.secret.iter().all(|secret| stands("Secret", secret))
-            && account.node.iter().all(|node| stands("Node", node));
-        all.then_some(identity)
+        match self.tokens.identify(token, now) {
+            Some(identity) => Ok(identity),
+            None => service_account::identify(&self.keys, &self.caches, token, now),
+        }
     }
 }
 
@@ -168,5 +149,5 @@ fn only_monitors(identity: &Identity) -> bool {
 /// Adds what every authenticated identity is a member of.
 pub(crate) fn authenticated(name: String, uid: String, mut groups: Vec<String>) -> Identity {
     groups.push(AUTHENTICATED.to_string());
-    Identity { name, uid, groups }
+    Identity { name, uid, groups, ..Identity::default() }
 }

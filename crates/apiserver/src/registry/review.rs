@@ -70,7 +70,7 @@ impl Registry {
         if !errors.is_empty() {
             return Err(status::invalid_kind("authorization.k8s.io", "SubjectAccessReview", "", &errors));
         }
-        Ok(self.may(&Identity { name: user, uid, groups }, &spec))
+        Ok(self.may(&Identity { name: user, uid, groups, ..Identity::default() }, &spec))
     }
 
     fn may(&self, identity: &Identity, spec: &authz::SelfSubjectAccessReviewSpec) -> authz::SubjectAccessReviewStatus {

@@ -9,7 +9,7 @@ use proto::core_v1::Pod;
 use proto::meta_v1::ObjectMeta;
 
 use super::{Freshness, Registry, StatusError, Target, resource, restriction};
-use crate::auth::{Account, Claims, ISSUER, Named, Permit};
+use crate::auth::{Account, Claims, ISSUER, Named, Permit, service_account};
 use crate::context::RequestContext;
 
 /// A token's life where the request names none, in seconds.
@@ -47,13 +47,14 @@ impl Registry {
         let ends = ctx.now + TimeDelta::seconds(life);
         let claims = Claims {
             iss: ISSUER.to_string(),
-            sub: format!("system:serviceaccount:{namespace}:{name}"),
+            sub: service_account::user_name(namespace, name),
             aud: audiences.clone(),
             exp: ends.timestamp(),
             iat: ctx.now.timestamp(),
+            jti: uuid::Uuid::new_v4().to_string(),
             account: self.bound(namespace, Named { name: name.to_string(), uid: account.uid() }, &spec)?,
         };
-        let token = self.keys.sign(&claims).ok_or_else(|| status::internal_error("the token could not be signed"))?;
+        let token = self.keys.sign(&claims)?;
         let metadata = ObjectMeta {
             namespace: namespace.to_string(),
             name: name.to_string(),

@@ -1,0 +1,151 @@
+//! The keys that sign and verify service account tokens.
+//!
+//! ```text
+//!  base64url({"alg":"ES256","typ":"JWT"}) . base64url(claims) . base64url(signature)
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use api::status::{self, StatusError};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use parking_lot::RwLock;
+use ring::rand::SystemRandom;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey,
+};
+use serde::Serialize;
+
+/// A key that cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    /// Missing or unreadable.
+    #[error("cannot read the service account signing key {path}: {source}; create one with `raftsman pki create`")]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// No P-256 key in PKCS#8 PEM.
+    #[error("{path} is not an ECDSA P-256 key in PKCS#8 PEM format; create one with `raftsman pki create`")]
+    Form {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A key that does not come from a file is no P-256 key in PKCS#8 PEM.
+    #[error("the service account signing key is not an ECDSA P-256 key in PKCS#8 PEM format")]
+    Invalid,
+    /// The system gave no randomness.
+    #[error("cannot generate a key: the system random number generator failed")]
+    Random,
+}
+
+/// The signing key, and earlier keys whose tokens are still accepted. The default has no key until [`Self::install`] is called.
+#[derive(Default)]
+pub struct ServiceAccountKeys {
+    /// The first one signs.
+    pairs: RwLock<Arc<[EcdsaKeyPair]>>,
+}
+
+impl ServiceAccountKeys {
+    /// From a PKCS#8 PEM file.
+    ///
+    /// # Errors
+    /// [`KeyError`], which names the file.
+    pub fn open(path: &Path) -> Result<Self, KeyError> {
+        let pem = std::fs::read_to_string(path).map_err(|source| KeyError::Read { path: path.into(), source })?;
+        let keys = Self::default();
+        keys.install(&[&pem]).map_err(|_| KeyError::Form { path: path.into() })?;
+        Ok(keys)
+    }
+
+    /// A key of this process only: tokens end with it.
+    ///
+    /// # Errors
+    /// [`KeyError::Random`].
+    pub fn ephemeral() -> Result<Self, KeyError> {
+        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
+        let pair = document.ok().and_then(|document| from_der(document.as_ref())).ok_or(KeyError::Random)?;
+        Ok(ServiceAccountKeys { pairs: RwLock::new(Arc::from([pair])) })
+    }
+
+    /// Replaces all keys by these PKCS#8 PEM texts. The first one signs, and all of them verify.
+    ///
+    /// # Errors
+    /// [`KeyError::Invalid`]; the previous keys then stay in use.
+    pub fn install(&self, pems: &[&str]) -> Result<(), KeyError> {
+        let pairs: Option<Arc<[EcdsaKeyPair]>> = pems.iter().copied().map(from_pem).collect();
+        *self.pairs.write() = pairs.filter(|pairs| !pairs.is_empty()).ok_or(KeyError::Invalid)?;
+        Ok(())
+    }
+
+    /// Whether there is a key yet.
+    pub fn is_loaded(&self) -> bool {
+        !self.pairs.read().is_empty()
+    }
+
+    /// Signs a token with these claims.
+    ///
+    /// # Errors
+    /// 503 before a key is installed.
+    pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, StatusError> {
+        let pairs = self.pairs.read().clone();
+        let not_loaded = || status::service_unavailable("the service account signing key is not loaded yet");
+        let pair = pairs.first().ok_or_else(not_loaded)?;
+        let header = URL_SAFE_NO_PAD.encode(br#"{"alg":"ES256","typ":"JWT"}"#);
+        let claims = URL_SAFE_NO_PAD.encode(serde_json::to_vec(claims).map_err(status::internal_error)?);
+        let signed = format!("{header}.{claims}");
+        let signature = pair.sign(&SystemRandom::new(), signed.as_bytes());
+        let signature = signature.map_err(|_| status::internal_error("the token could not be signed"))?;
+        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+    }
+
+    /// The JSON claims of a token that one of the keys has signed.
+    pub(crate) fn verify(&self, token: &str) -> Option<Vec<u8>> {
+        let (signed, signature) = token.rsplit_once('.')?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
+        let pairs = self.pairs.read().clone();
+        pairs.iter().find(|pair| {
+            let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key());
+            key.verify(signed.as_bytes(), &signature).is_ok()
+        })?;
+        URL_SAFE_NO_PAD.decode(signed.split_once('.')?.1).ok()
+    }
+}
+
+fn from_pem(pem: &str) -> Option<EcdsaKeyPair> {
+    let body: String = pem.lines().filter(|line| !line.starts_with("-----")).map(str::trim).collect();
+    from_der(&STANDARD.decode(body).ok()?)
+}
+
+fn from_der(der: &[u8]) -> Option<EcdsaKeyPair> {
+    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pem() -> String {
+        let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new()).unwrap();
+        format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", STANDARD.encode(key))
+    }
+
+    #[test]
+    fn a_token_is_verified_while_its_key_is_installed() {
+        let (keys, old, new) = (ServiceAccountKeys::default(), pem(), pem());
+        assert_eq!(keys.sign(&1).unwrap_err().code(), 503);
+        keys.install(&[&old]).unwrap();
+        let token = keys.sign(&1).unwrap();
+        assert_eq!(keys.verify(&token).unwrap(), b"1");
+        assert_eq!(keys.verify(&token.replacen('.', ".x", 1)), None);
+        keys.install(&[&new, &old]).unwrap();
+        assert!(keys.install(&[&new, "garbage"]).is_err() && keys.install(&[]).is_err());
+        assert!(keys.verify(&token).is_some());
+        let newer = keys.sign(&2).unwrap();
+        keys.install(&[&new]).unwrap();
+        assert!(keys.verify(&token).is_none() && keys.verify(&newer).is_some());
+    }
+}

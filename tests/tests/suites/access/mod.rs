@@ -1,0 +1,1 @@
+//! Impersonation, access and token reviews, and service account tokens.
