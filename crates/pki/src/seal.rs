@@ -85,6 +85,11 @@ impl ClusterKey {
         ClusterKey(random())
     }
 
+    /// A key from 32 uniformly random bytes, such as the output of a key derivation.
+    pub fn from_bytes(bytes: [u8; KEY_LEN]) -> Self {
+        ClusterKey(bytes)
+    }
+
     /// Identifies the key without revealing it: 16 hex digits.
     pub fn fingerprint(&self) -> String {
         hex(&self.hash::<FINGERPRINT_LEN>("fingerprint"))

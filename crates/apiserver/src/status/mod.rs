@@ -1,0 +1,2 @@
+//! The data behind `raftsman status`.
+// SKELETON
