@@ -1,0 +1,1 @@
+//! Starting and growing a cluster with `--init` and `--join`.
