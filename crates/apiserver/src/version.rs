@@ -85,6 +85,11 @@ impl Registration {
         Self { caches, committer, key, supported, vouched: max_version.is_some(), lease: None }
     }
 
+    /// The ID under which this server registers.
+    pub(crate) fn id(&self) -> &str {
+        &self.key[keys::SERVERS.len()..]
+    }
+
     /// Registers for the first time. It must come before the cluster's first objects are created, which tell a new cluster
     /// from an old one.
     pub(crate) async fn begin(&mut self) -> Result<(), Outdated> {
