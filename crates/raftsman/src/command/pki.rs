@@ -28,7 +28,7 @@ pub struct CreateArgs {
     node: Vec<String>,
 }
 
-pub fn run(command: PkiCommand) -> Result<(), Failure> {
+pub async fn run(command: PkiCommand) -> Result<(), Failure> {
     let PkiCommand::Create(args) = command;
     let mut names: Vec<&str> = args.server.iter().map(|m| m.name.as_str()).collect();
     names.sort_unstable();

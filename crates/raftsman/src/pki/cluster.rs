@@ -1,15 +1,21 @@
 //! Making the credentials of a whole cluster (`pki create`) or of one machine (`dev`).
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use pki::{Authority, Keyring, PlainKeys, Settings, Subject};
 
-use super::authority::{Authority, Subject, Usage};
 use super::files::{self, Access};
-use super::kubeconfig::{self, Kubeconfig, Server};
-use super::member::{self, MemberFiles, Shared};
+use super::kubeconfig::{self, Server};
+use super::member::{Host, Installer, LOCAL_API, MemberFiles};
 use super::token::{self, TokenEntry, TokenFile};
 use super::{ADMIN_GROUP, Error, MONITORING_GROUP, NODE_GROUP, SIMULATED_NODES};
+
+/// The lifetime of the certificates of `pki create` and `dev`.
+pub const LIFETIME: Duration = Duration::from_secs(365 * 86_400);
+/// The store CA's key, which only `dev` keeps in a member's directory.
+const STORE_CA_KEY: &str = "store-ca.key";
 
 /// The bearer tokens that every cluster begins with. `USER.token` is for their holder.
 const TOKENS: [(&str, &str); 2] = [("admin", ADMIN_GROUP), ("monitoring", MONITORING_GROUP)];
@@ -28,27 +34,59 @@ pub fn create(out: &Path, members: &[MemberHosts], nodes: &[String], now: DateTi
         return Err(Error::Exists { path: out.join("ca.crt").display().to_string() });
     }
     files::make_private_folder(out)?;
-    let api = Authority::create("raftsman-api-ca", now)?;
-    let store = Authority::create("raftsman-store-ca", now)?;
-    let service_account_key = member::service_account_key()?;
+    let (keys, keyring) = generate(now)?;
+    let installer = Installer { keyring: &keyring, now, force: true };
     let tokens = write_tokens(out)?;
-    let shared = Shared { api: &api, store: &store, service_account_key: &service_account_key };
     for member in members {
         let files = MemberFiles::at(&out.join(&member.name));
-        // Controllers that run alone on this member's machine use the API server beside them.
-        let server = "https://127.0.0.1:6443";
-        member::write(&files, &member.name, &member.hosts, &shared, server, now)?;
+        write_member(&installer, &files, member, &keys)?;
         TokenFile::open(&files.path("tokens.json"))?.add(&tokens)?;
     }
     let servers: Vec<Server> = members.iter().map(server).collect();
     for node in nodes {
-        let path = out.join(format!("node-{node}.kubeconfig"));
-        write_node(&path, &api, &Node::Named(node), &servers, now)?;
+        let (path, user) = (out.join(format!("node-{node}.kubeconfig")), format!("system:node:{node}"));
+        write_kubeconfig(&installer, &path, &Subject::client(&user, NODE_GROUP), &servers)?;
     }
-    // Needed once more when a member is added or renewed; a careful operator keeps it elsewhere.
-    files::write(&out.join("store-ca.key"), store.key(), Access::Owner)?;
-    write_admin(out, &api, &servers, now)?;
-    files::write(&out.join("ca.crt"), api.certificate(), Access::Public)
+    // Only `pki adopt` and `certificate renew` need it, so it belongs offline.
+    files::write(&out.join(STORE_CA_KEY), &keys.store_ca_key, Access::Owner)?;
+    write_kubeconfig(&installer, &out.join("admin.kubeconfig"), &Subject::client("admin", ADMIN_GROUP), &servers)?;
+    files::write(&out.join("ca.crt"), &keys.ca, Access::Public)
+}
+
+fn generate(now: DateTime<Utc>) -> Result<(PlainKeys, Keyring), Error> {
+    let (api, store) = (Authority::create("raftsman-api-ca", now)?, Authority::create("raftsman-store-ca", now)?);
+    let keys = PlainKeys {
+        ca: api.certificate().to_owned(),
+        ca_key: api.key().to_owned(),
+        store_ca: store.certificate().to_owned(),
+        store_ca_key: store.key().to_owned(),
+        service_account_key: pki::new_key()?.serialize_pem(),
+    };
+    let keyring = Keyring::import(&keys, &Settings { lifetime: LIFETIME, names: Vec::new() }, now)?;
+    Ok((keys, keyring))
+}
+
+fn write_member(
+    installer: &Installer<'_>,
+    files: &MemberFiles,
+    member: &MemberHosts,
+    keys: &PlainKeys,
+) -> Result<(), Error> {
+    let host = Host { name: member.name.clone(), hosts: member.hosts.clone(), api_url: LOCAL_API.to_owned() };
+    installer.member(files, &host)?;
+    files::write(&files.path("ca.key"), &keys.ca_key, Access::Owner)?;
+    files::write(&files.path("sa.key"), &keys.service_account_key, Access::Owner)
+}
+
+/// Replaces the whole file, which may be left from an earlier cluster with other servers.
+fn write_kubeconfig(
+    installer: &Installer<'_>,
+    path: &Path,
+    subject: &Subject<'_>,
+    servers: &[Server],
+) -> Result<(), Error> {
+    files::remove(path)?;
+    installer.kubeconfig(path, subject, servers).map(drop)
 }
 
 /// Where people and agents reach a member's API.
@@ -77,20 +115,32 @@ pub fn ensure_dev(data: &Path, now: DateTime<Utc>) -> Result<MemberFiles, Error>
             source,
         })?;
     }
-    let api = Authority::create("raftsman-api-ca", now)?;
-    let store = Authority::create("raftsman-store-ca", now)?;
-    let service_account_key = member::service_account_key()?;
-    let shared = Shared { api: &api, store: &store, service_account_key: &service_account_key };
-    let server = "https://127.0.0.1:6443";
-    member::write(&draft, "dev", &[], &shared, server, now)?;
+    let (keys, keyring) = generate(now)?;
+    let installer = Installer { keyring: &keyring, now, force: true };
+    write_member(&installer, &draft, &MemberHosts { name: "dev".to_owned(), hosts: Vec::new() }, &keys)?;
+    files::write(&draft.path(STORE_CA_KEY), &keys.store_ca_key, Access::Owner)?;
     TokenFile::open(&draft.path("tokens.json"))?.add(&write_tokens(data)?)?;
-    write_admin(data, &api, &Server::alone(server), now)?;
+    let admin = Subject::client("admin", ADMIN_GROUP);
+    write_kubeconfig(&installer, &data.join("admin.kubeconfig"), &admin, &Server::alone(LOCAL_API))?;
     std::fs::rename(draft.folder(), files.folder()).map_err(|source| Error::File {
         verb: "create",
         path: files.folder().display().to_string(),
         source,
     })?;
     Ok(files)
+}
+
+/// The CAs of `dev`. Earlier releases discarded the store CA's key. That CA is replaced, which affects no other machine.
+pub fn dev_keyring(files: &MemberFiles, settings: &Settings, now: DateTime<Utc>) -> Result<Keyring, Error> {
+    let mut keys = files.plain_keys(files::read(&files.path(STORE_CA_KEY)).unwrap_or_default())?;
+    if Authority::open(&keys.store_ca, &keys.store_ca_key).is_err() {
+        let store = Authority::create("raftsman-store-ca", now)?;
+        (keys.store_ca, keys.store_ca_key) = (store.certificate().to_owned(), store.key().to_owned());
+        files::write(&files.path(STORE_CA_KEY), &keys.store_ca_key, Access::Owner)?;
+        files::write(&files.path("store-ca.crt"), &keys.store_ca, Access::Public)?;
+    }
+    let invalid = |source| Error::Certificate { path: files.folder().display().to_string(), source };
+    Keyring::import(&keys, settings, now).map_err(invalid)
 }
 
 /// Whose kubeconfig an agent uses.
@@ -107,7 +157,16 @@ pub fn ensure_node(files: &MemberFiles, node: &Node<'_>, server: &str, now: Date
         Node::Simulated => files.path("simulated-nodes.kubeconfig"),
     };
     if !path.exists() {
-        write_node(&path, &files.api_authority()?, node, &Server::alone(server), now)?;
+        let (user, group) = match node {
+            Node::Named(name) => (format!("system:node:{name}"), NODE_GROUP),
+            Node::Simulated => (SIMULATED_NODES.to_owned(), SIMULATED_NODES),
+        };
+        let keyring = match super::managed::is_managed(files) {
+            true => super::managed::open(files)?.keyring,
+            false => dev_keyring(files, &Settings { lifetime: LIFETIME, names: Vec::new() }, now)?,
+        };
+        let installer = Installer { keyring: &keyring, now, force: true };
+        installer.kubeconfig(&path, &Subject::client(&user, group), &Server::alone(server))?;
     }
     point_at(&path, server)?;
     Ok(path)
@@ -123,24 +182,6 @@ pub fn point_at(path: &Path, server: &str) -> Result<(), Error> {
     files::write(path, &changed, Access::Owner)
 }
 
-fn write_node(
-    path: &Path,
-    api: &Authority,
-    node: &Node<'_>,
-    servers: &[Server],
-    now: DateTime<Utc>,
-) -> Result<(), Error> {
-    let (user, group) = match node {
-        Node::Named(name) => (format!("system:node:{name}"), NODE_GROUP),
-        Node::Simulated => (SIMULATED_NODES.to_owned(), SIMULATED_NODES),
-    };
-    write_kubeconfig(path, api, &user, group, servers, now)
-}
-
-fn write_admin(folder: &Path, api: &Authority, servers: &[Server], now: DateTime<Utc>) -> Result<(), Error> {
-    write_kubeconfig(&folder.join("admin.kubeconfig"), api, "admin", ADMIN_GROUP, servers, now)
-}
-
 /// Draws the tokens and writes them into `folder`, each for its holder. Returns what the API servers keep of them.
 fn write_tokens(folder: &Path) -> Result<Vec<TokenEntry>, Error> {
     let write = |(user, group): (&str, &str)| {
@@ -150,20 +191,6 @@ fn write_tokens(folder: &Path) -> Result<Vec<TokenEntry>, Error> {
         Ok(token.entry)
     };
     TOKENS.into_iter().map(write).collect()
-}
-
-fn write_kubeconfig(
-    path: &Path,
-    api: &Authority,
-    user: &str,
-    group: &str,
-    servers: &[Server],
-    now: DateTime<Utc>,
-) -> Result<(), Error> {
-    let subject = Subject { common_name: user, groups: &[group], hosts: &[], usage: Usage::Client };
-    let identity = api.issue(&subject, now)?;
-    let kubeconfig = Kubeconfig { servers, authority: api.certificate(), user, identity: &identity };
-    files::write(path, &kubeconfig.render(), Access::Owner)
 }
 
 #[cfg(test)]

@@ -48,6 +48,24 @@ pub fn write(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
     File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(failed("write"))
 }
 
+/// As [`write`], unless the file already has these contents.
+pub fn update(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
+    if fs::read(path).is_ok_and(|old| old == contents.as_bytes()) {
+        return Ok(());
+    }
+    write(path, contents, access)
+}
+
+/// Removes a file if it exists.
+pub fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(Error::File { verb: "remove", path: path.display().to_string(), source })
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Creates a private directory within a PKI directory, with the owner of its parent.
 pub fn make_directory(path: &Path) -> Result<(), Error> {
     if path.is_dir() {

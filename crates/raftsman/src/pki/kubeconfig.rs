@@ -1,8 +1,8 @@
 //! kubeconfig files: where a cluster is, whom to trust and who one is.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use pki::Identity;
 
-use super::authority::Identity;
 use super::sec1;
 
 /// The cluster and the user that a kubeconfig names.

@@ -11,10 +11,12 @@
 //! Two authorities, because whoever reaches 2379 reaches every object without any authorization:
 //! nothing that a user or a node holds is signed by the store's authority.
 
-pub mod authority;
 pub mod cluster;
+pub mod credentials;
 pub mod files;
+pub mod inventory;
 pub mod kubeconfig;
+pub mod managed;
 pub mod member;
 mod sec1;
 pub mod token;
@@ -38,10 +40,16 @@ pub enum Error {
     File { verb: &'static str, path: String, source: std::io::Error },
     /// A key or certificate is not what it has to be.
     #[error("{path}: {source}")]
-    Certificate { path: String, source: rcgen::Error },
+    Certificate { path: String, source: pki::Error },
     /// A certificate could not be made.
-    #[error("cannot create a certificate: {0}")]
-    Issue(#[from] rcgen::Error),
+    #[error(transparent)]
+    Issue(#[from] pki::Error),
+    /// `cluster.key` cannot be read or written.
+    #[error(transparent)]
+    ClusterKey(#[from] pki::seal::FileError),
+    /// A file has unusable contents.
+    #[error("{path}: {problem}")]
+    Invalid { path: String, problem: String },
     /// `tokens.json` is damaged.
     #[error("{path}: {source}; restore the file, or move it away and create the tokens again")]
     Tokens { path: String, source: serde_json::Error },

@@ -33,10 +33,10 @@ pub fn from_pkcs8(pem: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use pki::new_key;
     use rustls::pki_types::PrivateKeyDer;
 
     use super::*;
-    use crate::pki::authority::new_key;
 
     #[test]
     fn a_converted_key_is_the_same_key() {

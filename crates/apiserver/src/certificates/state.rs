@@ -1,0 +1,120 @@
+//! What the API server shares with the task that maintains this server's files.
+//!
+//! ```text
+//!  files --keyring at start--> Certificates <--newer keyring-- store
+//!  files <--newer keyring----- Certificates --this server's record--> store
+//! ```
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use pki::seal::ClusterKey;
+use pki::{Keyring, PlainKeys};
+use tokio::sync::watch;
+
+use super::records::ServerRecord;
+
+/// The default is a server without certificates.
+#[derive(Debug)]
+pub struct Certificates {
+    pub(super) local: Local,
+    /// Only on a managed server.
+    pub(super) keyring: watch::Sender<Option<Arc<Keyring>>>,
+    /// The CA file of a server that is not managed, as it was at the start.
+    ca_file: OnceLock<String>,
+    pub(super) installed: watch::Sender<Option<ServerRecord>>,
+    pub(super) adopted: watch::Sender<Option<Arc<Adopted>>>,
+}
+
+/// What does not change while the server runs.
+#[derive(Debug, Default)]
+pub struct Local {
+    /// The server's name.
+    pub name: String,
+    /// Only on a managed server.
+    pub key: Option<ClusterKey>,
+    /// The server's files, unless it has none.
+    pub directory: Option<Box<dyn Directory>>,
+    /// `--certificate-lifetime` and `--tls-san`. They are applied to the cluster's settings once per start.
+    pub lifetime: Option<std::time::Duration>,
+    pub names: Vec<String>,
+}
+
+/// What the API server needs from a server's PKI directory. Errors name the file.
+pub trait Directory: std::fmt::Debug + Send + Sync {
+    /// The keys of a `pki create` member, with the given key of the store's CA.
+    fn plain_keys(&self, store_ca_key: String) -> Result<PlainKeys, Box<dyn std::error::Error + Send + Sync>>;
+    /// The path of a file in the directory.
+    fn path(&self, name: &str) -> PathBuf;
+}
+
+/// The keys with which a `pki create` member becomes a managed one.
+#[derive(Debug)]
+pub struct Adopted {
+    pub key: ClusterKey,
+    pub keyring: Keyring,
+}
+
+impl Default for Certificates {
+    fn default() -> Self {
+        Certificates::new(Local::default(), None)
+    }
+}
+
+impl Certificates {
+    /// `keyring` is the local copy of a managed server.
+    pub fn new(local: Local, keyring: Option<Keyring>) -> Self {
+        Certificates {
+            local,
+            keyring: watch::Sender::new(keyring.map(Arc::new)),
+            ca_file: OnceLock::new(),
+            installed: watch::Sender::new(None),
+            adopted: watch::Sender::new(None),
+        }
+    }
+
+    /// The newest keyring that this server knows; `None` if the server is not managed.
+    pub fn keyring(&self) -> Option<Arc<Keyring>> {
+        self.keyring.borrow().clone()
+    }
+
+    /// The same in its stored form.
+    pub fn sealed_keyring(&self) -> Option<String> {
+        self.keyring()?.seal(self.local.key.as_ref()?).ok()
+    }
+
+    /// The CAs that verify the API servers, in PEM; empty with `--insecure`.
+    pub fn root_ca(&self) -> String {
+        self.keyring().map_or_else(|| self.ca_file.get().cloned().unwrap_or_default(), |keyring| keyring.api.bundle())
+    }
+
+    pub fn set_ca_file(&self, pem: String) {
+        self.ca_file.get_or_init(|| pem);
+    }
+
+    /// Wakes when the keyring changes, and with it perhaps [`Certificates::root_ca`].
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<Keyring>>> {
+        self.keyring.subscribe()
+    }
+
+    /// Has a value once it is this server's turn to complete an adoption, by saving the keys and restarting.
+    pub fn adoption(&self) -> watch::Receiver<Option<Arc<Adopted>>> {
+        self.adopted.subscribe()
+    }
+
+    /// Reports what this server has on disk and in use.
+    pub fn report(&self, record: ServerRecord) {
+        self.installed.send_replace(Some(record));
+    }
+
+    /// Takes `keyring` if it is newer than the one in use.
+    pub(super) fn follow(&self, keyring: &Keyring) {
+        self.keyring.send_if_modified(|current| {
+            let is_newer = current.as_ref().is_some_and(|old| old.generation() <= keyring.generation() && **old != *keyring);
+            if is_newer {
+                *current = Some(Arc::new(keyring.clone()));
+            }
+            is_newer
+        });
+    }
+}

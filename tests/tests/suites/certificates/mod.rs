@@ -1,0 +1,1 @@
+//! Certificate renewal, recovery after expiry, CA rotation and adoption.
