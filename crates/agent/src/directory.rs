@@ -5,6 +5,7 @@
 //! | `format` | the layout's version; missing in directories from before 0.2.0, which have version 1 |
 //! | `id` | random; tells this directory from an empty one at the same path |
 //! | `lease` | the last renewal of the node's Lease; see `shim::renewal` |
+//! | `servers` | the API servers that the agent has learned of; may be missing |
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -18,6 +19,7 @@ const FORMAT: u32 = 1;
 const FORMAT_FILE: &str = "format";
 const ID_FILE: &str = "id";
 pub(crate) const RENEWAL_FILE: &str = "lease";
+pub(crate) const SERVERS_FILE: &str = "servers";
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -36,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 use transport::Line;
+use transport::tls::ServerTls;
 
 use crate::auth::{Authenticator, Certificate, Credential};
 use crate::context::Identity;
@@ -64,7 +65,7 @@ const STREAMS: u32 = 1024;
 pub(crate) struct Listen {
     pub listener: TcpListener,
     /// `None`: plaintext.
-    pub acceptor: Option<TlsAcceptor>,
+    pub tls: Option<ServerTls>,
     pub router: Router,
     pub authenticator: Arc<Authenticator>,
     /// Whoever shows no credential is admin (`--insecure`).
@@ -131,8 +132,8 @@ impl Port {
 
     async fn connect(self: &Arc<Self>, stream: TcpStream) -> Result<(), String> {
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
-        let Some(acceptor) = &self.listen.acceptor else { return self.converse(stream, None, false).await };
-        let stream = tokio::time::timeout(HEAD, acceptor.accept(stream)).await;
+        let Some(tls) = &self.listen.tls else { return self.converse(stream, None, false).await };
+        let stream = tokio::time::timeout(HEAD, TlsAcceptor::from(tls.current()).accept(stream)).await;
         let stream = stream.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let certificate = shown.and_then(|certificate| Certificate::read(certificate));
@@ -258,9 +259,12 @@ impl Inside {
     }
 
     /// A line for the holder of a certificate (PEM), who may do what he may do over the network. The certificate is believed:
-    /// this process has read it from its own files. `None`: the certificate can't be read.
+    /// this process has read it from its own files. The line does not expire with it. `None`: the certificate can't be read.
     pub fn line(&self, certificate: Option<&[u8]>) -> Option<Line> {
-        let read = |pem| Certificate::read(&CertificateDer::from_pem_slice(pem).ok()?).map(Arc::new);
+        let read = |pem| {
+            let certificate = Certificate::read(&CertificateDer::from_pem_slice(pem).ok()?)?;
+            Some(Arc::new(Certificate { ends: chrono::DateTime::<chrono::Utc>::MAX_UTC, ..certificate }))
+        };
         let certificate = match certificate {
             Some(pem) => Some(read(pem)?),
             None => None,

@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
-use tokio_rustls::TlsAcceptor;
 use transport::tls;
 
 use crate::agents::Agents;
@@ -64,9 +63,9 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     /// Asks clients for a certificate, but lets in those that have none: they may show a token.
-    fn acceptor(&self) -> Result<TlsAcceptor, tls::Error> {
+    fn server(&self) -> Result<tls::ServerTls, tls::Error> {
         let files = tls::Files { certificate: &self.cert, key: &self.key, authority: &self.ca };
-        Ok(files.server(tls::Clients::All)?.into())
+        files.server(tls::Clients::All)
     }
 
     fn authority(&self) -> Result<String, tls::Error> {
@@ -131,7 +130,7 @@ pub async fn run(
     if config.tls.is_none() && !address.ip().is_loopback() {
         return Err(Error::Plaintext(address));
     }
-    let acceptor = config.tls.as_ref().map(TlsFiles::acceptor).transpose()?;
+    let tls = config.tls.as_ref().map(TlsFiles::server).transpose()?;
     let keys = Arc::new(match &config.sa_key {
         Some(path) => ServiceAccountKeys::open(path)?,
         None => ServiceAccountKeys::ephemeral()?,
@@ -171,7 +170,7 @@ pub async fn run(
     tasks.spawn(cache::feed(caches.clone(), storage.clone()));
     tasks.spawn(compactor::relieve(storage.clone()));
     tasks.spawn(compactor::run(storage, compactor::INTERVAL));
-    let listen = connection::Listen { listener, acceptor, router, authenticator, everybody: config.insecure_admin };
+    let listen = connection::Listen { listener, tls, router, authenticator, everybody: config.insecure_admin };
     let port = Port::new(listen);
     let ready = Ready { address, inside: Inside::of(&port) };
     let announced = announce(registry, config.max_cluster_version, ready, config.ready.take());

@@ -1,7 +1,7 @@
 //! The typed client: one method a verb, for every kind alike.
 
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::time::Instant;
@@ -11,20 +11,25 @@ use prost::Message;
 
 use proto::RootList;
 use proto::meta_v1::{DeleteOptions, ListMeta};
-use proto::raftsman_v1::{DeleteRequest, GetRequest, ListRequest};
+use proto::raftsman_v1::{ApiServer, DeleteRequest, GetRequest, ListRequest, ServersRequest, ServersResponse};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use transport::{BytesCodec, Line};
 
+use crate::certificate::ClientCertificate;
 use crate::config::Config;
 use crate::error::Error;
 use crate::resource::Resource;
 use crate::servers::{Server, Servers};
-use crate::{foreign, wire};
+use crate::{discovery, foreign, reload, wire};
 
 /// A list of 10,000 Pods is one message; the server bounds what it sends.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// How long a call that is no stream may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the first successful call waits for the list of servers.
+const DISCOVERY_WAIT: Duration = Duration::from_secs(1);
 
 /// A handle to the API; clones share its connections.
 ///
@@ -34,6 +39,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Client {
     servers: Arc<Servers>,
+    /// Set when discovery has started. `None`: the client keeps to the configured servers.
+    discovery: Option<Arc<OnceLock<()>>>,
 }
 
 /// Which objects to list. An empty field excludes none.
@@ -61,7 +68,36 @@ impl Client {
     /// Makes the handle. Connections are made when they are needed, so this fails on a bad configuration alone.
     /// Must be called within a tokio runtime.
     pub fn connect(config: &Config) -> Result<Client, Error> {
-        Ok(Client { servers: Arc::new(Servers::new(config)?) })
+        let servers = Arc::new(Servers::new(config)?);
+        if let Some(source) = &config.source {
+            tokio::spawn(reload::run(Arc::downgrade(&servers), source.clone()));
+        }
+        Ok(Client { servers, discovery: config.server_cache.is_some().then(Arc::default) })
+    }
+
+    /// The CA certificates that the client trusts now, in PEM.
+    pub fn authority(&self) -> Vec<u8> {
+        self.servers.config().ca.unwrap_or_default()
+    }
+
+    /// The cluster's API servers, according to one of them.
+    pub async fn servers(&self) -> Result<Vec<ApiServer>, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.ClusterService/Servers");
+        self.read(path, ServersRequest {}).await.map(|response: ServersResponse| response.servers)
+    }
+
+    /// Signals when [`Client::each_server`] may have changed.
+    pub fn server_changes(&self) -> watch::Receiver<()> {
+        self.servers.changes()
+    }
+
+    /// Starts discovery once a server has answered. The first caller waits for it, because a command may exit next.
+    async fn discover(&self) {
+        if self.discovery.as_ref().is_some_and(|started| started.set(()).is_ok()) {
+            let answered = CancellationToken::new();
+            tokio::spawn(discovery::run(Arc::downgrade(&self.servers), answered.clone()));
+            tokio::time::timeout(DISCOVERY_WAIT, answered.cancelled()).await.ok();
+        }
     }
 
     /// The time as the API servers have it. Who has a claim hears it whenever he renews that.
@@ -70,12 +106,12 @@ impl Client {
     }
 
     /// Each server by itself, for streams that must reach all of them.
-    pub fn each_server(&self) -> &[Server] {
+    pub fn each_server(&self) -> Vec<Server> {
         self.servers.all()
     }
 
     /// The server that calls go to now.
-    pub fn server(&self) -> &Server {
+    pub fn server(&self) -> Server {
         self.servers.current()
     }
 
@@ -154,13 +190,13 @@ impl Client {
         Q: Message + Clone + Default + 'static,
         A: Message + Default + 'static,
     {
-        for _ in 1..self.servers.all().len() {
-            match self.exchange(self.servers.current(), path.clone(), request.clone()).await {
+        for _ in 1..self.servers.count() {
+            match self.exchange(&self.servers.current(), path.clone(), request.clone()).await {
                 Err(error) if again(&error) => {}
                 answer => return answer,
             }
         }
-        self.exchange(self.servers.current(), path, request).await
+        self.exchange(&self.servers.current(), path, request).await
     }
 
     /// A call to one server, sent once.
@@ -189,6 +225,7 @@ impl Client {
         {
             self.servers.clock.follow(told, asked);
         }
+        self.discover().await;
         Ok(answer)
     }
 
@@ -198,7 +235,7 @@ impl Client {
         Q: Message + Default + 'static,
         A: Message + Default + 'static,
     {
-        let server = self.servers.current();
+        let server = &self.servers.current();
         let mut request = tonic::Request::new(Bytes::from(request.encode_to_vec()));
         server.authorize(&mut request);
         let answer = match ready(server).await {
@@ -207,6 +244,7 @@ impl Client {
         };
         match answer {
             Ok(answer) => {
+                self.discover().await;
                 let (client, answers, read_as) = (self.clone(), answer.into_inner(), PhantomData);
                 Ok(Stream { client, server: server.clone(), answers, read_as })
             }
@@ -223,8 +261,8 @@ impl Client {
         if error.is_servers_fault() {
             self.servers.move_on(server);
         }
-        match &self.servers.certificate {
-            Some(certificate) => error.explained_by(certificate),
+        match ClientCertificate::of(&self.servers.config()) {
+            Some(certificate) => error.explained_by(&certificate),
             None => error,
         }
     }

@@ -252,7 +252,7 @@ impl Client {
         let count = groups.len();
         let all = |result: GroupResult| vec![result; count];
         let path = http::uri::PathAndQuery::from_static("/raftsman.v1.CommitService/Commit");
-        let server = self.server().clone();
+        let server = self.server();
         match self
             .call::<_, CommitResponse>(
                 path,

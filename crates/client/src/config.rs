@@ -21,10 +21,21 @@ pub struct Config {
     pub server_name: Option<String>,
     /// The context's namespace, for commands that take one by default.
     pub namespace: Option<String>,
+    /// Where `ca` and `identity` came from. The client follows changes to them.
+    pub source: Option<Source>,
+    /// If set, the client learns of the cluster's other servers, and keeps them in this file for its next start.
+    pub server_cache: Option<PathBuf>,
+}
+
+/// A context in kubeconfig files.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub paths: Vec<PathBuf>,
+    pub context: String,
 }
 
 /// How the caller proves who it is.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub enum Identity {
     #[default]
     Anonymous,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use base64::Engine;
 
-use crate::config::{Config, Identity};
+use crate::config::{Config, Identity, Source};
 pub use error::KubeconfigError;
 use merged::{Entry, Merged};
 
@@ -38,6 +38,9 @@ pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, K
         identity: user.map(identity).transpose()?.unwrap_or_default(),
         server_name: cluster.text("tls-server-name")?.map(str::to_owned),
         namespace: context.text("namespace")?.map(str::to_owned),
+        // A pipe cannot be read again.
+        source: paths.iter().all(|path| path.is_file()).then(|| Source { paths: paths.to_vec(), context: context.name.clone() }),
+        server_cache: None,
     })
 }
 

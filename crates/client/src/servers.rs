@@ -2,18 +2,22 @@
 
 use std::str::FromStr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::clock::Clock;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use transport::Line;
 
-use crate::certificate::ClientCertificate;
 use crate::config::{Config, Identity};
 use crate::error::Error;
+use crate::server_cache;
 
+/// The most servers that a client learns of, beside the configured ones.
+const LEARNED_MAX: usize = 64;
 /// A server that does not answer within this is not there.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The system accepts connections also for a process that is stopped; only the handshake tells.
@@ -35,9 +39,41 @@ pub struct Server {
     pub authorization: Option<MetadataValue<Ascii>>,
     /// The latest revision up to which it has promised to move our watches. Locked while it is asked.
     pub(crate) progress: Arc<tokio::sync::Mutex<i64>>,
+    superseded: CancellationToken,
 }
 
 impl Server {
+    fn new(config: &Config, url: &str) -> Result<Server, Error> {
+        let authorization = match &config.identity {
+            Identity::Token(token) => Some(MetadataValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+                Error::Config("the bearer token contains characters that are not valid in an HTTP header".into())
+            })?),
+            _ => None,
+        };
+        let line = match &config.line {
+            Some(line) => line.clone(),
+            None => Line::Network(endpoint(config, url)?.connect_lazy()),
+        };
+        let (progress, superseded) = (Arc::default(), CancellationToken::new());
+        Ok(Server { url: url.into(), line, authorization, progress, superseded })
+    }
+
+    /// Returns when the client makes no more calls on this connection: its credentials have changed, or the server has
+    /// left the cluster. Open streams continue, but should move.
+    pub async fn superseded(&self) {
+        self.superseded.cancelled().await;
+    }
+
+    /// Whether [`Server::superseded`] would return at once.
+    pub fn is_superseded(&self) -> bool {
+        self.superseded.is_cancelled()
+    }
+
+    /// Whether both are the same connection.
+    pub fn is(&self, other: &Server) -> bool {
+        Arc::ptr_eq(&self.url, &other.url)
+    }
+
     /// Puts the caller's token on a request. A client certificate needs nothing here.
     pub fn authorize<T>(&self, request: &mut tonic::Request<T>) {
         if let Some(value) = &self.authorization {
@@ -48,11 +84,18 @@ impl Server {
 
 /// All servers, and which one is in use. Every call goes to that one: it knows at once what was written through it.
 pub(crate) struct Servers {
-    all: Vec<Server>,
+    state: Mutex<State>,
+    /// Signals a change of the list, or of the connections in it.
+    changed: watch::Sender<()>,
     /// Goes by what they say.
     pub(crate) clock: Clock,
-    pub(crate) certificate: Option<ClientCertificate>,
-    current: AtomicUsize,
+}
+
+struct State {
+    config: Config,
+    /// The configured servers, then the learned ones. Never empty.
+    all: Vec<Server>,
+    current: usize,
 }
 
 impl Servers {
@@ -60,50 +103,129 @@ impl Servers {
         if config.servers.is_empty() {
             return Err(Error::Config("no API server is configured (--server URL or a kubeconfig)".into()));
         }
-        let authorization = match &config.identity {
-            Identity::Token(token) => {
-                let value = MetadataValue::from_str(&format!("Bearer {token}"));
-                Some(value.map_err(|_| {
-                    Error::Config("the bearer token contains characters that are not valid in an HTTP header".into())
-                })?)
-            }
-            _ => None,
-        };
-        let all = config.servers.iter().map(|url| {
-            let line = match &config.line {
-                Some(line) => line.clone(),
-                None => Line::Network(endpoint(config, url)?.connect_lazy()),
-            };
-            let (authorization, progress) = (authorization.clone(), Arc::default());
-            Ok(Server { url: url.as_str().into(), line, authorization, progress })
-        });
-        Ok(Servers {
-            all: all.collect::<Result<_, Error>>()?,
-            clock: Clock::default(),
-            certificate: ClientCertificate::of(config),
-            current: AtomicUsize::new(0),
-        })
+        let all = config.servers.iter().map(|url| Server::new(config, url)).collect::<Result<_, _>>()?;
+        let mut state = State { config: config.clone(), all, current: 0 };
+        if let Some(path) = &config.server_cache {
+            let cached = server_cache::read(path);
+            state.set_learned(&cached);
+            // The configured servers may all be gone, and each would cost a timeout.
+            let preferred = cached.first().filter(|url| !config.servers.contains(url));
+            state.current = preferred.and_then(|url| state.position(url)).unwrap_or(0);
+        }
+        Ok(Servers { state: Mutex::new(state), changed: watch::Sender::new(()), clock: Clock::default() })
     }
 
-    pub(crate) fn all(&self) -> &[Server] {
-        &self.all
+    pub(crate) fn config(&self) -> Config {
+        self.state.lock().config.clone()
     }
 
-    pub(crate) fn current(&self) -> &Server {
-        &self.all[self.current.load(Ordering::Relaxed) % self.all.len()]
+    pub(crate) fn all(&self) -> Vec<Server> {
+        self.state.lock().all.clone()
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.state.lock().all.len()
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    pub(crate) fn current(&self) -> Server {
+        let state = self.state.lock();
+        state.all[state.current].clone()
     }
 
     /// `failed` didn't answer: the next one is in use, unless another caller has moved on already.
     pub(crate) fn move_on(&self, failed: &Server) {
-        let current = self.current.load(Ordering::Relaxed);
-        if self.all.len() > 1 && Arc::ptr_eq(&self.all[current % self.all.len()].url, &failed.url) {
-            let next = current.wrapping_add(1);
-            // If this fails, another caller has just moved on, and that is all we want.
-            if self.current.compare_exchange(current, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
-                tracing::info!(from = %failed.url, to = %self.current().url, "failing over to another API server");
-            }
+        let mut state = self.state.lock();
+        if state.all.len() > 1 && state.all[state.current].is(failed) {
+            state.current = (state.current + 1) % state.all.len();
+            tracing::info!(from = %failed.url, to = %state.all[state.current].url, "failing over to another API server");
         }
     }
+
+    /// Replaces all connections if the credentials differ from those in use. After an error nothing has changed.
+    pub(crate) fn set_credentials(&self, ca: Option<Vec<u8>>, identity: Identity) -> Result<(), Error> {
+        let mut state = self.state.lock();
+        if state.config.ca == ca && state.config.identity == identity {
+            return Ok(());
+        }
+        let config = Config { ca, identity, ..state.config.clone() };
+        // An in-process line carries no credentials.
+        if config.line.is_none() {
+            let all = state.all.iter().map(|server| Server::new(&config, &server.url)).collect::<Result<_, _>>()?;
+            state.replace(all);
+        }
+        state.config = config;
+        self.changed.send_replace(());
+        tracing::info!("reloaded the credentials from the kubeconfig");
+        Ok(())
+    }
+
+    /// The cluster's servers are these. The configured ones stay, because one may be a load balancer.
+    pub(crate) fn learn(&self, urls: Vec<String>) {
+        let mut state = self.state.lock();
+        state.set_learned(&urls);
+        let (path, cached) = (state.config.server_cache.clone(), state.cached());
+        drop(state);
+        self.changed.send_replace(());
+        if let Some(Err(error)) = path.as_ref().map(|path| server_cache::write(path, &cached)) {
+            tracing::debug!(?path, %error, "cannot save the list of API servers");
+        }
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.all.iter().for_each(|server| server.superseded.cancel());
+    }
+}
+
+impl State {
+    fn position(&self, url: &str) -> Option<usize> {
+        self.all.iter().position(|server| *server.url == *url)
+    }
+
+    fn set_learned(&mut self, urls: &[String]) {
+        let mut all = self.all[..self.config.servers.len()].to_vec();
+        for url in usable(&self.config.servers, urls) {
+            match self.position(url) {
+                Some(known) => all.push(self.all[known].clone()),
+                None => all.extend(Server::new(&self.config, url).ok()),
+            }
+        }
+        self.replace(all);
+    }
+
+    /// Stays with the server in use, if it is among `all`.
+    fn replace(&mut self, all: Vec<Server>) {
+        let old = std::mem::replace(&mut self.all, all);
+        self.current = self.position(&old[self.current].url).unwrap_or(self.all.len() - 1);
+        for server in old.iter().filter(|server| !self.all.iter().any(|kept| kept.is(server))) {
+            server.superseded.cancel();
+        }
+    }
+
+    /// The content of the cache file: the server in use, then the learned ones. Empty if there are none.
+    fn cached(&self) -> Vec<String> {
+        let (current, learned) = (&self.all[self.current], &self.all[self.config.servers.len()..]);
+        let first = (!learned.is_empty()).then_some(current);
+        let others = learned.iter().filter(|server| !server.is(current));
+        first.into_iter().chain(others).map(|server| server.url.to_string()).collect()
+    }
+}
+
+/// The learned URLs that add something. A client that uses TLS never learns a plaintext URL.
+fn usable<'a>(configured: &[String], learned: &'a [String]) -> Vec<&'a String> {
+    let scheme = if configured.iter().all(|url| url.starts_with("http://")) { "http://" } else { "https://" };
+    let mut usable = Vec::new();
+    for url in learned {
+        if url.starts_with(scheme) && !configured.contains(url) && !usable.contains(&url) && usable.len() < LEARNED_MAX {
+            usable.push(url);
+        }
+    }
+    usable
 }
 
 fn endpoint(config: &Config, url: &str) -> Result<Endpoint, Error> {
@@ -147,11 +269,51 @@ mod tests {
     #[tokio::test]
     async fn moves_on_once_per_failure() {
         let servers = Servers::new(&config(&["http://127.0.0.1:1", "http://127.0.0.1:2"])).unwrap();
-        let first = servers.current().clone();
+        let first = servers.current();
         servers.move_on(&first);
         assert_eq!(&*servers.current().url, "http://127.0.0.1:2");
         servers.move_on(&first);
         assert_eq!(&*servers.current().url, "http://127.0.0.1:2");
+    }
+
+    #[test]
+    fn only_new_urls_with_the_same_scheme_are_learned() {
+        let learned = ["https://a:1", "http://b:1", "https://c:1", "https://c:1", "junk"].map(String::from);
+        assert_eq!(usable(&["https://a:1".into()], &learned), ["https://c:1"]);
+        assert_eq!(usable(&["http://a:1".into()], &learned), ["http://b:1"]);
+    }
+
+    #[tokio::test]
+    async fn the_next_start_begins_with_the_learned_server_that_was_in_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { server_cache: Some(dir.path().join("cache/servers")), ..config(&["http://a:1"]) };
+        let urls = |servers: &Servers| servers.all().iter().map(|server| server.url.to_string()).collect::<Vec<_>>();
+        let servers = Servers::new(&config).unwrap();
+        servers.learn(vec!["http://a:1".into(), "http://b:1".into()]);
+        assert_eq!(&*Servers::new(&config).unwrap().current().url, "http://a:1");
+
+        servers.move_on(&servers.current());
+        servers.learn(vec!["http://b:1".into(), "http://c:1".into()]);
+        let restarted = Servers::new(&config).unwrap();
+        assert_eq!(urls(&restarted), ["http://a:1", "http://b:1", "http://c:1"]);
+        let removed = restarted.current();
+        assert_eq!(&*removed.url, "http://b:1");
+
+        restarted.learn(vec!["http://c:1".into()]);
+        assert!(removed.is_superseded());
+        assert_eq!(&*restarted.current().url, "http://c:1");
+    }
+
+    #[tokio::test]
+    async fn new_credentials_replace_the_connections_and_bad_ones_do_not() {
+        let servers = Servers::new(&config(&["http://a:1"])).unwrap();
+        let old = servers.current();
+        assert!(servers.set_credentials(None, Identity::Token("line\nbreak".into())).is_err());
+        servers.set_credentials(None, Identity::Anonymous).unwrap();
+        assert!(!old.is_superseded());
+        servers.set_credentials(None, Identity::Token("new".into())).unwrap();
+        assert!(old.is_superseded());
+        assert_eq!(servers.current().authorization.unwrap(), "Bearer new");
     }
 
     #[tokio::test]

@@ -28,7 +28,7 @@ impl Client {
 
     /// The version of the server in use, and that server's URL.
     pub async fn version(&self) -> Result<(ServerVersion, String), Error> {
-        let server = self.server().clone();
+        let server = self.server();
         let failed = |status: tonic::Status| Error::from_grpc(&server.url, status);
         let mut request = Request::new(Body::empty());
         *request.method_mut() = Method::GET;

@@ -257,7 +257,7 @@ mod tests {
         let incoming = TcpIncoming::from(listener);
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
         let client = Client::connect(&Config { servers, ..Default::default() }).unwrap();
-        let server = client.server().clone();
+        let server = client.server();
         let all = (0..20).map(|_| client.progress_to(&server, 1));
         assert!(futures::future::join_all(all).await.iter().all(Result::is_ok));
         assert_eq!(counter.0.load(Ordering::SeqCst), 1);

@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch as signal};
 use transport::Line;
 use transport::listener::{self, Encryption};
+use transport::tls::{ClientTls, ServerTls};
 
 use crate::alarms;
 use crate::auto_compaction::{self, AutoCompaction};
@@ -144,7 +145,7 @@ pub async fn run(
     outcome
 }
 
-type PeerConfigs = (Arc<rustls::ServerConfig>, Arc<rustls::ClientConfig>);
+type PeerConfigs = (ServerTls, ClientTls);
 
 fn peer_tls(peers: &Peers) -> Result<Option<PeerConfigs>, Error> {
     let address = peers.listener.local_addr()?;
@@ -191,7 +192,7 @@ fn introduce(config: &Config, peers: Option<&Peers>, links: Arc<Links>) -> Intro
 async fn serve(
     context: &Arc<Context>,
     listener: TcpListener,
-    tls: Option<Arc<rustls::ServerConfig>>,
+    tls: Option<ServerTls>,
     router: axum::Router,
     config: &mut Config,
     address: SocketAddr,

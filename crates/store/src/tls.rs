@@ -1,10 +1,8 @@
 //! Certificates of both ports, all signed by the store's own authority. Who shows none is not let in.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use rustls::{ClientConfig, ServerConfig};
-use transport::tls::{Clients, Files, certificates};
+use transport::tls::{ClientTls, Clients, Files, ServerTls, certificates};
 
 use crate::error::Error;
 use crate::raft::is_peer;
@@ -32,13 +30,13 @@ pub struct PeerTls {
 }
 
 /// What the client port needs.
-pub fn of_clients(tls: &Tls) -> Result<Arc<ServerConfig>, Error> {
+pub fn of_clients(tls: &Tls) -> Result<ServerTls, Error> {
     let files = Files { certificate: &tls.certificate, key: &tls.key, authority: &tls.client_ca };
     Ok(files.server(Clients::WithCertificate)?)
 }
 
 /// What the peer port needs, and what connections to other members need.
-pub fn of_peers(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), Error> {
+pub fn of_peers(tls: &PeerTls) -> Result<(ServerTls, ClientTls), Error> {
     let own = certificates(&tls.certificate)?;
     // Else only the others would say that it is of no use.
     is_peer(Some(&own)).map_err(|reason| transport::tls::Error::new(&tls.certificate, reason))?;

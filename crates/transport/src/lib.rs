@@ -4,6 +4,7 @@
 mod codec;
 pub mod line;
 pub mod listener;
+pub mod reload;
 pub mod rpc;
 pub mod tls;
 

@@ -13,6 +13,8 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
 
+use crate::reload::Reloading;
+
 /// A server that has not begun to answer within this has a fault.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
@@ -20,6 +22,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub enum Line {
     Network(Channel),
+    /// A channel that is replaced when its certificate files change. Open streams stay on their connection.
+    Reloading(Reloading<Channel>),
     /// Nothing is encrypted or cut into frames, and no system call is made.
     Here(Here),
 }
@@ -50,7 +54,7 @@ impl Service<Request<Body>> for Line {
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         match self {
             Line::Network(channel) => channel.poll_ready(context).map_err(Into::into),
-            Line::Here(_) => Poll::Ready(Ok(())),
+            Line::Reloading(_) | Line::Here(_) => Poll::Ready(Ok(())),
         }
     }
 
@@ -59,6 +63,13 @@ impl Service<Request<Body>> for Line {
             Line::Network(channel) => {
                 let answer = channel.call(request);
                 return Box::pin(async { Ok(answer.await?) });
+            }
+            Line::Reloading(channel) => {
+                let mut channel = channel.current();
+                return Box::pin(async move {
+                    std::future::poll_fn(|context| channel.poll_ready(context)).await?;
+                    Ok(channel.call(request).await?)
+                });
             }
             Line::Here(server) => server(request),
         };
@@ -75,7 +86,7 @@ impl Service<Request<Body>> for Line {
 impl std::fmt::Debug for Line {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Line::Network(_) => "Network",
+            Line::Network(_) | Line::Reloading(_) => "Network",
             Line::Here(_) => "Here",
         })
     }

@@ -1,6 +1,5 @@
 //! A port: HTTP/1.1 and HTTP/2, in TLS or (where the configuration allows it) in plaintext.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -13,6 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
+
+use crate::tls::ServerTls;
 
 /// How long a client may take for the TLS handshake, and for the headers of an HTTP/1.1 request.
 const GREETING_MAX: Duration = Duration::from_secs(10);
@@ -34,7 +35,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(3);
 /// How a port is encrypted, and whom it lets in.
 #[derive(Clone)]
 pub struct Encryption {
-    pub config: Arc<rustls::ServerConfig>,
+    pub config: ServerTls,
     /// Looks at the certificates that a client has shown, which the port's authority has signed.
     pub admits: fn(Option<&[CertificateDer<'_>]>) -> Result<(), String>,
 }
@@ -96,7 +97,7 @@ async fn connection(socket: TcpStream, encryption: Option<Encryption>, router: a
     let Some(Encryption { config, admits }) = encryption else {
         return http(socket, router, graceful).await;
     };
-    match tokio::time::timeout(GREETING_MAX, TlsAcceptor::from(config).accept(socket)).await {
+    match tokio::time::timeout(GREETING_MAX, TlsAcceptor::from(config.current()).accept(socket)).await {
         Ok(Ok(stream)) => match admits(stream.get_ref().1.peer_certificates()) {
             Ok(()) => http(stream, router, graceful).await,
             Err(reason) => tracing::debug!("rejected a connection: {reason}"),

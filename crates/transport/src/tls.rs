@@ -1,4 +1,4 @@
-//! TLS of a port, from PEM files.
+//! TLS of a port, from PEM files that may be replaced while it runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,6 +8,14 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+use crate::reload::Reloading;
+
+/// Take it at each accept. It is replaced as a whole, with its session cache, because a resumed session skips the
+/// verification of the client's certificate.
+pub type ServerTls = Reloading<Arc<ServerConfig>>;
+/// Take it at each connect.
+pub type ClientTls = Reloading<Arc<ClientConfig>>;
 
 /// A file that can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +54,27 @@ pub enum Clients {
 
 impl Files<'_> {
     /// What a server needs that speaks HTTP/2 and HTTP/1.1, in TLS 1.2 and 1.3.
-    pub fn server(&self, clients: Clients) -> Result<Arc<ServerConfig>, Error> {
+    pub fn server(&self, clients: Clients) -> Result<ServerTls, Error> {
+        self.reloading(move |files| files.server_config(clients))
+    }
+
+    /// What a client needs that speaks HTTP/2 and shows its certificate.
+    pub fn client(&self) -> Result<ClientTls, Error> {
+        self.reloading(|files| files.client_config())
+    }
+
+    fn reloading<T: Clone>(
+        &self,
+        load: impl Fn(Files<'_>) -> Result<T, Error> + Send + 'static,
+    ) -> Result<Reloading<T>, Error> {
+        let paths = [self.certificate, self.key, self.authority].map(Path::to_owned);
+        Reloading::new(paths.to_vec(), move || {
+            let [certificate, key, authority] = &paths;
+            load(Files { certificate, key, authority })
+        })
+    }
+
+    fn server_config(&self, clients: Clients) -> Result<Arc<ServerConfig>, Error> {
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider());
         let verifier = match clients {
             Clients::WithCertificate => verifier,
@@ -63,8 +91,7 @@ impl Files<'_> {
         Ok(Arc::new(config))
     }
 
-    /// What a client needs that speaks HTTP/2 and shows its certificate.
-    pub fn client(&self) -> Result<Arc<ClientConfig>, Error> {
+    fn client_config(&self) -> Result<Arc<ClientConfig>, Error> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::new(self.certificate, error))?

@@ -127,7 +127,7 @@ impl<'a> Heartbeat<'a> {
     /// False: it could not be reported. Renewals wait for it, so it must not take long.
     async fn report(&mut self) -> bool {
         let within = REPORT_WITHIN + REPORT_WITHIN_EACH * u32::try_from(self.identity.names.len()).unwrap_or(u32::MAX);
-        let server = self.client.server().clone();
+        let server = self.client.server();
         let error = match tokio::time::timeout(within, super::register(self.client, self.identity, Utc::now())).await {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => error.to_string(),

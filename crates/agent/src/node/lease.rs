@@ -80,7 +80,7 @@ impl LeaseKeeper {
     /// Renews all leases once; those that don't exist are made.
     pub async fn renew(&mut self) -> Renewed {
         let within = RENEW_WITHIN + RENEW_WITHIN_EACH * u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
-        let server = self.client.server().clone();
+        let server = self.client.server();
         let (sent, mut renewed) = (boot_ns(), Renewed::default());
         match tokio::time::timeout(within, self.renew_now(&mut renewed)).await {
             Ok(Ok(())) => {

@@ -22,6 +22,8 @@ use std::time::Duration;
 
 use client::Client;
 use client::servers::Server;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Answer;
 use proto::raftsman_v1::agent_service_client::AgentServiceClient;
@@ -39,17 +41,29 @@ const RETRY_LONGEST: Duration = Duration::from_secs(5);
 /// Messages on their way to one server.
 const MESSAGES: usize = 16;
 
-/// Serves every API server until it is cancelled.
+/// Serves every API server, including those that the client learns of later, until it is cancelled.
 pub async fn serve(client: &Client, nodes: &[String], runtime: Arc<dyn Runtime>) {
-    let streams = client.each_server().iter().map(|server| stay_connected(client, server, nodes, &runtime));
-    futures::future::join_all(streams).await;
+    let mut changes = client.server_changes();
+    let (mut served, mut streams) = (Vec::<Server>::new(), FuturesUnordered::new());
+    loop {
+        let servers = client.each_server();
+        for server in servers.iter().filter(|server| !served.iter().any(|known| known.is(server))) {
+            streams.push(stay_connected(client, server.clone(), nodes, &runtime));
+        }
+        served = servers;
+        tokio::select! {
+            Ok(()) = changes.changed() => {}
+            Some(()) = streams.next() => {}
+        }
+    }
 }
 
-async fn stay_connected(client: &Client, server: &Server, nodes: &[String], runtime: &Arc<dyn Runtime>) {
+/// A stream on a superseded connection is not reopened, but it stays for the sessions that run on it.
+async fn stay_connected(client: &Client, server: Server, nodes: &[String], runtime: &Arc<dyn Runtime>) {
     let mut delay = RETRY_FIRST;
-    loop {
+    while !server.is_superseded() {
         let begun = tokio::time::Instant::now();
-        match connect(client, server, nodes, runtime).await {
+        match connect(client, &server, nodes, runtime).await {
             Ok(()) => tracing::debug!(server = %server.url, "the API server closed the agent's stream"),
             Err(status) => tracing::debug!(server = %server.url, %status, "no stream to the API server"),
         }

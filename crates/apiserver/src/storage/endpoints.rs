@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use transport::Line;
+use transport::reload::Reloading;
 
 /// A member that does not answer within this is not there.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -76,7 +77,8 @@ pub(crate) struct StoreServer {
 
 /// All of them.
 pub(super) struct Endpoints {
-    tls: ClientTlsConfig,
+    /// For the certificate files.
+    config: StoreEndpoint,
     known: RwLock<Known>,
     /// The store has told who its members are, or is not asked.
     told: AtomicBool,
@@ -91,15 +93,14 @@ struct Known {
 impl Endpoints {
     /// A line to each; connecting happens at first use.
     pub(super) fn new(config: &StoreEndpoint) -> Result<Self, ConnectError> {
-        let tls = tls(config)?;
         let mut servers: Vec<StoreServer> =
-            config.endpoints.iter().map(|url| server(url, &tls)).collect::<Result<_, _>>()?;
+            config.endpoints.iter().map(|url| server(url, config)).collect::<Result<_, _>>()?;
         let Some(first) = servers.first_mut() else { return Err(ConnectError::None) };
         if let Some(home) = &config.home {
             first.line = home.clone();
         }
         let endpoints = Endpoints {
-            tls,
+            config: config.clone(),
             known: RwLock::new(Known { servers, current: 0 }),
             told: AtomicBool::new(!config.discover),
         };
@@ -134,7 +135,7 @@ impl Endpoints {
 
     /// Whether home is a member in this process.
     pub(super) fn home_is_here(&self) -> bool {
-        !matches!(self.home().line, Line::Network(_))
+        matches!(self.home().line, Line::Here(_))
     }
 
     pub(super) fn is_home(&self) -> bool {
@@ -168,7 +169,7 @@ impl Endpoints {
         for url in urls.iter().filter(|url| **url != *known.servers[0].url) {
             match known.servers.iter().find(|server| *server.url == **url) {
                 Some(server) => servers.push(server.clone()),
-                None => match server(url, &self.tls) {
+                None => match server(url, &self.config) {
                     Ok(server) => servers.push(server),
                     Err(error) => tracing::warn!(%error, "a store member has an invalid client URL"),
                 },
@@ -179,7 +180,14 @@ impl Endpoints {
     }
 }
 
-fn server(url: &str, tls: &ClientTlsConfig) -> Result<StoreServer, ConnectError> {
+fn server(url: &str, config: &StoreEndpoint) -> Result<StoreServer, ConnectError> {
+    let files = [&config.ca, &config.cert, &config.key].into_iter().flatten().cloned().collect();
+    let (address, config) = (url.to_owned(), config.clone());
+    let channel = Reloading::new(files, move || channel(&address, tls(&config)?))?;
+    Ok(StoreServer { url: url.into(), line: Line::Reloading(channel) })
+}
+
+fn channel(url: &str, tls: ClientTlsConfig) -> Result<Channel, ConnectError> {
     let wrap = |source| ConnectError::Endpoint { endpoint: url.to_owned(), source };
     let mut endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(wrap)?
@@ -190,9 +198,9 @@ fn server(url: &str, tls: &ClientTlsConfig) -> Result<StoreServer, ConnectError>
         .initial_connection_window_size(16 << 20)
         .initial_stream_window_size(8 << 20);
     if url.starts_with("https:") {
-        endpoint = endpoint.tls_config(tls.clone()).map_err(wrap)?;
+        endpoint = endpoint.tls_config(tls).map_err(wrap)?;
     }
-    Ok(StoreServer { url: url.into(), line: Line::Network(endpoint.connect_lazy()) })
+    Ok(endpoint.connect_lazy())
 }
 
 fn tls(config: &StoreEndpoint) -> Result<ClientTlsConfig, ConnectError> {

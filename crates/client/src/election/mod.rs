@@ -108,7 +108,7 @@ impl Elector {
     /// One watch of the claim, for as long as it goes well.
     async fn run_once(&mut self) {
         let request = ElectionWatchRequest { claim: self.candidacy.claim.clone() };
-        let server = self.client.server().clone();
+        let server = self.client.server();
         // Nothing is renewed before it is open, so this must not take long.
         let opening = self.client.stream::<_, ElectionWatchResponse>(path("Watch"), request);
         let opened = match tokio::time::timeout(self.lease() / 3, opening).await {
@@ -195,7 +195,7 @@ impl Elector {
             lease_seconds: self.candidacy.lease_seconds,
             steal_epoch: seen_epoch,
         };
-        let (asked_at, server) = (Instant::now(), self.client.server().clone());
+        let (asked_at, server) = (Instant::now(), self.client.server());
         let asking = self.client.call::<_, ClaimResponse>(path("Claim"), request);
         // An answer that comes after the lease has ended is worth nothing.
         let answer = match tokio::time::timeout(self.lease(), asking).await {
@@ -237,7 +237,7 @@ impl Elector {
     async fn ask_renewal(&self) -> Result<(), Error> {
         let epoch = self.fence.borrow().as_ref().map_or(0, |fence| fence.epoch);
         let request = RenewRequest { claim: self.candidacy.claim.clone(), epoch };
-        let server = self.client.server().clone();
+        let server = self.client.server();
         let renewal = self.client.call_on::<_, RenewResponse>(&server, path("Renew"), request);
         // A call that hangs must not outlive the lease.
         match tokio::time::timeout(self.lease() / 3, renewal).await {

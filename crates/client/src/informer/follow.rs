@@ -56,7 +56,14 @@ pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
         let before = shared.progress.revision();
         let options = WatchOptions { resource_version, ..options.clone() };
         let error = match shared.progress.client().open_watch::<K>(path.clone(), options).await {
-            Ok(watch) => follow(&shared, watch, &mut state, &transform, turn.as_ref()).await,
+            Ok(watch) => {
+                let server = watch.server().clone();
+                tokio::select! {
+                    error = follow(&shared, watch, &mut state, &transform, turn.as_ref()) => error,
+                    // Progress requests on the old connection would fail once its certificate has expired.
+                    () = server.superseded() => None,
+                }
+            }
             Err(error) => Some(error),
         };
         if shared.progress.revision() > before {

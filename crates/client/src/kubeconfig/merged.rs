@@ -22,7 +22,7 @@ pub struct Entry {
     /// The file that defines it.
     pub file: PathBuf,
     kind: &'static str,
-    name: String,
+    pub name: String,
     settings: Value,
 }
 

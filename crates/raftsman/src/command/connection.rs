@@ -7,6 +7,7 @@ use api::meta::Object;
 use client::kubeconfig::KubeconfigError;
 use client::{Client, Config, Resource};
 use proto::meta_v1::{DeleteOptions, Preconditions};
+use sha2::{Digest, Sha256};
 
 use crate::daemon::dev;
 use crate::failure::Failure;
@@ -95,7 +96,8 @@ impl Connection {
     }
 
     pub fn open(&self) -> Result<Session, Failure> {
-        let config = self.config()?;
+        let mut config = self.config()?;
+        config.server_cache = server_cache(&config);
         let namespace = non_empty(&self.namespace).or(config.namespace.as_deref()).unwrap_or("default").to_owned();
         Ok(Session { client: Client::connect(&config)?, namespace })
     }
@@ -114,6 +116,14 @@ impl Connection {
         };
         Config::from_kubeconfigs(&files, context).map_err(Failure::failed)
     }
+}
+
+/// Where the CLI remembers the servers that it has learned of, for this cluster and these configured servers.
+fn server_cache(config: &Config) -> Option<PathBuf> {
+    let home = || variable("HOME").map(|home| Path::new(&home).join(".cache"));
+    let cache = variable("XDG_CACHE_HOME").map(PathBuf::from).or_else(home)?;
+    let digest = Sha256::new().chain_update(config.ca.as_ref()?).chain_update(config.servers.join(",")).finalize();
+    Some(cache.join("raftsman/servers").join(format!("{digest:.32x}")))
 }
 
 /// As in kubectl, an empty flag counts as unset.

@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::service::interceptor::InterceptedService;
 use transport::listener::{self, Encryption};
+use transport::tls::{ServerTls};
 
 use super::leader::LeaderService;
 use crate::members::GroupService;
@@ -19,7 +20,7 @@ pub struct PeerPort(JoinHandle<()>);
 
 impl PeerPort {
     /// Serves the others. Raft's calls are refused until the member is opened.
-    pub fn start(context: &Arc<Context>, listener: TcpListener, tls: Option<Arc<rustls::ServerConfig>>) -> Self {
+    pub fn start(context: &Arc<Context>, listener: TcpListener, tls: Option<ServerTls>) -> Self {
         let leader = LeaderServer::new(LeaderService(context.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let mut routes = tonic::service::Routes::builder();
         routes

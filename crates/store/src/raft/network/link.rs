@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
+use transport::tls::{ClientTls};
 
 use super::is_peer;
 use crate::raft::types::Peer;
@@ -47,7 +48,7 @@ pub enum Lane {
 pub struct Links {
     /// Scales the timeouts of these connections and of the calls on them.
     pub timing: Timing,
-    tls: Option<Arc<rustls::ClientConfig>>,
+    tls: Option<ClientTls>,
     open: Mutex<HashMap<(u64, Lane), Link>>,
     /// Where tests want connections to go instead.
     #[cfg(test)]
@@ -64,7 +65,7 @@ type Urls = Arc<Mutex<Vec<String>>>;
 
 impl Links {
     /// Connections with the member's certificate, or in plaintext.
-    pub fn new(tls: Option<Arc<rustls::ClientConfig>>) -> Self {
+    pub fn new(tls: Option<ClientTls>) -> Self {
         Self {
             timing: Timing::default(),
             tls,
@@ -142,7 +143,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 async fn dial(
     urls: &[String],
-    tls: Option<Arc<rustls::ClientConfig>>,
+    tls: Option<ClientTls>,
     timing: Timing,
 ) -> io::Result<TokioIo<Box<dyn Stream>>> {
     let mut failure = io::Error::other("the member has no peer URL");
@@ -155,7 +156,7 @@ async fn dial(
     Err(failure)
 }
 
-async fn reach(url: &str, tls: Option<Arc<rustls::ClientConfig>>, timing: Timing) -> io::Result<Box<dyn Stream>> {
+async fn reach(url: &str, tls: Option<ClientTls>, timing: Timing) -> io::Result<Box<dyn Stream>> {
     let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidInput, reason.to_owned());
     let uri: Uri = url.parse().map_err(|_| invalid("invalid URL"))?;
     let host = uri.host().ok_or_else(|| invalid("the URL has no host"))?.trim_matches(['[', ']']).to_owned();
@@ -167,7 +168,7 @@ async fn reach(url: &str, tls: Option<Arc<rustls::ClientConfig>>, timing: Timing
             let name =
                 ServerName::try_from(host).map_err(|_| invalid("the URL's host is not a valid TLS server name"))?;
             let stream =
-                tokio::time::timeout(timing.scale(HANDSHAKE_MAX), TlsConnector::from(tls).connect(name, socket))
+                tokio::time::timeout(timing.scale(HANDSHAKE_MAX), TlsConnector::from(tls.current()).connect(name, socket))
                     .await??;
             is_peer(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
             Ok(Box::new(stream))
