@@ -25,6 +25,8 @@ use crate::pki::cluster::{self, MemberHosts};
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// How long a group may take until it has a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
+/// Where the members listen.
+const PORTS: std::ops::Range<u16> = 30_000..32_768;
 
 /// Whose store it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,8 +68,12 @@ impl Rival {
             Kind::Raftsman => "raftsman",
         });
         let mut members = Vec::new();
+        let mut ports = free_ports();
         for name in NAMES {
-            let address = || free_port().map(|port| format!("127.0.0.1:{port}"));
+            let mut address = || {
+                let port = ports.next().ok_or_else(|| Failure::failed("no port of 127.0.0.1 is free"));
+                port.map(|port| format!("127.0.0.1:{port}"))
+            };
             let (client, peer) = (address()?, address()?);
             std::fs::create_dir_all(dir.join(name)).map_err(Failure::failed)?;
             members.push(Member { name, client, peer, process: None });
@@ -201,6 +207,12 @@ impl Rival {
         }
     }
 
+    /// Waits for a leader, and returns its Raft term.
+    pub async fn term(&mut self) -> Result<u64, Failure> {
+        let leader = self.leader().await?;
+        Ok(self.status(leader).await?.raft_term)
+    }
+
     fn check_alive(&mut self, member: usize) -> Result<(), Failure> {
         let Member { name, process, .. } = &mut self.members[member];
         match process.as_mut().map(Child::try_wait) {
@@ -240,8 +252,9 @@ impl Drop for Rival {
     }
 }
 
-/// A port that nobody uses now.
-fn free_port() -> Result<u16, Failure> {
-    let listener = TcpListener::bind("127.0.0.1:0").map_err(Failure::failed)?;
-    Ok(listener.local_addr().map_err(Failure::failed)?.port())
+/// Distinct ports that nobody uses now. They lie below the ephemeral range, where any outgoing connection could take one
+/// before its member has bound it.
+fn free_ports() -> impl Iterator<Item = u16> {
+    let first = rand::random_range(PORTS);
+    (first..PORTS.end).chain(PORTS.start..first).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
 }

@@ -125,7 +125,7 @@ async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u6
     let mut ours = Rival::start(Kind::Raftsman, &own, dir, &pki).await?;
     for rival in [&mut etcd, &mut ours] {
         let calls = sync::prove(rival, &tool).await?;
-        eprintln!("{:?}: the leader made {calls} sync calls for 200 puts", rival.kind);
+        eprintln!("{:?}: the members made {calls} sync calls for 200 puts", rival.kind);
     }
     let mut table =
         Table::new(&["WORK", "ETCD", "RAFTSMAN", "RATIO", "P50 ETCD", "P50", "P99 ETCD", "P99", "P99 RATIO"]);
@@ -133,8 +133,8 @@ async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u6
         let (mut theirs, mut mine) = (Vec::new(), Vec::new());
         for round in 1..=args.rounds {
             eprintln!("{}: round {round} of {}", work.name, args.rounds);
-            theirs.push(measure(&etcd, &tool, work).await?);
-            mine.push(measure(&ours, &tool, work).await?);
+            theirs.push(measure(&mut etcd, &tool, work).await?);
+            mine.push(measure(&mut ours, &tool, work).await?);
         }
         table.row(row(work.name, &theirs, &mine));
     }
@@ -160,9 +160,9 @@ async fn compare_in(dir: &Path, args: &RivalArgs, work: &[Work], keys: Option<u6
     Ok(())
 }
 
-async fn measure(rival: &Rival, tool: &Tool, work: &Work) -> Result<Figures, Failure> {
+async fn measure(rival: &mut Rival, tool: &Tool, work: &Work) -> Result<Figures, Failure> {
     let args: Vec<&str> = work.args.iter().map(String::as_str).collect();
-    let figures = tool.run(rival, &args).await?;
+    let figures = tool.run_undisturbed(rival, &args).await?;
     let told = || {
         Failure::Failed(format!("the benchmark tool printed too few summaries ({}) for {}", figures.len(), work.name))
     };

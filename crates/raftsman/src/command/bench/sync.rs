@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
@@ -15,10 +15,11 @@ use crate::failure::Failure;
 
 /// Puts that are counted, one after the other.
 const PUTS: &str = "200";
-/// Followers can commit a put while the leader still syncs the one before, so a slow leader syncs several at once.
-const CALLS_MIN: u64 = 50;
-/// Time that strace takes to attach to every thread.
-const ATTACH: Duration = Duration::from_secs(2);
+/// Each put needs a sync on two members before the next one begins. Only the sum is reliable, because a slow member syncs
+/// several puts at once.
+const CALLS_MIN: u64 = 200;
+/// The longest that strace may take to attach.
+const ATTACH_MAX: Duration = Duration::from_secs(60);
 
 /// Refuses a directory in memory, where syncing costs nothing.
 pub fn refuse_memory(dir: &Path) -> Result<(), Failure> {
@@ -32,12 +33,13 @@ pub fn refuse_memory(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Counts the sync calls of the leader during 200 puts of one client; refuses a store that makes hardly any.
+/// Counts the sync calls of all members during 200 puts of one client; refuses a store that makes too few.
 pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
-    let leader = rival.leader().await?;
-    let pid = rival.pid(leader).ok_or_else(|| Failure::failed("the leader has exited"))?;
-    let strace = Command::new("strace")
-        .args(["-f", "-c", "-e", "trace=fsync,fdatasync,sync_file_range,msync", "-p", &pid.to_string()])
+    rival.leader().await?;
+    let pids: Vec<u32> = (0..rival.len()).filter_map(|member| rival.pid(member)).collect();
+    let mut strace = Command::new("strace")
+        .args(["-f", "-c", "-e", "trace=fsync,fdatasync,sync_file_range,msync"])
+        .args(pids.iter().flat_map(|pid| ["-p".to_owned(), pid.to_string()]))
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
@@ -46,8 +48,14 @@ pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
                 "cannot run strace, which is needed to count sync calls: {error}; install it (apt-get install strace)"
             ))
         })?;
-    tokio::time::sleep(ATTACH).await;
-    tool.run(rival, &["put", "--total", PUTS, "--key-size", "8", "--val-size", "256"]).await?;
+    let begun = Instant::now();
+    while !pids.iter().all(|pid| is_traced(*pid)) {
+        if begun.elapsed() > ATTACH_MAX || !matches!(strace.try_wait(), Ok(None)) {
+            return Err(Failure::failed("strace cannot attach to the members; run as root or set kernel.yama.ptrace_scope=0"));
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    tool.run_undisturbed(rival, &["put", "--total", PUTS, "--key-size", "8", "--val-size", "256"]).await?;
     if let Some(id) = strace.id() {
         kill(Pid::from_raw(id.cast_signed()), Signal::SIGINT).map_err(Failure::failed)?;
     }
@@ -60,6 +68,14 @@ pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
         )));
     }
     Ok(calls)
+}
+
+/// Whether all threads of the process have a tracer.
+fn is_traced(pid: u32) -> bool {
+    let is_untraced = |thread: std::fs::DirEntry| {
+        std::fs::read_to_string(thread.path().join("status")).is_ok_and(|status| status.contains("TracerPid:\t0\n"))
+    };
+    std::fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|threads| !threads.flatten().any(is_untraced))
 }
 
 /// Calls in all, of strace's table `% time, seconds, usecs/call, calls, errors, syscall`.

@@ -7,6 +7,9 @@ use tokio::process::Command;
 use super::rival::Rival;
 use crate::failure::Failure;
 
+/// Runs of one workload that elections may spoil.
+const ATTEMPTS: u32 = 10;
+
 /// One measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Figures {
@@ -31,7 +34,21 @@ impl Tool {
         self.run_with(rival, &[&["--endpoints", &urls, "--target-leader"], args].concat()).await
     }
 
-    /// The same against one member.
+    /// Like [`Tool::run`], but repeats a run during which an election took place. The tool fails when it finds no leader,
+    /// and otherwise measures the election.
+    pub async fn run_undisturbed(&self, rival: &mut Rival, args: &[&str]) -> Result<Vec<Figures>, Failure> {
+        for _ in 0..ATTEMPTS {
+            let term = rival.term().await?;
+            let figures = self.run(rival, args).await;
+            if rival.term().await? == term {
+                return figures;
+            }
+            eprintln!("{:?} held an election; repeating the run", rival.kind);
+        }
+        Err(Failure::Failed(format!("{:?} held an election in {ATTEMPTS} runs in a row; the machine is too busy", rival.kind)))
+    }
+
+    /// Runs one workload against one member.
     pub async fn run_at(&self, rival: &Rival, member: usize, args: &[&str]) -> Result<Vec<Figures>, Failure> {
         self.run_with(rival, &[&["--endpoints", &rival.client_url(member)], args].concat()).await
     }
