@@ -1,4 +1,4 @@
-//! What the store reports about itself: its alarms and its cluster version.
+//! What the store reports about itself: its alarms, its cluster version and its members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,4 +40,11 @@ pub(crate) async fn cluster_version(storage: &Storage) -> Result<Option<u32>, St
         Ok(Response::new(version))
     };
     storage.send("member_list", READ_TIMEOUT, Repeat::Always, call).await
+}
+
+/// The names of the store's members, as of now.
+pub(crate) async fn member_names(storage: &Storage) -> Result<Vec<String>, Status> {
+    let call = |line| async move { ClusterClient::new(line).member_list(pb::MemberListRequest { linearizable: true }).await };
+    let list = storage.send("member_list", READ_TIMEOUT, Repeat::Always, call).await?;
+    Ok(list.members.into_iter().map(|member| member.name).collect())
 }
