@@ -136,7 +136,8 @@ impl Advertiser {
     }
 
     fn is_newer(&self, one: &Endpoint, other: &Endpoint) -> bool {
-        let registered = |endpoint: &Endpoint| self.caches.side.revision(&format!("{}{}", keys::SERVERS, endpoint.registration));
+        let registered =
+            |endpoint: &Endpoint| self.caches.side.revision(&format!("{}{}", keys::SERVERS, endpoint.registration));
         registered(one) > registered(other)
     }
 
@@ -149,7 +150,9 @@ impl Advertiser {
             stopped.retain(|record| !(record.value.member && members.iter().any(|member| member == name(record))));
         }
         for record in stopped {
-            self.records.commit(Transaction::default().require(&record.key, record.revision).delete(&record.key)).await?;
+            self.records
+                .commit(Transaction::default().require(&record.key, record.revision).delete(&record.key))
+                .await?;
         }
         Ok(())
     }

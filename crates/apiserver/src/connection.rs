@@ -9,18 +9,16 @@
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::future::Future;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use api::status::StatusError;
 use axum::Router;
 use axum::body::Body;
-use axum::response::IntoResponse;
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, UPGRADE};
-use http::request::Parts;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::header::UPGRADE;
+use http::{Request, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -34,25 +32,19 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::ServiceExt;
 use transport::Line;
 use transport::tls::ServerTls;
 
 use crate::auth::{Authenticator, Certificate, Credential};
 use crate::context::Identity;
-use crate::door;
+use crate::fairness::{Activity, Fairness};
 use crate::grpc::progress::Connection;
-use crate::intake::Intake;
+use crate::intake::refusal;
 use crate::lasting::{self, Standing};
+use crate::{audit, door};
 
 /// A client has this long for the TLS handshake, and for the head of each request.
 const HEAD: Duration = Duration::from_secs(10);
-/// A client has this long for the body of a request.
-const BODY: Duration = Duration::from_secs(30);
-/// Bytes of all bodies whose requests are not answered yet.
-const BODIES: usize = 128 << 20;
-/// The same of callers without a credential. They may only ask about themselves, and must not take the others' room.
-const BODIES_OF_STRANGERS: usize = 8 << 20;
 /// A client that takes nothing of its answer for so long has gone. One that watches may be slow.
 const STALLED: Duration = Duration::from_secs(600);
 /// A connection on which nobody has shown a credential ends after this.
@@ -70,13 +62,13 @@ pub(crate) struct Listen {
     pub authenticator: Arc<Authenticator>,
     /// Whoever shows no credential is admin (`--insecure`).
     pub everybody: bool,
+    pub audit: audit::Log,
+    pub fairness: Fairness,
 }
 
 /// A listener at work, as its connections share it.
 pub(crate) struct Port {
     listen: Listen,
-    intake: Intake,
-    strangers: Intake,
     stop: CancellationToken,
 }
 
@@ -126,37 +118,43 @@ fn connections_max() -> usize {
 
 impl Port {
     pub fn new(listen: Listen) -> Arc<Self> {
-        let (intake, strangers) = (Intake::new(BODIES, BODY), Intake::new(BODIES_OF_STRANGERS, BODY));
-        Arc::new(Port { listen, intake, strangers, stop: CancellationToken::new() })
+        Arc::new(Port { listen, stop: CancellationToken::new() })
     }
 
     async fn connect(self: &Arc<Self>, stream: TcpStream) -> Result<(), String> {
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
-        let Some(tls) = &self.listen.tls else { return self.converse(stream, None, false).await };
-        let stream = tokio::time::timeout(HEAD, TlsAcceptor::from(tls.current()).accept(stream)).await;
+        let source = stream.peer_addr().map_err(|error| error.to_string())?.ip().to_canonical();
+        let Some(tls) = &self.listen.tls else { return self.converse(stream, source, None, false).await };
+        let handshake = async {
+            // A silent connection must not hold a seat.
+            stream.readable().await?;
+            self.listen.fairness.handshake(source, TlsAcceptor::from(tls.current()).accept(stream)).await
+        };
+        let stream = tokio::time::timeout(HEAD, handshake).await;
         let stream = stream.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let certificate = shown.and_then(|certificate| Certificate::read(certificate));
         let http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        self.converse(stream, certificate.map(Arc::new), http2).await
+        self.converse(stream, source, certificate.map(Arc::new), http2).await
     }
 
     /// `http2`: the client has said in the handshake that it speaks nothing else.
     async fn converse<S>(
         self: &Arc<Self>,
         stream: S,
+        source: IpAddr,
         certificate: Option<Arc<Certificate>>,
         http2: bool,
     ) -> Result<(), String>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let visitor = Arc::new(Visitor::new(certificate, self.listen.everybody));
+        let visitor = Arc::new(Visitor::new(Some(source), certificate, self.listen.everybody));
         let service = service_fn({
             let (port, visitor) = (self.clone(), visitor.clone());
             move |request| {
                 let (port, visitor) = (port.clone(), visitor.clone());
-                async move { Ok::<_, Infallible>(port.answer(request, &visitor).await) }
+                async move { Ok::<_, Infallible>(visitor.activity.during(port.answer(request, &visitor)).await) }
             }
         });
         let mut stream = TimeoutStream::new(stream);
@@ -169,7 +167,7 @@ impl Port {
         }
     }
 
-    /// Serves a connection to its end, which comes early where nobody shows a credential.
+    /// Serves a connection to its end, which comes early if it is idle or nobody shows a credential.
     async fn attend<C>(&self, serving: C, visitor: &Visitor) -> Result<(), String>
     where
         C: GracefulConnection<Error: Display>,
@@ -181,7 +179,7 @@ impl Port {
                 serving.as_mut().graceful_shutdown();
                 serving.await
             }
-            () = visitor.stays_unknown() => {
+            () = visitor.is_unwanted() => {
                 serving.as_mut().graceful_shutdown();
                 tokio::time::timeout(HEAD, serving).await.unwrap_or(Ok(()))
             }
@@ -198,27 +196,26 @@ impl Port {
         let (mut head, body) = request.into_parts();
         let authorization = crate::auth::authorization(&mut head.headers);
         let credential = Credential { authorization, certificate: visitor.certificate.clone() };
-        let known = credential.is_shown() || self.listen.everybody;
-        // Held until the answer begins.
-        let (body, _held) = if known { &self.intake } else { &self.strangers }.bound(body);
         let identity = match (door::refuse_pages(&head, self.listen.everybody), credential.is_shown()) {
             (Err(error), _) => Err(error),
             (Ok(()), false) if self.listen.everybody => Ok(Arc::new(Identity::internal())),
-            (Ok(()), _) => self.listen.authenticator.identify(&credential),
+            (Ok(()), _) => self.listen.authenticator.authenticate(&credential).await,
         };
+        let record = self.listen.audit.begin(&mut head, identity.as_ref().ok(), visitor.source);
         let identity = match identity {
             Ok(identity) => identity,
-            Err(error) => return refusal(&head, error),
+            Err(error) => return record.observe(async { refusal(&head, error) }).await,
         };
         visitor.known.fetch_or(credential.is_shown(), Ordering::Relaxed);
-        head.extensions.insert(identity);
+        head.extensions.insert(identity.clone());
         head.extensions.insert(visitor.connection.clone());
         if head.headers.contains_key(UPGRADE) && credential.is_shown() {
             let (authenticator, credential) = (self.listen.authenticator.clone(), credential.clone());
             head.extensions.insert(Standing { authenticator, credential });
         }
-        let response = self.listen.router.clone().oneshot(Request::from_parts(head, Body::new(body))).await;
-        let response = response.unwrap_or_else(|never| match never {});
+        let request = Request::from_parts(head, body);
+        let serving = self.listen.fairness.serve(&identity, visitor.source, request, &self.listen.router);
+        let response = record.observe(lasting::while_permitted(serving)).await;
         match credential.is_shown() {
             true => lasting::bound(response, self.listen.authenticator.clone(), credential),
             false => response,
@@ -228,6 +225,9 @@ impl Port {
 
 /// Who is at the other end of a connection.
 struct Visitor {
+    /// `None` within this process.
+    source: Option<IpAddr>,
+    activity: Activity,
     certificate: Option<Arc<Certificate>>,
     connection: Connection,
     /// Whether a good credential was shown.
@@ -235,9 +235,17 @@ struct Visitor {
 }
 
 impl Visitor {
-    fn new(certificate: Option<Arc<Certificate>>, everybody: bool) -> Self {
+    fn new(source: Option<IpAddr>, certificate: Option<Arc<Certificate>>, everybody: bool) -> Self {
         let known = AtomicBool::new(everybody || certificate.is_some());
-        Visitor { certificate, connection: Connection::new(), known }
+        Visitor { source, activity: Activity::default(), certificate, connection: Connection::new(), known }
+    }
+
+    /// Returns when the connection should be closed.
+    async fn is_unwanted(&self) {
+        tokio::select! {
+            () = self.stays_unknown() => {}
+            () = self.activity.idle() => {}
+        }
     }
 
     /// Returns when nobody has shown a credential for too long.
@@ -269,7 +277,7 @@ impl Inside {
             Some(pem) => Some(read(pem)?),
             None => None,
         };
-        let (port, visitor) = (self.0.clone(), Arc::new(Visitor::new(certificate, false)));
+        let (port, visitor) = (self.0.clone(), Arc::new(Visitor::new(None, certificate, false)));
         Some(Line::Here(Arc::new(move |request| {
             let (port, visitor) = (port.upgrade()?, visitor.clone());
             Some(Box::pin(async move { port.answer(request, &visitor).await.map(tonic::body::Body::new) }))
@@ -296,15 +304,4 @@ fn builder() -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(Duration::from_secs(30))
         .keep_alive_timeout(Duration::from_secs(20));
     builder
-}
-
-/// An error in the form that the caller's protocol has.
-fn refusal(request: &Parts, error: StatusError) -> Response<Body> {
-    let content_type = request.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    if content_type.starts_with("application/grpc") {
-        return crate::grpc::grpc(error).into_http();
-    }
-    let code = StatusCode::from_u16(error.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let body = proto::json::to_vec(error.status());
-    (code, [(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
 }

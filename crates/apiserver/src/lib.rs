@@ -7,32 +7,43 @@
 //! ```
 
 pub mod agents;
+mod api_servers;
+pub mod audit;
 pub mod auth;
 mod bootstrap;
 pub mod cache;
+pub mod certificates;
 pub mod commit;
 mod compactor;
 mod connection;
 pub mod context;
 mod door;
 mod election;
+pub mod encryption;
+pub mod fairness;
 pub mod grpc;
 mod health;
 mod intake;
+pub mod join;
 mod keys;
 mod lasting;
 mod managed;
 mod metrics;
 pub mod object;
+pub mod records;
 pub mod registry;
 pub mod rest;
 mod served;
 mod server;
+pub mod status;
 pub mod storage;
 mod strategy;
 mod subdomains;
+mod token_controller;
+mod users;
 mod version;
 
+pub use api_servers::{Advertisement, ENDPOINTS};
 pub use connection::Inside;
 pub use metrics::SharedRegistry;
 pub use server::{Config, Error, Ready, TlsFiles, run};

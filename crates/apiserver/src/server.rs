@@ -6,22 +6,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pki::seal::ClusterKey;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
 use transport::tls;
 
 use crate::agents::Agents;
+use crate::api_servers::{Advertisement, Advertiser};
 use crate::auth::{Authenticator, Authorizer, KeyError, ServiceAccountKeys, TokenFile, TokenFileError};
 use crate::cache::{self, Caches};
+use crate::certificates::{self, Certificates};
 use crate::commit::Committer;
 use crate::connection::{Inside, Port};
+use crate::fairness::{self, Fairness};
 use crate::metrics::{self, Gauges, Metrics, SharedRegistry};
 use crate::registry::{EventLease, Registry, WriteRate};
 use crate::storage::{ConnectError, Storage, StoreEndpoint, clock, discovery};
 use crate::subdomains::Subdomains;
 use crate::version::{Outdated, Registration};
-use crate::{bootstrap, compactor, connection, grpc, rest};
+use crate::{audit, auth, bootstrap, compactor, connection, encryption, grpc, rest, token_controller, users};
 
 /// How an API server is set up.
 #[derive(Debug, Default)]
@@ -32,7 +36,19 @@ pub struct Config {
     pub tls: Option<TlsFiles>,
     /// The key of service accounts' tokens (PKCS#8 PEM, ECDSA P-256); without it tokens end with this process.
     pub sa_key: Option<PathBuf>,
-    /// Hashes of bearer tokens.
+    /// The CAs. On a managed server they include the key of service accounts' tokens, and `sa_key` is ignored.
+    pub certificates: Arc<Certificates>,
+    /// Seals the keys that the store holds.
+    pub cluster_key: Option<Arc<ClusterKey>>,
+    /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
+    pub encrypt_new_cluster: bool,
+    /// Where the audit log goes.
+    pub audit: audit::Config,
+    /// Per-caller limits.
+    pub fairness: fairness::Config,
+    /// What clients learn of this server; `None` keeps it off the list.
+    pub advertise: Option<Advertisement>,
+    /// Hashes of bearer tokens. A managed server may lack the file.
     pub tokens: Option<PathBuf>,
     /// Whether the identity `system:simulated-nodes` is accepted.
     pub allow_simulated_nodes: bool,
@@ -97,6 +113,9 @@ pub enum Error {
     /// The service accounts' key.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// The cluster key does not fit the store.
+    #[error(transparent)]
+    ClusterKey(#[from] encryption::KeyError),
     /// The reflection data of this build.
     #[error("gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
@@ -122,7 +141,7 @@ const DRAIN: Duration = Duration::from_secs(5);
 /// # Errors
 /// [`Error`], before the port answers; afterwards a lost store is waited for, not an error.
 pub async fn run(
-    mut config: Config,
+    config: Config,
     listener: TcpListener,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), Error> {
@@ -131,58 +150,99 @@ pub async fn run(
         return Err(Error::Plaintext(address));
     }
     let tls = config.tls.as_ref().map(TlsFiles::server).transpose()?;
-    let keys = Arc::new(match &config.sa_key {
-        Some(path) => ServiceAccountKeys::open(path)?,
-        None => ServiceAccountKeys::ephemeral()?,
-    });
     let metrics = Metrics::register(&mut config.metrics.lock());
-    let storage = Arc::new(Storage::connect(&config.store, metrics.store.clone())?);
-    let caches = Caches::start(storage.clone(), metrics.watches.clone());
-    let authenticator = Arc::new(Authenticator {
-        caches: caches.clone(),
-        storage: storage.clone(),
-        tokens: TokenFile::open(config.tokens.as_deref())?,
-        keys: keys.clone(),
-        allow_simulated_nodes: config.allow_simulated_nodes,
-    });
-    let registry = Arc::new(Registry {
-        caches: caches.clone(),
-        committer: Committer::new(storage.clone(), metrics.store),
-        authorizer: Authorizer,
-        keys,
-        event_lease: EventLease::default(),
-        write_rate: WriteRate::default(),
-        unreachable_toleration: config.unreachable_toleration,
-        root_ca: config.tls.as_ref().map(TlsFiles::authority).transpose()?.unwrap_or_default(),
-        agents: Arc::new(Agents::default()),
-        subdomains: Subdomains::new(caches.clone()),
-        version: std::mem::take(&mut config.version),
-    });
+    let registry = registry(&config, &metrics)?;
     config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(&registry))));
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
     let router = rest::router(registry.clone(), metrics.requests, config.metrics.clone());
     let router = router.merge(grpc::router(&registry)?.layer(counted));
 
-    // Aborted when this function returns.
-    let mut tasks = JoinSet::new();
-    tasks.spawn(discovery::run(storage.clone(), config.store.discover));
-    tasks.spawn(clock::run(storage.clone()));
-    tasks.spawn(cache::feed(caches.clone(), storage.clone()));
-    tasks.spawn(compactor::relieve(storage.clone()));
-    tasks.spawn(compactor::run(storage, compactor::INTERVAL));
-    let listen = connection::Listen { listener, tls, router, authenticator, everybody: config.insecure_admin };
-    let port = Port::new(listen);
+    let mut tasks = spawn_tasks(&registry, config.store.discover);
+    let audit = audit::Log::start(config.audit.clone(), &mut config.metrics.lock());
+    let fairness = Fairness::new(config.fairness, registry.clone(), &mut config.metrics.lock());
+    let port = Port::new(connection::Listen {
+        listener,
+        tls,
+        router,
+        authenticator: registry.authenticator.clone(),
+        everybody: config.insecure_admin,
+        audit: audit.clone(),
+        fairness,
+    });
     let ready = Ready { address, inside: Inside::of(&port) };
-    let announced = announce(registry, config.max_cluster_version, ready, config.ready.take());
+    let draining = registry.caches.draining.clone();
     let stop = async move {
         shutdown.await;
-        caches.draining.cancel();
+        draining.cancel();
     };
-    tokio::select! {
+    let outcome = tokio::select! {
         () = connection::serve(port, stop, DRAIN) => Ok(()),
-        outdated = announced => Err(outdated.into()),
+        outdated = announce(registry.clone(), config, ready) => Err(outdated.into()),
+        error = encryption::run(registry.clone()) => Err(error.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
+    };
+    audit.flush().await;
+    outcome
+}
+
+fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> {
+    if let Some(tls) = &config.tls {
+        config.certificates.set_ca_file(tls.authority()?);
     }
+    let keyring = config.certificates.keyring();
+    let keys = Arc::new(match (&keyring, &config.sa_key) {
+        (Some(keyring), _) => {
+            let keys = ServiceAccountKeys::default();
+            keys.install(&[keyring.service_account_key()])?;
+            keys
+        }
+        (None, Some(path)) => ServiceAccountKeys::open(path)?,
+        (None, None) => ServiceAccountKeys::ephemeral()?,
+    });
+    let tokens = match keyring {
+        Some(_) => TokenFile::open_optional(config.tokens.as_deref())?,
+        None => TokenFile::open(config.tokens.as_deref())?,
+    };
+    let storage = Arc::new(Storage::connect(&config.store, metrics.store.clone())?);
+    let caches = Caches::start(storage.clone(), metrics.watches.clone(), config.cluster_key.clone());
+    let authenticator = Arc::new(Authenticator {
+        caches: caches.clone(),
+        storage: storage.clone(),
+        tokens,
+        keys: keys.clone(),
+        allow_simulated_nodes: config.allow_simulated_nodes,
+    });
+    Ok(Arc::new(Registry {
+        caches: caches.clone(),
+        committer: Committer::new(storage, metrics.store.clone()),
+        authenticator,
+        authorizer: Authorizer::new(caches.clone()),
+        keys,
+        event_lease: EventLease::default(),
+        write_rate: WriteRate::default(),
+        unreachable_toleration: config.unreachable_toleration,
+        certificates: config.certificates.clone(),
+        api_servers: Arc::default(),
+        agents: Arc::new(Agents::default()),
+        subdomains: Subdomains::new(caches),
+        version: config.version.clone(),
+    }))
+}
+
+/// The background tasks, which are aborted when the set is dropped.
+fn spawn_tasks(registry: &Arc<Registry>, discover_store: bool) -> JoinSet<()> {
+    let storage = registry.committer.storage();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(discovery::run(storage.clone(), discover_store));
+    tasks.spawn(clock::run(storage.clone()));
+    tasks.spawn(cache::feed(registry.caches.clone(), storage.clone()));
+    tasks.spawn(compactor::relieve(storage.clone()));
+    tasks.spawn(compactor::run(storage.clone(), compactor::INTERVAL));
+    tasks.spawn(auth::rbac::run(registry.clone()));
+    tasks.spawn(certificates::run(registry.clone()));
+    tasks.spawn(token_controller::run(registry.clone()));
+    tasks.spawn(users::share_tokens_file(registry.clone(), registry.authenticator.clone()));
+    tasks
 }
 
 /// Returns when one of the tasks has panicked. Without it the port would go on to answer from a cache that grows old.
@@ -198,22 +258,23 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
 
 /// Publishes this server's version, makes the first objects, then tells that the server is ready. Returns only if the
 /// cluster is newer than this server.
-async fn announce(
-    registry: Arc<Registry>,
-    max_version: Option<u32>,
-    ready: Ready,
-    told: Option<oneshot::Sender<Ready>>,
-) -> Outdated {
-    let mut registration = Registration::new(registry.caches.clone(), registry.committer.clone(), max_version);
+async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Outdated {
+    let mut registration =
+        Registration::new(registry.caches.clone(), registry.committer.clone(), config.max_cluster_version);
     if let Err(outdated) = registration.begin().await {
         return outdated;
     }
+    let advertiser = Advertiser::new(&registry, config.advertise, registration.id());
     let start = async {
+        encryption::initialize(&registry, config.encrypt_new_cluster).await;
         bootstrap::run(registry, ready.address.port()).await;
-        if let Some(told) = told {
+        // So that a kubeconfig written right after the start names this server. `run` retries a failure.
+        advertiser.advertise().await.ok();
+        if let Some(told) = config.ready {
             // Whoever asked may have gone away.
             told.send(ready).ok();
         }
+        advertiser.run().await;
         std::future::pending().await
     };
     tokio::select! {

@@ -39,7 +39,10 @@ pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, K
         server_name: cluster.text("tls-server-name")?.map(str::to_owned),
         namespace: context.text("namespace")?.map(str::to_owned),
         // A pipe cannot be read again.
-        source: paths.iter().all(|path| path.is_file()).then(|| Source { paths: paths.to_vec(), context: context.name.clone() }),
+        source: paths
+            .iter()
+            .all(|path| path.is_file())
+            .then(|| Source { paths: paths.to_vec(), context: context.name.clone() }),
         server_cache: None,
     })
 }

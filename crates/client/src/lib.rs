@@ -4,15 +4,18 @@
 //! reconcile, [`election`] wins and holds a claim, [`recorder`] writes events, [`commit`] is the one atomic write path.
 
 mod certificate;
+mod certificates;
 pub mod client;
 pub mod commit;
 pub mod config;
 mod create;
 mod discovery;
 pub mod election;
+mod encryption;
 pub mod error;
 mod foreign;
 pub mod informer;
+mod join;
 pub mod kubeconfig;
 mod object;
 pub mod output;
@@ -25,6 +28,7 @@ mod retry;
 mod server_cache;
 pub mod servers;
 mod token;
+mod users;
 pub mod version;
 pub mod watch;
 mod wire;

@@ -221,7 +221,8 @@ fn usable<'a>(configured: &[String], learned: &'a [String]) -> Vec<&'a String> {
     let scheme = if configured.iter().all(|url| url.starts_with("http://")) { "http://" } else { "https://" };
     let mut usable = Vec::new();
     for url in learned {
-        if url.starts_with(scheme) && !configured.contains(url) && !usable.contains(&url) && usable.len() < LEARNED_MAX {
+        if url.starts_with(scheme) && !configured.contains(url) && !usable.contains(&url) && usable.len() < LEARNED_MAX
+        {
             usable.push(url);
         }
     }

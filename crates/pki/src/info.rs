@@ -27,7 +27,10 @@ pub struct Validity {
 impl Validity {
     pub(crate) fn new(lifetime: Duration, now: DateTime<Utc>) -> Self {
         let seconds = lifetime.as_secs() as i64;
-        Validity { not_before: now.timestamp() - (seconds / 10).min(BACKDATE_MAX), not_after: now.timestamp() + seconds }
+        Validity {
+            not_before: now.timestamp() - (seconds / 10).min(BACKDATE_MAX),
+            not_after: now.timestamp() + seconds,
+        }
     }
 
     /// Seconds from issue to expiry, without the backdating.

@@ -96,7 +96,13 @@ impl Keyring {
         Keyring::new(api, store, &account, settings, now.timestamp() + IMPORTED_LIFETIME)
     }
 
-    fn new(api: Authority, store: Authority, account: &KeyPair, settings: &Settings, until: i64) -> Result<Self, Error> {
+    fn new(
+        api: Authority,
+        store: Authority,
+        account: &KeyPair,
+        settings: &Settings,
+        until: i64,
+    ) -> Result<Self, Error> {
         Ok(Keyring {
             generation: 1,
             api: Lineage::new(api),

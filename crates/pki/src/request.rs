@@ -76,7 +76,9 @@ pub fn prove(key: &str, csr: &str) -> Result<Vec<u8>, Error> {
 pub fn verify_proof(certificate: &Info, csr: &str, proof: &[u8]) -> bool {
     let (parsed, message) = (certificate.parsed(), format!("{PROOF_CONTEXT}{csr}"));
     let key: &[u8] = &parsed.public_key().subject_public_key.data;
-    SCHEMES.iter().any(|(_, algorithm)| UnparsedPublicKey::new(*algorithm, key).verify(message.as_bytes(), proof).is_ok())
+    SCHEMES
+        .iter()
+        .any(|(_, algorithm)| UnparsedPublicKey::new(*algorithm, key).verify(message.as_bytes(), proof).is_ok())
 }
 
 fn signing_key(key: &str) -> Result<Arc<dyn SigningKey>, Error> {

@@ -6,7 +6,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::command::connection::Connection;
 use crate::command::{
-    bench, completion, cron, doctor, generate, image, job, member, node, pki, snapshot, token, version,
+    bench, certificate, completion, cron, doctor, encryption, generate, image, job, join_token, member, node, pki,
+    recovery_key, snapshot, status, token, user, version,
 };
 use crate::daemon::needs::Needs;
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
@@ -56,12 +57,34 @@ pub enum Command {
     Image(image::ImageCommand),
 
     /// Run a control plane server: store, API server, controllers and scheduler
-    #[command(after_help = "Example:\n  raftsman server --config /etc/raftsman/server.toml")]
+    #[command(
+        after_help = "Examples:\n  raftsman server --init\n  raftsman server --join https://10.0.0.1:6443 --token TOKEN\n  raftsman server --config /etc/raftsman/server.toml"
+    )]
     Server(Box<server::ServerArgs>),
     /// Run a node agent, which runs the Pods scheduled to this machine
-    #[command(after_help = "Example:\n  raftsman agent --config /etc/raftsman/agent.toml")]
+    #[command(
+        after_help = "Examples:\n  raftsman agent --join https://10.0.0.1:6443 --token TOKEN\n  raftsman agent --config /etc/raftsman/agent.toml"
+    )]
     Agent(Box<agent::AgentArgs>),
-    /// Create the certificates and kubeconfigs of a cluster
+    /// Show the health of members, nodes, certificates and backups
+    #[command(after_help = status::HELP)]
+    Status(status::StatusArgs),
+    /// Give people access to the cluster, and revoke it
+    #[command(subcommand, visible_alias = "users")]
+    User(user::UserCommand),
+    /// Create, list and revoke the tokens with which machines join
+    #[command(subcommand, alias = "join-tokens")]
+    JoinToken(join_token::JoinTokenCommand),
+    /// List and renew certificates, and rotate the CAs
+    #[command(subcommand, alias = "certificates")]
+    Certificate(certificate::CertificateCommand),
+    /// Encrypt Secrets at rest, and rotate their key
+    #[command(subcommand)]
+    Encryption(encryption::EncryptionCommand),
+    /// Export the key that a restore needs, and confirm your copy
+    #[command(subcommand)]
+    RecoveryKey(recovery_key::RecoveryKeyCommand),
+    /// Create a cluster's certificates and kubeconfigs offline, or make such a cluster renew them
     #[command(subcommand)]
     Pki(pki::PkiCommand),
     /// Create, list and revoke bearer tokens
@@ -70,7 +93,7 @@ pub enum Command {
     /// Manage the members of the store's Raft cluster
     #[command(subcommand)]
     Member(member::MemberCommand),
-    /// Save, verify and restore backups of the store
+    /// Save, list, verify and restore backups of the store
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
 
@@ -168,7 +191,13 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Bench(command) => person(bench::run(command)),
         Command::Doctor(args) => person(doctor::run(*args, &|line| parse(line)?.needs())),
         Command::Version(args) => person(version::run(args)),
-        Command::Pki(command) => pki::run(command),
+        Command::Status(args) => person(status::run(args)),
+        Command::User(command) => person(user::run(command)),
+        Command::JoinToken(command) => person(join_token::run(command)),
+        Command::Certificate(command) => person(certificate::run(command)),
+        Command::Encryption(command) => person(encryption::run(command)),
+        Command::RecoveryKey(command) => person(recovery_key::run(command)),
+        Command::Pki(command) => person(pki::run(command)),
         Command::Token(command) => token::run(command),
         Command::Completion(args) => completion::run(&args, documented()),
         Command::Generate(command) => generate::run(command, documented()),

@@ -3,6 +3,7 @@
 //! This crate parses, layers configuration, makes credentials and wires the components together; what
 //! they do is theirs. Data goes to stdout, everything else to stderr.
 
+mod backup;
 mod cli;
 mod command;
 mod daemon;

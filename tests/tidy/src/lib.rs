@@ -13,13 +13,14 @@ mod reference;
 mod source;
 
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
-const EDGES: [(&str, &[&str]); 15] = [
+const EDGES: [(&str, &[&str]); 16] = [
     ("proto", &[]),
     ("api", &["proto"]),
     ("transport", &[]),
     ("manifest", &[]),
+    ("pki", &[]),
     ("store", &["proto", "transport"]),
-    ("apiserver", &["proto", "api", "transport", "manifest"]),
+    ("apiserver", &["proto", "api", "transport", "manifest", "pki"]),
     ("client", &["proto", "api", "transport", "manifest"]),
     ("controllers", &["api", "client"]),
     ("scheduler", &["api", "client"]),
@@ -42,11 +43,24 @@ const EDGES: [(&str, &[&str]); 15] = [
             "shim",
             "images",
             "manifest",
+            "pki",
         ],
     ),
     (
         "tests",
-        &["proto", "api", "store", "apiserver", "client", "controllers", "scheduler", "agent", "shim", "raftsman"],
+        &[
+            "proto",
+            "api",
+            "store",
+            "apiserver",
+            "client",
+            "controllers",
+            "scheduler",
+            "agent",
+            "shim",
+            "raftsman",
+            "pki",
+        ],
     ),
 ];
 

@@ -142,7 +142,7 @@ static HTTP: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| {
             _ => attempt.follow(),
         }
     });
-    let builder = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).redirect(redirects);
+    let builder = reqwest::Client::builder().http1_only().no_proxy().pool_max_idle_per_host(0).redirect(redirects);
     builder.danger_accept_invalid_certs(true).build().map_err(|error| error.to_string())
 });
 

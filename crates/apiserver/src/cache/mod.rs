@@ -67,7 +67,11 @@ pub struct Caches {
 
 impl Caches {
     /// Empty caches, and the task that answers [`Caches::store_revision`]; [`feed`] fills them.
-    pub(crate) fn start(storage: Arc<Storage>, metrics: Watches, _cluster_key: Option<Arc<pki::seal::ClusterKey>>) -> Arc<Self> {
+    pub(crate) fn start(
+        storage: Arc<Storage>,
+        metrics: Watches,
+        _cluster_key: Option<Arc<pki::seal::ClusterKey>>,
+    ) -> Arc<Self> {
         let (asks, inbox) = mpsc::unbounded_channel();
         tokio::spawn(answer_revisions(storage, inbox));
         Arc::new(Caches {

@@ -110,7 +110,8 @@ impl Certificates {
     /// Takes `keyring` if it is newer than the one in use.
     pub(super) fn follow(&self, keyring: &Keyring) {
         self.keyring.send_if_modified(|current| {
-            let is_newer = current.as_ref().is_some_and(|old| old.generation() <= keyring.generation() && **old != *keyring);
+            let is_newer =
+                current.as_ref().is_some_and(|old| old.generation() <= keyring.generation() && **old != *keyring);
             if is_newer {
                 *current = Some(Arc::new(keyring.clone()));
             }

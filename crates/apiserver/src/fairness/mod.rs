@@ -37,7 +37,11 @@ pub struct Fairness {
 
 impl Fairness {
     /// `registry` tells who is an admin.
-    pub fn new(_config: Config, _registry: Arc<Registry>, _metrics: &mut prometheus_client::registry::Registry) -> Self {
+    pub fn new(
+        _config: Config,
+        _registry: Arc<Registry>,
+        _metrics: &mut prometheus_client::registry::Registry,
+    ) -> Self {
         let within = Duration::from_secs(30);
         Fairness { intake: Intake::new(128 << 20, within), anonymous: Intake::new(8 << 20, within) }
     }

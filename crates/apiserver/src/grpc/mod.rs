@@ -1,20 +1,26 @@
 //! The gRPC face: one service a kind, and the few that are about more than one object. It contains no rule.
 
 mod agent;
+mod certificate;
+mod cluster;
 mod commit;
 mod compression;
 mod election;
+mod encryption;
 mod follow;
 mod health;
+mod join;
 mod kinds;
 mod manifest;
 mod messages;
-mod methods;
+pub(crate) mod methods;
 mod namespace;
 mod output;
 pub(crate) mod progress;
+mod review;
 mod status;
 mod unknown;
+mod user;
 mod warnings;
 mod watch;
 
@@ -27,10 +33,16 @@ use axum::middleware::Next;
 use chrono::Utc;
 use http::Request;
 use proto::raftsman_v1::agent_service_server::AgentServiceServer;
+use proto::raftsman_v1::certificate_service_server::CertificateServiceServer;
+use proto::raftsman_v1::cluster_service_server::ClusterServiceServer;
 use proto::raftsman_v1::commit_service_server::CommitServiceServer;
 use proto::raftsman_v1::election_service_server::ElectionServiceServer;
+use proto::raftsman_v1::encryption_service_server::EncryptionServiceServer;
 use proto::raftsman_v1::manifest_service_server::ManifestServiceServer;
 use proto::raftsman_v1::output_service_server::OutputServiceServer;
+use proto::raftsman_v1::review_service_server::ReviewServiceServer;
+use proto::raftsman_v1::status_service_server::StatusServiceServer;
+use proto::raftsman_v1::user_service_server::UserServiceServer;
 use proto::raftsman_v1::watch_service_server::WatchServiceServer;
 use tonic::Status;
 use tonic::service::Routes;
@@ -43,10 +55,15 @@ use crate::registry::{Registry, WriteOptions};
 
 /// Bytes of a question about the services. Everybody may ask, and the answer repeats it.
 const QUESTION: usize = 4096;
+/// Bytes of a request for a review or a user token.
+const SMALL_MAX: usize = 64 << 10;
 /// Bytes of the largest message that stock clients accept, and that this server accepts.
 const MESSAGE_MAX: usize = 4 << 20;
 /// Bytes of objects in one message. The rest is for what surrounds them.
 const OBJECTS_MAX: usize = MESSAGE_MAX - (16 << 10);
+
+const MANAGEMENT: [&str; 9] =
+    ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Review", "Status", "User"];
 
 /// All gRPC services as routes of the API port.
 ///
@@ -65,8 +82,26 @@ pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::serv
         )
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
+    let routes = add_management(routes, registry);
     let router = routes.into_axum_router().reset_fallback().merge(kinds::router(registry));
     Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
+}
+
+/// Adds the services for servers, credentials and keys.
+fn add_management(routes: Routes, registry: &Arc<Registry>) -> Routes {
+    let certificates = CertificateServiceServer::new(certificate::Service(registry.clone()));
+    let routes = routes
+        .add_service(certificates.max_decoding_message_size(crate::certificates::REQUEST_MAX))
+        .add_service(ClusterServiceServer::new(cluster::Service(registry.clone())).max_decoding_message_size(QUESTION))
+        .add_service(
+            EncryptionServiceServer::new(encryption::Service(registry.clone())).max_decoding_message_size(QUESTION),
+        )
+        .add_service(ReviewServiceServer::new(review::Service(registry.clone())).max_decoding_message_size(SMALL_MAX))
+        .add_service(
+            StatusServiceServer::new(encryption::Service(registry.clone())).max_decoding_message_size(QUESTION),
+        )
+        .add_service(UserServiceServer::new(user::Service(registry.clone())).max_decoding_message_size(SMALL_MAX));
+    join::add_to(routes, registry)
 }
 
 /// Sends away who may not call this method at all, before the call's message is read.
@@ -95,7 +130,8 @@ fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static>
 /// The full names of this port's services.
 fn services(registry: &Registry) -> Vec<String> {
     let kinds = registry.resources().iter().map(|resource| resource.info.kind);
-    let ours = ["Agent", "Commit", "Election", "Manifest", "Output", "Watch"].into_iter().chain(kinds);
+    let ours =
+        ["Agent", "Commit", "Election", "Manifest", "Output", "Watch"].into_iter().chain(MANAGEMENT).chain(kinds);
     let ours = ours.map(|name| format!("raftsman.v1.{name}Service"));
     std::iter::once("grpc.health.v1.Health".to_owned()).chain(ours).collect()
 }
@@ -110,7 +146,11 @@ fn context(extensions: &http::Extensions) -> RequestContext {
 fn dry_run(asked: &[String]) -> Result<bool, Status> {
     match api::validate::dry_run(asked).first() {
         Some(error) => Err(status::invalid_argument(error)),
-        None => Ok(!asked.is_empty()),
+        None if asked.is_empty() => Ok(false),
+        None => {
+            crate::audit::dry_run();
+            Ok(true)
+        }
     }
 }
 

@@ -34,7 +34,10 @@ impl ReviewService for Service {
         Err(Status::unimplemented(""))
     }
 
-    async fn local_subject_access_review(&self, _: Request<LocalSubjectAccessReview>) -> Reply<LocalSubjectAccessReview> {
+    async fn local_subject_access_review(
+        &self,
+        _: Request<LocalSubjectAccessReview>,
+    ) -> Reply<LocalSubjectAccessReview> {
         Err(Status::unimplemented(""))
     }
 

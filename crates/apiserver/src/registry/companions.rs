@@ -42,7 +42,7 @@ impl Registry {
         let named = |name: &str| Some(ObjectMeta { name: name.to_string(), ..ObjectMeta::default() });
         let account = ServiceAccount { metadata: named("default"), ..ServiceAccount::default() };
         let mut authority = ConfigMap { metadata: named(ROOT_CA), ..ConfigMap::default() };
-        authority.data.insert("ca.crt".to_string(), self.root_ca.clone());
+        authority.data.insert("ca.crt".to_string(), self.certificates.root_ca());
         let about = "Contains a CA bundle that can be used to verify the API server.";
         authority.metadata.get_or_insert_default().annotations.insert("raftsman.io/description".into(), about.into());
         [Box::new(account), Box::new(authority)]

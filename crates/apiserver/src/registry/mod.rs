@@ -56,8 +56,10 @@ pub(crate) use running::Ports;
 pub(crate) use write_rate::WriteRate;
 
 use crate::agents::Agents;
-use crate::auth::{Authorizer, Permit, ServiceAccountKeys};
+use crate::api_servers::ApiServers;
+use crate::auth::{Authenticator, Authorizer, Permit, ServiceAccountKeys};
 use crate::cache::Caches;
+use crate::certificates::Certificates;
 use crate::commit::Committer;
 use crate::context::{Identity, RequestContext};
 use crate::managed::{self, Writer};
@@ -74,8 +76,9 @@ pub struct Registry {
     pub(crate) write_rate: WriteRate,
     /// `--default-unreachable-toleration`; `None` is Kubernetes' 300 seconds.
     pub(crate) unreachable_toleration: Option<api::silence::Stay>,
-    /// PEM of the API's authority, for `kube-root-ca.crt`; empty with `--insecure`.
-    pub(crate) root_ca: String,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) api_servers: Arc<ApiServers>,
     /// The agents whose streams end here.
     pub agents: Arc<Agents>,
     pub(crate) subdomains: Subdomains,
@@ -121,6 +124,7 @@ impl Registry {
         target: Target<'a>,
         subresource: &'a str,
     ) -> Result<Permit<'a>, StatusError> {
+        crate::audit::target(verb, target, subresource);
         self.authorizer.permit(&ctx.identity, verb, target, subresource)
     }
 
@@ -136,10 +140,14 @@ impl Registry {
         object: AnyObject,
         options: &WriteOptions,
     ) -> Result<Written, StatusError> {
+        crate::audit::name(&object.metadata().name);
         let resource = permit.target().resource;
         let writer = Writer { manager: manager(ctx, options), applies: false, subresource: "", now: ctx.now };
         let object = managed::recorded(resource, Part::Main, None, object, &writer);
-        self.one(ctx, Ask::Create { permit, object, begun: false }, options.dry_run).await.map(Written::from)
+        let done = self.one(ctx, Ask::Create { permit, object, begun: false }, options.dry_run).await?;
+        // A generated name is known only now.
+        crate::audit::name(&done.object.metadata().name);
+        Ok(done.into())
     }
 
     /// Replaces a part of the object by what `modify` makes of it. A change to nothing writes nothing.

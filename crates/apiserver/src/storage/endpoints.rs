@@ -125,6 +125,12 @@ impl Endpoints {
         self.told.store(true, Ordering::Relaxed);
     }
 
+    /// The known server with this URL, or else a new line to it.
+    pub(super) fn reach(&self, url: &str) -> Result<StoreServer, ConnectError> {
+        let known = self.known.read().servers.iter().find(|server| *server.url == *url).cloned();
+        known.map_or_else(|| server(url, &self.config), Ok)
+    }
+
     pub(super) fn all(&self) -> Vec<StoreServer> {
         self.known.read().servers.clone()
     }

@@ -44,7 +44,8 @@ pub(crate) async fn cluster_version(storage: &Storage) -> Result<Option<u32>, St
 
 /// The names of the store's members, as of now.
 pub(crate) async fn member_names(storage: &Storage) -> Result<Vec<String>, Status> {
-    let call = |line| async move { ClusterClient::new(line).member_list(pb::MemberListRequest { linearizable: true }).await };
+    let call =
+        |line| async move { ClusterClient::new(line).member_list(pb::MemberListRequest { linearizable: true }).await };
     let list = storage.send("member_list", READ_TIMEOUT, Repeat::Always, call).await?;
     Ok(list.members.into_iter().map(|member| member.name).collect())
 }

@@ -94,6 +94,8 @@ impl Http {
     pub fn new(authorities: &[PathBuf]) -> Result<Http, String> {
         let tls = tls(authorities)?;
         let build = |builder: ClientBuilder| {
+            // Parallel layer downloads are faster on connections of their own.
+            let builder = builder.http1_only();
             let builder = builder.tls_backend_preconfigured(tls.clone());
             let builder = builder.user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")));
             builder.connect_timeout(CONNECT_WITHIN).redirect(Policy::none()).build().map_err(|error| error.to_string())

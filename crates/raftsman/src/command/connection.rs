@@ -14,12 +14,15 @@ use crate::failure::Failure;
 
 /// Agents and controllers write the same objects: so often is a change tried again.
 const CONFLICTS_MAX: u32 = 20;
+/// Where a managed server with the default data directory keeps it.
+const SERVER_KUBECONFIG: &str = "/var/lib/raftsman/admin.kubeconfig";
 const HEADING: &str = "Global options";
 
 /// The flags by which a command finds its cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Connection {
-    /// Path to the kubeconfig file [default: the files in $KUBECONFIG, else the dev cluster's, else ~/.kube/config]
+    /// Path to the kubeconfig file [default: the files in $KUBECONFIG, else the dev cluster's, else ~/.kube/config, else
+    /// /var/lib/raftsman/admin.kubeconfig]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG", overrides_with = "kubeconfig")]
     #[arg(help_heading = HEADING)]
     kubeconfig: Option<PathBuf>,
@@ -95,8 +98,20 @@ impl Connection {
         Ok(())
     }
 
+    /// Whether a flag or a variable names the kubeconfig.
+    pub fn is_named(&self) -> bool {
+        self.kubeconfig.is_some() || variable("KUBECONFIG").is_some()
+    }
+
+    /// For commands with a `--data-dir`: if it is given, that server's admin kubeconfig is used.
+    pub fn with_data_dir(&self, data_dir: Option<&Path>) -> Connection {
+        let kubeconfig = data_dir.map(|dir| dir.join("admin.kubeconfig")).or_else(|| self.kubeconfig.clone());
+        Connection { kubeconfig, ..self.clone() }
+    }
+
     pub fn open(&self) -> Result<Session, Failure> {
         let mut config = self.config()?;
+        super::certificate::warn_if_expiring(&config);
         config.server_cache = server_cache(&config);
         let namespace = non_empty(&self.namespace).or(config.namespace.as_deref()).unwrap_or("default").to_owned();
         Ok(Session { client: Client::connect(&config)?, namespace })
@@ -107,7 +122,8 @@ impl Connection {
         non_empty(&self.namespace)
     }
 
-    fn config(&self) -> Result<Config, Failure> {
+    /// The selected context of the kubeconfig.
+    pub fn config(&self) -> Result<Config, Failure> {
         let context = non_empty(&self.context);
         let files = match (&self.kubeconfig, variable("KUBECONFIG")) {
             (Some(path), _) => vec![path.clone()],
@@ -150,11 +166,13 @@ fn listed_files(list: &OsStr) -> Result<Vec<PathBuf>, Failure> {
     Ok(files)
 }
 
-/// The dev cluster's kubeconfig, else `~/.kube/config`. The second is also used for a `--context` that the first lacks.
+/// The dev cluster's kubeconfig, else `~/.kube/config`, else this machine's server's. A later one is also used for a
+/// `--context` that an earlier one lacks.
 fn default_config(context: Option<&str>) -> Result<Config, Failure> {
     let dev = dev::default_data_dir().ok().map(|directory| directory.join("admin.kubeconfig"));
     let home = variable("HOME").map(|home| Path::new(&home).join(".kube/config"));
-    let candidates: Vec<PathBuf> = dev.into_iter().chain(home).collect();
+    let server = Some(PathBuf::from(SERVER_KUBECONFIG)).filter(|path| path.exists());
+    let candidates: Vec<PathBuf> = dev.into_iter().chain(home).chain(server).collect();
     let mut lacking = Vec::new();
     for path in candidates.iter().filter(|path| is_present(path)) {
         match Config::from_kubeconfigs(std::slice::from_ref(path), context) {

@@ -1,15 +1,18 @@
 //! The client commands, one file for each verb, and what they share.
 
 pub mod bench;
+pub mod certificate;
 pub mod completion;
 pub mod connection;
 pub mod cron;
 pub mod doctor;
 pub mod duration;
+pub mod encryption;
 pub mod failures;
 pub mod generate;
 pub mod image;
 pub mod job;
+pub mod join_token;
 pub mod listing;
 pub mod member;
 pub mod name;
@@ -17,11 +20,14 @@ pub mod node;
 pub mod order;
 pub mod pki;
 pub mod print;
+pub mod recovery_key;
 pub mod report;
 pub mod restored;
 pub mod select;
 pub mod snapshot;
+pub mod status;
 pub mod store;
 pub mod token;
+pub mod user;
 pub mod version;
 pub mod workload;

@@ -232,10 +232,17 @@ pub async fn run(args: AgentArgs, components: &mut Components) -> Result<Ready, 
     components.hold(data_dir::lock(&args.data_dir)?);
     let ready = remote::ready(args.kubeconfig.as_deref());
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
+    let renewal = super::renewal::node::Config {
+        kubeconfig: args.kubeconfig,
+        servers: args.server.clone(),
+        data_dir: args.data_dir.clone(),
+        metrics: metrics.plane.clone(),
+    };
+    let kubeconfig = super::renewal::node::start(components, renewal).await?;
     let node = Node {
         metrics: metrics.plane,
         data_dir: args.data_dir.join("agent"),
-        kubeconfig: args.kubeconfig,
+        kubeconfig,
         servers: args.server,
         inside: None,
         args: args.node.or_evict(EVICTION_HARD),

@@ -1,17 +1,21 @@
 //! `raftsman apiserver`: an API server alone, on a store of ours or on an etcd cluster.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use apiserver::StoreEndpoint;
+use apiserver::certificates::Certificates;
+use apiserver::{Advertisement, StoreEndpoint};
 use clap::Args;
+use pki::seal::{self, ClusterKey};
 
 use super::components::Components;
 use super::listen::{self, Bound};
 use super::metrics::Metrics;
 use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
+use super::requests::{RequestFlags, Requests};
 use super::version::VersionFlags;
-use super::{Common, group};
+use super::{Common, group, renewal};
 use crate::command::version::git_version;
 use crate::failure::Failure;
 use crate::pki::member::MemberFiles;
@@ -55,6 +59,8 @@ pub struct ApiserverArgs {
     pod_defaults: PodDefaults,
     #[command(flatten)]
     version: VersionFlags,
+    #[command(flatten)]
+    requests: RequestFlags,
     /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -71,9 +77,22 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
     let port = listen::bind("--listen-api", &args.listen_api, !args.insecure).await?;
     let ready = Ready::default().with("api", &port.url);
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
+    let renewal = renewal::server::Config {
+        name: String::new(),
+        files: files.clone(),
+        data_dir: None,
+        api_url: port.url.clone(),
+        flags: Default::default(),
+        kubeconfigs: Vec::new(),
+        metrics: metrics.plane.clone(),
+    };
     let server = Apiserver {
         store,
         files,
+        certificates: renewal::server::start(components, renewal).await?,
+        requests: args.requests.resolve(None),
+        advertise: None,
+        encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,
         max_cluster_version: args.version.max_cluster_version,
@@ -120,6 +139,11 @@ pub struct Apiserver {
     pub store: StoreEndpoint,
     /// None: plaintext, and everybody is admin.
     pub files: Option<MemberFiles>,
+    pub certificates: Arc<Certificates>,
+    pub requests: Requests,
+    pub advertise: Option<Advertisement>,
+    /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
+    pub encrypt_new_cluster: bool,
     pub allow_simulated_nodes: bool,
     pub pod_defaults: PodDefaults,
     pub max_cluster_version: Option<u32>,
@@ -132,8 +156,12 @@ impl Apiserver {
     pub async fn start(self, components: &mut Components, port: Bound) -> Result<apiserver::Ready, Failure> {
         let files = self.files.as_ref();
         if let Some(files) = files {
-            files.require(&["api.crt", "api.key", "ca.crt", "sa.key", "tokens.json"])?;
+            files.require(&["api.crt", "api.key", "ca.crt"])?;
+            if self.certificates.keyring().is_none() {
+                files.require(&["sa.key", "tokens.json"])?;
+            }
         }
+        let cluster_key = files.map(|files| ClusterKey::read_if_present(&files.path(seal::FILE_NAME)));
         let config = apiserver::Config {
             store: self.store,
             tls: files.map(|files| apiserver::TlsFiles {
@@ -142,6 +170,12 @@ impl Apiserver {
                 ca: files.path("ca.crt"),
             }),
             sa_key: files.map(|files| files.path("sa.key")),
+            certificates: self.certificates,
+            cluster_key: cluster_key.transpose().map_err(Failure::failed)?.flatten().map(Arc::new),
+            encrypt_new_cluster: self.encrypt_new_cluster && self.max_cluster_version != Some(1),
+            audit: self.requests.audit,
+            fairness: self.requests.fairness,
+            advertise: self.advertise,
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,
             insecure_admin: files.is_none(),

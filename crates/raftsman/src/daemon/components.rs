@@ -35,12 +35,18 @@ pub struct Components {
     /// The lock of the data directory. It is given up last.
     data_dir: Option<File>,
     full_disk: Arc<OnceLock<PathBuf>>,
+    restart: CancellationToken,
 }
 
 impl Components {
     /// Set to the store's directory when the store ends because its disk is full.
     pub fn full_disk(&self) -> Arc<OnceLock<PathBuf>> {
         self.full_disk.clone()
+    }
+
+    /// Cancelling it stops the process gracefully and starts it again.
+    pub fn restarter(&self) -> CancellationToken {
+        self.restart.clone()
     }
 
     /// Keeps the lock of the data directory until everything has stopped.
@@ -112,7 +118,8 @@ impl Components {
 
     /// The whole life after the start: until `shutdown`, or until a component ends by itself; then stops the others.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), Failure> {
-        let mut ended = self.until(shutdown.cancelled()).await;
+        let restart = self.restarter();
+        let mut ended = self.until(restart.run_until_cancelled(shutdown.cancelled())).await.map(drop);
         if ended.is_ok()
             && let Some(farewell) = self.farewell.take()
         {

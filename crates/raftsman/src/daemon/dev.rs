@@ -12,6 +12,8 @@ use super::metrics::Metrics;
 use super::needs::{Listener, Needs};
 use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
+use super::renewal::CertificateFlags;
+use super::requests::RequestFlags;
 use super::store::Store;
 use super::{Common, data_dir, listen};
 use crate::failure::Failure;
@@ -35,6 +37,10 @@ pub struct DevArgs {
     listen_metrics: Option<String>,
     #[command(flatten)]
     pod_defaults: PodDefaults,
+    #[command(flatten)]
+    requests: RequestFlags,
+    #[command(flatten)]
+    certificates: CertificateFlags,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -81,7 +87,14 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
         name: "dev".to_owned(),
         store: MemberStore::Own(Box::new(Store::alone("dev", &data, Some(&files), client)?)),
         files: Some(files),
+        data_dir: data.clone(),
         api,
+        advertise_api: None,
+        certificates: args.certificates,
+        local_kubeconfigs: vec![node_kubeconfig.clone()],
+        requests: args.requests.resolve(Some(&data)),
+        snapshots: None,
+        encrypt_new_cluster: false,
         allow_simulated_nodes: args.node.is_simulated(),
         pod_defaults: args.pod_defaults,
         max_cluster_version: None,

@@ -1,8 +1,9 @@
 //! A control-plane member: store, API server, controllers and scheduler in one process.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use apiserver::{Inside, StoreEndpoint};
+use apiserver::{Advertisement, Inside, StoreEndpoint};
 use tokio::sync::{oneshot, watch};
 
 use super::apiserver::{Apiserver, endpoint};
@@ -10,8 +11,9 @@ use super::components::Components;
 use super::listen::Bound;
 use super::metrics::Metrics;
 use super::pod_defaults::PodDefaults;
+use super::requests::Requests;
 use super::store::Store;
-use super::{controllers, remote, scheduler};
+use super::{controllers, remote, renewal, scheduler, snapshots};
 use crate::failure::Failure;
 use crate::pki::files::read;
 use crate::pki::member::MemberFiles;
@@ -25,7 +27,17 @@ pub struct Member {
     pub store: MemberStore,
     /// None: plaintext.
     pub files: Option<MemberFiles>,
+    pub data_dir: PathBuf,
     pub api: Bound,
+    /// The URL at which other machines reach the API. None: clients do not learn of this server.
+    pub advertise_api: Option<String>,
+    pub certificates: renewal::CertificateFlags,
+    /// Further kubeconfigs on this machine that the member renews.
+    pub local_kubeconfigs: Vec<PathBuf>,
+    pub requests: Requests,
+    pub snapshots: Option<snapshots::Settings>,
+    /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
+    pub encrypt_new_cluster: bool,
     pub allow_simulated_nodes: bool,
     pub pod_defaults: PodDefaults,
     pub max_cluster_version: Option<u32>,
@@ -45,41 +57,39 @@ pub enum MemberStore {
 impl Member {
     /// Starts the member's components, each when the one that it needs is ready. Answers the way to its API server.
     pub async fn start(self, components: &mut Components) -> Result<Inside, Failure> {
-        let Member {
-            name,
-            store,
-            files,
-            api,
-            allow_simulated_nodes,
-            pod_defaults,
-            max_cluster_version,
-            node_grace,
-            metrics,
-        } = self;
+        let Member { name, files, metrics, .. } = self;
+        // First, because it replaces certificates that have expired.
+        let renewal = renewal::server::Config {
+            name: name.clone(),
+            files: files.clone(),
+            data_dir: Some(self.data_dir),
+            api_url: self.advertise_api.clone().unwrap_or_else(|| self.api.url.clone()),
+            flags: self.certificates,
+            kubeconfigs: self.local_kubeconfigs,
+            metrics: metrics.plane.clone(),
+        };
+        let certificates = renewal::server::start(components, renewal).await?;
         // The candidates beside the raft leader are the preferred ones; on a foreign store nobody is.
         let (leads, prefer) = watch::channel(false);
-        let store = match store {
-            MemberStore::Own(mut store) => {
-                let mut endpoint = beside(files.as_ref(), &store);
-                let (ask, hand_over) = oneshot::channel();
-                store.config.leads = Some(leads);
-                store.config.hand_over = Some(hand_over);
-                endpoint.home = Some(store.start(components, &metrics).await?.line);
-                components.before_stop(hand_over_leadership(ask));
-                endpoint
-            }
-            MemberStore::Foreign(store) => store,
-        };
-        let url = api.url.clone();
+        let store = self.store.start(components, files.as_ref(), leads, &metrics).await?;
+        let (home, url) = (store.home.clone(), self.api.url.clone());
         let server = Apiserver {
             store,
             files: files.clone(),
-            allow_simulated_nodes,
-            pod_defaults,
-            max_cluster_version,
+            certificates,
+            requests: self.requests,
+            advertise: self.advertise_api.map(|url| Advertisement {
+                name: name.clone(),
+                url,
+                is_member: home.is_some(),
+            }),
+            encrypt_new_cluster: self.encrypt_new_cluster,
+            allow_simulated_nodes: self.allow_simulated_nodes,
+            pod_defaults: self.pod_defaults,
+            max_cluster_version: self.max_cluster_version,
             metrics: metrics.plane.clone(),
         };
-        let inside = server.start(components, api).await?.inside;
+        let inside = server.start(components, self.api).await?.inside;
 
         let kubeconfig = files.as_ref().map(|files| files.path("control-plane.kubeconfig"));
         let remote = remote::config(kubeconfig.as_deref(), vec![url])?;
@@ -88,16 +98,42 @@ impl Member {
             client: remote::connect(&remote::within(&remote, &inside)?)?,
             holder: holder.clone(),
             prefer: prefer.clone(),
-            node_grace,
+            node_grace: self.node_grace,
             root_ca: files.as_ref().map(|files| read(&files.path("ca.crt"))).transpose()?.unwrap_or_default(),
             metrics: metrics.plane.clone(),
             ready: None,
         };
         controllers::start(components, config).await?;
         let client = remote::connect(&remote::within(&remote, &inside)?)?;
-        let config = ::scheduler::Config { client, holder, prefer, metrics: metrics.plane, ready: None };
+        let config = ::scheduler::Config { client, holder, prefer, metrics: metrics.plane.clone(), ready: None };
         scheduler::start(components, config).await?;
+        if let (Some(settings), Some(home)) = (self.snapshots, home) {
+            snapshots::start(components, settings, &name, home, &metrics.plane).await?;
+        }
         Ok(inside)
+    }
+}
+
+impl MemberStore {
+    /// Starts the store if it is this process's, and returns the way to it. `leads` is told whether it is the Raft leader.
+    async fn start(
+        self,
+        components: &mut Components,
+        files: Option<&MemberFiles>,
+        leads: watch::Sender<bool>,
+        metrics: &Metrics,
+    ) -> Result<StoreEndpoint, Failure> {
+        let mut store = match self {
+            MemberStore::Own(store) => store,
+            MemberStore::Foreign(endpoint) => return Ok(endpoint),
+        };
+        let mut endpoint = beside(files, &store);
+        let (ask, hand_over) = oneshot::channel();
+        store.config.leads = Some(leads);
+        store.config.hand_over = Some(hand_over);
+        endpoint.home = Some(store.start(components, metrics).await?.line);
+        components.before_stop(hand_over_leadership(ask));
+        Ok(endpoint)
     }
 }
 

@@ -20,9 +20,10 @@ pub mod agent;
 pub mod apiserver;
 mod components;
 pub mod controllers;
-mod data_dir;
+pub mod data_dir;
 pub mod dev;
 mod group;
+pub mod join;
 mod listen;
 mod member;
 mod metrics;
@@ -32,9 +33,12 @@ mod process;
 mod ready;
 pub mod registries;
 mod remote;
+pub mod renewal;
+mod requests;
 mod restart;
 pub mod scheduler;
 pub mod server;
+mod snapshots;
 pub mod store;
 mod version;
 
@@ -65,9 +69,10 @@ pub fn run(
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::failed)?.block_on(async {
         let shutdown = shutdown::on_signals().map_err(Failure::failed)?;
         let components = Components::default();
-        let full_disk = components.full_disk();
+        let (full_disk, restart) = (components.full_disk(), components.restarter());
         match (live(components, start, &shutdown).await, full_disk.get()) {
             (Err(cause), Some(dir)) => Err(restart::when_there_is_space(dir, cause, shutdown).await),
+            (Ok(()), _) if restart.is_cancelled() && !shutdown.is_cancelled() => Err(restart::now()),
             (outcome, _) => outcome,
         }
     })

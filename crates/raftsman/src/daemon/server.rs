@@ -11,6 +11,9 @@ use super::metrics::Metrics;
 use super::needs::{Listener, Needs};
 use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
+use super::renewal::CertificateFlags;
+use super::requests::RequestFlags;
+use super::snapshots::SnapshotFlags;
 use super::{Common, data_dir, listen};
 use crate::failure::Failure;
 
@@ -38,6 +41,12 @@ pub struct ServerArgs {
     controllers: ControllerFlags,
     #[command(flatten)]
     pod_defaults: PodDefaults,
+    #[command(flatten)]
+    certificates: CertificateFlags,
+    #[command(flatten)]
+    snapshots: SnapshotFlags,
+    #[command(flatten)]
+    requests: RequestFlags,
     /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -70,6 +79,8 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
     if let Some(files) = &files {
         files.require(&["control-plane.kubeconfig"])?;
     }
+    let snapshots =
+        args.snapshots.settings(&args.group.data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
     components.hold(data_dir::lock(&args.group.data_dir)?);
     let api = listen::bind("--listen-api", &args.api_address(), !args.group.insecure).await?;
     let mut ready = Ready::default().with("api", args.advertise_api.as_ref().unwrap_or(&api.url));
@@ -89,7 +100,14 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         name: args.group.name,
         store,
         files,
+        requests: args.requests.resolve(Some(&args.group.data_dir)),
+        data_dir: args.group.data_dir,
+        advertise_api: args.advertise_api.or_else(|| (!api.is_unspecified()).then(|| api.url.clone())),
         api,
+        certificates: args.certificates,
+        local_kubeconfigs: Vec::new(),
+        snapshots,
+        encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,
         max_cluster_version: args.group.version.max_cluster_version,

@@ -131,7 +131,8 @@ impl Installer<'_> {
             let common_name = format!("raftsman-{file}:{}", host.name);
             let subject = Subject { common_name: &common_name, group: None, uid: None, hosts: &hosts, usage };
             let (path, key_path) = (files.path(&format!("{file}.crt")), files.path(&format!("{file}.key")));
-            let (certificate, key) = (files::read(&path).unwrap_or_default(), files::read(&key_path).unwrap_or_default());
+            let (certificate, key) =
+                (files::read(&path).unwrap_or_default(), files::read(&key_path).unwrap_or_default());
             if !certificate.ends_with(&chain) || !self.fits(&certificate, &key, authority, &subject) {
                 let issued = authority.issue(&subject, keyring.settings().lifetime, self.now)?;
                 // A crash between the two leaves a mismatch, which the next start repairs.

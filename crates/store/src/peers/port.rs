@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::service::interceptor::InterceptedService;
 use transport::listener::{self, Encryption};
-use transport::tls::{ServerTls};
+use transport::tls::ServerTls;
 
 use super::leader::LeaderService;
 use crate::members::GroupService;

@@ -51,7 +51,9 @@ pub async fn prove(rival: &mut Rival, tool: &Tool) -> Result<u64, Failure> {
     let begun = Instant::now();
     while !pids.iter().all(|pid| is_traced(*pid)) {
         if begun.elapsed() > ATTACH_MAX || !matches!(strace.try_wait(), Ok(None)) {
-            return Err(Failure::failed("strace cannot attach to the members; run as root or set kernel.yama.ptrace_scope=0"));
+            return Err(Failure::failed(
+                "strace cannot attach to the members; run as root or set kernel.yama.ptrace_scope=0",
+            ));
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

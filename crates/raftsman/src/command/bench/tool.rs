@@ -45,7 +45,10 @@ impl Tool {
             }
             eprintln!("{:?} held an election; repeating the run", rival.kind);
         }
-        Err(Failure::Failed(format!("{:?} held an election in {ATTEMPTS} runs in a row; the machine is too busy", rival.kind)))
+        Err(Failure::Failed(format!(
+            "{:?} held an election in {ATTEMPTS} runs in a row; the machine is too busy",
+            rival.kind
+        )))
     }
 
     /// Runs one workload against one member.

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
-use transport::tls::{ClientTls};
+use transport::tls::ClientTls;
 
 use super::is_peer;
 use crate::raft::types::Peer;
@@ -141,11 +141,7 @@ impl Links {
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-async fn dial(
-    urls: &[String],
-    tls: Option<ClientTls>,
-    timing: Timing,
-) -> io::Result<TokioIo<Box<dyn Stream>>> {
+async fn dial(urls: &[String], tls: Option<ClientTls>, timing: Timing) -> io::Result<TokioIo<Box<dyn Stream>>> {
     let mut failure = io::Error::other("the member has no peer URL");
     for url in urls {
         match reach(url, tls.clone(), timing).await {
@@ -167,9 +163,11 @@ async fn reach(url: &str, tls: Option<ClientTls>, timing: Timing) -> io::Result<
         (Some("https"), Some(tls)) => {
             let name =
                 ServerName::try_from(host).map_err(|_| invalid("the URL's host is not a valid TLS server name"))?;
-            let stream =
-                tokio::time::timeout(timing.scale(HANDSHAKE_MAX), TlsConnector::from(tls.current()).connect(name, socket))
-                    .await??;
+            let stream = tokio::time::timeout(
+                timing.scale(HANDSHAKE_MAX),
+                TlsConnector::from(tls.current()).connect(name, socket),
+            )
+            .await??;
             is_peer(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
             Ok(Box::new(stream))
         }
