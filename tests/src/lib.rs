@@ -17,6 +17,7 @@ pub mod runs;
 pub mod simulated;
 pub mod small_disk;
 pub mod store_client;
+pub mod team;
 pub mod tokens;
 pub mod traffic;
 pub mod turn;

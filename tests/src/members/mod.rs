@@ -93,7 +93,7 @@ fn letter(index: usize) -> String {
 }
 
 /// A /24 of loopback that no other group on this machine has, held by a port on it.
-fn claim() -> (String, TcpListener) {
+pub(crate) fn claim() -> (String, TcpListener) {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     for _ in 0..10_000 {
         let number = std::process::id().wrapping_mul(31).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));

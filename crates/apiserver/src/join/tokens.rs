@@ -73,8 +73,9 @@ impl Joins {
 
     pub(crate) async fn list_tokens(&self, ctx: &RequestContext) -> Result<Vec<wire::JoinToken>, StatusError> {
         let stored = self.registry.records().list::<JoinToken>(PREFIX).await?;
-        let pins = self.registry.certificates.keyring().map(|keyring| keyring.pins()).unwrap_or_default();
-        let is_pinned = |token: &JoinToken| pins.iter().any(|pin| hex::encode(pin) == token.pin);
+        let chain = self.registry.certificates.keyring().map(|keyring| keyring.api.serving().1).unwrap_or_default();
+        let pins: Vec<String> = pki::Info::all_from_pem(&chain).iter().map(|ca| hex::encode(ca.pin)).collect();
+        let is_pinned = |token: &JoinToken| pins.contains(&token.pin);
         let mut tokens: Vec<JoinToken> = stored.into_iter().map(|record| record.value).collect();
         tokens.sort_by_key(|token| token.created);
         let show = |token| {

@@ -1,5 +1,15 @@
 //! `--init` and `--join`: how a machine becomes part of a cluster.
+//!
+//! Both flags may stay in a unit file. Each start looks at what the data directory already holds and does only the rest, which
+//! is also how an interrupted start is completed.
 
-/// What `--init` and `--join` record in a server's data directory. A restore removes it.
-#[allow(dead_code)] // SKELETON
-pub const SERVER_RECORD: &str = "server.json";
+mod address;
+pub mod flags;
+mod init;
+pub mod node;
+pub mod pinned;
+mod plan;
+mod record;
+pub mod server;
+
+pub use record::FILE as SERVER_RECORD;
