@@ -25,6 +25,13 @@ macro_rules! delaypoint {
 
 pub(crate) use {delaypoint, failpoint};
 
+/// A point in the code that starts the store. It may be reached before the store has read FAILPOINTS.
+pub fn external(_name: &'static str) {
+    setup();
+    #[cfg(debug_assertions)]
+    reach(_name);
+}
+
 /// Reads FAILPOINTS, once in a process.
 pub(crate) fn setup() {
     #[cfg(debug_assertions)]

@@ -32,6 +32,7 @@ mod watch;
 pub use auto_compaction::AutoCompaction;
 pub use duration::parse_duration;
 pub use error::Error;
+pub use failpoint::external as failpoint;
 pub use metrics::SharedRegistry;
 pub use peers::{Join, Peers};
 pub use quota::{effective_quota, is_disk_full, make_room, space_needed};

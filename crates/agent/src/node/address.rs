@@ -27,6 +27,12 @@ pub fn detect(server_urls: &[String]) -> IpAddr {
     })
 }
 
+/// The address of the interface with the default route, or else the first that is not loopback, IPv4 before IPv6.
+pub fn of_this_machine() -> Option<IpAddr> {
+    let any = || interface_addresses().into_iter().map(|(_, address)| address).filter(is_routable).min_by_key(IpAddr::is_ipv6);
+    of_default_route().or_else(any)
+}
+
 /// Whether an interface of this machine has the address.
 pub fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()

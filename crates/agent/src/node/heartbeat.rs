@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use client::Client;
+use tokio::sync::Notify;
 
 use super::Identity;
 use super::holder::{Claimant, NameInUse};
@@ -30,10 +31,12 @@ pub struct Heartbeat<'a> {
     lease_warnings: Throttle,
     report_warnings: Throttle,
     metrics: Arc<Metrics>,
+    failed: Arc<Notify>,
 }
 
 impl<'a> Heartbeat<'a> {
-    pub fn new(client: &'a Client, identity: &'a Identity, claimant: Claimant, metrics: Arc<Metrics>) -> Heartbeat<'a> {
+    /// `failed` is notified whenever a registration or a renewal fails.
+    pub fn new(client: &'a Client, identity: &'a Identity, claimant: Claimant, metrics: Arc<Metrics>, failed: Arc<Notify>) -> Heartbeat<'a> {
         let leases = LeaseKeeper::new(client.clone(), claimant, &identity.names);
         Heartbeat {
             client,
@@ -42,6 +45,7 @@ impl<'a> Heartbeat<'a> {
             lease_warnings: Throttle::default(),
             report_warnings: Throttle::default(),
             metrics,
+            failed,
         }
     }
 
@@ -69,6 +73,8 @@ impl<'a> Heartbeat<'a> {
                     return Ok(());
                 }
                 is_registered = !renewed.unregistered;
+            } else {
+                self.failed.notify_one();
             }
             tokio::time::sleep(RETRY).await;
         }
@@ -113,6 +119,9 @@ impl<'a> Heartbeat<'a> {
         self.metrics.lease_renewal(renewed.all_at.is_some(), begun.elapsed());
         if let Some(refused) = renewed.refused.take() {
             return Err(refused);
+        }
+        if renewed.error.is_some() {
+            self.failed.notify_one();
         }
         match &renewed.error {
             Some(error) if self.lease_warnings.allows(Instant::now()) => {

@@ -1,6 +1,6 @@
 //! The Node objects that this process stands for: registered, kept Ready, and alive by their leases.
 
-pub(crate) mod address;
+pub mod address;
 pub mod capacity;
 pub mod eviction;
 pub(crate) mod heartbeat;

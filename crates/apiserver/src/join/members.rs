@@ -24,7 +24,7 @@ impl Joins {
             let message = format!("member {} not found; the members are {known}", quote(wanted));
             return Err(status::failure(404, "NotFound", message));
         };
-        match storage::members::remove(self.registry.committer.storage(), member.id).await {
+        match storage::membership::remove(self.registry.committer.storage(), member.id).await {
             Ok(()) => Ok(shown(member.clone())),
             Err(error) if is_quorum_refusal(&error) => Err(conflict(format!(
                 "cannot remove member {}: the remaining members would have no quorum; add a server, or start or remove \
@@ -40,7 +40,7 @@ impl Joins {
         if health::cluster_version(storage).await.map_err(|error| unavailable(&error))?.is_none() {
             return Err(conflict("this cluster keeps its data in etcd; manage etcd's members with etcdctl"));
         }
-        storage::members::list(storage).await.map_err(|error| unavailable(&error))
+        storage::membership::list(storage).await.map_err(|error| unavailable(&error))
     }
 }
 

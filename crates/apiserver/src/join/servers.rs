@@ -30,7 +30,7 @@ enum Plan {
 impl Joins {
     pub(crate) async fn join_server(&self, request: &JoinServerRequest) -> Result<JoinServerResponse, StatusError> {
         let keyring = self.registry.certificates.sealed_keyring().ok_or_else(unmanaged)?;
-        let cluster_key = self.registry.caches.cluster_key().ok_or_else(unmanaged)?.to_text();
+        let cluster_key = self.registry.certificates.cluster_key().ok_or_else(unmanaged)?.to_text();
         // Only the holder of a token may wait for the lock. Its reservation is read again afterwards.
         self.authenticate(&request.token, Kind::Server).await?;
         let peer = validate(request, crate::version::current(&self.registry.caches))?;
@@ -66,7 +66,7 @@ impl Joins {
         for id in ids {
             // Without the ID, a repeated request does not mistake this removal for an operator's.
             self.reserve(token, Reservation { member_id: 0, ..earlier.clone() }).await?;
-            storage::members::remove(self.registry.committer.storage(), *id).await.map_err(|error| unavailable(&error))?;
+            storage::membership::remove(self.registry.committer.storage(), *id).await.map_err(|error| unavailable(&error))?;
         }
         Ok(())
     }
@@ -74,7 +74,7 @@ impl Joins {
     async fn add(&self, token: &str, wanted: Reservation) -> Result<u64, StatusError> {
         self.reserve(token, wanted.clone()).await?;
         failpoint("join-server-reserved");
-        let member_id = match storage::members::add(self.registry.committer.storage(), &wanted.peer_url).await {
+        let member_id = match storage::membership::add(self.registry.committer.storage(), &wanted.peer_url).await {
             Ok(id) => id,
             Err(error) if members::is_quorum_refusal(&error) => {
                 self.release(token, &wanted.holder).await;

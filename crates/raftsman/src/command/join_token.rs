@@ -1,6 +1,7 @@
 //! `raftsman join-token`: the tokens with which agents and servers join.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use apiserver::join::token::{Kind, Token};
@@ -34,6 +35,21 @@ pub enum JoinTokenCommand {
     Revoke(RevokeArgs),
 }
 
+#[derive(Debug, Args)]
+struct Target {
+    #[command(flatten)]
+    connection: Connection,
+    /// Data directory of a server on this machine, whose admin.kubeconfig is used
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+impl Target {
+    fn open(&self) -> Result<Client, Failure> {
+        Ok(self.connection.with_data_dir(self.data_dir.as_deref()).open()?.client)
+    }
+}
+
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Type {
     /// For `raftsman agent --join`
@@ -45,7 +61,7 @@ enum Type {
 #[derive(Debug, Args)]
 pub struct CreateArgs {
     #[command(flatten)]
-    connection: Connection,
+    target: Target,
     /// What may join with the token
     #[arg(long = "type", value_enum, value_name = "TYPE", default_value = "agent")]
     kind: Type,
@@ -75,7 +91,7 @@ pub struct CreateArgs {
 #[derive(Debug, Args)]
 pub struct ListArgs {
     #[command(flatten)]
-    connection: Connection,
+    target: Target,
     #[command(flatten)]
     output: Output,
 }
@@ -83,7 +99,7 @@ pub struct ListArgs {
 #[derive(Debug, Args)]
 pub struct RevokeArgs {
     #[command(flatten)]
-    connection: Connection,
+    target: Target,
     /// ID of a token, as shown by `join-token list`, or the whole token
     #[arg(value_name = "ID", required = true)]
     tokens: Vec<String>,
@@ -98,7 +114,7 @@ pub async fn run(command: JoinTokenCommand) -> Result<(), Failure> {
         JoinTokenCommand::Create(args) => create(args).await,
         JoinTokenCommand::List(args) => list(args).await,
         JoinTokenCommand::Revoke(args) => {
-            let client = args.connection.open()?.client;
+            let client = args.target.open()?;
             for text in args.tokens {
                 let id = text.parse::<Token>().map_or(text, |token| token.id);
                 client.revoke_join_token(&id).await?;
@@ -129,7 +145,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         taints: args.taint,
         ..JoinToken::default()
     };
-    let client = args.connection.open()?.client;
+    let client = args.target.open()?;
     let request = CreateJoinTokenRequest { token: Some(token), ttl_seconds: seconds(args.ttl.unwrap_or(ttl)) };
     let created = client.create_join_token(request).await?;
     let (token, command) = (created.token.unwrap_or_default(), format!("raftsman {kind} --join {}", url(&client).await));
@@ -170,7 +186,7 @@ fn time(seconds: i64) -> Option<String> {
 }
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
-    let tokens = args.connection.open()?.client.list_join_tokens().await?;
+    let tokens = args.target.open()?.list_join_tokens().await?;
     match args.output.output {
         Format::Name => tokens.iter().for_each(|token| println!("jointoken/{}", token.id)),
         format @ (Format::Json | Format::Yaml) => {

@@ -2,7 +2,7 @@
 //!
 //! Whoever may do that may do everything, so the certificates lie on the members' machines only.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -12,12 +12,14 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Code, Status};
 
 use crate::daemon::apiserver::StoreFlags;
-use crate::daemon::dev;
+use crate::daemon::{dev, join};
 use crate::failure::Failure;
 use crate::pki::files;
 
 /// Where a store on this machine serves clients.
 const DEFAULT_ENDPOINT: &str = "https://127.0.0.1:2379";
+/// The default data directory of `raftsman server`.
+const SERVER_DATA_DIR: &str = "/var/lib/raftsman";
 /// How long a member may take to answer for the first time.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// A member that falls silent later is noticed after both together. etcd takes pings every five seconds at most.
@@ -29,7 +31,8 @@ const PING_MAX: Duration = Duration::from_secs(5);
 pub struct StoreConnection {
     #[command(flatten)]
     store: StoreFlags,
-    /// A member's PKI directory, which contains the store's certificates [default: the `raftsman dev` PKI directory]
+    /// A member's PKI directory, which contains the store's certificates [default: that of `raftsman dev`, else
+    /// that of the server in /var/lib/raftsman]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
 }
@@ -41,8 +44,31 @@ pub struct StoreSession {
 }
 
 impl StoreConnection {
+    /// Whether a flag or a variable names the store.
+    pub fn is_named(&self) -> bool {
+        let StoreFlags { store_endpoints, store_ca, store_cert, .. } = &self.store;
+        self.pki_dir.is_some() || !store_endpoints.is_empty() || store_ca.is_some() || store_cert.is_some()
+    }
+
+    /// The store of the server with this data directory, as far as the flags name no other.
+    pub fn with_data_dir(&self, data_dir: &Path) -> StoreConnection {
+        let mut connection = self.clone();
+        connection.pki_dir.get_or_insert_with(|| data_dir.join("pki"));
+        if connection.store.store_endpoints.is_empty() {
+            connection.store.store_endpoints.extend(join::store_url(data_dir));
+        }
+        connection
+    }
+
     /// Connects to the first endpoint that answers.
     pub async fn open(&self) -> Result<StoreSession, Failure> {
+        match local_data_dir().filter(|_| !self.is_named()) {
+            Some(data_dir) => self.with_data_dir(&data_dir).connect().await,
+            None => self.connect().await,
+        }
+    }
+
+    async fn connect(&self) -> Result<StoreSession, Failure> {
         let endpoints = match self.store.store_endpoints.as_slice() {
             [] => vec![DEFAULT_ENDPOINT.to_owned()],
             named => named.to_vec(),
@@ -78,6 +104,12 @@ impl StoreConnection {
             .ca_certificate(Certificate::from_pem(ca))
             .identity(Identity::from_pem(certificate, key)))
     }
+}
+
+/// The default data directory of `dev` or else of a server, if it has the store's certificates.
+pub fn local_data_dir() -> Option<PathBuf> {
+    let candidates = dev::default_data_dir().ok().into_iter().chain([PathBuf::from(SERVER_DATA_DIR)]);
+    { candidates }.find(|directory| directory.join("pki/store-client.key").exists())
 }
 
 impl StoreSession {
@@ -138,7 +170,7 @@ fn is_no_answer(status: &Status) -> bool {
 }
 
 /// The innermost reason: the outer ones say only that there is one.
-fn cause(error: &dyn std::error::Error) -> String {
+pub fn cause(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;

@@ -42,9 +42,9 @@ pub enum ClusterState {
 /// Flags of a member of the group, which `server` and `store` share.
 #[derive(Clone, Debug, Args)]
 pub struct GroupFlags {
-    /// Name of this member
-    #[arg(long, env = "RAFTSMAN_NAME", default_value = "default")]
-    pub name: String,
+    /// Name of this member [default: the hostname for a server set up by --init or --join, otherwise "default"]
+    #[arg(long, env = "RAFTSMAN_NAME")]
+    pub name: Option<String>,
     /// Directory for the store's data
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     pub data_dir: PathBuf,
@@ -54,12 +54,14 @@ pub struct GroupFlags {
     /// Whether to bootstrap a new cluster or join an existing one; ignored once the member has data
     #[arg(long, value_enum, env = "RAFTSMAN_INITIAL_CLUSTER_STATE", default_value = "new")]
     initial_cluster_state: ClusterState,
-    /// Address to listen on for other members [default: the port of this member's URL in --initial-cluster]
+    /// Address to listen on for other members [default: port 2380 with --init or --join, otherwise the port of this
+    /// member's URL in --initial-cluster]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_PEER")]
-    listen_peer: Option<String>,
-    /// Address to serve the store's etcd API on [default: 127.0.0.1:2379; 0.0.0.0:2379 with --initial-cluster and TLS]
+    pub listen_peer: Option<String>,
+    /// Address to serve the store's etcd API on [default: 127.0.0.1:2379; 0.0.0.0:2379 with --init, --join, or
+    /// --initial-cluster and TLS]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_CLIENT")]
-    listen_client: Option<String>,
+    pub listen_client: Option<String>,
     /// Client URL of the store to advertise to members and clients [default: from --listen-client]
     #[arg(long, value_name = "URL", env = "RAFTSMAN_ADVERTISE_CLIENT")]
     advertise_client: Option<String>,
@@ -84,9 +86,10 @@ pub struct GroupFlags {
     /// Interval of progress notifications on idle etcd watches that request them, such as 5s; at least 100ms [default: 10m]
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_WATCH_PROGRESS_NOTIFY_INTERVAL")]
     watch_progress_notify_interval: Option<String>,
-    /// Directory with this member's certificates and keys, from `raftsman pki create`
+    /// Directory with this member's certificates and keys, from `raftsman pki create` [default with --init or --join: pki in
+    /// the data directory]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
-    pki_dir: Option<PathBuf>,
+    pub pki_dir: Option<PathBuf>,
     /// Disable TLS and authentication, making every client an admin; allowed only on loopback addresses
     #[arg(long, env = "RAFTSMAN_INSECURE", conflicts_with = "pki_dir")]
     pub insecure: bool,
@@ -119,6 +122,38 @@ impl Group {
 }
 
 impl GroupFlags {
+    /// The name of a manually configured member.
+    pub fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or("default")
+    }
+
+    /// A flag that is set and has no meaning with `--init` or `--join`.
+    pub fn manual_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--insecure", self.insecure),
+            ("--initial-cluster", !self.initial_cluster.is_empty()),
+            ("--initial-cluster-state", self.initial_cluster_state != ClusterState::New),
+        ];
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
+    }
+
+    /// `--advertise-client`, checked.
+    pub fn advertised_client(&self) -> Result<Option<String>, Failure> {
+        self.advertise_client.as_ref().map(|url| Ok(self.url("--advertise-client", url)?.1)).transpose()
+    }
+
+    /// The host of this member's URL in `--initial-cluster`.
+    pub fn peer_host(&self) -> Result<Option<String>, Failure> {
+        Ok(self.group()?.and_then(|group| group.own.host().map(str::to_owned)))
+    }
+
+    /// Applies the flags that are the same however the member finds its cluster.
+    pub fn tune(&self, config: &mut store::Config) -> Result<(), Failure> {
+        config.timing = self.heartbeat_interval.unwrap_or_default();
+        config.max_cluster_version = self.version.max_cluster_version;
+        self.limit(config)
+    }
+
     /// The member's certificates; None with `--insecure`.
     pub fn files(&self) -> Result<Option<MemberFiles>, Failure> {
         credentials(self.pki_dir.as_ref(), self.insecure)
@@ -184,20 +219,18 @@ impl GroupFlags {
         let group = self.group()?;
         let address = self.client_address(group.as_ref());
         let client = listen::bind("--listen-client", &address, !self.insecure).await?;
-        let advertise_client = match (&self.advertise_client, &group) {
-            (Some(url), _) => self.url("--advertise-client", url)?.1,
+        let advertise_client = match (self.advertised_client()?, &group) {
+            (Some(url), _) => url,
             // Every address is no address; others reach this machine where its peers do.
             (None, Some(group)) if client.is_unspecified() => client.url_at(group.own.host().unwrap_or_default()),
             (None, _) => client.url.clone(),
         };
-        let mut store = Store::alone(&self.name, &self.data_dir, files, client)?;
-        let others = group.as_ref().map(|group| group.hosts_but(&self.name)).unwrap_or_default();
+        let mut store = Store::alone(self.name(), &self.data_dir, files, client)?;
+        let others = group.as_ref().map(|group| group.hosts_but(self.name())).unwrap_or_default();
         store.others = others.iter().map(|host| store.client.url_at(host)).collect();
         store.config.advertise_client = vec![advertise_client];
         store.config.peers = self.peers(group, files).await?;
-        store.config.timing = self.heartbeat_interval.unwrap_or_default();
-        store.config.max_cluster_version = self.version.max_cluster_version;
-        self.limit(&mut store.config)?;
+        self.tune(&mut store.config)?;
         Ok(store)
     }
 
@@ -214,17 +247,12 @@ impl GroupFlags {
                 return Err(Failure::Usage(format!(
                     "--listen-peer {address} is not an address that other members can connect to; add --initial-cluster \
                      {}=https://HOST:PORT",
-                    self.name
+                    self.name()
                 )));
             }
-            None => (port.url.clone(), vec![(self.name.clone(), port.url.clone())]),
+            None => (port.url.clone(), vec![(self.name().to_owned(), port.url.clone())]),
         };
-        let tls = files.map(|files| {
-            files.require(&["peer.crt", "peer.key"])?;
-            let path = |name: &str| files.path(name);
-            let (certificate, key, ca) = (path("peer.crt"), path("peer.key"), path("store-ca.crt"));
-            Ok::<_, Failure>(store::PeerTls { certificate, key, ca })
-        });
+        let tls = files.map(peer_tls);
         let join = match self.initial_cluster_state {
             ClusterState::New => store::Join::New,
             ClusterState::Existing => store::Join::Existing,
@@ -259,7 +287,7 @@ impl GroupFlags {
             if !urls.insert(url.clone()) {
                 return Err(Failure::Usage(format!("--initial-cluster assigns {url} to two members")));
             }
-            if name == self.name {
+            if name == self.name() {
                 own = Some(uri);
             }
             initial.push((name.to_owned(), url));
@@ -267,7 +295,7 @@ impl GroupFlags {
         let own = own.ok_or_else(|| {
             Failure::Usage(format!(
                 "--initial-cluster does not include this member; add {}=https://HOST:2380, or set --name to a listed name",
-                self.name
+                self.name()
             ))
         })?;
         Ok(Some(Group { initial, own }))
@@ -292,6 +320,12 @@ impl GroupFlags {
     }
 }
 
+pub fn peer_tls(files: &MemberFiles) -> Result<store::PeerTls, Failure> {
+    files.require(&["peer.crt", "peer.key"])?;
+    let path = |name: &str| files.path(name);
+    Ok(store::PeerTls { certificate: path("peer.crt"), key: path("peer.key"), ca: path("store-ca.crt") })
+}
+
 /// A member's folder of certificates; None with `--insecure`.
 pub fn credentials(pki_dir: Option<&PathBuf>, insecure: bool) -> Result<Option<MemberFiles>, Failure> {
     match pki_dir {
@@ -303,7 +337,7 @@ pub fn credentials(pki_dir: Option<&PathBuf>, insecure: bool) -> Result<Option<M
         None if insecure => Ok(None),
         None => Err(Failure::Usage(
             "--pki-dir is required; set it to this member's directory from `raftsman pki create`, or use --insecure on a \
-             loopback address"
+             loopback address. A server can also start a cluster with --init, or join one with --join URL --token TOKEN"
                 .into(),
         )),
     }

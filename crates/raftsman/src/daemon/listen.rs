@@ -12,7 +12,7 @@ use crate::failure::Failure;
 pub struct Bound {
     pub listener: TcpListener,
     pub url: String,
-    address: SocketAddr,
+    pub address: SocketAddr,
     secure: bool,
 }
 
@@ -20,6 +20,10 @@ impl Bound {
     /// Whether it listens on all addresses, so that its URL is of use on this machine alone.
     pub fn is_unspecified(&self) -> bool {
         self.address.ip().is_unspecified()
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        self.address.ip().is_loopback()
     }
 
     /// The URL by which those reach it who know this machine as `host`.

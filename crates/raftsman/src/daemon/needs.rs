@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use agent::node::shortage::Threshold;
 
+use super::join::flags::JoinNeeds;
+
 /// Ends the message of a daemon that cannot start because of its machine.
 pub const DOCTOR: &str = "run `raftsman doctor` to check this machine";
 
@@ -15,6 +17,8 @@ pub struct Needs {
     pub store_quota: Option<i64>,
     /// `None`: the daemon runs no containers.
     pub node: Option<NodeNeeds>,
+    /// `None`: the daemon does not join a cluster, or already has.
+    pub join: Option<JoinNeeds>,
 }
 
 /// An address that the daemon listens on.

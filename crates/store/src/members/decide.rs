@@ -298,8 +298,8 @@ fn older(own: &Own, reason: &str) -> String {
 /// What a member says that its group has removed.
 pub fn removed(name: &str, id: u64) -> String {
     format!(
-        "member {name} ({id:x}) was removed from its cluster; to rejoin, add it (raftsman member add) and start it \
-         with an empty --data-dir and --initial-cluster-state existing"
+        "member {name} ({id:x}) was removed from its cluster; to rejoin, start it with an empty --data-dir and \
+         --join, or add it (raftsman member add) and start it with an empty --data-dir and --initial-cluster-state existing"
     )
 }
 

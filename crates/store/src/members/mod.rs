@@ -62,12 +62,15 @@ pub async fn enter(context: &Context) -> Result<(), Error> {
     context.node.open().await.map_err(stopped)
 }
 
-/// Tells a group that was founded without a peer port where this member is reached, now that it has one.
+/// Tells a group that was founded without a peer port where this member is reached, now that it has one. The only
+/// member may also move.
 pub async fn readdress(context: &Arc<Context>) -> Result<(), Error> {
     let url = &context.introduction.url;
-    let own = context.node.members().into_iter().find(|member| member.id == context.node.id());
+    let members = context.node.members();
+    let is_alone = members.len() == 1;
+    let own = members.into_iter().find(|member| member.id == context.node.id());
     match own {
-        Some(own) if own.peer_urls.is_empty() && !url.is_empty() => {
+        Some(own) if !url.is_empty() && (own.peer_urls.is_empty() || (is_alone && !own.peer_urls.contains(url))) => {
             let update = UpdateMember { id: own.id, peer_urls: vec![url.clone()] };
             let moved = change::anywhere(context, MemberChange { action: Some(Action::Update(update)) }).await;
             moved.map(|_| ()).map_err(|status| Error::Group(status.message().to_owned()))

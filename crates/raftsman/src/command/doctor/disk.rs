@@ -214,7 +214,7 @@ mod tests {
     const GIB: i64 = 1 << 30;
 
     fn store() -> Needs {
-        Needs { data_dir: "/data".into(), listeners: Vec::new(), store_quota: Some(0), node: None }
+        Needs { data_dir: "/data".into(), listeners: Vec::new(), store_quota: Some(0), node: None, join: None }
     }
 
     fn volume(free: i64, all: i64, free_inodes: i64, inodes: i64) -> Volume {

@@ -8,6 +8,7 @@ mod cgroups;
 mod clock;
 mod containers;
 mod disk;
+mod join;
 mod kernel;
 mod ports;
 mod report;
@@ -33,6 +34,7 @@ beside running daemons. It reads the same RAFTSMAN_* variables as the daemon.
 Examples:
   raftsman doctor
   raftsman doctor --config /etc/raftsman/agent.toml
+  raftsman doctor --join https://10.0.0.1:6443 --token-file agent.token
   raftsman doctor --role server --data-dir /srv/raftsman -o json";
 
 #[derive(Debug, clap::Args)]
@@ -61,6 +63,21 @@ pub struct DoctorArgs {
     /// The address for Prometheus metrics [default: as for the daemon]
     #[arg(long, value_name = "HOST:PORT")]
     listen_metrics: Option<String>,
+    /// Check for `server --init`
+    #[arg(long)]
+    init: bool,
+    /// The server to join through; doctor checks its CA against the token, without sending the token (server, agent)
+    #[arg(long, value_name = "URL")]
+    join: Option<String>,
+    /// The join token (server, agent)
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<String>,
+    /// The file with the join token (server, agent)
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// The address at which other machines reach the server (server) [default: as for the daemon]
+    #[arg(long, value_name = "HOST")]
+    advertise_address: Option<String>,
     /// Output format
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value = "text")]
     output: Format,
@@ -75,7 +92,11 @@ enum Format {
 pub async fn run(args: DoctorArgs, parse: target::Parse<'_>) -> Result<(), Failure> {
     let is_root = geteuid().is_root();
     let targets = target::choose(&args, is_root, parse)?;
-    let report = Report::new(is_root, &targets, examine(&targets, is_root));
+    let mut checks = examine(&targets, is_root);
+    for needs in targets.iter().filter_map(|target| target.needs.join.as_ref()) {
+        checks.push(join::check(needs).await);
+    }
+    let report = Report::new(is_root, &targets, checks);
     match args.output {
         Format::Text => print!("{report}"),
         Format::Json => println!("{}", serde_json::to_string_pretty(&report).map_err(Failure::failed)?),

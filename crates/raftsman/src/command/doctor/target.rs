@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::DoctorArgs;
 use super::report::Check;
+use crate::daemon::join::flags::TokenError;
 use crate::daemon::needs::Needs;
 use crate::failure::Failure;
 
@@ -48,7 +49,10 @@ impl Target {
     fn load(role: Role, config: Option<&Path>, flags: &Flags, parse: Parse) -> Result<Target, Failure> {
         let file = config.map(|path| ("--config", path.as_os_str()));
         // Joined by `=`, so that a value may begin with a dash.
-        let flags = flags.iter().chain(&file).map(|(flag, value)| [OsStr::new(flag), value].join(OsStr::new("=")));
+        let flags = flags.iter().chain(&file).map(|(flag, value)| match *flag {
+            "--init" => OsString::from(flag),
+            _ => [OsStr::new(flag), value].join(OsStr::new("=")),
+        });
         let (needs, warnings) =
             parse(["raftsman", role.name()].map(OsString::from).into_iter().chain(flags).collect())?;
         Ok(Target { role, config: config.map(Path::to_owned), needs, warnings })
@@ -67,6 +71,11 @@ pub fn choose(args: &DoctorArgs, is_root: bool, parse: Parse) -> Result<Vec<Targ
         ("--listen-client", args.listen_client.as_deref().map(OsStr::new)),
         ("--listen-peer", args.listen_peer.as_deref().map(OsStr::new)),
         ("--listen-metrics", args.listen_metrics.as_deref().map(OsStr::new)),
+        ("--init", args.init.then_some(OsStr::new(""))),
+        ("--join", args.join.as_deref().map(OsStr::new)),
+        ("--token", args.token.as_deref().map(OsStr::new)),
+        ("--token-file", args.token_file.as_deref().map(Path::as_os_str)),
+        ("--advertise-address", args.advertise_address.as_deref().map(OsStr::new)),
     ];
     let flags: Vec<_> = flags.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect();
     let config = args.config_file.as_deref();
@@ -91,9 +100,9 @@ pub fn choose(args: &DoctorArgs, is_root: bool, parse: Parse) -> Result<Vec<Targ
 /// A flag that this daemon does not have.
 fn foreign_flag(role: Role, flags: &Flags) -> Option<&'static str> {
     let lacks: &[&str] = match role {
-        Role::Dev => &["--listen-peer"],
+        Role::Dev => &["--listen-peer", "--init", "--join", "--token", "--token-file", "--advertise-address"],
         Role::Server => &[],
-        Role::Agent => &["--listen-api", "--listen-client", "--listen-peer"],
+        Role::Agent => &["--listen-api", "--listen-client", "--listen-peer", "--init", "--advertise-address"],
     };
     flags.iter().map(|(flag, _)| *flag).find(|flag| lacks.contains(flag))
 }
@@ -107,15 +116,21 @@ fn installed(directory: &Path, enabled: &Path, parse: Parse) -> Result<Vec<Targe
     files.filter(|(_, file)| file.exists()).map(|(role, file)| Target::load(role, Some(&file), &[], parse)).collect()
 }
 
-/// The first daemon that uses every flag and every setting of the file.
+/// The first daemon that uses every flag and every setting of the file, and that the join token is for.
 fn infer(config: Option<&Path>, flags: &Flags, parse: Parse) -> Result<Target, Failure> {
+    let mut mismatched = None;
     for role in [Role::Dev, Role::Server, Role::Agent] {
         if foreign_flag(role, flags).is_none() {
             let target = Target::load(role, config, flags, parse)?;
-            if target.warnings.is_empty() {
-                return Ok(target);
+            match target.needs.join.as_ref().map(|join| &join.token) {
+                _ if !target.warnings.is_empty() => {}
+                Some(Err(TokenError::WrongKind { .. })) => mismatched = Some(target),
+                _ => return Ok(target),
             }
         }
+    }
+    if let Some(target) = mismatched {
+        return Ok(target);
     }
     Err(Failure::Usage("the settings are for more than one daemon; choose one with --role dev, server or agent".into()))
 }

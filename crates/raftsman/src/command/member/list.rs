@@ -7,13 +7,15 @@ use futures::future::join_all;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::{Member, MemberListRequest, RangeRequest, StatusRequest, StatusResponse};
+use proto::etcdserverpb::{Member, MemberListRequest, RangeRequest, ResponseHeader, StatusRequest, StatusResponse};
+use proto::raftsman_v1::{MemberHealth, StoreMember};
 use serde_json::json;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
+use super::target::AnyTarget;
 use crate::command::print::{self, Format, Output, Table};
-use crate::command::store::{StoreConnection, StoreSession, refused};
+use crate::command::store::{StoreSession, refused};
 use crate::failure::Failure;
 
 /// How long a member may take for a request that needs a quorum. An election fits in.
@@ -22,7 +24,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Debug, Args)]
 pub struct ListArgs {
     #[command(flatten)]
-    connection: StoreConnection,
+    target: AnyTarget,
     #[command(flatten)]
     output: Output,
     /// Exit with code 1 unless every member is healthy and has no alarm
@@ -48,10 +50,15 @@ struct Row {
 }
 
 pub async fn run(args: ListArgs) -> Result<(), Failure> {
-    let session = args.connection.open().await?;
-    let (members, confirmed) = members(&session.channel).await?;
-    let row = async |member: Member| Row { state: state(&session, &member).await, member };
-    let rows = join_all(members.into_iter().map(row)).await;
+    let (rows, confirmed) = match args.target.api()? {
+        Some(client) => through_api(&client).await?,
+        None => {
+            let session = args.target.store.open().await?;
+            let (members, confirmed) = members(&session.channel).await?;
+            let row = async |member: Member| Row { state: state(&session, &member).await, member };
+            (join_all(members.into_iter().map(row)).await, confirmed)
+        }
+    };
     match args.output.output {
         Format::Name => rows.iter().for_each(|row| println!("member/{:x}", row.member.id)),
         format @ (Format::Json | Format::Yaml) => {
@@ -70,6 +77,13 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("members that are unhealthy or have an alarm: {}", failing.join(", "))));
     }
     Ok(())
+}
+
+/// An API server asks the members. Without a quorum it cannot tell their peer URLs.
+async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool), Failure> {
+    let status = client.cluster_status().await?;
+    let members = if status.quorum { client.list_members().await? } else { Vec::new() };
+    Ok((status.members.into_iter().map(|health| Row::of(health, &members)).collect(), status.quorum))
 }
 
 /// The members, and whether a quorum has confirmed the list.
@@ -99,6 +113,26 @@ async fn state(session: &StoreSession, member: &Member) -> Result<State, String>
 }
 
 impl Row {
+    fn of(health: MemberHealth, members: &[StoreMember]) -> Row {
+        let MemberHealth { id, name, client_urls, revision, .. } = health;
+        let peer_urls = members.iter().find(|member| member.id == id).map(|member| member.peer_urls.clone());
+        let (peer_urls, is_learner) = (peer_urls.unwrap_or_default(), health.role == "learner");
+        let status = StatusResponse {
+            header: Some(ResponseHeader { revision, ..ResponseHeader::default() }),
+            leader: if health.role == "leader" { id } else { 0 },
+            errors: health.alarms.iter().map(|alarm| format!("memberID:{id} alarm:{alarm}")).collect(),
+            ..StatusResponse::default()
+        };
+        let state = State {
+            status,
+            release: Some(health.release).filter(|release| !release.is_empty()),
+            cluster_version: Some(health.cluster_version).filter(|version| *version > 0),
+            serves: health.health == "healthy",
+        };
+        let state = if health.health == "unreachable" { Err(health.error) } else { Ok(state) };
+        Row { member: Member { id, name, peer_urls, client_urls, is_learner }, state }
+    }
+
     fn role(&self) -> &'static str {
         match &self.state {
             _ if self.member.name.is_empty() => "unstarted",

@@ -1,6 +1,7 @@
 //! `raftsman member list|add|promote|remove|transfer|disarm`: the members of a store's group.
 
 mod list;
+mod target;
 
 use clap::{Args, Subcommand};
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -12,35 +13,36 @@ use proto::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use super::store::{StoreConnection, StoreSession, refused};
+use super::store::{StoreSession, refused};
 use crate::failure::Failure;
+use target::{AnyTarget, StoreTarget};
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
     /// List the members with their role, health, revision, release and alarms
     #[command(after_help = "Example:\n  raftsman member list")]
     List(list::ListArgs),
-    /// Add a member; it joins as a learner and is promoted when it has caught up
+    /// Add a member by hand, instead of `server --join`; it is a learner until it has caught up
     #[command(after_help = "Example:\n  raftsman member add d --peer-url https://10.0.0.4:2380")]
     Add(AddArgs),
     /// Promote a learner to a voting member
     #[command(after_help = "Example:\n  raftsman member promote d")]
     Promote(OneArgs),
     /// Remove a member; its ID cannot be used again
-    #[command(after_help = "Example:\n  raftsman member remove d")]
-    Remove(OneArgs),
+    #[command(after_help = "Examples:\n  raftsman member remove d\n  raftsman member remove d --kubeconfig admin.kubeconfig")]
+    Remove(RemoveArgs),
     /// Transfer leadership to a member
     #[command(after_help = "Example:\n  raftsman member transfer b")]
     Transfer(OneArgs),
     /// Clear the NOSPACE and CORRUPT alarms now; they normally clear automatically once their cause is resolved
     #[command(after_help = "Example:\n  raftsman member disarm")]
-    Disarm(StoreConnection),
+    Disarm(StoreTarget),
 }
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
     #[command(flatten)]
-    connection: StoreConnection,
+    connection: StoreTarget,
     /// Name of the new member; start it with the same --name
     name: String,
     /// URL at which the other members reach the new one, such as https://10.0.0.4:2380 (repeatable or comma-separated)
@@ -54,7 +56,15 @@ pub struct AddArgs {
 #[derive(Debug, Args)]
 pub struct OneArgs {
     #[command(flatten)]
-    connection: StoreConnection,
+    connection: StoreTarget,
+    /// Name or hexadecimal ID of the member, as shown by `member list`
+    member: String,
+}
+
+#[derive(Debug, Args)]
+pub struct RemoveArgs {
+    #[command(flatten)]
+    target: AnyTarget,
     /// Name or hexadecimal ID of the member, as shown by `member list`
     member: String,
 }
@@ -65,33 +75,39 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
         MemberCommand::Disarm(connection) => disarm(connection).await,
         MemberCommand::Add(args) => add(args).await,
         MemberCommand::Promote(args) => {
-            let (session, member) = args.find().await?;
+            let (session, member) = find(&args.connection, &args.member).await?;
             let request = MemberPromoteRequest { id: member.id };
             ClusterClient::new(session.channel).member_promote(request).await.map_err(refused)?;
             eprintln!("member {} is now a voting member", shown(&member));
             Ok(())
         }
-        MemberCommand::Remove(args) => {
-            let (session, member) = args.find().await?;
-            let request = MemberRemoveRequest { id: member.id };
-            ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
-            eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
-            Ok(())
-        }
+        MemberCommand::Remove(args) => remove(args).await,
         MemberCommand::Transfer(args) => transfer(args).await,
     }
 }
 
-impl OneArgs {
-    /// Connects, and looks up the member that is meant.
-    async fn find(&self) -> Result<(StoreSession, Member), Failure> {
-        let session = self.connection.open().await?;
-        let members = members(&session.channel).await?;
-        let found = choose(&members, &self.member).cloned();
-        let known = || members.iter().map(shown).collect::<Vec<_>>().join(", ");
-        let missing = || Failure::Failed(format!("member {:?} not found; the members are {}", self.member, known()));
-        Ok((session, found.ok_or_else(missing)?))
-    }
+async fn remove(args: RemoveArgs) -> Result<(), Failure> {
+    let member = if let Some(client) = args.target.api()? {
+        let removed = client.remove_member(&args.member).await?;
+        Member { id: removed.id, name: removed.name, ..Member::default() }
+    } else {
+        let (session, member) = find(&args.target.store, &args.member).await?;
+        let request = MemberRemoveRequest { id: member.id };
+        ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
+        member
+    };
+    eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
+    Ok(())
+}
+
+/// Connects, and looks up the member that is meant.
+async fn find(target: &StoreTarget, wanted: &str) -> Result<(StoreSession, Member), Failure> {
+    let session = target.open().await?;
+    let members = members(&session.channel).await?;
+    let found = choose(&members, wanted).cloned();
+    let known = || members.iter().map(shown).collect::<Vec<_>>().join(", ");
+    let missing = || Failure::Failed(format!("member {wanted:?} not found; the members are {}", known()));
+    Ok((session, found.ok_or_else(missing)?))
 }
 
 /// The member of that name, else of that id.
@@ -124,7 +140,7 @@ async fn leader(channel: &Channel) -> Result<u64, Failure> {
 }
 
 /// Clears every replicated alarm. One whose cause remains is raised again.
-async fn disarm(connection: StoreConnection) -> Result<(), Failure> {
+async fn disarm(connection: StoreTarget) -> Result<(), Failure> {
     let mut client = MaintenanceClient::new(connection.open().await?.channel);
     let alarms = client.alarm(AlarmRequest::default()).await.map_err(refused)?.into_inner().alarms;
     if alarms.is_empty() {
@@ -176,7 +192,7 @@ fn initial_cluster(members: &[Member], new: u64, name: &str) -> String {
 
 /// Only the leader can hand leadership over, so it is asked itself.
 async fn transfer(args: OneArgs) -> Result<(), Failure> {
-    let (session, target) = args.find().await?;
+    let (session, target) = find(&args.connection, &args.member).await?;
     let leader = leader(&session.channel).await?;
     let all = members(&session.channel).await?;
     let Some(leader) = all.iter().find(|member| member.id == leader) else {

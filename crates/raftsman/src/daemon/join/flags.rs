@@ -11,7 +11,6 @@ use clap::Args;
 use http::Uri;
 
 use crate::command::duration;
-use crate::daemon::needs::JoinNeeds;
 use crate::failure::Failure;
 
 const API_PORT: u16 = 6443;
@@ -37,6 +36,13 @@ pub struct JoinFlags {
     /// How long to keep trying to join while the cluster is unavailable
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_JOIN_TIMEOUT", default_value = "1m", value_parser = duration::parse)]
     pub join_timeout: Duration,
+}
+
+/// How a machine would join.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JoinNeeds {
+    pub urls: Vec<String>,
+    pub token: Result<Token, TokenError>,
 }
 
 /// Parsed only when it is used, because clap's errors repeat the value.
@@ -77,7 +83,7 @@ impl From<TokenError> for Failure {
     }
 }
 
-pub fn create_command(kind: Kind) -> &'static str {
+fn create_command(kind: Kind) -> &'static str {
     match kind {
         Kind::Agent => "raftsman join-token create",
         Kind::Server => "raftsman join-token create --type server",

@@ -42,8 +42,10 @@ pub struct InitFlags {
 impl InitFlags {
     /// Writes the files and prints the instructions. A repeated call keeps the tokens that are still valid.
     pub async fn finish(&self, client: &Client, data_dir: &Path, key: &ClusterKey, url: &str) -> Result<(), Failure> {
-        let path = self.recovery_key_file.clone().unwrap_or_else(|| data_dir.join("recovery.key"));
-        let recovery = recovery_key::write_initial(&path, key).map_err(|failure| failure.and("see --recovery-key-file"))?;
+        let recovery = match &self.recovery_key_file {
+            Some(path) => recovery_key::write_new(path, key).map_err(|failure| failure.and("see --recovery-key-file"))?,
+            None => recovery_key::write_initial(data_dir, key)?,
+        };
         let server = self.command(client, data_dir, Kind::Server, url).await?;
         store::failpoint("init-token-written");
         let agent = self.command(client, data_dir, Kind::Agent, url).await?;

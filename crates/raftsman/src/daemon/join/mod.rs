@@ -12,4 +12,13 @@ mod plan;
 mod record;
 pub mod server;
 
+use std::path::Path;
+
 pub use record::FILE as SERVER_RECORD;
+
+/// The URL at which this machine reaches the store of the managed server in `data_dir`; `None` if there is no such server.
+pub fn store_url(data_dir: &Path) -> Option<String> {
+    let listen = record::Record::read(data_dir).ok()??.settings.listen_client;
+    let address: std::net::SocketAddr = listen.parse().ok()?;
+    Some(if address.ip().is_unspecified() { format!("https://127.0.0.1:{}", address.port()) } else { format!("https://{address}") })
+}

@@ -17,14 +17,15 @@ use pki::seal::ClusterKey;
 use proto::raftsman_v1::{JoinServerRequest, JoinServerResponse};
 
 use super::address::{self, Given};
-use super::flags::{self, JoinFlags};
+use super::flags::{self, JoinFlags, JoinNeeds};
 use super::init::InitFlags;
 use super::pinned::{self, Joiner};
 use super::plan::{self, Found, Intent};
 use super::record::{Admission, Origin, Record, Settings};
 use crate::daemon::group::GroupFlags;
 use crate::daemon::listen::{self, Bound};
-use crate::daemon::needs::{JoinNeeds, Listener};
+use crate::daemon::member::MemberStore;
+use crate::daemon::needs::Listener;
 use crate::daemon::store::Store;
 use crate::daemon::{agent, remote};
 use crate::failure::Failure;
@@ -44,7 +45,7 @@ pub struct ManagedFlags {
     /// IP address or DNS name at which other machines reach this server [default: as at the last start; at first, the source
     /// address toward --join, or else the address of the default route]
     #[arg(long, value_name = "HOST", env = "RAFTSMAN_ADVERTISE_ADDRESS", value_parser = address::host)]
-    pub advertise_address: Option<String>,
+    advertise_address: Option<String>,
 }
 
 /// The server's other flags, as far as they matter here.
@@ -65,14 +66,20 @@ pub struct Managed {
     last: Option<Settings>,
 }
 
-/// Its bound ports.
+/// A server's bound ports.
 pub struct Ports {
     pub api: Bound,
-    pub api_url: String,
-    pub store: Store,
+    /// The URL at which other machines reach the API, if it is known.
+    pub advertise_api: Option<String>,
+    pub store: MemberStore,
 }
 
 impl ManagedFlags {
+    /// `--advertise-address` as it is written in a URL.
+    pub fn advertised_host(&self) -> Option<String> {
+        self.advertise_address.as_deref().map(address::bracketed)
+    }
+
     /// `None`: the flags configure the server manually. Changes nothing on disk.
     pub fn plan(&self, context: &Context<'_>) -> Result<Option<Managed>, Failure> {
         let Context { group, .. } = context;
@@ -90,7 +97,14 @@ impl ManagedFlags {
         if let Some(flag) = manual_flag.filter(|_| intent != Intent::Manual || found.record.is_some()) {
             return Err(Failure::Usage(format!("{flag} cannot be used on a server that is set up by --init or --join")));
         }
-        let Some(origin) = plan::origin(intent, &found, &data_dir, &files)? else { return Ok(None) };
+        let Some(origin) = plan::origin(intent, &found, &data_dir, &files)? else {
+            if intent == Intent::Start && self.join.has_token() {
+                return Err(Failure::Usage("a join token requires --join with the URL of a server".into()));
+            }
+            return Ok(None);
+        };
+        // Before anything changes in the cluster.
+        group.tune(&mut store::Config::default())?;
         let last = found.record.as_ref().filter(|_| found.is_committed()).map(|record| &record.settings);
         let name = || match origin {
             Origin::Existing => Ok(managed::open(&files)?.host.name),
@@ -182,7 +196,7 @@ impl Managed {
         store.config.advertise_client = vec![client_url];
         store.config.peers = Some(store::Peers { listener: peer.listener, tls, advertise: vec![peer_url], initial, join });
         group.tune(&mut store.config)?;
-        Ok(Ports { api, api_url, store })
+        Ok(Ports { api, advertise_api: Some(api_url), store: MemberStore::Own(Box::new(store)) })
     }
 
     /// Records that the server is ready. After `--init`, it first prints how to join.
