@@ -182,7 +182,7 @@ impl Managed {
         hosts.sort();
         hosts.dedup();
         let host = Host { name: settings.name.clone(), hosts, api_url: api_url.clone() };
-        self.warn_if_moved();
+        self.warn_about_address();
         match self.record.origin {
             Origin::Join if self.is_joining() => self.join(&host, &peer_url, group).await?,
             Origin::Init if !managed::is_managed(&self.files) => self.initialize(&host, certificates)?,
@@ -226,8 +226,11 @@ impl Managed {
         Ok(())
     }
 
-    fn warn_if_moved(&self) {
+    fn warn_about_address(&self) {
         let Settings { name, advertise_address, listen_peer, .. } = &self.record.settings;
+        if self.last.is_none() && advertise_address.parse().is_ok_and(|ip| !::agent::node::address::is_own(ip)) {
+            tracing::warn!("no network interface on this host has the --advertise-address {advertise_address}");
+        }
         if let Some(last) = &self.last
             && (last.advertise_address != *advertise_address || last.listen_peer != *listen_peer)
         {

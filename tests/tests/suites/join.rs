@@ -1,1 +1,0 @@
-//! Starting and growing a cluster with `--init` and `--join`.
