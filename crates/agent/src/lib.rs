@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, Recorder};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use cdi::Devices;
@@ -98,6 +98,8 @@ pub struct Config {
     pub end_containers: bool,
     /// Whether the cluster's store lives and moves with this agent's directory, as in `raftsman dev`.
     pub is_embedded: bool,
+    /// Notified whenever the nodes cannot register or renew their Leases.
+    pub lease_failed: Arc<Notify>,
     /// Where its metrics are kept.
     pub metrics: client::SharedRegistry,
     /// Told once the nodes are registered.
@@ -162,7 +164,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, volumes: volumes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
-    let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics);
+    let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
     let serve = async {
         // Nothing is run for a node that does not exist, or that is another agent's.
         heartbeat.acquire().await?;

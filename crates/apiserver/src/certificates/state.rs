@@ -83,6 +83,10 @@ impl Certificates {
         self.keyring()?.seal(self.local.key.as_ref()?).ok()
     }
 
+    pub fn cluster_key(&self) -> Option<&ClusterKey> {
+        self.local.key.as_ref()
+    }
+
     /// The CAs that verify the API servers, in PEM; empty with `--insecure`.
     pub fn root_ca(&self) -> String {
         self.keyring().map_or_else(|| self.ca_file.get().cloned().unwrap_or_default(), |keyring| keyring.api.bundle())

@@ -12,6 +12,7 @@ pub(crate) mod clock;
 pub(crate) mod discovery;
 mod endpoints;
 pub(crate) mod health;
+pub(crate) mod membership;
 
 use std::error::Error as _;
 use std::future::Future;

@@ -2,17 +2,22 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use agent::node::capacity::Capacity;
 use agent::node::shortage::Threshold;
 use agent::runtime::Settings;
 use apiserver::Inside;
+use apiserver::join::token::Kind;
 use clap::{Args, ValueEnum};
 use futures::TryFutureExt;
 use nix::sys::stat::{Mode, umask};
 use rand::seq::SliceRandom;
+use tokio::sync::Notify;
 
 use super::components::Components;
+use super::join::flags::JoinFlags;
+use super::join::node::{self as joined, Membership};
 use super::metrics::Metrics;
 use super::needs::{DOCTOR, Listener, Needs, NodeNeeds};
 use super::ready::Ready;
@@ -177,13 +182,18 @@ impl NodeArgs {
                 Some(why) => Err(Failure::Usage(format!("invalid --node-name {name:?}: {why}"))),
             };
         }
-        let host = nix::unistd::gethostname().map_err(Failure::failed)?;
-        let host = host.to_string_lossy().to_lowercase();
-        let name: String =
-            host.chars().map(|c| if c.is_ascii_alphanumeric() || c == '.' || c == '-' { c } else { '-' }).collect();
-        let name = name.trim_matches(['-', '.']);
-        Ok(if name.is_empty() { "localhost".to_owned() } else { name.to_owned() })
+        host_name()
     }
+}
+
+/// The host name, reduced to the characters that the name of an object may have.
+pub fn host_name() -> Result<String, Failure> {
+    let host = nix::unistd::gethostname().map_err(Failure::failed)?;
+    let host = host.to_string_lossy().to_lowercase();
+    let name: String =
+        host.chars().map(|c| if c.is_ascii_alphanumeric() || c == '.' || c == '-' { c } else { '-' }).collect();
+    let name = name.trim_matches(['-', '.']);
+    Ok(if name.is_empty() { "localhost".to_owned() } else { name.to_owned() })
 }
 
 fn image_root(text: &str) -> Result<(String, PathBuf), String> {
@@ -198,10 +208,12 @@ fn image_root(text: &str) -> Result<(String, PathBuf), String> {
 pub struct AgentArgs {
     #[command(flatten)]
     pub common: Common,
+    #[command(flatten)]
+    join: JoinFlags,
     /// Comma-separated URLs of the API servers [default: from the kubeconfig]
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_SERVER")]
     server: Vec<String>,
-    /// Path to the node's kubeconfig file, from `raftsman pki create`
+    /// Path to the node's kubeconfig file from `raftsman pki create`, instead of --join
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG")]
     kubeconfig: Option<PathBuf>,
     /// Directory for images, volumes, container state and logs
@@ -222,14 +234,44 @@ impl AgentArgs {
             listeners: Listener::all([("--listen-metrics", self.listen_metrics.clone())]),
             store_quota: None,
             node: self.node.needs(EVICTION_HARD)?,
+            join: self.membership()?.and(self.join.needs(Kind::Agent)).filter(|_| !joined::has_joined(&self.data_dir)),
         })
+    }
+
+    /// `None`: the agent does not get its credential by joining.
+    fn membership(&self) -> Result<Option<Membership>, Failure> {
+        let usage = |message: &str| Err(Failure::Usage(message.to_owned()));
+        let has_joined = joined::has_joined(&self.data_dir);
+        match (self.join.is_joining(), &self.kubeconfig) {
+            (true, Some(_)) => return usage("--join cannot be used with --kubeconfig; remove one of them"),
+            (false, None) if !has_joined && self.join.has_token() => {
+                return usage("a join token requires --join with the URL of a server");
+            }
+            (false, kubeconfig) if kubeconfig.is_some() || !has_joined => return Ok(None),
+            _ if self.node.nodes > 1 => return usage("--nodes cannot be used with --join, which adds one node"),
+            _ => {}
+        }
+        Ok(Some(Membership {
+            flags: self.join.clone(),
+            data_dir: self.data_dir.clone(),
+            name: self.node.name()?,
+            name_is_default: self.node.node_name.is_none(),
+            servers: self.server.clone(),
+            server_cache: self.data_dir.join("agent").join(agent::directory::SERVERS_FILE),
+        }))
     }
 }
 
-pub async fn run(args: AgentArgs, components: &mut Components) -> Result<Ready, Failure> {
+pub async fn run(mut args: AgentArgs, components: &mut Components) -> Result<Ready, Failure> {
     args.node.check()?;
     agent::directory::check_format(&args.data_dir.join("agent")).map_err(Failure::failed)?;
+    let (membership, lease_failed) = (args.membership()?, Arc::new(Notify::new()));
     components.hold(data_dir::lock(&args.data_dir)?);
+    if let Some(membership) = membership {
+        let (name, servers) = membership.establish().await?;
+        (args.node.node_name, args.server, args.kubeconfig) = (Some(name), servers, Some(membership.kubeconfig()));
+        membership.supervise(components, lease_failed.clone()).await?;
+    }
     let ready = remote::ready(args.kubeconfig.as_deref());
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let renewal = super::renewal::node::Config {
@@ -247,6 +289,7 @@ pub async fn run(args: AgentArgs, components: &mut Components) -> Result<Ready, 
         inside: None,
         args: args.node.or_evict(EVICTION_HARD),
         end_containers: false,
+        lease_failed,
     };
     start(components, node).await?;
     Ok(ready)
@@ -264,6 +307,8 @@ pub struct Node {
     pub args: NodeArgs,
     /// Whether stopping ends the containers too.
     pub end_containers: bool,
+    /// Notified whenever the node cannot register or renew its Lease.
+    pub lease_failed: Arc<Notify>,
     pub metrics: client::SharedRegistry,
 }
 
@@ -301,6 +346,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         helpers,
         metrics: node.metrics,
         end_containers: node.end_containers,
+        lease_failed: node.lease_failed,
         is_embedded: node.inside.is_some(),
         version: git_version(),
         ready: None,

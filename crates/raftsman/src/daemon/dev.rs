@@ -59,7 +59,7 @@ impl DevArgs {
             ("--listen-client", Some(self.listen_client.clone())),
             ("--listen-metrics", self.listen_metrics.clone()),
         ]);
-        Ok(Needs { data_dir: self.data_dir()?, listeners, store_quota: Some(0), node: self.node.needs(EVICTION_HARD)? })
+        Ok(Needs { data_dir: self.data_dir()?, listeners, store_quota: Some(0), node: self.node.needs(EVICTION_HARD)?, join: None })
     }
 }
 
@@ -110,6 +110,7 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
         args: args.node.or_evict(EVICTION_HARD),
         // Nobody comes back for the containers of a cluster that was tried out.
         end_containers: true,
+        lease_failed: Default::default(),
         metrics: metrics.plane,
     };
     agent::start(components, node).await?;

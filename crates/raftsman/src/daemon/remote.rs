@@ -72,7 +72,7 @@ pub fn config(kubeconfig: Option<&Path>, servers: Vec<String>) -> Result<Config,
             true => Ok(Config { servers, ..Default::default() }),
             false => Err(Failure::Usage(
                 "--kubeconfig is required; set it to a file from `raftsman pki create`, or use --server http://HOST:PORT for \
-                 a server started with --insecure"
+                 a server started with --insecure. An agent can also join with --join URL --token TOKEN"
                     .into(),
             )),
         };

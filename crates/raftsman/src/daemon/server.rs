@@ -6,6 +6,7 @@ use super::apiserver::StoreFlags;
 use super::components::Components;
 use super::controllers::ControllerFlags;
 use super::group::GroupFlags;
+use super::join::server::{Context, Managed, ManagedFlags, Ports};
 use super::member::{Member, MemberStore};
 use super::metrics::Metrics;
 use super::needs::{Listener, Needs};
@@ -16,6 +17,7 @@ use super::requests::RequestFlags;
 use super::snapshots::SnapshotFlags;
 use super::{Common, data_dir, listen};
 use crate::failure::Failure;
+use crate::pki::member::MemberFiles;
 
 /// Where users and agents come to.
 const API_PORT: u16 = 6443;
@@ -25,6 +27,8 @@ pub struct ServerArgs {
     #[command(flatten)]
     pub common: Common,
     #[command(flatten)]
+    managed: ManagedFlags,
+    #[command(flatten)]
     group: GroupFlags,
     /// Address to serve the REST and gRPC APIs on [default: 0.0.0.0:6443; 127.0.0.1:6443 with --insecure]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API")]
@@ -32,7 +36,8 @@ pub struct ServerArgs {
     /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
-    /// API URL to print in the `ready` line [default: from --listen-api]
+    /// API URL that agents and the CLI learn for this server, and that the `ready` line shows [default: from
+    /// --advertise-address and --listen-api]
     #[arg(long, value_name = "URL", env = "RAFTSMAN_ADVERTISE_API")]
     advertise_api: Option<String>,
     #[command(flatten)]
@@ -58,7 +63,40 @@ impl ServerArgs {
         self.listen_api.clone().unwrap_or_else(|| format!("{host}:{API_PORT}"))
     }
 
+    /// `None`: the flags configure this server manually.
+    fn plan(&self) -> Result<Option<Managed>, Failure> {
+        self.managed.plan(&Context {
+            group: &self.group,
+            listen_api: self.listen_api.as_ref(),
+            advertise_api: self.advertise_api.as_ref(),
+            has_external_store: !self.store.store_endpoints.is_empty(),
+        })
+    }
+
+    /// Binds the ports of a manually configured server.
+    async fn bind(&self, files: Option<&MemberFiles>) -> Result<Ports, Failure> {
+        let api = listen::bind("--listen-api", &self.api_address(), !self.group.insecure).await?;
+        let store = if self.store.store_endpoints.is_empty() {
+            MemberStore::Own(Box::new(self.group.store(files).await?))
+        } else {
+            self.group.refuse_with_foreign_store()?;
+            MemberStore::Foreign(self.store.endpoint(files)?)
+        };
+        let detected = match self.managed.advertised_host() {
+            Some(host) => Some(api.url_at(&host)),
+            None if api.is_unspecified() => self.group.peer_host()?.map(|host| api.url_at(&host)),
+            None => Some(api.url.clone()),
+        };
+        Ok(Ports { advertise_api: self.advertise_api.clone().or(detected), api, store })
+    }
+
     pub fn needs(&self) -> Result<Needs, Failure> {
+        if let Some(managed) = self.plan()? {
+            let mut listeners = managed.listeners();
+            listeners.extend(Listener::all([("--listen-metrics", self.listen_metrics.clone())]));
+            let (data_dir, store_quota) = (self.group.data_dir.clone(), Some(self.group.quota_backend_bytes));
+            return Ok(Needs { data_dir, listeners, store_quota, node: None, join: managed.join_needs() });
+        }
         let mut listeners = Listener::all([
             ("--listen-api", Some(self.api_address())),
             ("--listen-metrics", self.listen_metrics.clone()),
@@ -70,39 +108,39 @@ impl ServerArgs {
             self.group.refuse_with_foreign_store()?;
         }
         let store_quota = has_store.then_some(self.group.quota_backend_bytes);
-        Ok(Needs { data_dir: self.group.data_dir.clone(), listeners, store_quota, node: None })
+        Ok(Needs { data_dir: self.group.data_dir.clone(), listeners, store_quota, node: None, join: None })
     }
 }
 
 pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready, Failure> {
-    let files = args.group.files()?;
-    if let Some(files) = &files {
+    let (data_dir, mut managed) = (args.group.data_dir.clone(), args.plan()?);
+    let files = match &managed {
+        Some(managed) => Some(managed.files.clone()),
+        None => args.group.files()?,
+    };
+    if let Some(files) = files.as_ref().filter(|_| managed.is_none()) {
         files.require(&["control-plane.kubeconfig"])?;
     }
-    let snapshots =
-        args.snapshots.settings(&args.group.data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
-    components.hold(data_dir::lock(&args.group.data_dir)?);
-    let api = listen::bind("--listen-api", &args.api_address(), !args.group.insecure).await?;
-    let mut ready = Ready::default().with("api", args.advertise_api.as_ref().unwrap_or(&api.url));
-    let store = match args.store.store_endpoints.is_empty() {
-        true => {
-            let store = args.group.store(files.as_ref()).await?;
-            ready = store.tell(ready);
-            MemberStore::Own(Box::new(store))
-        }
-        false => {
-            args.group.refuse_with_foreign_store()?;
-            MemberStore::Foreign(args.store.endpoint(files.as_ref())?)
-        }
+    components.hold(data_dir::lock(&data_dir)?);
+    let Ports { api, advertise_api, store } = match &mut managed {
+        Some(managed) => managed.prepare(&args.group, args.certificates.settings()).await?,
+        None => args.bind(files.as_ref()).await?,
     };
+    let snapshots = args.snapshots.settings(&data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
+    let shown = if managed.is_some() { &advertise_api } else { &args.advertise_api };
+    let api_url = shown.clone().unwrap_or_else(|| api.url.clone());
+    let mut ready = Ready::default().with("api", &api_url);
+    if let MemberStore::Own(store) = &store {
+        ready = store.tell(ready);
+    }
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let member = Member {
-        name: args.group.name,
+        name: managed.as_ref().map_or(args.group.name(), Managed::name).to_owned(),
         store,
         files,
         requests: args.requests.resolve(Some(&args.group.data_dir)),
-        data_dir: args.group.data_dir,
-        advertise_api: args.advertise_api.or_else(|| (!api.is_unspecified()).then(|| api.url.clone())),
+        data_dir: data_dir.clone(),
+        advertise_api,
         api,
         certificates: args.certificates,
         local_kubeconfigs: Vec::new(),
@@ -114,6 +152,10 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         node_grace: args.controllers.node_grace(),
         metrics,
     };
-    member.start(components).await?;
+    let inside = member.start(components).await?;
+    if let Some(managed) = managed {
+        managed.complete(&inside, &api_url).await?;
+        ready = ready.with("kubeconfig", data_dir.join("admin.kubeconfig").display());
+    }
     Ok(ready)
 }
