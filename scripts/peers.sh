@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds the real clients and servers that tests use, at the versions that tests/peers/go.mod pins, into
-# $RAFTSMAN_PEERS. Without names, all of them. Does nothing for one that is there at that version.
+# $RAFTSMAN_PEERS. Without names, all but kube-apiserver. Does nothing for one that is there at that version.
 # `porcupine` is ours, the checker of tests/porcupine.
-#   peers.sh [kubectl] [grpcurl] [etcd] [etcdctl] [benchmark] [porcupine]
+#   peers.sh [kubectl] [grpcurl] [etcd] [etcdctl] [benchmark] [porcupine] [kube-apiserver]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -35,6 +35,7 @@ for name in "${@:-kubectl grpcurl etcd etcdctl benchmark porcupine}"; do
   for peer in $name; do
     case "$peer" in
       kubectl) build kubectl k8s.io/kubernetes/cmd/kubectl ;;
+      kube-apiserver) build kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver ;;
       grpcurl) build grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl ;;
       etcd) build etcd go.etcd.io/etcd/server/v3 ;;
       etcdctl) build etcdctl go.etcd.io/etcd/etcdctl/v3 ;;

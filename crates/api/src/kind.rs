@@ -43,6 +43,8 @@ pub struct KindInfo {
     pub agents: &'static [Right],
     /// What a REST DELETE returns when it removes the object at once.
     pub delete_response: DeleteResponse,
+    /// Whether a REST PUT creates an object that does not exist. Kubernetes chooses it for each kind.
+    pub create_on_update: bool,
 }
 
 /// The body of the response to a DELETE that has removed the object. Kubernetes chooses it for each kind.
@@ -107,6 +109,7 @@ impl KindInfo {
         columns: &[columns::NAME, columns::AGE],
         agents: &[],
         delete_response: DeleteResponse::Status,
+        create_on_update: false,
     };
 
     /// `batch/v1`; `v1` for core.

@@ -6,6 +6,8 @@
 use prost::encoding::{self, DecodeContext, WireType};
 use proto::schema::{self, MessageSchema};
 
+use crate::kind::KindInfo;
+
 /// A part of an object that the cluster cannot store yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TooNew {
@@ -13,6 +15,12 @@ pub struct TooNew {
     pub path: String,
     /// The cluster version that it needs.
     pub since: u32,
+}
+
+/// The cluster version from which objects of this kind may be stored.
+pub fn of_kind(kind: &KindInfo) -> u32 {
+    let root = format!("{}/{}", kind.api_version(), kind.kind);
+    schema::messages().iter().find(|message| message.root == root).map_or(1, |message| message.since)
 }
 
 /// The first part of the encoded `message` that is newer than `version`.

@@ -1,4 +1,4 @@
-//! What exists in every cluster: three namespaces with their companions, and the Service `default/kubernetes`.
+//! What exists in every cluster: three namespaces with their companions, the Service `default/kubernetes`, and the default roles.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,10 @@ async fn ensure(registry: &Registry, api_port: u16) -> Result<(), StatusError> {
             create(registry, namespace.name(), companion).await?;
         }
     }
-    create(registry, "default", Box::new(kubernetes(api_port))).await
+    create(registry, "default", Box::new(kubernetes(api_port))).await?;
+    // An existing cluster must be served even if it takes no writes now. `rbac::run` keeps trying, and reports errors.
+    crate::auth::rbac::defaults::reconcile(registry).await.ok();
+    Ok(())
 }
 
 async fn create(registry: &Registry, namespace: &str, object: AnyObject) -> Result<(), StatusError> {

@@ -1,17 +1,21 @@
-//! An answer that goes on for long (a watch, a log that is followed) ends when the credential that opened it has ended.
+//! A streamed response (a watch, a followed log) ends when the credential or the permission that opened it has ended.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use api::status::StatusError;
 use axum::body::Body;
 use bytes::Bytes;
-use http::Response;
+use futures::future::BoxFuture;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Response};
 use http_body::{Body as _, Frame, SizeHint};
+use proto::meta_v1::Status;
 use tokio::time::Sleep;
 
-use crate::auth::{Authenticator, Credential};
+use crate::auth::{Authenticator, Credential, Permissions};
 
 /// How often the credential of an open answer is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -31,7 +35,67 @@ pub(crate) fn bound(
 
 /// Runs a request's handler. If the response is a stream, it ends when a permission that opened it is removed.
 pub(crate) async fn while_permitted(handler: impl Future<Output = Response<Body>>) -> Response<Body> {
-    handler.await // SKELETON
+    let (response, permissions) = Permissions::collect(handler).await;
+    if permissions.is_empty() || response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|of| of.as_bytes().starts_with(b"application/grpc"));
+    let ending = response.extensions().get().copied().unwrap_or(if is_grpc { Ending::Trailers } else { Ending::Abort });
+    let removed = Box::pin(permissions.clone().removed());
+    response.map(|body| Body::new(Permitted { open: Some((body, removed)), permissions, ending }))
+}
+
+/// How a stream reports the error that ends it. A handler can put one into its response's extensions.
+#[derive(Clone, Copy)]
+pub(crate) enum Ending {
+    /// The response is cut off, so the client cannot take it for complete.
+    Abort,
+    /// The status of a gRPC call.
+    Trailers,
+    /// A last chunk in the stream's own format.
+    Chunk(fn(&Status) -> Bytes),
+}
+
+impl Ending {
+    fn frame(self, error: StatusError) -> Result<Frame<Bytes>, axum::Error> {
+        match self {
+            Ending::Abort => Err(axum::Error::new(error)),
+            Ending::Chunk(encode) => Ok(Frame::data(encode(error.status()))),
+            Ending::Trailers => {
+                let mut trailers = HeaderMap::new();
+                crate::grpc::grpc(error).add_header(&mut trailers).map_err(axum::Error::new)?;
+                Ok(Frame::trailers(trailers))
+            }
+        }
+    }
+}
+
+struct Permitted {
+    /// The stream, and the wait for a removal; `None` after one.
+    open: Option<(Body, BoxFuture<'static, StatusError>)>,
+    permissions: Permissions,
+    ending: Ending,
+}
+
+impl http_body::Body for Permitted {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let this = self.get_mut();
+        let Some((body, removed)) = &mut this.open else { return Poll::Ready(None) };
+        let error = match Pin::new(body).poll_frame(cx) {
+            // The wake-up may come late, and nothing that was written after the removal may be sent.
+            Poll::Ready(Some(Ok(frame))) if frame.is_data() => match this.permissions.check() {
+                Ok(()) => return Poll::Ready(Some(Ok(frame))),
+                Err(error) => error,
+            },
+            Poll::Ready(end) => return Poll::Ready(end),
+            Poll::Pending => ready!(removed.as_mut().poll(cx)),
+        };
+        this.open = None;
+        Poll::Ready(Some(this.ending.frame(error)))
+    }
 }
 
 /// The credential of a request whose connection stops speaking HTTP. Such a request finds it in its extensions.

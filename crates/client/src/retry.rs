@@ -2,7 +2,7 @@
 
 use http::uri::PathAndQuery;
 use proto::batch_v1::{Job, JobList};
-use proto::raftsman_v1::JobRetryRequest;
+use proto::raftsman_v1::{JobCancelRequest, JobRetryRequest};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -15,5 +15,13 @@ impl Client {
         let asked = JobRetryRequest { namespace: namespace.to_owned(), name: name.to_owned(), dry_run };
         let answer: JobList = self.call(path, asked).await?;
         Ok(answer.items)
+    }
+
+    /// Makes this very Job fail, unless its result is already decided. Servers of release 0.1 return MethodNotAllowed.
+    pub async fn cancel_job(&self, job: &Job) -> Result<Job, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.JobService/Cancel");
+        let meta = job.metadata.clone().unwrap_or_default();
+        let asked = JobCancelRequest { namespace: meta.namespace, name: meta.name, uid: meta.uid, dry_run: Vec::new() };
+        self.call(path, asked).await
     }
 }

@@ -21,7 +21,7 @@ impl Kind for Lease {
             verbs: &["get", "list", "watch", "create", "update", "patch", "delete"],
             objects: Objects::Named("kube-node-lease"),
         }],
-        ..KindInfo::CORE
+        create_on_update: true, ..KindInfo::CORE
     };
     type List = LeaseList;
 

@@ -78,6 +78,11 @@ impl FieldSelector {
         self.terms.iter().find(|term| term.equal && term.field == field).map(|term| term.value.as_str())
     }
 
+    /// The name of the only object that it can select. A list or watch is authorized as a request for that name.
+    pub fn single_name(&self) -> Option<&str> {
+        self.exact("metadata.name").filter(|name| crate::names::path_segment(name).is_empty())
+    }
+
     /// Whether an object is selected whose fields `value` tells; a field that is not set is `""`.
     pub fn matches<'a>(&self, value: impl Fn(&str) -> &'a str) -> bool {
         self.terms.iter().all(|term| (value(&term.field) == term.value) == term.equal)

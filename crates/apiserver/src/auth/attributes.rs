@@ -1,5 +1,8 @@
 //! What somebody wants to do: the question that the authorizer answers.
 
+/// The API group of Raftsman's own resources, which exist only for authorization and are cluster-scoped.
+pub const OWN_GROUP: &str = "raftsman.io";
+
 /// As much of a request as decides who may send it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attributes<'a> {
@@ -32,4 +35,30 @@ pub struct Deed<'a> {
     pub namespace: Option<&'a str>,
     /// The object's name. Empty for a create, and for a list or watch that does not select one `metadata.name`.
     pub name: Option<&'a str>,
+}
+
+impl<'a> Attributes<'a> {
+    /// The namespace whose RoleBindings apply. Paths have none.
+    pub(crate) fn namespace(&self) -> Option<&'a str> {
+        match self {
+            Attributes::Resource(deed) => deed.namespace,
+            Attributes::Path { .. } => Some(""),
+        }
+    }
+}
+
+impl<'a> Deed<'a> {
+    /// A request that has neither a namespace nor a name.
+    pub const fn cluster_wide(verb: &'a str, group: &'a str, resource: &'a str) -> Self {
+        Deed { verb, group, resource, subresource: "", namespace: Some(""), name: Some("") }
+    }
+
+    /// Puts a request for `/namespaces/N` into the namespace N, as Kubernetes does. So a RoleBinding can allow reading it.
+    pub(crate) fn scoped(self) -> Self {
+        let is_collection = matches!(self.verb, "list" | "watch" | "create" | "deletecollection");
+        if (self.group, self.resource) == ("", "namespaces") && !is_collection {
+            return Deed { namespace: self.name, ..self };
+        }
+        self
+    }
 }

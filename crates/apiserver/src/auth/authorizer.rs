@@ -1,32 +1,49 @@
-//! Who may do what: the one place that both faces ask. Roles will be further rules here.
+//! The authorizer that REST and gRPC share.
 //!
-//! It is asked twice for a request.
-//! First with what the request's line tells, before any of the body is read (`door.rs`).
-//! Then with the object's name, before the object is read or changed. That answer is a [`Permit`].
+//! It is asked twice for a request: with what the request line tells, before the body is read (`door.rs`), and with the object's
+//! namespace and name, before the object is read or changed. The second call returns a [`Permit`].
 //!
-//! | who | may |
+//! A request is allowed if any of these allows it:
+//!
+//! | Source | Allows |
 //! |---|---|
 //! | `system:masters`, `system:control-plane` | everything |
-//! | `system:nodes`, `system:simulated-nodes` | what is theirs (`nodes.rs`) |
-//! | `system:monitoring` | read the metrics |
-//! | all who are authenticated | read what kinds there are |
-//! | everybody | read health and version, and ask about themselves |
+//! | [`PUBLIC`], [`INFRASTRUCTURE`] | a few paths that must work whatever the roles say |
+//! | `nodes.rs` | a node's own objects |
+//! | `rbac/` | what roles and bindings grant |
 
 use std::sync::Arc;
 
+use api::field::quote;
 use api::status::{self, StatusError, Subject};
 use proto::rbac_v1::PolicyRule;
 
 use super::nodes::{self, Agent};
-use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, MONITORING};
+use super::rbac::{self, Index};
+use super::streams::Permissions;
+use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, impersonation};
 use crate::cache::{CachedObject, Caches, Filter};
 use crate::context::Identity;
 use crate::registry::Target;
 
-/// Paths that everybody may read, also without a credential. The last two describe the gRPC services.
-const PUBLIC: [&str; 6] = ["/healthz", "/livez", "/readyz", "/version", "/grpc.health.v1.Health", "/grpc.reflection."];
-/// Paths that all who are authenticated may read.
-const DISCOVERY: [&str; 4] = ["/api", "/apis", "/openapi", "/raftsman.v1.WatchService"];
+/// Paths that need no credential, with everything under them. The last two carry their own in the request's body.
+const PUBLIC: &[&str] = &[
+    "/healthz",
+    "/livez",
+    "/readyz",
+    "/version",
+    "/grpc.health.v1.Health",
+    "/grpc.reflection.",
+    "/raftsman.v1.JoinService",
+    "/raftsman.v1.CertificateService/Readmit",
+];
+/// RPCs that every authenticated caller may use, because nodes and clients cannot work without them.
+const INFRASTRUCTURE: &[&str] = &[
+    "/raftsman.v1.WatchService",
+    "/raftsman.v1.ClusterService",
+    "/raftsman.v1.CertificateService/Check",
+    "/raftsman.v1.CertificateService/Renew",
+];
 
 /// How far a permission goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +59,7 @@ pub(super) enum Reach {
 #[derive(Clone, Copy, Debug)]
 pub struct Permit<'a> {
     target: Target<'a>,
+    group: &'a str,
     verb: &'a str,
     subresource: &'a str,
     reach: Reach,
@@ -62,7 +80,7 @@ impl<'a> Permit<'a> {
     }
 
     fn deed(&self) -> Deed<'a> {
-        deed(self.verb, self.target, self.subresource)
+        deed(self.group, self.verb, self.target, self.subresource)
     }
 }
 
@@ -86,14 +104,20 @@ pub struct Rules {
     pub evaluation_error: String,
 }
 
-/// Decides whether an identity may make a request.
-#[derive(Clone, Debug, Default)]
-pub struct Authorizer;
+/// Decides whether an identity may make a request. Cheap to clone.
+#[derive(Clone)]
+pub struct Authorizer {
+    index: Arc<Index>,
+}
 
 impl Authorizer {
     /// An authorizer that reads roles and bindings from `caches`.
-    pub(crate) fn new(_caches: Arc<Caches>) -> Self {
-        Authorizer // SKELETON
+    pub(crate) fn new(caches: Arc<Caches>) -> Self {
+        Authorizer { index: Arc::new(Index::new(caches)) }
+    }
+
+    pub(super) fn index(&self) -> &Arc<Index> {
+        &self.index
     }
 
     /// The decision with its reason. `asked` is taken literally, as in a SubjectAccessReview.
@@ -101,42 +125,59 @@ impl Authorizer {
     /// # Errors
     /// 503 until the roles have been loaded.
     pub fn decide(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Decision, StatusError> {
-        Ok(Decision { allowed: self.authorize(identity, asked).is_ok(), reason: String::new() }) // SKELETON
+        if everything(identity) {
+            return Ok(Decision { allowed: true, reason: String::new() });
+        }
+        let allowed = self.reach(identity, asked)?.is_some();
+        let stored = self.index.policy();
+        let reason = if allowed {
+            let by_default = || rbac::defaults::unless_stored(&stored)?.allowed_by(identity, asked);
+            stored.allowed_by(identity, asked).or_else(by_default)
+        } else {
+            let missing = stored.missing_roles(identity, asked.namespace().unwrap_or_default());
+            missing.map(|missing| format!("RBAC: {missing}"))
+        };
+        Ok(Decision { allowed, reason: reason.unwrap_or_default() })
     }
 
     /// Whether `identity` holds every verb on every resource, cluster-wide.
     pub fn is_cluster_admin(&self, identity: &Identity) -> bool {
-        everything(identity) // SKELETON
+        let all = Deed::cluster_wide("*", "*", "*");
+        everything(identity) || self.index.policy().allows(identity, &Attributes::Resource(all))
     }
 
     /// All rules that apply to `identity` in `namespace`; if that is empty, cluster-wide.
     ///
     /// # Errors
     /// 503 until the roles have been loaded.
-    pub fn rules(&self, identity: &Identity, _namespace: &str) -> Result<Rules, StatusError> {
-        Ok(Rules { incomplete: identity.node().is_some(), ..Rules::default() }) // SKELETON
+    pub fn rules(&self, identity: &Identity, namespace: &str) -> Result<Rules, StatusError> {
+        if everything(identity) {
+            return Ok(Rules { rules: rbac::full_authority(), ..Rules::default() });
+        }
+        if !self.index.is_loaded() {
+            return Err(not_loaded());
+        }
+        let stored = self.index.policy();
+        let policies = std::iter::once(&*stored).chain(rbac::defaults::unless_stored(&stored));
+        Ok(Rules {
+            rules: policies.flat_map(|policy| policy.rules_held(identity, namespace)).cloned().collect(),
+            incomplete: Agent::of(identity).is_some(),
+            evaluation_error: stored.missing_roles(identity, namespace).unwrap_or_default(),
+        })
     }
 
     /// Whether `identity` may do this at all, as far as it is known what is asked.
     ///
     /// # Errors
-    /// 403 Forbidden in Kubernetes' words.
+    /// 403 Forbidden in Kubernetes' words, or 503 until the roles have been loaded.
     pub(crate) fn authorize(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<(), StatusError> {
-        match *asked {
-            Attributes::Resource(deed) => reach(identity, &deed).map(|_| ()),
-            Attributes::Path { verb, path } if may_read(identity, path) && verb == "get" => Ok(()),
-            Attributes::Path { verb, path } => {
-                let (user, path) = (api::field::quote(&identity.name), api::field::quote(path));
-                let cause = format!("User {user} cannot {verb} path {path}");
-                Err(status::forbidden(Subject { group: "", resource: "" }, "", &cause))
-            }
-        }
+        self.admit(identity, asked).map(drop)
     }
 
-    /// Leave for `identity` to do `verb` to this target.
+    /// Permission for `identity` to do `verb` to this target.
     ///
     /// # Errors
-    /// 403 Forbidden in Kubernetes' words.
+    /// As [`Authorizer::authorize`].
     pub(crate) fn permit<'a>(
         &self,
         identity: &Identity,
@@ -144,32 +185,84 @@ impl Authorizer {
         target: Target<'a>,
         subresource: &'a str,
     ) -> Result<Permit<'a>, StatusError> {
-        let reach = reach(identity, &deed(verb, target, subresource))?;
-        Ok(Permit { target, verb, subresource, reach })
+        self.permit_in(identity, target.resource.info.group, verb, target, subresource)
     }
 
-    /// As [`Authorizer::permit`], for an object that is requested through another API group than it is stored in:
+    /// As [`Authorizer::permit`], for an object that may be requested through another API group than it is stored in:
     /// `events.k8s.io` or `metrics.k8s.io`.
-    ///
-    /// # Errors
-    /// 403 Forbidden in Kubernetes' words.
-    pub fn permit_in<'a>(
+    pub(crate) fn permit_in<'a>(
         &self,
         identity: &Identity,
-        _group: &'a str,
+        group: &'a str,
         verb: &'a str,
         target: Target<'a>,
         subresource: &'a str,
     ) -> Result<Permit<'a>, StatusError> {
-        self.permit(identity, verb, target, subresource) // SKELETON
+        let reach = self.admit(identity, &Attributes::Resource(deed(group, verb, target, subresource)))?;
+        Ok(Permit { target, group, verb, subresource, reach })
+    }
+
+    /// Permission to create the object that an update or apply did not find. Unlike a plain create, this request has a name.
+    pub(crate) fn permit_create<'a>(&self, identity: &Identity, update: &Permit<'a>) -> Result<Permit<'a>, StatusError> {
+        self.permit_in(identity, update.group, "create", update.target, "")
     }
 
     /// Checks a permit to create again, now that the object has a name. A node may create only objects of its own name.
     ///
     /// # Errors
     /// 403 Forbidden in Kubernetes' words.
-    pub fn require_name(&self, identity: &Identity, permit: &Permit<'_>, name: &str) -> Result<(), StatusError> {
-        self.permit(identity, "create", Target { name, ..permit.target }, "").map(drop) // SKELETON
+    pub(crate) fn require_name(&self, identity: &Identity, permit: &Permit<'_>, name: &str) -> Result<(), StatusError> {
+        let named = Deed { name: Some(name), ..permit.deed() };
+        if permit.reach == Reach::All || Agent::of(identity).and_then(|agent| nodes::may(agent, &named)).is_some() {
+            return Ok(());
+        }
+        Err(refused(identity, &named))
+    }
+
+    /// Checks that the request of an open stream is still allowed, for as many objects as before.
+    pub(super) fn require_still(&self, identity: &Identity, deed: &Deed<'_>, before: Reach) -> Result<(), StatusError> {
+        match (before, self.evaluate(identity, &Attributes::Resource(*deed))?) {
+            (Reach::All, Reach::Own) => Err(refused(identity, deed)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Authorizes a request. If it opens a stream that a change of roles could forbid, notes it.
+    fn admit(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Reach, StatusError> {
+        let reach = self.evaluate(identity, asked)?;
+        if let Attributes::Resource(deed) = asked
+            && (identity.impersonation.is_some() || built_in(identity, asked) != Some(reach))
+        {
+            Permissions::note(self, identity, deed, reach);
+        }
+        Ok(reach)
+    }
+
+    fn evaluate(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Reach, StatusError> {
+        impersonation::require(self, identity, asked)?;
+        self.reach(identity, asked)?.ok_or_else(|| match asked {
+            Attributes::Resource(deed) => refused(identity, deed),
+            Attributes::Path { verb, path } => {
+                let cause = format!("User {} cannot {verb} path {}", quote(&identity.name), quote(path));
+                status::forbidden(Subject { group: "", resource: "" }, "", &cause)
+            }
+        })
+    }
+
+    /// `None` if the request is not allowed.
+    fn reach(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Option<Reach>, StatusError> {
+        let built_in = built_in(identity, asked);
+        if built_in == Some(Reach::All) {
+            return Ok(built_in);
+        }
+        // Read first: a policy that was still empty must not be taken for a denial.
+        let is_loaded = self.index.is_loaded();
+        let stored = self.index.policy();
+        let by_default = || rbac::defaults::unless_stored(&stored).is_some_and(|policy| policy.allows(identity, asked));
+        if stored.allows(identity, asked) || by_default() {
+            return Ok(Some(Reach::All));
+        }
+        if is_loaded || built_in.is_some() { Ok(built_in) } else { Err(not_loaded()) }
     }
 
     /// Whether the permit holds for the object as it is stored; `None` where there is none.
@@ -209,54 +302,41 @@ impl Authorizer {
     }
 }
 
-fn deed<'a>(verb: &'a str, target: Target<'a>, subresource: &'a str) -> Deed<'a> {
+fn deed<'a>(group: &'a str, verb: &'a str, target: Target<'a>, subresource: &'a str) -> Deed<'a> {
     let info = target.resource.info;
-    Deed {
-        verb,
-        group: info.group,
-        resource: info.resource,
-        subresource,
-        namespace: Some(target.namespace),
-        name: Some(target.name).filter(|name| !name.is_empty()),
-    }
+    let namespace = if info.namespaced { target.namespace } else { "" };
+    let resource = info.resource;
+    Deed { verb, group, resource, subresource, namespace: Some(namespace), name: Some(target.name) }.scoped()
 }
 
-/// Whether no rule holds for this identity.
+/// Whether this identity may do everything, whatever the roles say.
 pub(crate) fn everything(identity: &Identity) -> bool {
     identity.in_group(MASTERS) || identity.in_group(CONTROL_PLANE)
 }
 
-fn reach(identity: &Identity, deed: &Deed<'_>) -> Result<Reach, StatusError> {
-    if everything(identity) || about_oneself(deed) {
-        return Ok(Reach::All);
+/// What is allowed without any role.
+fn built_in(identity: &Identity, asked: &Attributes<'_>) -> Option<Reach> {
+    if everything(identity) {
+        return Some(Reach::All);
     }
-    Agent::of(identity).and_then(|agent| nodes::may(agent, deed)).ok_or_else(|| refused(identity, deed))
+    match *asked {
+        Attributes::Resource(deed) => nodes::may(Agent::of(identity)?, &deed),
+        Attributes::Path { verb, path } => {
+            let is_under = |open: &&str| {
+                let rest = path.strip_prefix(open);
+                rest.is_some_and(|rest| open.ends_with('.') || rest.is_empty() || rest.starts_with('/'))
+            };
+            let is_infrastructure = || identity.in_group(AUTHENTICATED) && INFRASTRUCTURE.iter().any(is_under);
+            (verb == "get" && (PUBLIC.iter().any(is_under) || is_infrastructure())).then_some(Reach::All)
+        }
+    }
 }
 
-/// `kubectl auth whoami` and `kubectl auth can-i`.
-fn about_oneself(deed: &Deed<'_>) -> bool {
-    let review = matches!(deed.group, "authentication.k8s.io" | "authorization.k8s.io");
-    review && deed.resource.starts_with("selfsubject") && deed.verb == "create"
-}
-
-/// The paths that an identity may read, for which not everything is allowed anyway. What lies under them it may read too.
-pub(crate) fn readable(identity: &Identity) -> Vec<&'static str> {
-    let mut paths = PUBLIC.to_vec();
-    if identity.in_group(AUTHENTICATED) {
-        paths.extend(DISCOVERY);
-    }
-    if identity.in_group(MONITORING) {
-        paths.push("/metrics");
-    }
-    paths
-}
-
-fn may_read(identity: &Identity, path: &str) -> bool {
-    let is_under = |open: &str| {
-        let rest = path.strip_prefix(open);
-        rest.is_some_and(|rest| open.ends_with('.') || rest.is_empty() || rest.starts_with('/'))
-    };
-    everything(identity) || readable(identity).into_iter().any(is_under)
+fn not_loaded() -> StatusError {
+    let message = "the API server has not read the roles and bindings from the store yet; try again";
+    let mut status = status::service_unavailable(message).into_status();
+    status.details.get_or_insert_default().retry_after_seconds = 1;
+    StatusError::from_status(status)
 }
 
 fn refused(identity: &Identity, deed: &Deed<'_>) -> StatusError {
@@ -267,14 +347,14 @@ fn refused(identity: &Identity, deed: &Deed<'_>) -> StatusError {
     let at = match deed.namespace {
         None => String::new(),
         Some("") => " at the cluster scope".to_string(),
-        Some(namespace) => format!(" in the namespace {}", api::field::quote(namespace)),
+        Some(namespace) => format!(" in the namespace {}", quote(namespace)),
     };
     let cause = format!(
         "User {} cannot {} resource {} in API group {}{at}",
-        api::field::quote(&identity.name),
+        quote(&identity.name),
         deed.verb,
-        api::field::quote(&resource),
-        api::field::quote(deed.group),
+        quote(&resource),
+        quote(deed.group),
     );
     status::forbidden(Subject { group: deed.group, resource: deed.resource }, deed.name.unwrap_or_default(), &cause)
 }
@@ -283,43 +363,17 @@ fn refused(identity: &Identity, deed: &Deed<'_>) -> StatusError {
 mod tests {
     use super::*;
 
-    fn identity(name: &str, groups: &[&str]) -> Identity {
-        Identity {
-            name: name.into(),
-            groups: groups.iter().map(|group| group.to_string()).collect(),
-            ..Identity::default()
-        }
-    }
-
-    fn may(identity: &Identity, verb: &str, path: &str) -> bool {
-        Authorizer.authorize(identity, &Attributes::Path { verb, path }).is_ok()
-    }
-
     #[test]
-    fn paths_are_for_everybody_for_the_known_or_for_monitoring() {
+    fn a_few_paths_need_no_role() {
         let anonymous = Identity::anonymous();
-        let account = identity("system:serviceaccount:a:b", &[AUTHENTICATED]);
-        let scraper = identity("prometheus", &[AUTHENTICATED, MONITORING]);
+        let user = Identity { name: "u".into(), groups: vec![AUTHENTICATED.into()], ..Identity::default() };
+        let may = |identity, verb, path| built_in(identity, &Attributes::Path { verb, path }).is_some();
         for path in ["/version", "/readyz/ping", "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"] {
             assert!(may(&anonymous, "get", path), "{path}");
         }
-        for path in ["/apis/batch/v1", "/openapi/v3"] {
-            assert!(!may(&anonymous, "get", path) && may(&account, "get", path), "{path}");
-        }
-        assert!(!may(&anonymous, "post", "/version") && !may(&account, "get", "/apisx"));
-        assert!(may(&scraper, "get", "/metrics") && !may(&account, "get", "/metrics"));
-        assert!(!may(&scraper, "get", "/x"), "and nothing else");
-    }
-
-    #[test]
-    fn the_anonymous_ask_about_themselves_and_do_nothing_else() {
-        let deed = |verb, group, resource| Deed { verb, group, resource, ..Deed::default() };
-        let may = |deed| Authorizer.authorize(&Identity::anonymous(), &Attributes::Resource(deed));
-        assert!(may(deed("create", "authorization.k8s.io", "selfsubjectaccessreviews")).is_ok());
-        for verb in ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"] {
-            let refused = may(deed(verb, "", "secrets")).expect_err(verb);
-            let text = format!(r#"User "system:anonymous" cannot {verb} resource "secrets" in API group """#);
-            assert_eq!((refused.code(), refused.message()), (403, format!("secrets is forbidden: {text}").as_str()));
-        }
+        let progress = "/raftsman.v1.WatchService/Progress";
+        assert!(may(&user, "get", progress) && !may(&anonymous, "get", progress));
+        assert!(!may(&anonymous, "post", "/version") && !may(&user, "get", "/versions"));
+        assert!(!may(&user, "get", "/raftsman.v1.JoinTokenService/Create"));
     }
 }

@@ -4,7 +4,7 @@ use api::kind::{self, Objects};
 use proto::core_v1::{Event, LocalObjectReference, Pod, Volume};
 
 use super::authorizer::Reach;
-use super::{Deed, NODES, SIMULATED_NODES};
+use super::{Deed, NODES, OWN_GROUP, SIMULATED_NODES};
 use crate::cache::{CachedObject, Caches};
 use crate::context::Identity;
 use crate::registry::Target;
@@ -31,7 +31,7 @@ impl<'a> Agent<'a> {
     fn reach(self, name: Option<&str>) -> Option<Reach> {
         match (self, name) {
             (Agent::Simulated, _) => Some(Reach::All),
-            (Agent::Of(_), None) => Some(Reach::Own),
+            (Agent::Of(_), None | Some("")) => Some(Reach::Own),
             (Agent::Of(node), Some(name)) => (name == node).then_some(Reach::All),
         }
     }
@@ -39,8 +39,12 @@ impl<'a> Agent<'a> {
 
 /// How far an agent may do this; `None`: not at all. Each kind says what agents may do with it.
 pub(super) fn may(agent: Agent<'_>, deed: &Deed<'_>) -> Option<Reach> {
-    if deed.group == "raftsman.io" {
-        return matches!((deed.resource, deed.subresource), ("commits" | "agents", "")).then_some(Reach::All);
+    if deed.group == OWN_GROUP {
+        return match (deed.resource, deed.subresource) {
+            ("commits", "") => Some(Reach::All),
+            ("agents", "") => agent.reach(deed.name),
+            _ => None,
+        };
     }
     let mut kinds = kind::ALL.iter().copied().chain([&kind::EVENT_V1]);
     let kind = kinds.find(|kind| (kind.group, kind.resource) == (deed.group, deed.resource))?;

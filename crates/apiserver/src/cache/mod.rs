@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 pub use feed::feed;
 pub use filter::Filter;
 pub use kind::KindCache;
+pub(crate) use kind::Since;
 pub use object::{CachedObject, Fields};
 pub(crate) use repair::repair;
 pub use side::SideKeys;

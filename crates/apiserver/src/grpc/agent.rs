@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::context;
-use crate::auth::{SIMULATED_NODES, everything};
+use crate::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
 use crate::context::Identity;
 use crate::registry::Registry;
 
@@ -30,6 +30,7 @@ impl AgentService for Service {
     ) -> Result<Response<Self::ConnectStream>, Status> {
         let identity = context(request.extensions()).identity;
         let agents = self.0.agents.clone();
+        let authorizer = self.0.authorizer.clone();
         let draining = self.0.caches.draining.clone();
         let mut messages = request.into_inner();
         let (to_agent, outbox) = mpsc::channel(AGENT_QUEUE);
@@ -39,7 +40,7 @@ impl AgentService for Service {
                 Ok(Some(AgentMessage { message: Some(agent_message::Message::Hello(hello)), .. })) => hello,
                 _ => return,
             };
-            if let Some(node) = hello.nodes.iter().find(|node| !speaks_for(&identity, node)) {
+            if let Some(node) = hello.nodes.iter().find(|node| !speaks_for(&authorizer, &identity, node)) {
                 tracing::warn!(user = identity.name, node, "rejected an agent that is not authorized for this node");
                 return;
             }
@@ -54,6 +55,7 @@ impl AgentService for Service {
 }
 
 /// Whether this identity may answer for the node.
-fn speaks_for(identity: &Identity, node: &str) -> bool {
-    everything(identity) || identity.in_group(SIMULATED_NODES) || identity.node() == Some(node)
+fn speaks_for(authorizer: &Authorizer, identity: &Identity, node: &str) -> bool {
+    let deed = Deed { name: Some(node), ..Deed::cluster_wide("create", OWN_GROUP, "agents") };
+    !node.is_empty() && authorizer.authorize(identity, &Attributes::Resource(deed)).is_ok()
 }

@@ -156,14 +156,16 @@ fn write<'a>(
     op: Option<Op>,
 ) -> Result<Ask<'a>, StatusError> {
     let op = op.ok_or_else(|| status::bad_request("each write must specify an operation"))?;
-    let (verb, subresource) = match &op {
-        Op::Create(_) => ("create", ""),
-        Op::Update(_) | Op::Metadata(_) => ("update", ""),
-        Op::UpdateStatus(_) | Op::UpdateAll(_) => ("update", "status"),
-        Op::Bind(_) => ("create", "binding"),
-        Op::Delete(_) => ("delete", ""),
+    let target = address.target()?;
+    let (verb, target, subresource) = match &op {
+        // As over REST, a create has no name, so `resourceNames` does not allow it.
+        Op::Create(_) => ("create", Target { name: "", ..target }, ""),
+        Op::Update(_) | Op::Metadata(_) => ("update", target, ""),
+        Op::UpdateStatus(_) | Op::UpdateAll(_) => ("update", target, Part::Status.authorized_as(target.resource)),
+        Op::Bind(_) => ("create", target, "binding"),
+        Op::Delete(_) => ("delete", target, ""),
     };
-    let permit = registry.permit(ctx, verb, address.target()?, subresource)?;
+    let permit = registry.permit(ctx, verb, target, subresource)?;
     let replace = |object: pb::Object, part| -> Result<Ask<'a>, StatusError> {
         let object = checked(&ctx.identity, any(object)?)?;
         let modify = move |current: &AnyObject| {

@@ -16,7 +16,7 @@ use super::kinds::decoded;
 use super::status::{elide, invalid_argument};
 use super::watch::{Messages, stopping};
 use super::{context, grpc, namespace};
-use crate::registry::{Followed, Registry, Resource};
+use crate::registry::{Followed, Registry, Resource, Target};
 
 /// Bytes of the reason in the status of a failed Job. The last message has all of it.
 const REASON_MAX: usize = 1000;
@@ -32,8 +32,9 @@ pub(super) async fn serve(
         return Err(invalid_argument("name: Required value"));
     }
     let target = namespace::target(resource, &asked.namespace, &asked.name);
-    let permit = registry.permit(&ctx, "watch", target, "").map_err(grpc)?;
-    let steps = registry.follow(&ctx, permit).await.map_err(grpc)?;
+    // A retry has another name, so a permission for this name is not enough.
+    let permit = registry.permit(&ctx, "watch", Target { name: "", ..target }, "").map_err(grpc)?;
+    let steps = registry.follow(&ctx, permit.one(target.name, target.namespace)).await.map_err(grpc)?;
     let messages = futures::stream::unfold(Some((steps, JobProgress::default())), |following| async move {
         let (mut steps, mut sent) = following?;
         let (messages, goes_on) = respond(steps.next().await, &mut sent);

@@ -89,6 +89,7 @@ async fn unary(
         "List" => list(registry, resource, request).await,
         "Delete" => delete(registry, resource, request).await.map(Response::new),
         "Retry" if kind == "Job" => retry(registry, resource, request).await.map(Response::new),
+        "Cancel" if kind == "Job" => cancel(registry, resource, request).await.map(Response::new),
         "CreateToken" if kind == "ServiceAccount" => create_token(registry, resource, request).await.map(Response::new),
         _ => Err(Status::unimplemented(format!("{kind}Service has no method {}", api::meta::cut(method, 100)))),
     }
@@ -116,8 +117,8 @@ async fn update(
     let ctx = context(request.extensions());
     let Sent { object, options, warnings } = sent(&ctx, resource, request.into_inner())?;
     let target = namespace::target(resource, &object.metadata().namespace, &object.metadata().name);
-    let (part, subresource) = if method == "Update" { (Part::Main, "") } else { (Part::Status, "status") };
-    let permit = registry.permit(&ctx, "update", target, subresource).map_err(grpc)?;
+    let part = if method == "Update" { Part::Main } else { Part::Status };
+    let permit = registry.permit(&ctx, "update", target, part.authorized_as(resource)).map_err(grpc)?;
     let modify = |_: &AnyObject| -> Result<AnyObject, StatusError> { Ok(object.clone_box()) };
     respond(registry.update(&ctx, permit, part, Box::new(modify), &options).await, warnings)
 }
@@ -147,7 +148,6 @@ async fn list(
 ) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
     let asked: pb::ListRequest = decoded(request.into_inner())?;
-    let target = namespace::collection(resource, &asked.namespace);
     let options = ListOptions {
         labels: labels(&asked.label_selector)?,
         fields: fields(resource, &asked.field_selector)?,
@@ -155,6 +155,7 @@ async fn list(
         continue_token: asked.r#continue,
         freshness: Freshness::parse(&asked.resource_version, &asked.resource_version_match).map_err(grpc)?,
     };
+    let target = namespace::collection(resource, &asked.namespace, options.fields.as_ref());
     let permit = registry.permit(&ctx, "list", target, "").map_err(grpc)?;
     let listed = registry.list_within(&ctx, permit, &options, OBJECTS_MAX).await.map_err(grpc)?;
     let message = messages::list(&listed);
@@ -201,6 +202,15 @@ async fn retry(registry: &Registry, resource: &'static Resource, request: Reques
     let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, ..WriteOptions::default() };
     let permit = registry.permit(&ctx, "create", target, "retry").map_err(grpc)?;
     Ok(registry.retry(&ctx, permit, &options).await.map_err(grpc)?.encode_to_vec().into())
+}
+
+async fn cancel(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
+    let ctx = context(request.extensions());
+    let asked: pb::JobCancelRequest = decoded(request.into_inner())?;
+    let target = namespace::target(resource, &asked.namespace, &asked.name);
+    let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, ..WriteOptions::default() };
+    let permit = registry.permit(&ctx, "create", target, "cancel").map_err(grpc)?;
+    Ok(registry.cancel(&ctx, permit, &asked.uid, &options).await.map_err(grpc)?.object.encode().into())
 }
 
 pub(super) fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {

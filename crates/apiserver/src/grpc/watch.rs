@@ -29,14 +29,16 @@ pub(super) async fn objects(
     let progress = progress::of(request.extensions());
     let is_tonic = request.metadata().get("user-agent").is_none_or(|agent| agent.as_bytes().starts_with(b"tonic/"));
     let asked: pb::WatchRequest = decoded(request.into_inner())?;
+    let (labels, fields) = (labels(&asked.label_selector)?, fields(resource, &asked.field_selector)?);
     let options = WatchOptions {
-        labels: labels(&asked.label_selector)?,
-        fields: fields(resource, &asked.field_selector)?,
+        labels,
+        fields: fields.clone(),
         start: start(&asked).map_err(grpc)?,
         bookmarks: asked.allow_bookmarks,
         mark_initial_end: true,
     };
-    let permit = registry.permit(&ctx, "watch", namespace::collection(resource, &asked.namespace), "").map_err(grpc)?;
+    let target = namespace::collection(resource, &asked.namespace, fields.as_ref());
+    let permit = registry.permit(&ctx, "watch", target, "").map_err(grpc)?;
     if let WatchStart::After(revision) = options.start {
         registry.require_past(revision).await.map_err(grpc)?;
     }

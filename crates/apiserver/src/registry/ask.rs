@@ -1,6 +1,6 @@
 //! What the write path is asked for: one form for single REST and gRPC writes and for the groups of a Commit.
 
-use super::{DeleteOptions, StatusError, Target};
+use super::{DeleteOptions, Resource, StatusError, Target};
 use crate::auth::Permit;
 use crate::object::AnyObject;
 
@@ -28,6 +28,12 @@ impl Part {
             Part::Binding => "binding",
             Part::Main | Part::Metadata => "",
         }
+    }
+
+    /// The subresource that the caller must be allowed to update. For a kind without a status, a status update replaces the whole
+    /// object, so a rule for `*/status` must not allow it.
+    pub(crate) fn authorized_as(self, resource: &Resource) -> &'static str {
+        if self == Part::Status && !resource.info.status { "" } else { self.subresource() }
     }
 }
 

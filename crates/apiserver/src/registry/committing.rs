@@ -17,7 +17,7 @@ use super::ask::{Ask, Check, Done, Effect, GroupAnswer, GroupAsk, Refused};
 use super::essential::is_essential;
 use super::prepare::Prepared;
 use super::{Registry, StatusError};
-use crate::auth::everything;
+use crate::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
 use crate::commit::{self, Condition, MAX_BYTES, MAX_GROUP_OPERATIONS, MAX_GROUPS, Outcome, PreparedGroup};
 use crate::context::{Identity, RequestContext};
 use crate::keys;
@@ -118,7 +118,7 @@ impl Registry {
     ) -> Result<Vec<GroupAnswer>, StatusError> {
         let due = tokio::time::Instant::now() + hold;
         require_limits(groups)?;
-        require_writer(&ctx.identity, groups, hold)?;
+        require_writer(&self.authorizer, &ctx.identity, groups, hold)?;
         let lease = if dry_run { 0 } else { self.lease_for(groups).await? };
         let mut progress: Vec<Progress> = groups.iter().map(|group| Progress::new(ctx, group)).collect();
         while progress.iter().any(|group| group.answer.is_none()) {
@@ -321,7 +321,13 @@ impl Registry {
         for ((index, outcome), (sources, writes)) in indices.into_iter().zip(outcomes).zip(rests) {
             let state = &mut progress[index];
             match outcome {
-                Outcome::Done { revision } => state.answer = Some(Ok((revision, finished(writes, revision)))),
+                Outcome::Done { revision } => {
+                    if writes.iter().any(|write| write.object.kind().group == api::kinds::rbac::GROUP) {
+                        // The next request to this server is authorized with the change. A timeout does not undo the write.
+                        self.caches.reached(revision).await.ok();
+                    }
+                    state.answer = Some(Ok((revision, finished(writes, revision))));
+                }
                 Outcome::Conflict { found, revision } => {
                     state.attempts += 1;
                     let error = lost(&found, &sources, &writes, state.attempts);
@@ -378,16 +384,18 @@ fn lost(found: &[(usize, i64)], sources: &[Source], writes: &[Prepared], attempt
     None
 }
 
-/// Three things are for the control plane alone. A group that writes nothing goes through the log, too. A Commit that is held back
-/// takes memory until its time. And nobody else has claims.
-fn require_writer(identity: &Identity, groups: &[GroupAsk<'_>], hold: Duration) -> Result<(), StatusError> {
-    let own = |group: &GroupAsk<'_>| group.fence.is_some() || group.writes.is_empty();
-    if everything(identity) || (hold.is_zero() && !groups.iter().any(own)) {
+/// Fences, held Commits and groups without writes need the permission to hold leader locks, which normally only the control plane
+/// has. A held Commit takes memory until its time, and an empty group still goes through the log.
+fn require_writer(
+    authorizer: &Authorizer,
+    identity: &Identity,
+    groups: &[GroupAsk<'_>],
+    hold: Duration,
+) -> Result<(), StatusError> {
+    if hold.is_zero() && groups.iter().all(|group| group.fence.is_none() && !group.writes.is_empty()) {
         return Ok(());
     }
-    let subject = status::Subject { group: "raftsman.io", resource: "claims" };
-    let cause = format!("User {} is not a member of the control plane", api::field::quote(&identity.name));
-    Err(status::forbidden(subject, "", &cause))
+    authorizer.authorize(identity, &Attributes::Resource(Deed::cluster_wide("update", OWN_GROUP, "claims")))
 }
 
 fn require_limits(groups: &[GroupAsk<'_>]) -> Result<(), StatusError> {

@@ -101,7 +101,7 @@ impl Registry {
         event_lease: i64,
     ) -> Result<Prepared, StatusError> {
         let prepared = match ask {
-            Ask::Create { permit, object, begun } => self.prepare_create(ctx, permit.target(), object, *begun)?,
+            Ask::Create { permit, object, begun } => self.prepare_create(ctx, permit, object, *begun)?,
             Ask::Update { permit, part, modify, whole } => {
                 let mut old = Before::read(self.current(ctx, permit)?, *whole);
                 let mut new = modify(&old.object)?;
@@ -136,10 +136,11 @@ impl Registry {
     fn prepare_create(
         &self,
         ctx: &RequestContext,
-        target: Target<'_>,
+        permit: &Permit<'_>,
         sent: &AnyObject,
         begun: bool,
     ) -> Result<Prepared, StatusError> {
+        let target = permit.target();
         let resource = target.resource;
         let mut object = sent.clone_box();
         let proposed_uid = object.metadata().uid.clone();
@@ -151,8 +152,8 @@ impl Registry {
         let name = object.metadata().name.clone();
         let named = Target { name: &name, ..target };
         // Before its name was known an agent could only be told that it may create some.
-        self.permit(ctx, "create", named, "")?;
-        let request = Request { registry: self, ctx, target: named, part: Part::Main, old: None };
+        self.authorizer.require_name(&ctx.identity, permit, &name)?;
+        let request = Request { registry: self, ctx, target: named, authorized_name: target.name, part: Part::Main, old: None };
         let mut admission = Admission::admit(request, &mut *object)?;
         let strategy = resource.strategy;
         strategy.prepare_create(&mut *object);
@@ -193,7 +194,7 @@ impl Registry {
             metadata::keep(&mut *new, &**old);
         }
         let changed = finalizing(&ctx.identity, resource, part);
-        let request = Request { registry: self, ctx, target, part: changed, old: Some(&**old) };
+        let request = Request { registry: self, ctx, target, authorized_name: target.name, part: changed, old: Some(&**old) };
         let mut admission = Admission::admit(request, &mut *new)?;
         match changed {
             Part::Main => strategy.prepare_update(&mut *new, &**old, ctx.now),

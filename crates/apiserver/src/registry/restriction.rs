@@ -28,8 +28,12 @@ pub(super) fn is_agent(identity: &Identity) -> bool {
 /// Whether an agent may create this object.
 ///
 /// # Errors
-/// 403, 413 for a large event.
+/// 403, 409 for the Node of a joined agent, 413 for a large event.
 pub(super) fn require_created(identity: &Identity, new: &dyn Object) -> Result<(), StatusError> {
+    // Joining created this Node. If it is gone, the credential is revoked, and must not bring it back through a lagging cache.
+    if is_agent(identity) && !identity.uid.is_empty() && new.downcast_ref::<Node>().is_some() {
+        return Err(status::already_exists(new.kind(), &new.metadata().name));
+    }
     let nothing = Node::default();
     require_changed(identity, new, &nothing)
 }

@@ -1,4 +1,4 @@
-//! Subresources other than `status`: binding, eviction, log, exec, attach, portforward, token, finalize, retry.
+//! Subresources other than `status`: binding, eviction, log, exec, attach, portforward, token, finalize, retry, cancel.
 
 use api::status::{self, StatusError};
 use axum::response::Response;
@@ -45,6 +45,13 @@ pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: 
             // It says nothing: all is in the path.
             body::discard(sent).await;
             Ok(review::created(&face.registry.retry(&ctx, permit, &options).await?))
+        }
+        ("cancel", &Method::POST) => {
+            let (wanted, (options, _)) = (call.wanted()?, call.write_options("CreateOptions")?);
+            let Call { face, ctx, body: sent, .. } = call;
+            body::discard(sent).await;
+            let written = face.registry.cancel(&ctx, permit, "", &options).await;
+            Ok(write::told(&wanted, served, 200, written, Vec::new()))
         }
         ("finalize", &Method::PUT) => write::update(call, served, permit, Part::Finalize).await,
         ("finalize", &Method::GET) => read::get(call, served, permit).await,

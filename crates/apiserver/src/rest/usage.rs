@@ -21,7 +21,7 @@ use crate::registry::{Freshness, ListOptions, Target};
 pub const GROUP: &str = "metrics.k8s.io";
 pub const VERSION: &str = "v1beta1";
 
-/// Who may read an object may know what it uses.
+/// Authorized in [`GROUP`], as with Kubernetes' metrics-server.
 pub async fn serve(call: Call, path: &ResourcePath) -> Result<Response, StatusError> {
     let registry = call.registry();
     let is_known = path.version == VERSION && matches!(path.resource.as_str(), "pods" | "nodes");
@@ -30,8 +30,12 @@ pub async fn serve(call: Call, path: &ResourcePath) -> Result<Response, StatusEr
     if call.method != Method::GET || call.verb == "watch" {
         return Err(status::method_not_allowed());
     }
-    let target = Target { resource, namespace: &path.namespace, name: &path.name };
-    let permit = call.permit(target, "")?;
+    let misplaced = resource.info.namespaced == path.namespace.is_empty();
+    if misplaced && (!resource.info.namespaced || !path.name.is_empty()) {
+        return Err(status::no_such_resource());
+    }
+    let name = if path.name.is_empty() { &call.selected } else { &path.name };
+    let permit = call.permit_in(GROUP, Target { resource, namespace: &path.namespace, name }, "")?;
     let objects: Vec<AnyObject> = if path.name.is_empty() {
         let options = query::list_options(&call.query, resource.info)?;
         let options = ListOptions { limit: 0, continue_token: String::new(), ..options };

@@ -15,6 +15,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
+use proto::meta_v1::Status;
 use serde_json::{Value, json};
 
 use super::answer::Wanted;
@@ -23,6 +24,7 @@ use super::session::Relay;
 use super::table::{self, TableMeta};
 use super::{Call, answer, envelope, query};
 use crate::auth::Permit;
+use crate::lasting::Ending;
 use crate::registry::{WatchEvent, WatchItem};
 use crate::served::Served;
 
@@ -51,10 +53,23 @@ pub async fn serve(mut call: Call, served: Served, permit: Permit<'_>) -> Result
         true => "application/vnd.kubernetes.protobuf;stream=watch",
         false => "application/json",
     };
+    let ending = Ending::Chunk(if writer.protobuf() { protobuf_error } else { json_error });
     let lines = stream
         .map(move |item| Ok::<Bytes, std::convert::Infallible>(writer.write(&item)))
         .filter(|chunk| std::future::ready(chunk.as_ref().is_ok_and(|bytes| !bytes.is_empty())));
-    Ok(answer::bytes(200, content_type, Body::from_stream(lines)))
+    let mut response = answer::bytes(200, content_type, Body::from_stream(lines));
+    response.extensions_mut().insert(ending);
+    Ok(response)
+}
+
+fn json_error(status: &Status) -> Bytes {
+    let mut out = BytesMut::new();
+    line(&mut out, "ERROR", &answer::status_json(status));
+    out.freeze()
+}
+
+fn protobuf_error(status: &Status) -> Bytes {
+    envelope::watch_frame("ERROR", &envelope::wrap("v1", "Status", prost::Message::encode_to_vec(status)))
 }
 
 /// Turns the items of one watch into bytes.
@@ -101,11 +116,8 @@ impl Writer {
             WatchItem::InitialEnd { .. } => {}
             WatchItem::Bookmark { revision } if self.bookmarks => self.bookmark(&mut out, *revision, false),
             WatchItem::Bookmark { .. } => {}
-            WatchItem::Error(status) if self.protobuf() => {
-                let object = envelope::wrap("v1", "Status", prost::Message::encode_to_vec(&**status));
-                out.put(envelope::watch_frame("ERROR", &object));
-            }
-            WatchItem::Error(status) => line(&mut out, "ERROR", &answer::status_json(status)),
+            WatchItem::Error(status) if self.protobuf() => return protobuf_error(status),
+            WatchItem::Error(status) => return json_error(status),
         }
         out.freeze()
     }

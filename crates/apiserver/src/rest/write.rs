@@ -57,9 +57,24 @@ pub async fn update(call: Call, served: Served, permit: Permit<'_>, part: Part) 
     let decoded = body::work_on(sent.len(), || body::decode(served, encoding, &sent, validation))?;
     let object = decoded.object;
     check_names(&object, permit.target())?;
-    let modify = move |_: &AnyObject| Ok(object.clone_box());
-    let written = face.registry.update(&ctx, permit, part, Box::new(modify), &options).await;
-    Ok(told(&wanted, served, 200, written, decoded.warnings))
+    // An object with a UID is one that has been deleted since it was read.
+    let may_create = served.info.create_on_update && part == Part::Main && object.metadata().uid.is_empty();
+    let (code, written) = loop {
+        let modify = |_: &AnyObject| Ok(object.clone_box());
+        match face.registry.update(&ctx, permit, part, Box::new(modify), &options).await {
+            Err(error) if may_create && error.is_not_found() && face.registry.cached(permit.target()).is_none() => {}
+            updated => break (200, updated),
+        }
+        let permit = face.registry.authorizer.permit_create(&ctx.identity, &permit)?;
+        let mut new = object.clone_box();
+        new.metadata_mut().resource_version.clear();
+        match face.registry.create(&ctx, permit, new, &options).await {
+            // Somebody was faster.
+            Err(error) if error.is_already_exists() => {}
+            created => break (201, created),
+        }
+    };
+    Ok(told(&wanted, served, code, written, decoded.warnings))
 }
 
 /// Name and namespace in the body must be those of the path.

@@ -20,6 +20,8 @@ pub fn valid(kind: &str, name: &str) -> Value {
         "CronJob" => json!({"spec": {"schedule": "0 0 * * *", "jobTemplate": {"spec": job}}}),
         "Service" => json!({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}}),
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": "default", "name": "p"}}),
+        "Role" | "ClusterRole" => json!({"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}),
+        "RoleBinding" | "ClusterRoleBinding" => json!({"roleRef": {"kind": "ClusterRole", "name": "view"}}),
         _ => json!({}),
     };
     object["metadata"] = json!({"name": name});

@@ -38,7 +38,7 @@ const EVENT: KindInfo = KindInfo {
         Right { subresource: "", verbs: &["create"], objects: Objects::All },
         Right { subresource: "", verbs: &["update", "patch"], objects: Objects::OfNode },
     ],
-    ..KindInfo::CORE
+    create_on_update: true, ..KindInfo::CORE
 };
 
 impl Kind for Event {

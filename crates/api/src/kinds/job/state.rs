@@ -109,6 +109,17 @@ pub fn stopping_propagation(job: &Job) -> &'static str {
     if is_held { "Foreground" } else { "Background" }
 }
 
+/// Makes the Job fail, unless its result is already decided. Returns whether that changed it.
+pub fn cancel(job: &mut Job, now: Instant) -> bool {
+    let status = job.status.get_or_insert_default();
+    let ends = [JobState::Succeeding, JobState::Failing, JobState::Complete, JobState::Failed];
+    if ends.iter().any(|end| end.condition(status).is_some()) {
+        return false;
+    }
+    let cancelled = condition::job(JobState::Failing.word(), true, "Cancelled", "The Job was cancelled", now);
+    condition::set(&mut status.conditions, cancelled, now)
+}
+
 /// Whether the Job has begun its work. A suspension clears its start time, but not its successes.
 pub fn has_started(status: &JobStatus) -> bool {
     status.start_time.is_some() || status.succeeded > 0

@@ -18,7 +18,7 @@ const COLUMNS: &[Column] = &[NAME, column("Created At", "date", "When the object
 
 impl Kind for Role {
     const INFO: &'static KindInfo =
-        &KindInfo { group: GROUP, kind: "Role", resource: "roles", columns: COLUMNS, ..KindInfo::CORE };
+        &KindInfo { group: GROUP, kind: "Role", resource: "roles", columns: COLUMNS, create_on_update: true, ..KindInfo::CORE };
     type List = RoleList;
     const NAMES: Name = Name::PathSegment;
 
@@ -38,7 +38,7 @@ impl Kind for ClusterRole {
         resource: "clusterroles",
         namespaced: false,
         columns: COLUMNS,
-        ..KindInfo::CORE
+        create_on_update: true, ..KindInfo::CORE
     };
     type List = ClusterRoleList;
     const NAMES: Name = Name::PathSegment;

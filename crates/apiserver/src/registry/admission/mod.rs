@@ -9,6 +9,7 @@
 //! Plugins read the watch cache and have no side effects. The chain runs again after a conflict, and a rejection is final only
 //! on a cache that is as new as the store. To add a plugin, implement [`Plugin`] in a file here and list it in [`CHAIN`].
 
+mod escalation;
 mod namespace_lifecycle;
 mod node_restriction;
 mod run_names;
@@ -27,6 +28,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &toleration::DefaultToleration,
     &run_names::RunNames,
     &service_account::ServiceAccount,
+    &escalation::Escalation,
 ];
 
 /// One write that is being admitted.
@@ -35,6 +37,8 @@ pub(super) struct Request<'a> {
     pub ctx: &'a RequestContext,
     /// The name is set, also when it was generated.
     pub target: Target<'a>,
+    /// The name for which the request was authorized; empty for a plain create.
+    pub authorized_name: &'a str,
     /// What the write may change; [`Part::Main`] for a create. With [`Part::Status`] and [`Part::Metadata`], both objects may
     /// lack their spec.
     pub part: Part,

@@ -10,7 +10,7 @@ impl Plugin for NodeRestriction {
     fn admit(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
         match request.old {
             None => restriction::require_created(&request.ctx.identity, object),
-            Some(_) if request.part == Part::Status => Ok(()),
+            Some(_) if request.part == Part::Status && request.target.resource.info.status => Ok(()),
             Some(old) => restriction::require_changed(&request.ctx.identity, object, old),
         }
     }

@@ -24,7 +24,7 @@ use super::streams::{self, Reader, SIZE, STATUS, STDERR, STDIN, STDOUT, Sent, Wr
 use super::upgrade::{MESSAGE_MAX, NO_PROTOCOL, Protocols, Upgrade};
 use super::wire::{End, Wire};
 use crate::agents::{Answer, Input, Session};
-use crate::auth::Permit;
+use crate::auth::{Permissions, Permit};
 
 /// Since v4 the exit status is a Status. Since v5 a WebSocket client can end stdin.
 const WITH_STATUS: [&str; 3] = ["v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"];
@@ -107,9 +107,10 @@ impl Wanted {
     }
 }
 
-fn serve(upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> Response {
+fn serve(mut upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> Response {
     let (is_spdy, has_status) = (upgrade.is_bare(), WITH_STATUS.contains(&upgrade.protocol()));
     let framing = upgrade.channel_framing();
+    let permissions = upgrade.enforced_by_caller();
     upgrade.accept(framing, move |mut wire| async move {
         let streams = if is_spdy {
             streams::opened(&wanted.streams(), &mut wire.incoming, &wire.out).await
@@ -117,11 +118,15 @@ fn serve(upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> Resp
             Some((Reader::Channels, Writer::Channels { has_status }))
         };
         let Some((reader, writer)) = streams else { return wire.close().await };
-        let streams = Streams { wanted, is_attach: matches!(mode, Mode::Attach), writer, input: session.input };
+        let streams = Streams { wanted, is_attach: matches!(mode, Mode::Attach), writer, input: session.input, permissions };
         if let (Some(killed), Mode::Exec(recorder)) = (streams.run(wire, reader, session.answer).await, mode) {
             recorder.record(killed).await;
         }
     })
+}
+
+fn malformed() -> StatusError {
+    status::bad_request(format!("received a malformed frame, or a message of more than {} MiB", MESSAGE_MAX >> 20))
 }
 
 struct Streams {
@@ -129,6 +134,7 @@ struct Streams {
     is_attach: bool,
     writer: Writer,
     input: Input,
+    permissions: Permissions,
 }
 
 impl Streams {
@@ -149,19 +155,26 @@ impl Streams {
             }
         }));
         let end = tokio::select! {
-            () = &mut running => None,
-            end = self.receive(reader, &mut wire, stdin) => Some(end),
+            biased;
+            error = self.permissions.clone().removed() => Err(error),
+            () = &mut running => Ok(None),
+            end = self.receive(reader, &mut wire, stdin) => match end {
+                End::Invalid => Err(malformed()),
+                end => Ok(Some(end)),
+            },
         };
-        if end == Some(End::Invalid) {
-            // The input is cut short, and the command must not take that for its end.
-            drop(running);
-            let why = format!("received a malformed frame, or a message of more than {} MiB", MESSAGE_MAX >> 20);
-            for frame in self.writer.exit(Err(status::bad_request(why))) {
-                wire.out.send(frame).await.ok();
+        let end = match end {
+            Ok(end) => end,
+            Err(error) => {
+                // The input is cut short, and the command must not take that for its end.
+                drop(running);
+                for frame in self.writer.exit(Err(error)) {
+                    wire.out.send(frame).await.ok();
+                }
+                wire.close().await;
+                return None;
             }
-            wire.close().await;
-            return None;
-        }
+        };
         if let Some(end) = end
             && client_ends.send(end).is_ok()
             && self.wanted.stdin

@@ -27,16 +27,18 @@ impl Relay {
     }
 
     /// Responds with 101, sends each item as one message, and closes. After an error the close code says so.
-    pub fn send<S>(self, is_text: bool, messages: S) -> Response
+    pub fn send<S>(mut self, is_text: bool, messages: S) -> Response
     where
         S: Stream<Item = Result<Vec<u8>, axum::Error>> + Send + 'static,
     {
         let framing = if is_text { Framing::Text } else { Framing::Binary };
+        let permissions = self.0.enforced_by_caller();
         self.0.accept(framing, move |mut wire| async move {
             let disconnected = wire.disconnected();
             let sending = async {
                 let mut messages = std::pin::pin!(messages);
                 while let Some(message) = messages.try_next().await? {
+                    permissions.check().map_err(axum::Error::new)?;
                     if wire.out.send(message).await.is_err() {
                         break;
                     }
@@ -45,11 +47,13 @@ impl Relay {
             };
             let sent = tokio::select! {
                 sent = sending => sent,
+                error = permissions.clone().removed() => Err(axum::Error::new(error)),
                 () = async { while wire.incoming.next().await.is_some() {} } => Ok(()),
                 () = disconnected.cancelled() => Ok(()),
             };
             match sent {
                 Ok(()) => wire.close().await,
+                Err(_) if permissions.check().is_err() => wire.fail("the permission for this stream was removed").await,
                 Err(_) => wire.fail("the stream ended unexpectedly").await,
             }
         })

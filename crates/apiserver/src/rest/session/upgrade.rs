@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::status::{self, StatusError};
 use axum::body::Body;
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::Call;
 use super::wire::{Framing, Wire};
+use crate::auth::Permissions;
 use crate::lasting::Standing;
 
 /// SPDY's name in `Upgrade`, and the header that says what is spoken in it.
@@ -46,6 +48,8 @@ pub struct Upgrade {
     standing: Option<Standing>,
     draining: CancellationToken,
     place: OwnedSemaphorePermit,
+    /// How long the connection outlives its permission.
+    grace: Duration,
 }
 
 impl Upgrade {
@@ -80,7 +84,14 @@ impl Upgrade {
         let connection = call.extensions.remove::<OnUpgrade>().ok_or_else(no_upgrade)?;
         let place = places.try_acquire_owned().map_err(|_| status::too_many_requests(full, 1))?;
         let (standing, draining) = (call.extensions.remove::<Standing>(), call.registry().caches.draining.clone());
-        Ok(Upgrade { connection, handshake, message_max, standing, draining, place })
+        Ok(Upgrade { connection, handshake, message_max, standing, draining, place, grace: Duration::ZERO })
+    }
+
+    /// The request's permissions, for a caller that stops by itself when they are removed. It then has a few seconds to tell the
+    /// client why.
+    pub fn enforced_by_caller(&mut self) -> Permissions {
+        self.grace = Duration::from_secs(5);
+        Permissions::current()
     }
 
     /// What will be spoken.
@@ -102,14 +113,15 @@ impl Upgrade {
         }
     }
 
-    /// Responds with 101 and gives the connection to `talk`, which is cancelled when the client's credential expires or this
-    /// server shuts down.
+    /// Responds with 101 and gives the connection to `talk`, which is cancelled when the client's credential expires, its
+    /// permission is removed, or this server shuts down.
     pub fn accept<F>(self, framing: Framing, talk: impl FnOnce(Wire) -> F + Send + 'static) -> Response
     where
         F: Future<Output = ()> + Send,
     {
         let response = self.handshake.answer();
         let Upgrade { connection, message_max, standing, draining, place, .. } = self;
+        let (permissions, grace) = (Permissions::current(), self.grace);
         tokio::spawn(async move {
             let ended = async {
                 match standing {
@@ -117,12 +129,17 @@ impl Upgrade {
                     None => std::future::pending().await,
                 }
             };
+            let forbidden = async {
+                permissions.removed().await;
+                tokio::time::sleep(grace).await;
+            };
             // A client that has gone before it was answered is no news.
             let Ok(connection) = connection.await else { return };
             let wire = Wire::open(connection, framing, message_max).await;
             tokio::select! {
                 () = talk(wire) => {}
                 () = ended => {}
+                () = forbidden => {}
                 () = draining.cancelled() => {}
             }
             drop(place);

@@ -1,5 +1,6 @@
 //! `raftsman bench`: measures a cluster, or compares the store with etcd.
 
+mod authorization;
 mod cron;
 mod growth;
 mod jobs;
@@ -31,6 +32,9 @@ pub enum BenchCommand {
     /// Measure the delay in creating Jobs when many CronJobs are due in the same minute
     #[command(after_help = "Example:\n  raftsman bench cron --cron-jobs 1000")]
     Cron(cron::CronArgs),
+    /// Measure the time of one RBAC decision; needs no cluster
+    #[command(after_help = "Example:\n  raftsman bench authorization --bindings 10000")]
+    Authorization(authorization::AuthorizationArgs),
     /// Compare the store with etcd, using etcd's benchmark tool and three members each
     #[command(after_help = "Example:\n  raftsman bench store --peers ~/.cache/raftsman/peers --rounds 1")]
     Store(store::StoreArgs),
@@ -43,6 +47,10 @@ pub async fn run(command: BenchCommand) -> Result<(), Failure> {
     match command {
         BenchCommand::Jobs(args) => jobs::run(args).await,
         BenchCommand::Cron(args) => cron::run(args).await,
+        BenchCommand::Authorization(args) => {
+            authorization::run(&args);
+            Ok(())
+        }
         BenchCommand::Store(args) => store::run(args).await,
         BenchCommand::Watch(args) => store::run_watch(args).await,
     }

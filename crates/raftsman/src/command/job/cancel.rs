@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::job_state::{self, JobState};
 use api::meta::{self, Object};
-use api::{condition, cron_run, cron_slot, dependency};
+use api::{cron_run, cron_slot, dependency};
 use proto::batch_v1::Job;
 
 use super::tries;
@@ -87,15 +87,15 @@ async fn fail_and_delete(session: &Session, job: &Job) -> Result<(), client::Err
         if current.uid() != job.uid() {
             return Ok(());
         }
-        let status = current.status.get_or_insert_default();
-        let ends = [JobState::Succeeding, JobState::Failing, JobState::Complete, JobState::Failed];
-        if ends.iter().any(|end| end.condition(status).is_some()) {
+        if !job_state::cancel(&mut current, client.now()) {
             break;
         }
-        let now = client.now();
-        let cancelled = condition::job(JobState::Failing.word(), true, "Cancelled", "The Job was cancelled", now);
-        condition::set(&mut status.conditions, cancelled, now);
-        match client.update_status(current).await {
+        let cancelled = match client.cancel_job(&current).await {
+            // An older server has no `jobs/cancel`.
+            Err(error) if error.reason() == "MethodNotAllowed" => client.update_status(current).await,
+            cancelled => cancelled,
+        };
+        match cancelled {
             Ok(_) if is_awaited(job) => {
                 eprintln!("Jobs that depend on job.batch/{name} will treat it as failed.")
             }

@@ -1,0 +1,16 @@
+//! Stops callers from granting permissions that they do not hold. The rules are in `auth/rbac/escalation.rs`.
+
+use super::{Effects, Plugin, Request};
+use crate::auth::rbac::escalation;
+use crate::object::Object;
+use crate::registry::StatusError;
+
+pub(super) struct Escalation;
+
+impl Plugin for Escalation {
+    /// As in Kubernetes, this comes before validation.
+    fn mutate(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
+        let Request { registry, ctx, authorized_name, old, .. } = *request;
+        escalation::check(&registry.authorizer, &ctx.identity, authorized_name, object, old)
+    }
+}
