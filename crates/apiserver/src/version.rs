@@ -20,7 +20,7 @@ use crate::storage::{health, unavailable};
 const FIRST: u32 = 1;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Seconds for which a server that has stopped still holds the version back.
-const TTL: i64 = 15;
+pub(crate) const TTL: i64 = 15;
 const RENEW_EVERY: Duration = Duration::from_secs(5);
 
 /// The stored objects may have kinds or fields that this server would lose.
@@ -171,7 +171,11 @@ impl Registration {
         };
         let group = PreparedGroup {
             conditions: vec![Condition { key: keys::VERSION.to_owned(), revision: seen }],
-            changes: vec![put(&self.key, self.supported, lease), put(keys::VERSION, version, 0)],
+            changes: vec![
+                put(&self.key, self.supported, lease),
+                put(keys::VERSION, version, 0),
+                crate::encryption::announcement(&self.caches, self.id(), lease),
+            ],
         };
         match self.committer.commit(&[group]).await.map_err(|failure| unavailable(&failure))?.pop() {
             Some(Outcome::Done { revision }) => self.caches.reached(revision).await.map(drop),

@@ -21,7 +21,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::side::Side;
-use super::{CachedObject, Caches};
+use super::{CachedObject, Caches, is_secret, read};
+use crate::encryption::DATA_KEYS;
 use crate::keys;
 use crate::registry::Resource;
 use crate::storage::{self, Storage, StoreServer};
@@ -67,7 +68,11 @@ pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
 async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
     let mut kinds: Vec<BTreeMap<Box<str>, Arc<CachedObject>>> = caches.kinds.iter().map(|_| BTreeMap::new()).collect();
     let mut side = BTreeMap::new();
-    let (mut next, mut revision) = (Bytes::from_static(keys::ROOT.as_bytes()), 0);
+    // The data keys come first, because the Secrets need them.
+    let data_keys = storage.range(pb::RangeRequest { key: DATA_KEYS.into(), ..Default::default() }).await?;
+    let revision = data_keys.header.as_ref().map_or(0, |header| header.revision);
+    let keyring = caches.encryption.load(data_keys.kvs.first());
+    let mut next = Bytes::from_static(keys::ROOT.as_bytes());
     loop {
         let page = storage
             .range(pb::RangeRequest {
@@ -78,13 +83,10 @@ async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
                 ..Default::default()
             })
             .await?;
-        if revision == 0 {
-            revision = page.header.as_ref().map_or(0, |header| header.revision);
-        }
         for kv in &page.kvs {
             match entry(kv) {
                 Some(Entry::Object(resource, key)) => {
-                    if let Some(object) = read(resource, &key, kv) {
+                    if let Some(object) = read(&keyring, resource, &key, kv) {
                         kinds[resource.index].insert(key, object);
                     }
                 }
@@ -175,15 +177,24 @@ fn apply(caches: &Caches, revision: i64, events: &[Event]) {
     type Changes = Vec<(Box<str>, Option<Arc<CachedObject>>)>;
     let mut kinds: Vec<Changes> = caches.kinds.iter().map(|_| Vec::new()).collect();
     let mut side = Vec::new();
+    let mut keyring = caches.encryption.keyring();
     for event in events {
         let Some(kv) = &event.kv else { continue };
         let deleted = event.r#type() == EventType::Delete;
         match entry(kv) {
             Some(Entry::Object(resource, key)) => {
-                let after = if deleted { None } else { read(resource, &key, kv) };
+                let after = if deleted { None } else { read(&keyring, resource, &key, kv) };
+                if !deleted && is_secret(resource) {
+                    keyring.count_write();
+                }
                 kinds[resource.index].push((key, after));
             }
-            Some(Entry::Side(key)) => side.push((key, (!deleted).then(|| side_of(kv)))),
+            Some(Entry::Side(key)) => {
+                if key == DATA_KEYS {
+                    keyring = caches.encryption.load((!deleted).then_some(kv));
+                }
+                side.push((key, (!deleted).then(|| side_of(kv))));
+            }
             None => {}
         }
     }
@@ -218,21 +229,4 @@ fn entry(kv: &KeyValue) -> Option<Entry> {
     }
     let (resource, key) = crate::strategy::of_key(key)?;
     Some(Entry::Object(resource, key.into()))
-}
-
-fn read(resource: &'static Resource, key: &str, kv: &KeyValue) -> Option<Arc<CachedObject>> {
-    let raw = match api::storage::unwrap(&kv.value) {
-        Ok(envelope) => Bytes::copy_from_slice(envelope.raw),
-        Err(error) => {
-            tracing::error!(?resource, key, %error, "skipping a stored object whose envelope cannot be decoded");
-            return None;
-        }
-    };
-    match CachedObject::new(resource, key, raw, kv.mod_revision) {
-        Ok(object) => Some(Arc::new(object)),
-        Err(error) => {
-            tracing::error!(?resource, key, %error, "skipping a stored object that cannot be decoded");
-            None
-        }
-    }
 }

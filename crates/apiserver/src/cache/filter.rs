@@ -16,9 +16,9 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether this object is wanted.
+    /// Whether this object is wanted. An unreadable Secret never is, because it would pass for an empty one.
     pub fn wants(&self, object: &CachedObject) -> bool {
-        self.in_namespace(object) && self.fields_match(object) && self.labels_match(object)
+        !object.is_unreadable() && self.in_namespace(object) && self.fields_match(object) && self.labels_match(object)
     }
 
     /// Whether something beside the namespace narrows the view.

@@ -1,7 +1,7 @@
 //! The cache of one kind: its objects now, and their recent changes.
 
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -23,6 +23,8 @@ struct Inner {
     objects: BTreeMap<Box<str>, Arc<CachedObject>>,
     /// How many objects wait for the one of this key, whether it exists or not.
     awaited: HashMap<String, usize>,
+    /// The keys of the objects that are placeholders for unreadable Secrets.
+    unreadable: BTreeSet<String>,
     ring: Ring,
     revision: i64,
     /// Grows when the cache was filled anew and watchers must start over.
@@ -57,8 +59,14 @@ impl KindCache {
     /// Objects of `namespace` (empty: all) in key order. `global` is what all caches had reached before this call.
     pub(crate) fn view(&self, namespace: &str, global: i64) -> View {
         let inner = self.inner.read();
-        let objects = inner.in_namespace(namespace).cloned().collect();
+        let objects = inner.in_namespace(namespace).filter(|object| !object.is_unreadable()).cloned().collect();
         View { objects, revision: inner.revision.max(global) }
+    }
+
+    /// The keys of the unreadable Secrets of `namespace` (empty: all), which views omit.
+    pub(crate) fn unreadable(&self, namespace: &str) -> Vec<String> {
+        let is_inside = |key: &&String| namespace.is_empty() || key.split('/').next() == Some(namespace);
+        self.inner.read().unreadable.iter().filter(is_inside).cloned().collect()
     }
 
     /// How many objects there are.
@@ -68,7 +76,7 @@ impl KindCache {
 
     /// Whether some object of `namespace` (empty: any) satisfies the predicate.
     pub(crate) fn any(&self, namespace: &str, mut is: impl FnMut(&CachedObject) -> bool) -> bool {
-        self.inner.read().in_namespace(namespace).any(|object| is(object))
+        self.inner.read().in_namespace(namespace).any(|object| !object.is_unreadable() && is(object))
     }
 
     /// Whether some object of this kind waits for the one of this key.
@@ -100,6 +108,7 @@ impl KindCache {
         let mut inner = self.inner.write();
         inner.awaited.clear();
         objects.values().for_each(|object| inner.waits(object));
+        inner.unreadable = objects.values().filter(|one| one.is_unreadable()).map(|one| one.key().to_owned()).collect();
         inner.objects = objects;
         inner.ring = Ring::new(revision);
         inner.revision = revision;
@@ -113,6 +122,11 @@ impl KindCache {
         let mut inner = self.inner.write();
         let mut batch = Vec::with_capacity(changes.len());
         for (key, after) in changes {
+            if after.as_ref().is_some_and(|object| object.is_unreadable()) {
+                inner.unreadable.insert(key.to_string());
+            } else {
+                inner.unreadable.remove(&*key);
+            }
             let before = match &after {
                 Some(object) => inner.objects.insert(key, object.clone()),
                 None => inner.objects.remove(&key),

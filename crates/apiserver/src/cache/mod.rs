@@ -20,12 +20,14 @@ mod object;
 mod repair;
 mod ring;
 mod side;
+mod stored;
 mod watcher;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::StatusError;
+use pki::seal::ClusterKey;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -36,8 +38,10 @@ pub(crate) use kind::Since;
 pub use object::{CachedObject, Fields};
 pub(crate) use repair::repair;
 pub use side::SideKeys;
+pub(crate) use stored::{AtRest, is_secret, read};
 pub use watcher::{WatchStream, Watcher};
 
+use crate::encryption::Encryption;
 use crate::metrics::Watches;
 use crate::registry::Resource;
 use crate::storage::{self, Storage};
@@ -54,6 +58,8 @@ pub struct Caches {
     kinds: Vec<KindCache>,
     /// Claims and guards: keys of ours beside the kinds.
     pub(crate) side: SideKeys,
+    /// The keys that decrypt Secrets.
+    pub(crate) encryption: Encryption,
     /// All kinds have reached this revision.
     revision: watch::Sender<i64>,
     /// Pokes the feed to ask the store for progress.
@@ -68,16 +74,13 @@ pub struct Caches {
 
 impl Caches {
     /// Empty caches, and the task that answers [`Caches::store_revision`]; [`feed`] fills them.
-    pub(crate) fn start(
-        storage: Arc<Storage>,
-        metrics: Watches,
-        _cluster_key: Option<Arc<pki::seal::ClusterKey>>,
-    ) -> Arc<Self> {
+    pub(crate) fn start(storage: Arc<Storage>, metrics: Watches, cluster_key: Option<Arc<ClusterKey>>) -> Arc<Self> {
         let (asks, inbox) = mpsc::unbounded_channel();
         tokio::spawn(answer_revisions(storage, inbox));
         Arc::new(Caches {
             kinds: crate::strategy::resources().iter().map(|_| KindCache::new()).collect(),
             side: SideKeys::default(),
+            encryption: Encryption::new(cluster_key),
             revision: watch::Sender::new(0),
             progress: Notify::new(),
             draining: CancellationToken::new(),

@@ -17,6 +17,7 @@ use bytes::{BufMut, Bytes};
 use parking_lot::Mutex;
 use prost::Message;
 
+use super::AtRest;
 use crate::object::AnyObject;
 use crate::registry::Resource;
 
@@ -32,6 +33,7 @@ pub struct CachedObject {
     raw: Bytes,
     fields: Fields,
     awaits: Box<[String]>,
+    at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
     json: Mutex<Weak<Vec<u8>>>,
 }
@@ -61,7 +63,17 @@ impl CachedObject {
         let raw = if super::repair(&mut *object) { object.encode().into() } else { raw };
         let fields = resource.strategy.fields(&*object);
         let awaits = resource.strategy.awaits(&*object).into_boxed_slice();
-        Ok(CachedObject { resource, key: key.into(), revision, raw, fields, awaits, json: Mutex::default() })
+        Ok(CachedObject { resource, key: key.into(), revision, raw, fields, awaits, at_rest: None, json: Mutex::default() })
+    }
+
+    /// Records how it is stored.
+    pub(super) fn stored(self, at_rest: Option<AtRest>) -> Self {
+        CachedObject { at_rest: at_rest.map(Arc::new), ..self }
+    }
+
+    /// How it is stored; `None` is clear text.
+    pub(crate) fn at_rest(&self) -> Option<&AtRest> {
+        self.at_rest.as_deref()
     }
 
     /// The same state under another revision: an object's last state, at the revision of its deletion.
@@ -73,6 +85,7 @@ impl CachedObject {
             raw: self.raw.clone(),
             fields: self.fields.clone(),
             awaits: self.awaits.clone(),
+            at_rest: self.at_rest.clone(),
             json: Mutex::default(),
         }
     }

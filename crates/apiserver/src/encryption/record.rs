@@ -61,6 +61,11 @@ impl DataKeys {
         DataKeys { rewriting: true, ..self }
     }
 
+    /// Starts a rewrite without a new key.
+    pub(super) fn rewriting_again(self) -> Self {
+        DataKeys { rewriting: true, ..self }
+    }
+
     /// Ends a rewrite, and drops the keys that are no longer in use.
     pub(super) fn finished(mut self) -> Self {
         self.keys.truncate(1);

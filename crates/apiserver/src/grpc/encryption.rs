@@ -1,5 +1,4 @@
-//! `EncryptionService` and `StatusService`.
-// SKELETON
+//! `EncryptionService` and `StatusService`. The rules are in `encryption/` and `status.rs`.
 
 use std::sync::Arc;
 
@@ -8,35 +7,38 @@ use proto::raftsman_v1::encryption_service_server::EncryptionService;
 use proto::raftsman_v1::status_service_server::StatusService;
 use tonic::{Request, Response, Status};
 
+use super::{context, grpc};
+use crate::encryption::{manage, recovery};
 use crate::registry::Registry;
 
-pub(super) struct Service(#[allow(dead_code)] pub Arc<Registry>);
+pub(super) struct Service(pub Arc<Registry>);
 
 #[tonic::async_trait]
 impl EncryptionService for Service {
     async fn get(&self, _: Request<pb::GetEncryptionRequest>) -> Result<Response<pb::EncryptionState>, Status> {
-        Err(Status::unimplemented("Get"))
+        manage::get(&self.0).await.map(Response::new).map_err(grpc)
     }
 
     async fn enable(&self, _: Request<pb::EnableEncryptionRequest>) -> Result<Response<pb::EncryptionState>, Status> {
-        Err(Status::unimplemented("Enable"))
+        manage::enable(&self.0).await.map(Response::new).map_err(grpc)
     }
 
     async fn rotate(&self, _: Request<pb::RotateEncryptionRequest>) -> Result<Response<pb::EncryptionState>, Status> {
-        Err(Status::unimplemented("Rotate"))
+        manage::rotate(&self.0).await.map(Response::new).map_err(grpc)
     }
 
     async fn confirm_recovery_key(
         &self,
-        _: Request<pb::ConfirmRecoveryKeyRequest>,
+        request: Request<pb::ConfirmRecoveryKeyRequest>,
     ) -> Result<Response<pb::RecoveryKeyState>, Status> {
-        Err(Status::unimplemented("ConfirmRecoveryKey"))
+        let ctx = context(request.extensions());
+        recovery::confirm(&self.0, &ctx.identity.name, &request.get_ref().proof).await.map(Response::new).map_err(grpc)
     }
 }
 
 #[tonic::async_trait]
 impl StatusService for Service {
     async fn get(&self, _: Request<pb::GetClusterStatusRequest>) -> Result<Response<pb::ClusterStatus>, Status> {
-        Err(Status::unimplemented("Get"))
+        crate::status::get(&self.0).await.map(Response::new).map_err(grpc)
     }
 }

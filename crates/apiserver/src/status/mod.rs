@@ -1,2 +1,0 @@
-//! The data behind `raftsman status`.
-// SKELETON
