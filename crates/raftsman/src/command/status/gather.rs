@@ -1,0 +1,166 @@
+//! Collects what `raftsman status` shows. A source that fails is noted, and the others are still read.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use client::Client;
+use proto::raftsman_v1::ClusterStatus;
+
+use super::StatusArgs;
+use super::report::{Certificate, Facts};
+use crate::failure::Failure;
+use crate::pki::member::MemberFiles;
+
+const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
+/// For the requests that follow a response, which the server answers from its cache.
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The facts, and why there is no [`Facts::cluster`] if there is none.
+///
+/// # Errors
+/// If there is nothing at all to look at.
+pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failure> {
+    let data_dir = args.connection.data_dir();
+    let pki_dir = args.pki_dir.clone().or_else(|| Some(data_dir.as_ref()?.join("pki")).filter(|pki| pki.is_dir()));
+    let mut facts = Facts { local_snapshot: data_dir.as_deref().and_then(newest_snapshot), ..Facts::default() };
+    if let Some(directory) = &pki_dir {
+        facts.certificates = local_certificates(directory)?;
+    } else if !args.store_endpoints.is_empty() && args.store_endpoints.iter().all(|url| url.starts_with("https:")) {
+        return Err(Failure::Usage("--store-endpoints needs a server's --pki-dir or --data-dir".to_owned()));
+    }
+
+    // The default kubeconfig may belong to another cluster than a named store.
+    let names_store = args.pki_dir.is_some() || !args.store_endpoints.is_empty();
+    let mut failure = None;
+    if names_store && !args.connection.is_named() {
+        facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
+    } else {
+        let connected = args.connection.config().and_then(|config| Ok((config, args.connection.open()?.client)));
+        let asked = match connected {
+            Ok((config, client)) => {
+                facts.certificates.extend(client_certificate(&config));
+                from_api(&client, &mut facts).await
+            }
+            Err(failure) if pki_dir.is_none() && !names_store => return Err(failure),
+            Err(failure) => Err(failure),
+        };
+        let Err(error) = asked else { return Ok((facts, None)) };
+        facts.api_error = Some(error.to_string());
+        failure = Some(error);
+    }
+
+    let endpoints = store_endpoints(args, data_dir.as_deref());
+    if !endpoints.is_empty() {
+        let files = pki_dir.as_deref().map(MemberFiles::at);
+        match apiserver::status::from_store(&crate::daemon::apiserver::endpoint(files.as_ref(), endpoints)).await {
+            Ok(status) => (facts.cluster, facts.source, failure) = (Some(status), Some("store".to_owned()), None),
+            Err(status) => {
+                let error = Failure::unreachable(status.message(), "store");
+                facts.store_error = Some(error.to_string());
+                failure.get_or_insert(error);
+            }
+        }
+    }
+    Ok((facts, failure))
+}
+
+async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
+    let status = best_status(client).await?;
+    facts.source = Some(client.server().url.to_string());
+    let (certificates, tenancy, servers) = tokio::join!(
+        detail(client.list_certificates()),
+        detail(client.tenancy_warnings("")),
+        detail(client.servers())
+    );
+    // `raftsman dev` advertises no URL.
+    facts.is_dev = servers.is_ok_and(|servers| servers.is_empty())
+        && matches!(&status.members[..], [member] if member.name == "dev");
+    facts.cluster = Some(status);
+    facts.tenancy = noted(&mut facts.unavailable, "tenancy", tenancy).unwrap_or_default();
+    if let Some(list) = noted(&mut facts.unavailable, "certificates", certificates) {
+        let listed = list.certificates.into_iter().map(|certificate| Certificate {
+            kind: certificate.kind,
+            owner: certificate.owner,
+            name: certificate.name,
+            not_after: DateTime::from_timestamp(certificate.not_after, 0).unwrap_or_default(),
+            expiring: certificate.expiring,
+            renews: Some(certificate.renews),
+        });
+        facts.certificates.extend(listed);
+        facts.ca_rotation = list.rotation;
+    }
+    Ok(())
+}
+
+/// A server that is cut off reports no quorum although the others may have one, so they are asked, too.
+async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
+    let status = client.cluster_status().await?;
+    for _ in 1..client.each_server().len() {
+        if status.quorum {
+            break;
+        }
+        client.move_on(&client.server());
+        if let Ok(other) = client.cluster_status().await
+            && other.quorum
+        {
+            return Ok(other);
+        }
+    }
+    Ok(status)
+}
+
+async fn detail<T>(request: impl Future<Output = Result<T, client::Error>>) -> Result<T, String> {
+    match tokio::time::timeout(DETAIL_TIMEOUT, request).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err("the API server did not respond in time".to_owned()),
+    }
+}
+
+fn noted<T>(unavailable: &mut BTreeMap<String, String>, section: &str, result: Result<T, String>) -> Option<T> {
+    result.map_err(|error| unavailable.insert(section.to_owned(), error)).ok()
+}
+
+fn store_endpoints(args: &StatusArgs, data_dir: Option<&Path>) -> Vec<String> {
+    if !args.store_endpoints.is_empty() {
+        return args.store_endpoints.clone();
+    }
+    let recorded = data_dir.and_then(crate::daemon::join::store_url);
+    recorded.or_else(|| args.pki_dir.is_some().then(|| DEFAULT_STORE.to_owned())).into_iter().collect()
+}
+
+fn local_certificates(directory: &Path) -> Result<Vec<Certificate>, Failure> {
+    let found = crate::pki::inventory::member(&MemberFiles::at(directory));
+    if found.is_empty() {
+        return Err(Failure::Failed(format!(
+            "{} has no certificates that you can read; name a server's PKI directory, and run this as its user",
+            directory.display()
+        )));
+    }
+    Ok(found.into_iter().map(|(name, info)| certificate("File", &directory.display().to_string(), name, &info)).collect())
+}
+
+fn client_certificate(config: &client::Config) -> Option<Certificate> {
+    let client::Identity::Certificate { certificate: pem, .. } = &config.identity else { return None };
+    let info = pki::Info::from_pem(str::from_utf8(pem).ok()?).ok()?;
+    Some(certificate("Kubeconfig", &info.common_name, "client", &info))
+}
+
+fn certificate(kind: &str, owner: &str, name: &str, info: &pki::Info) -> Certificate {
+    Certificate {
+        kind: kind.to_owned(),
+        owner: owner.to_owned(),
+        name: name.to_owned(),
+        not_after: info.not_after,
+        expiring: info.is_expiring(Utc::now()),
+        renews: None,
+    }
+}
+
+/// The newest file in the default snapshot directory, and when it was written.
+fn newest_snapshot(data_dir: &Path) -> Option<(DateTime<Utc>, PathBuf)> {
+    let paths = std::fs::read_dir(data_dir.join("snapshots")).ok()?.flatten().map(|entry| entry.path());
+    let snapshots = paths.filter(|path| path.extension().is_some_and(|extension| extension == "snap"));
+    snapshots.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?.into(), path))).max()
+}
