@@ -127,6 +127,14 @@ impl Keyring {
     }
 }
 
+impl DataKeys {
+    /// The plaintext of a value that is stored under `at`, for tools that read a snapshot. `None` if it cannot be decrypted.
+    pub fn decrypt(&self, cluster_key: &ClusterKey, at: &str, value: &[u8]) -> Option<Vec<u8>> {
+        let keyring = Keyring::new(Some((&self.to_vec(), 1)), Some(cluster_key));
+        keyring.decrypt(at, value).ok().map(|plaintext| plaintext.bytes.into_owned())
+    }
+}
+
 impl Cipher {
     fn key(&self) -> Result<&LessSafeKey, CipherError> {
         self.key.as_ref().ok_or_else(|| CipherError::DataKey(self.name.clone()))
