@@ -10,9 +10,8 @@ use proto::raftsman_v1::EncryptionState;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::connection::Connection;
 use super::print::{self, Format};
-use super::recovery_key::KeyDirectory;
+use super::recovery_key::{AdminConnection, KeyDirectory};
 use crate::failure::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -36,7 +35,7 @@ pub enum EncryptionCommand {
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     #[command(flatten)]
-    connection: Connection,
+    cluster: AdminConnection,
     #[command(flatten)]
     output: print::Output,
 }
@@ -44,7 +43,7 @@ pub struct StatusArgs {
 #[derive(Debug, Args)]
 pub struct ChangeArgs {
     #[command(flatten)]
-    connection: Connection,
+    cluster: AdminConnection,
     /// How long to wait for the servers to finish; they continue afterwards
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = super::duration::parse)]
     timeout: Duration,
@@ -54,7 +53,7 @@ pub async fn run(command: EncryptionCommand) -> Result<(), Failure> {
     match command {
         EncryptionCommand::Status(args) => status(args).await,
         EncryptionCommand::Enable(args) => {
-            let client = args.connection.open()?.client;
+            let client = args.cluster.client()?;
             let summary = wait(&client, client.enable_encryption().await?, args.timeout).await?;
             println!("encryption is on: {}", summary.describe());
             eprintln!(
@@ -64,7 +63,7 @@ pub async fn run(command: EncryptionCommand) -> Result<(), Failure> {
             Ok(())
         }
         EncryptionCommand::Rotate(args) => {
-            let client = args.connection.open()?.client;
+            let client = args.cluster.client()?;
             let pending = client.encryption().await?;
             if pending.rewriting {
                 eprintln!("waiting for an earlier rewrite to finish");
@@ -80,7 +79,7 @@ pub async fn run(command: EncryptionCommand) -> Result<(), Failure> {
 }
 
 async fn status(args: StatusArgs) -> Result<(), Failure> {
-    let summary = Summary::from(args.connection.open()?.client.encryption().await?);
+    let summary = Summary::from(args.cluster.client()?.encryption().await?);
     match args.output.output {
         format @ (Format::Json | Format::Yaml) => {
             return print::value(&serde_json::to_value(&summary).map_err(Failure::failed)?, format);

@@ -39,7 +39,27 @@ pub struct ConfirmArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
+    cluster: AdminConnection,
+}
+
+/// The flags by which these commands find the API.
+#[derive(Debug, Args)]
+pub struct AdminConnection {
+    #[command(flatten)]
     connection: Connection,
+    /// A server's data directory, whose admin.kubeconfig is used instead of --kubeconfig
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+}
+
+impl AdminConnection {
+    pub fn connection(&self) -> Connection {
+        self.connection.with_data_dir(self.data_dir.as_deref())
+    }
+
+    pub fn client(&self) -> Result<client::Client, Failure> {
+        Ok(self.connection().open()?.client)
+    }
 }
 
 /// The flags by which a command finds a server's `cluster.key`.
@@ -105,7 +125,7 @@ async fn confirm(args: ConfirmArgs) -> Result<(), Failure> {
             args.file.display()
         )));
     }
-    let state = args.connection.open()?.client.confirm_recovery_key(apiserver::encryption::proof(&key)).await?;
+    let state = args.cluster.client()?.confirm_recovery_key(apiserver::encryption::proof(&key)).await?;
     println!("recovery key {} confirmed", state.fingerprint);
     Ok(())
 }

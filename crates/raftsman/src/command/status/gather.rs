@@ -22,7 +22,11 @@ const DETAIL_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// If there is nothing at all to look at.
 pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failure> {
-    let data_dir = args.connection.data_dir();
+    // The default kubeconfig may belong to another cluster than a named store.
+    let names_store = args.pki_dir.is_some() || !args.store_endpoints.is_empty();
+    let connection = args.cluster.connection();
+    let config = (connection.is_named() || !names_store).then(|| connection.config());
+    let data_dir = args.cluster.data_dir.clone().or_else(|| data_dir_of(config.as_ref()?.as_ref().ok()?));
     let pki_dir = args.pki_dir.clone().or_else(|| Some(data_dir.as_ref()?.join("pki")).filter(|pki| pki.is_dir()));
     let mut facts = Facts { local_snapshot: data_dir.as_deref().and_then(newest_snapshot), ..Facts::default() };
     if let Some(directory) = &pki_dir {
@@ -31,14 +35,9 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
         return Err(Failure::Usage("--store-endpoints needs a server's --pki-dir or --data-dir".to_owned()));
     }
 
-    // The default kubeconfig may belong to another cluster than a named store.
-    let names_store = args.pki_dir.is_some() || !args.store_endpoints.is_empty();
     let mut failure = None;
-    if names_store && !args.connection.is_named() {
-        facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
-    } else {
-        let connected = args.connection.config().and_then(|config| Ok((config, args.connection.open()?.client)));
-        let asked = match connected {
+    if let Some(config) = config {
+        let asked = match config.and_then(|config| Ok((config, connection.open()?.client))) {
             Ok((config, client)) => {
                 facts.certificates.extend(client_certificate(&config));
                 from_api(&client, &mut facts).await
@@ -49,6 +48,8 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
         let Err(error) = asked else { return Ok((facts, None)) };
         facts.api_error = Some(error.to_string());
         failure = Some(error);
+    } else {
+        facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
     }
 
     let endpoints = store_endpoints(args, data_dir.as_deref());
@@ -88,6 +89,8 @@ async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
             expiring: certificate.expiring,
             renews: Some(certificate.renews),
         });
+        // The list includes this server's.
+        facts.certificates.retain(|certificate| certificate.kind != "File");
         facts.certificates.extend(listed);
         facts.ca_rotation = list.rotation;
     }
@@ -122,6 +125,13 @@ fn noted<T>(unavailable: &mut BTreeMap<String, String>, section: &str, result: R
     result.map_err(|error| unavailable.insert(section.to_owned(), error)).ok()
 }
 
+/// The server's data directory, if the kubeconfig is the one in it.
+fn data_dir_of(config: &client::Config) -> Option<PathBuf> {
+    let [kubeconfig] = &config.source.as_ref()?.paths[..] else { return None };
+    let directory = kubeconfig.parent()?;
+    (kubeconfig.ends_with("admin.kubeconfig") && directory.join("pki/api.crt").exists()).then(|| directory.to_owned())
+}
+
 fn store_endpoints(args: &StatusArgs, data_dir: Option<&Path>) -> Vec<String> {
     if !args.store_endpoints.is_empty() {
         return args.store_endpoints.clone();
@@ -138,7 +148,8 @@ fn local_certificates(directory: &Path) -> Result<Vec<Certificate>, Failure> {
             directory.display()
         )));
     }
-    Ok(found.into_iter().map(|(name, info)| certificate("File", &directory.display().to_string(), name, &info)).collect())
+    let owner = directory.display().to_string();
+    Ok(found.into_iter().map(|(name, info)| certificate("File", &owner, name, &info)).collect())
 }
 
 fn client_certificate(config: &client::Config) -> Option<Certificate> {

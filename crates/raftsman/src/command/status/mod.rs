@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use chrono::Utc;
 use clap::{Args, ValueEnum};
 
-use super::connection::Connection;
 use super::print::{self, Format};
+use super::recovery_key::AdminConnection;
 use crate::failure::Failure;
 use report::Report;
 
@@ -32,7 +32,7 @@ Examples:
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     #[command(flatten)]
-    connection: Connection,
+    cluster: AdminConnection,
     /// This server's PKI directory, for its certificates and for access to the store [default: pki in --data-dir]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,

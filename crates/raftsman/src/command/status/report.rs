@@ -306,7 +306,7 @@ impl Report {
 impl Certificate {
     pub fn describe(&self) -> String {
         match self.kind.as_str() {
-            "File" => format!("{}/{}", self.owner, self.name),
+            "File" => format!("{} in {}", self.name, self.owner),
             "Kubeconfig" => format!("this kubeconfig ({})", self.owner),
             "CA" => format!("CA {}", self.owner),
             "Node" => format!("node {}", self.owner),
@@ -397,8 +397,8 @@ mod tests {
         };
         let certificates = vec![certificate("ca.crt", 900, false), certificate("peer.crt", 3, true), certificate("api.crt", -1, true)];
         let report = Report::new(Facts { certificates, ..Facts::default() }, now);
-        assert!(matches!(&report.errors[..], [expired] if expired.message.contains(": pki/api.crt;")));
-        assert!(matches!(&report.warnings[..], [expiring] if expiring.message.contains(": pki/peer.crt;")));
+        assert!(matches!(&report.errors[..], [expired] if expired.message.contains(": api.crt in pki;")));
+        assert!(matches!(&report.warnings[..], [expiring] if expiring.message.contains(": peer.crt in pki;")));
         assert!(report.members.is_none() && report.unavailable.contains_key("members"));
     }
 }
