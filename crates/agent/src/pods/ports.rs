@@ -23,8 +23,8 @@ struct State {
 }
 
 struct Holder {
-    /// `namespace/name`
-    pod: String,
+    namespace: String,
+    name: String,
     node: String,
     declared: DeclaredPorts,
 }
@@ -32,7 +32,17 @@ struct Holder {
 impl Holder {
     fn of(pod: &Pod) -> Option<Holder> {
         let declared = Some(DeclaredPorts::of(spec(pod))).filter(|declared| !declared.ports.is_empty())?;
-        Some(Holder { pod: format!("{}/{}", pod.namespace(), pod.name()), node: spec(pod).node_name.clone(), declared })
+        let (namespace, name) = (pod.namespace().to_owned(), pod.name().to_owned());
+        Some(Holder { namespace, name, node: spec(pod).node_name.clone(), declared })
+    }
+
+    /// How an event in `namespace` refers to this Pod. Its readers must not learn of Pods in other namespaces.
+    fn described_in(&self, namespace: &str) -> String {
+        if self.namespace == namespace {
+            format!("Pod {namespace}/{}", self.name)
+        } else {
+            "a Pod in another namespace".to_owned()
+        }
     }
 }
 
@@ -42,7 +52,7 @@ pub enum Unavailable {
     #[error("Waiting for the list of this node's Pods")]
     NotListed,
     #[error(
-        "Waiting for port {port}/{protocol}, which Pod {holder} uses: a Pod with more than one container cannot share \
+        "Waiting for port {port}/{protocol}, which {holder} uses: a Pod with more than one container cannot share \
          a declared port"
     )]
     InUse { port: i32, protocol: String, holder: String },
@@ -93,7 +103,8 @@ impl State {
         }
         for (_, holder) in self.holders.iter().filter(|(other, holder)| *other != uid && holder.node == wanted.node) {
             if let Some((protocol, port)) = wanted.declared.conflict(&holder.declared) {
-                return Err(Unavailable::InUse { port: *port, protocol: protocol.clone(), holder: holder.pod.clone() });
+                let holder = holder.described_in(&wanted.namespace);
+                return Err(Unavailable::InUse { port: *port, protocol: protocol.clone(), holder });
             }
         }
         Ok(())

@@ -70,6 +70,8 @@ impl Controller for CronJobs {
         let mut jobs = self.informers.jobs.by_index(OWNER, cron_job.uid());
         // It may be an owner among others, which doesn't manage the Job.
         jobs.retain(|job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid()));
+        // Anyone can write this uid into an owner reference in their own namespace.
+        jobs.retain(|job| job.namespace() == cron_job.namespace());
         let uid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
         let is_awaited = !self.informers.cron_jobs.by_index(AWAITING, key).is_empty();
         let cluster_version = self.informers.cluster_version.get();

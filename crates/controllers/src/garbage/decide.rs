@@ -27,7 +27,8 @@ pub fn decide(graph: &impl Graph, object: &ObjectView, rejected: &Rejected) -> P
 
 /// Removes the references to the owner from its dependents, then releases the owner.
 fn orphan(graph: &impl Graph, owner: &ObjectView, rejected: &Rejected) -> Plan {
-    let batch = graph.dependents(&owner.uid, BATCH_MAX, &|dependent| rejected.allows(dependent));
+    let wanted = |dependent: &ObjectView| is_in_scope(dependent, owner) && rejected.allows(dependent);
+    let batch = graph.dependents(&owner.uid, BATCH_MAX, &wanted);
     if batch.is_empty() {
         if has_dependents(graph, owner) {
             return Plan::nothing("waiting to retry its remaining dependents");
@@ -136,7 +137,12 @@ fn invalid_namespace(
 }
 
 fn has_dependents(graph: &impl Graph, owner: &ObjectView) -> bool {
-    !graph.dependents(&owner.uid, 1, &|_| true).is_empty()
+    !graph.dependents(&owner.uid, 1, &|dependent| is_in_scope(dependent, owner)).is_empty()
+}
+
+/// An object in another namespace must not delay an owner's deletion by naming its uid.
+fn is_in_scope(dependent: &ObjectView, owner: &ObjectView) -> bool {
+    !owner.kind.namespaced || !dependent.kind.namespaced || dependent.namespace == owner.namespace
 }
 
 fn release(object: &ObjectView, finalizer: &str) -> Plan {

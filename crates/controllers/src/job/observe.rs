@@ -25,7 +25,7 @@ use crate::pod_view::{JOB_TRACKING, Phase, PodView};
 const PODS_BY_JOB: &str = "job";
 /// The index of the Pods that have left [`PODS_BY_JOB`] as failed, by the same key.
 const FAILED_BY_JOB: &str = "failed of job";
-/// The index of Pods that nobody manages, by their namespace and by the uid of the Job that their labels name.
+/// The index of Pods that nobody manages, by their namespace, and by `NAMESPACE/UID` of the Job that their labels name.
 const UNOWNED: &str = "unowned";
 /// The index of Jobs by the keys of the Jobs that they depend on.
 const JOBS_BY_PARENT: &str = "parent";
@@ -77,7 +77,9 @@ fn unowned(pod: &PodView) -> Vec<String> {
     if pod.controller().is_some() {
         return Vec::new();
     }
-    pod.labels.get(CONTROLLER_UID).into_iter().chain([&pod.namespace]).cloned().collect()
+    // Users choose the label, so it must not lead to a Job in another namespace.
+    let labelled = pod.labels.get(CONTROLLER_UID).map(|uid| meta::key_of(&pod.namespace, uid));
+    labelled.into_iter().chain([pod.namespace.clone()]).collect()
 }
 
 /// The values of [`JOBS_BY_PARENT`].
@@ -168,8 +170,8 @@ fn selects_itself(job: &Job) -> bool {
 
 /// Pods without an owner that the Job may select.
 pub(super) fn candidates(pods: &Informer<PodView>, job: &Job) -> Vec<Arc<PodView>> {
-    let among = if selects_itself(job) { job.namespace() } else { job.uid() };
-    pods.by_index(UNOWNED, among)
+    let among = if selects_itself(job) { job.namespace().to_owned() } else { meta::key_of(job.namespace(), job.uid()) };
+    pods.by_index(UNOWNED, &among)
 }
 
 /// The failed Pods of a Job that says how many to keep.
