@@ -11,17 +11,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::status::{self, StatusError};
+use http::header;
 use http::request::Parts;
-use http::{HeaderMap, header};
 
-use crate::auth::{AUTHENTICATED, Attributes, everything};
+use crate::auth::{Attributes, impersonation};
 use crate::context::{Identity, RequestContext};
 use crate::registry::Registry;
 
 /// Lets a request in that `asked` describes.
 ///
 /// # Errors
-/// 403 Forbidden in Kubernetes' words.
+/// 403 Forbidden in Kubernetes' words; 400 for malformed impersonation headers.
 pub(crate) fn enter(
     registry: &Registry,
     request: &Parts,
@@ -30,7 +30,10 @@ pub(crate) fn enter(
     // The listener has put the identity there.
     let caller = request.extensions.get::<Arc<Identity>>().cloned();
     let caller = caller.unwrap_or_else(|| Arc::new(Identity::anonymous()));
-    let identity = acting(&caller, &request.headers)?;
+    let identity = impersonation::acting(&registry.authorizer, caller, &request.headers, asked)?;
+    if identity.impersonation.is_some() {
+        crate::audit::impersonating(&identity);
+    }
     registry.authorizer.authorize(&identity, asked)?;
     Ok(RequestContext::new(identity, registry.now()))
 }
@@ -65,56 +68,9 @@ pub(crate) fn refuse_pages(request: &Parts, open: bool) -> Result<(), StatusErro
     }
 }
 
-/// For whom the caller acts: for itself, or with `Impersonate-User` (`kubectl --as`) for somebody else, which only those may
-/// who may do everything.
-fn acting(caller: &Arc<Identity>, headers: &HeaderMap) -> Result<Arc<Identity>, StatusError> {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let groups = headers.get_all("impersonate-group").iter().filter_map(|value| value.to_str().ok());
-    let mut groups: Vec<String> = groups.map(str::to_string).collect();
-    let uid = text("impersonate-uid").unwrap_or_default().to_string();
-    let Some(name) = text("impersonate-user") else {
-        return match groups.is_empty() && uid.is_empty() {
-            true => Ok(caller.clone()),
-            false => Err(status::internal_error("requested impersonation without impersonating a user")),
-        };
-    };
-    if !everything(caller) {
-        let user = api::field::quote(&caller.name);
-        let cause = format!("User {user} cannot impersonate resource \"users\" in API group \"\" at the cluster scope");
-        return Err(status::forbidden(status::Subject { group: "", resource: "users" }, name, &cause));
-    }
-    let known = match name {
-        "system:anonymous" => "system:unauthenticated",
-        _ => AUTHENTICATED,
-    };
-    if !groups.iter().any(|group| group == known) {
-        groups.push(known.to_string());
-    }
-    Ok(Arc::new(Identity { name: name.to_string(), uid, groups, ..Identity::default() }))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_admins_act_for_others() {
-        let mut headers = HeaderMap::new();
-        let admin = Arc::new(Identity::internal());
-        assert_eq!(acting(&admin, &headers).expect("itself"), admin);
-        headers.insert("impersonate-user", "bob".parse().expect("a value"));
-        headers.append("impersonate-group", "dev".parse().expect("a value"));
-        let bob = acting(&admin, &headers).expect("bob");
-        assert_eq!((bob.name.as_str(), bob.groups.as_slice()), ("bob", &["dev".to_string(), AUTHENTICATED.into()][..]));
-        let refused = acting(&bob, &headers).expect_err("bob may not");
-        assert_eq!(refused.code(), 403);
-        assert_eq!(
-            refused.message(),
-            r#"users "bob" is forbidden: User "bob" cannot impersonate resource "users" in API group "" at the cluster scope"#
-        );
-        headers.remove("impersonate-user");
-        assert_eq!(acting(&admin, &headers).expect_err("whom?").code(), 500);
-    }
 
     #[test]
     fn pages_of_other_sites_are_refused() {

@@ -98,7 +98,7 @@ impl Registry {
                     "cannot bind token for serviceaccount {account} to pod running with different serviceaccount name."
                 )));
             }
-            Some(_) => claims.pod = named,
+            Some(pod) => (claims.pod, claims.node) = (named, self.node_of(pod)),
             None if asked.kind == "Node" => claims.node = named,
             None => claims.secret = named,
         }
@@ -111,6 +111,14 @@ impl Registry {
             return Err(status::conflict(Subject { group: "", resource: &asked.kind }, &asked.name, &cause));
         }
         Ok(claims)
+    }
+
+    /// The node that a Pod is bound to. If that Node does not exist, only its name is known.
+    fn node_of(&self, pod: &Pod) -> Option<Named> {
+        let name = pod.spec.as_ref().map(|spec| &spec.node_name).filter(|name| !name.is_empty())?;
+        let resource = resource::find("", "v1", "nodes").expect("Nodes are served");
+        let uid = self.cached(Target { resource, namespace: "", name }).map(|node| node.uid());
+        Some(Named { name: name.clone(), uid: uid.unwrap_or_default() })
     }
 }
 

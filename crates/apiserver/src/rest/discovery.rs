@@ -5,6 +5,7 @@
 use axum::response::Response;
 use serde_json::{Value, json};
 
+use super::review::Review;
 use super::{answer, usage};
 use api::kind::KindInfo;
 
@@ -42,15 +43,10 @@ impl Entry {
 fn entries(kinds: &[&'static KindInfo], group: &str, version: &str) -> Vec<Entry> {
     let mut entries = match group {
         "" => vec![Entry::question("Binding", true)],
-        "authentication.k8s.io" => vec![Entry::question("SelfSubjectReview", false)],
-        "authorization.k8s.io" => {
-            let questions = ["SelfSubjectAccessReview", "SelfSubjectRulesReview", "SubjectAccessReview"];
-            questions.map(|kind| Entry::question(kind, false)).into()
-        }
         usage::GROUP => {
             vec![Entry::measured("NodeMetrics", "nodes", false), Entry::measured("PodMetrics", "pods", true)]
         }
-        _ => Vec::new(),
+        _ => Review::of_group(group).map(|review| Entry::question(review.kind(), review.is_namespaced())).collect(),
     };
     for info in kinds.iter().filter(|info| info.group == group && info.version == version) {
         entries.push(Entry {

@@ -15,7 +15,6 @@
 //! What is allowed, defaulted, validated and stored is the registry's; this face
 //! only translates. Every failure is a `Status`, except for paths that do not exist.
 
-mod access;
 mod answer;
 mod apply;
 mod body;
@@ -255,7 +254,7 @@ fn counted(registry: &Registry, route: &Route, verb: &str) -> metrics::Call {
 async fn serve(call: Call, path: ResourcePath) -> Result<Response, StatusError> {
     if let Some(review) = review::Review::find(&path) {
         return match call.method {
-            Method::POST => review.serve(call).await,
+            Method::POST => review.serve(call, &path.namespace).await,
             _ => Err(status::method_not_allowed()),
         };
     }

@@ -1,67 +1,91 @@
-//! Requests that store nothing: who am I, may I, what may I, may he.
+//! Reviews: resources that can only be created, and that store nothing.
 
 use api::status::{self, StatusError};
 use axum::response::Response;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use proto::authentication_v1::SelfSubjectReview;
-use proto::authorization_v1::{SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview};
 
 use super::negotiate::Encoding;
 use super::path::ResourcePath;
 use super::{Call, answer, body, envelope};
 
-/// A review, by the resource that it is created as.
+/// The version of both API groups.
+const VERSION: &str = "v1";
+
+/// A kind of review.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Review {
-    Subject,
-    Access,
-    Rules,
-    /// The same as `Access`, about somebody else.
-    AccessOf,
+    SelfSubject,
+    Token,
+    SelfSubjectAccess,
+    SelfSubjectRules,
+    SubjectAccess,
+    LocalSubjectAccess,
 }
 
 impl Review {
+    const ALL: [Review; 6] = [
+        Review::SelfSubject,
+        Review::Token,
+        Review::SelfSubjectAccess,
+        Review::SelfSubjectRules,
+        Review::SubjectAccess,
+        Review::LocalSubjectAccess,
+    ];
+
+    /// The reviews of an API group.
+    pub fn of_group(group: &str) -> impl Iterator<Item = Review> {
+        Self::ALL.into_iter().filter(move |review| review.group() == group)
+    }
+
     pub fn find(path: &ResourcePath) -> Option<Review> {
-        let collection = path.version == "v1" && path.name.is_empty() && path.namespace.is_empty();
-        match (path.group.as_str(), path.resource.as_str()) {
-            ("authentication.k8s.io", "selfsubjectreviews") if collection => Some(Review::Subject),
-            ("authorization.k8s.io", "selfsubjectaccessreviews") if collection => Some(Review::Access),
-            ("authorization.k8s.io", "selfsubjectrulesreviews") if collection => Some(Review::Rules),
-            ("authorization.k8s.io", "subjectaccessreviews") if collection => Some(Review::AccessOf),
-            _ => None,
+        let found = Self::of_group(&path.group).find(|review| review.resource() == path.resource)?;
+        (path.version == VERSION && path.name.is_empty() && found.is_namespaced() != path.namespace.is_empty())
+            .then_some(found)
+    }
+
+    fn group(self) -> &'static str {
+        match self {
+            Review::SelfSubject | Review::Token => "authentication.k8s.io",
+            _ => "authorization.k8s.io",
         }
     }
 
-    pub async fn serve(self, call: Call) -> Result<Response, StatusError> {
+    pub fn kind(self) -> &'static str {
+        match self {
+            Review::SelfSubject => "SelfSubjectReview",
+            Review::Token => "TokenReview",
+            Review::SelfSubjectAccess => "SelfSubjectAccessReview",
+            Review::SelfSubjectRules => "SelfSubjectRulesReview",
+            Review::SubjectAccess => "SubjectAccessReview",
+            Review::LocalSubjectAccess => "LocalSubjectAccessReview",
+        }
+    }
+
+    pub fn resource(self) -> String {
+        format!("{}s", self.kind().to_lowercase())
+    }
+
+    pub fn is_namespaced(self) -> bool {
+        self == Review::LocalSubjectAccess
+    }
+
+    pub async fn serve(self, call: Call, namespace: &str) -> Result<Response, StatusError> {
         let Call { face, ctx, headers, body: sent, .. } = call;
         let content_type = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or_default();
         let encoding = body::encoding(content_type)?;
         let sent = body::read_up_to(body::MAX_QUESTION, sent).await?;
         let registry = &face.registry;
-        match self {
-            Review::Subject => {
-                let asked: SelfSubjectReview = message(encoding, sent)?;
-                let mut answer = registry.self_subject_review(&ctx)?;
-                answer.metadata = asked.metadata;
-                Ok(created(&answer))
+        Ok(match self {
+            Review::SelfSubject => created(&registry.self_subject_review(&ctx, message(encoding, sent)?)?),
+            Review::Token => created(&registry.token_review(message(encoding, sent)?).await?),
+            Review::SelfSubjectAccess => created(&registry.self_access_review(&ctx, message(encoding, sent)?)?),
+            Review::SelfSubjectRules => created(&registry.rules_review(&ctx, message(encoding, sent)?)?),
+            Review::SubjectAccess => created(&registry.access_review(message(encoding, sent)?)?),
+            Review::LocalSubjectAccess => {
+                created(&registry.local_access_review(&ctx, namespace, message(encoding, sent)?)?)
             }
-            Review::Access => {
-                let mut review: SelfSubjectAccessReview = message(encoding, sent)?;
-                review.status = Some(registry.self_access_review(&ctx, &review)?);
-                Ok(created(&review))
-            }
-            Review::Rules => {
-                let mut review: SelfSubjectRulesReview = message(encoding, sent)?;
-                review.status = Some(registry.rules_review(&ctx));
-                Ok(created(&review))
-            }
-            Review::AccessOf => {
-                let mut review: SubjectAccessReview = message(encoding, sent)?;
-                review.status = Some(registry.access_review(&review)?);
-                Ok(created(&review))
-            }
-        }
+        })
     }
 }
 

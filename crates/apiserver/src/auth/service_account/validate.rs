@@ -152,3 +152,45 @@ fn stored(claims: SecretClaims, token: &str, lookup: Lookup<'_>) -> Result<Ident
     }
     Ok(authenticated(claims.sub, claims.account_uid, groups(&claims.namespace)))
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use proto::core_v1::{Pod, PodStatus};
+    use proto::meta_v1::ObjectMeta;
+
+    use super::*;
+    use crate::auth::Account;
+
+    /// Validates at second `now` a Pod's token that was issued at second 0. The Node that it names does not exist.
+    fn validate(lifetime: i64, phase: &str, deletion: Option<i64>, now: i64) -> Result<(), Rejection> {
+        let at = |second| DateTime::from_timestamp(second, 0).unwrap();
+        let named = || Named { name: "x".into(), uid: "u".into() };
+        let account =
+            Account { namespace: "a".into(), serviceaccount: named(), pod: Some(named()), secret: None, node: Some(named()) };
+        let (iss, sub, aud) = (ISSUER.into(), String::new(), vec![ISSUER.into()]);
+        let claims = Claims { iss, sub, aud, exp: lifetime, iat: 0, jti: String::new(), account };
+        let lookup = |plural: &str, _: &str, _: &str| {
+            let deletion_timestamp = deletion.filter(|_| plural == "pods").map(|second| api::time::to_time(at(second)));
+            let metadata = Some(ObjectMeta { uid: "u".into(), deletion_timestamp, ..ObjectMeta::default() });
+            let status = Some(PodStatus { phase: phase.into(), ..PodStatus::default() });
+            let raw = Pod { metadata, status, spec: None }.encode_to_vec().into();
+            (plural != "nodes").then(|| Arc::new(CachedObject::new(crate::registry::pods(), "a/x", raw, 1).unwrap()))
+        };
+        requested(claims, &lookup, at(now)).map(drop)
+    }
+
+    #[test]
+    fn only_the_token_of_a_running_pod_outlives_its_expiry() {
+        assert_eq!(validate(3607, "Running", None, 400 * 86_400), Ok(()));
+        assert_eq!(validate(3607, "Failed", None, 3606), Ok(()));
+        assert_eq!(validate(3607, "Failed", None, 3607), Err(Rejection::Expired));
+        assert_eq!(validate(3600, "Running", None, 3600), Err(Rejection::Expired));
+    }
+
+    #[test]
+    fn a_finalizer_keeps_a_token_valid_for_only_a_minute() {
+        assert_eq!(validate(3607, "Running", Some(100), 160), Ok(()));
+        assert_eq!(validate(3607, "Running", Some(100), 161), Err(Rejection::Invalidated));
+    }
+}

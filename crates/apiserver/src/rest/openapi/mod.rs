@@ -14,6 +14,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use api::kind::KindInfo;
 use serde_json::{Map, Value, json};
 
+use super::review::Review;
 use super::{apply, discovery};
 use crate::managed;
 use schemas::{collect, reference};
@@ -57,6 +58,16 @@ pub fn document(kinds: &[&'static KindInfo], name: &str) -> Option<Value> {
         if let Some(message) = message {
             collect(message, Some(&gvk), &mut schemas);
         }
+    }
+    for review in Review::of_group(&group) {
+        let scope = if review.is_namespaced() { "/namespaces/{namespace}" } else { "" };
+        let gvk = json!({"group": group, "version": version, "kind": review.kind()});
+        let package = group.trim_end_matches(".k8s.io");
+        let message = proto::schema::message(&format!("k8s.io.api.{package}.{version}.{}", review.kind()))?;
+        let reference = reference(message.name);
+        let post = operation("post", &gvk, WRITE, Some(json!({"*/*": {"schema": reference}})), &reference);
+        paths.insert(format!("/{name}{scope}/{}", review.resource()), json!({"post": post}));
+        collect(message, Some(&gvk), &mut schemas);
     }
     Some(json!({
         "openapi": "3.0.0",
