@@ -2,7 +2,8 @@
 # Runs unmodified Kubernetes tools against a `raftsman dev` cluster on loopback, and checks their results.
 #   run.sh DIR_WITH_BINARIES [TOOL...]
 # A tool is a directory here with a check.sh or a check.py. That runs in an empty directory, with these variables:
-#   KUBECONFIG, NAMESPACE   the admin's kubeconfig, and an empty namespace
+#   NAMESPACE               an empty namespace
+#   KUBECONFIG              the admin's kubeconfig; if the tool has an rbac.yaml, that of its ServiceAccount, named like the namespace
 #   API, DATA               the API server's HOST:PORT, and the cluster's data directory
 #   SOURCE, PREFIX          the tool's directory here, and where install.sh has put the tool; PREFIX/bin is on PATH
 #   PROTO                   the protobuf definitions
@@ -14,13 +15,17 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
 
-ALL=(python grpc_python grpc_node helm fabric8 ansible dagster airflow spark)
+ALL=(python in_cluster grpc_python grpc_node helm fabric8 ansible dagster airflow spark)
 SECONDS_PER_TOOL=900
 tools=("${@:-${ALL[@]}}")
 
 fail() {
   echo "run.sh: $*" >&2
   exit 1
+}
+
+installed_as() {
+  if [ "$1" = in_cluster ]; then echo python; else echo "$1"; fi
 }
 
 for tool in "${tools[@]}"; do
@@ -31,7 +36,7 @@ python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "Python 3.
 scripts/needs.sh ecosystem
 scripts/peers.sh kubectl
 for tool in "${tools[@]}"; do
-  tests/ecosystem/install.sh "$tool"
+  tests/ecosystem/install.sh "$(installed_as "$tool")"
 done
 
 work=$(mktemp -d)
@@ -58,12 +63,17 @@ API=$(sed -n 's|.* api=https://\([^ ]*\).*|\1|p' "$work/ready")
 export API
 
 check() (
-  export NAMESPACE=${1//_/-} SOURCE=$PWD/tests/ecosystem/$1 PREFIX=$RAFTSMAN_CACHE/ecosystem/$1
-  export PATH=$PREFIX/bin:$PATH
+  export NAMESPACE=${1//_/-} SOURCE=$PWD/tests/ecosystem/$1
+  PREFIX=$RAFTSMAN_CACHE/ecosystem/$(installed_as "$1")
+  export PREFIX PATH=$PREFIX/bin:$PATH
   local command=(python "$SOURCE/check.py")
   [ ! -f "$SOURCE/check.sh" ] || command=("$SOURCE/check.sh")
-  kubectl create namespace "$NAMESPACE" && mkdir "$work/$1" && cd "$work/$1" &&
-    HOME=$PWD timeout --kill-after=10 "$SECONDS_PER_TOOL" "${command[@]}"
+  kubectl create namespace "$NAMESPACE" && mkdir "$work/$1" && cd "$work/$1" || exit
+  if [ -f "$SOURCE/rbac.yaml" ]; then
+    "$SOURCE/../account.sh" "$SOURCE/rbac.yaml" "$NAMESPACE" "$PWD/kubeconfig" || exit
+    KUBECONFIG=$PWD/kubeconfig
+  fi
+  HOME=$PWD timeout --kill-after=10 "$SECONDS_PER_TOOL" "${command[@]}"
 )
 
 failed=()

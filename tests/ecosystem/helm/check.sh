@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The life of a release: install, upgrade, a failing hook, rollback, test and uninstall.
+# The life of a release that has a Role: install, upgrade, a failing hook, rollback, test and uninstall.
 set -euxo pipefail
 export HELM_NAMESPACE=$NAMESPACE
 k() { kubectl --namespace "$NAMESPACE" "$@"; }
@@ -14,10 +14,14 @@ if helm upgrade report "$SOURCE/chart" --set-string greeting=ahoy,migration=fals
 grep 'pre-upgrade hooks failed' error
 [ "$(greeting)" = ahoy ]
 
+[ "$(k auth can-i get configmaps/report --as "system:serviceaccount:$NAMESPACE:report")" = yes ]
+if helm upgrade report "$SOURCE/chart" --set greeting=ahoy,rule.group=,rule.resource=nodes 2>error; then exit 1; fi
+grep 'is attempting to grant RBAC permissions not currently held' error
+
 helm rollback report 1 --wait --wait-for-jobs
 [ "$(greeting)" = hello ]
 helm test report --logs >tested
 grep 'tested hello' tested
 helm uninstall report --wait
-left=$(k get jobs,configmaps,serviceaccounts,secrets -o name)
+left=$(k get jobs,configmaps,serviceaccounts,secrets,roles,rolebindings -o name)
 [[ $left != *report* ]]
