@@ -1,0 +1,146 @@
+//! The loop that decides when this server takes a snapshot, and reports the outcome.
+
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use tonic::Code;
+use tracing::Instrument;
+use transport::Line;
+
+use super::coordination::{Keys, State};
+use super::flags::Settings;
+use super::metrics::Metrics;
+use super::take::{self, Error};
+use crate::backup::name::Name;
+use crate::backup::status::{self, Failed, Record, Taken};
+
+/// The longest sleep, so that a step of the clock or a suspended machine delays a snapshot by no more than this.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// How often a server checks on another one that is taking the snapshot.
+const POLL: Duration = Duration::from_secs(1);
+/// Longer than [`POLL`], so that another server gets its turn after a failure.
+const RETRY_FIRST: Duration = Duration::from_secs(3);
+const RETRY_MAX: Duration = Duration::from_secs(300);
+/// A recorded time that is further ahead than this comes from a wrong clock.
+const CLOCK_SKEW_MAX: TimeDelta = TimeDelta::minutes(5);
+
+pub struct Schedule {
+    settings: Settings,
+    server: String,
+    store: Line,
+    keys: Keys,
+    metrics: Metrics,
+}
+
+enum Progress {
+    /// The scheduled time has its snapshot.
+    Done,
+    /// Another server is taking it.
+    Waiting,
+}
+
+/// Whether the latest scheduled time still needs a snapshot. Earlier times that were missed need none of their own.
+fn is_due(last: Option<DateTime<Utc>>, scheduled: DateTime<Utc>, now: DateTime<Utc>) -> bool {
+    last.is_none_or(|last| last < scheduled || last > now + CLOCK_SKEW_MAX)
+}
+
+impl Schedule {
+    pub fn new(settings: Settings, server: String, store: Line, metrics: Metrics) -> Schedule {
+        let keys = Keys::new(store.clone(), &settings.destination_id);
+        Schedule { settings, server, store, keys, metrics }
+    }
+
+    pub async fn run(self) {
+        let (mut done, mut retry) = (None, RETRY_FIRST);
+        loop {
+            let mut pause = SLEEP_MAX;
+            let latest = self.settings.schedule.latest(Utc::now());
+            if let Some(scheduled) = latest.filter(|_| latest != done) {
+                let span = tracing::info_span!("snapshot", scheduled = %status::timestamp(scheduled));
+                match self.serve(scheduled).instrument(span).await {
+                    Ok(Progress::Done) => (done, retry) = (latest, RETRY_FIRST),
+                    Ok(Progress::Waiting) => pause = POLL,
+                    Err(error) => {
+                        self.report(&error);
+                        (pause, retry) = (retry, RETRY_MAX.min(retry * 2));
+                    }
+                }
+            }
+            let next = latest.and_then(|latest| self.settings.schedule.next_after(latest));
+            let until_next = next.map_or(SLEEP_MAX, |next| (next - Utc::now()).to_std().unwrap_or_default());
+            // After a failure the others go first, also if the next time has come.
+            let least = if latest == done { Duration::ZERO } else { POLL };
+            tokio::time::sleep(pause.min(until_next).max(least)).await;
+        }
+    }
+
+    fn report(&self, error: &Error) {
+        self.metrics.failures.inc();
+        tracing::error!("scheduled snapshot failed: {error}");
+    }
+
+    async fn serve(&self, scheduled: DateTime<Utc>) -> Result<Progress, Error> {
+        let state = self.keys.read().await?;
+        let last = state.record.as_ref().and_then(|record| record.last.as_ref());
+        last.inspect(|last| self.metrics.set_last(last));
+        if !is_due(last.map(|last| last.scheduled), scheduled, Utc::now()) {
+            return Ok(Progress::Done);
+        }
+        let claim = match self.keys.claim(&state, &self.server).await {
+            Ok(None) => return Ok(Progress::Waiting),
+            Ok(claim) => claim,
+            // The NOSPACE alarm rejects writes. Several snapshots of that time are better than none.
+            Err(status) if status.code() == Code::ResourceExhausted => None,
+            Err(status) => return Err(status.into()),
+        };
+        let outcome = tokio::select! {
+            outcome = self.take_and_record(&state, Name { scheduled, cluster: state.cluster }) => outcome,
+            never = self.keys.renew(claim) => match never {},
+        };
+        if let Some(claim) = claim {
+            self.keys.release(claim).await;
+        }
+        outcome.map(|()| Progress::Done)
+    }
+
+    async fn take_and_record(&self, state: &State, name: Name) -> Result<(), Error> {
+        let taken = take::take(&self.settings, &self.store, name, &self.server).await;
+        // Also after a failure, because a lower --snapshot-retention may be the way to make room.
+        let pruned = take::prune(&self.settings, name).await;
+        let previous = state.record.as_ref().and_then(|record| record.last.clone());
+        let now = Utc::now();
+        let failed = |error: &Error| Failed { time: now, server: self.server.clone(), error: error.to_string() };
+        let record = Record {
+            version: status::VERSION,
+            destination: self.settings.destination.to_string(),
+            last: taken.as_ref().ok().cloned().or(previous),
+            failure: taken.as_ref().err().or(pruned.as_ref().err()).map(failed),
+            next: self.settings.schedule.next_after(now).unwrap_or(now),
+        };
+        if let Err(status) = self.keys.write(state, &record).await {
+            tracing::warn!("cannot record the outcome of the snapshot for `raftsman status`: {}", status.message());
+        }
+        let taken = taken?;
+        let Taken { location, bytes, revision, .. } = &taken;
+        tracing::info!(bytes, revision, "saved the snapshot {location}");
+        self.metrics.taken.inc();
+        self.metrics.set_last(&taken);
+        pruned.unwrap_or_else(|error| self.report(&error));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_served_once_and_a_wrong_clock_does_not_stop_the_schedule() {
+        let minute = |minute| DateTime::UNIX_EPOCH + TimeDelta::minutes(minute);
+        let due = |last: Option<i64>| is_due(last.map(minute), minute(60), minute(119));
+        assert!(due(None) && due(Some(0)), "never taken, or missed");
+        assert!(!due(Some(60)));
+        assert!(!due(Some(120)), "another server's clock is a minute ahead");
+        assert!(due(Some(100_000)));
+    }
+}
