@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown, lchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::error::Error;
@@ -143,6 +143,11 @@ pub async fn salvage(dir: &Path, to: &mut fs::File) -> Result<(), BackupError> {
 /// Makes the store's directory `dir` out of the backup `from`: a group of its own, of one member, with everything
 /// that the old one held. `dir` is there whole, or not at all.
 pub fn restore(from: &Path, dir: &Path, member: &NewMember, changes: Changes<'_>) -> Result<Restored, BackupError> {
+    stage(from, dir, member, changes)?.commit()
+}
+
+/// The first step of [`restore`]: builds the store beside `dir`, so that the caller can still abandon it.
+pub fn stage(from: &Path, dir: &Path, member: &NewMember, changes: Changes<'_>) -> Result<Staged, BackupError> {
     let used = fs::read_dir(dir).map(|mut entries| entries.next().is_some());
     if used.unwrap_or_else(|error| error.kind() != io::ErrorKind::NotFound) {
         return Err(BackupError(format!(
@@ -156,27 +161,53 @@ pub fn restore(from: &Path, dir: &Path, member: &NewMember, changes: Changes<'_>
     let revision = new_revision(manifest.revision, changes.bump_revision, changes.now).ok_or_else(|| {
         BackupError(format!("the new revision would exceed {REVISION_MAX}; check the clock and --bump-revision"))
     })?;
-    let fresh = dir.with_extension("restoring");
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let restored = restore::clear(&fresh).and_then(|()| {
-        marker::make_private(&fresh)?;
-        let progress = restore::restore((from, manifest.format), &fresh, member, revision, changes.rewrite)?;
+    let fresh = Scratch(dir.with_extension("restoring"));
+    let built = restore::clear(&fresh.0).and_then(|()| {
+        marker::make_private(&fresh.0)?;
+        let progress = restore::restore((from, manifest.format), &fresh.0, member, revision, changes.rewrite)?;
         let marker = Marker::new(&member.name, member.ids.0, member.ids.1, rand::random_range(1..=u64::MAX));
-        Marker { format: format_at(progress.cluster_version), ..marker }.write(&fresh)?;
-        inherit_owner(&fresh, &fs::metadata(parent)?)?;
-        fs::rename(&fresh, dir)?;
-        raft::sync_dir(parent)?;
+        Marker { format: format_at(progress.cluster_version), ..marker }.write(&fresh.0)?;
+        inherit_owner(&fresh.0, &fs::metadata(parent(dir))?)?;
         Ok(Restored { info: info(&manifest), revision: progress.revision })
     });
-    restored.map_err(|error| {
-        if let Err(left) = restore::clear(&fresh) {
-            tracing::warn!("cannot remove {}: {left}", fresh.display());
+    let restored = built.map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => BackupError::snapshot(from, error),
+        _ => BackupError::directory(dir, error),
+    })?;
+    Ok(Staged { fresh, dir: dir.to_owned(), restored })
+}
+
+/// A restored store that is not in its place yet. Dropping it removes it.
+#[derive(Debug)]
+pub struct Staged {
+    fresh: Scratch,
+    dir: PathBuf,
+    restored: Restored,
+}
+
+impl Staged {
+    /// Moves the store into its place.
+    pub fn commit(self) -> Result<Restored, BackupError> {
+        let moved = fs::rename(&self.fresh.0, &self.dir).and_then(|()| raft::sync_dir(parent(&self.dir)));
+        moved.map_err(|error| BackupError::directory(&self.dir, error))?;
+        Ok(self.restored)
+    }
+}
+
+/// A directory that is removed on drop, if it still exists.
+#[derive(Debug)]
+struct Scratch(PathBuf);
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if let Err(error) = restore::clear(&self.0) {
+            tracing::warn!("cannot remove {}: {error}", self.0.display());
         }
-        match error.kind() {
-            io::ErrorKind::InvalidData => BackupError::snapshot(from, error),
-            _ => BackupError::directory(dir, error),
-        }
-    })
+    }
+}
+
+fn parent(dir: &Path) -> &Path {
+    dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// The revision that a restored cluster starts from; `None` if it would be too high.

@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 
 use name::Name;
 
+/// The prefix of all store keys of the schedule.
+pub const STORE_PREFIX: &str = "/registry/raftsman.io/snapshots/";
+
 /// Why snapshots cannot be listed, read, written or deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -1,6 +1,11 @@
-//! `raftsman snapshot save|restore|verify`: backups of a store's content.
+//! `raftsman snapshot save|list|restore|verify`: backups of a store's content.
 
+mod inventory;
+mod keys;
+mod list;
+mod restore;
 mod rewrite;
+mod source;
 
 use std::fs::File;
 use std::io::Write;
@@ -9,23 +14,27 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use proto::etcdserverpb::SnapshotRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use store::backup::{self, BackupError, Changes, Info, NewMember};
+use serde_json::{Map, Value};
+use store::backup::{self, BackupError, Info};
 use tempfile::NamedTempFile;
 
 use super::print::{self, Format, Output, Table};
 use super::store::{StoreConnection, refused};
+use crate::backup::s3::S3Flags;
 use crate::failure::Failure;
+use source::Source;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
     /// Save a snapshot of the store to a file and verify it
     #[command(after_help = "Example:\n  raftsman snapshot save monday.snapshot")]
     Save(SaveArgs),
+    /// List the scheduled snapshots in a directory or an S3 bucket
+    #[command(after_help = "Examples:\n  raftsman snapshot list\n  raftsman snapshot list s3://backups/prod")]
+    List(list::ListArgs),
     /// Restore a snapshot into a new data directory, as a new single-member cluster
-    #[command(
-        after_help = "Example:\n  raftsman snapshot restore monday.snapshot --name a --data-dir /var/lib/raftsman"
-    )]
-    Restore(RestoreArgs),
+    #[command(after_help = restore::EXAMPLES)]
+    Restore(restore::RestoreArgs),
     /// Verify a snapshot file against its checksums
     #[command(after_help = "Example:\n  raftsman snapshot verify monday.snapshot")]
     Verify(VerifyArgs),
@@ -46,42 +55,28 @@ pub struct SaveArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct RestoreArgs {
-    /// Snapshot file written by `snapshot save`, or by `etcdctl snapshot save` from a Raftsman store
-    file: PathBuf,
-    /// Name of the restored member; start `raftsman server` with the same --name
-    #[arg(long, env = "RAFTSMAN_NAME", default_value = "default")]
-    name: String,
-    /// Data directory to restore into, as for `raftsman server --data-dir`; it must not already contain a store
-    #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
-    data_dir: PathBuf,
-    /// Peer URL of the restored member, needed to add other members later; only the entry for --name is used
-    #[arg(long, value_name = "NAME=URL", value_delimiter = ',', env = "RAFTSMAN_INITIAL_CLUSTER")]
-    initial_cluster: Vec<String>,
-    /// Suspend all CronJobs and unfinished Jobs, so that work that finished after the snapshot does not run again
-    #[arg(long)]
-    paused: bool,
-    /// Raise the revision by at least this much. Needed only if this host's clock is behind the clock used for an
-    /// earlier restore
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    bump_revision: u64,
-    #[command(flatten)]
-    output: Output,
-}
-
-#[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// Snapshot file written by `snapshot save`
+    /// Path or s3:// URL of a snapshot, or of a directory or prefix, whose newest scheduled snapshot is used
     file: PathBuf,
+    #[command(flatten)]
+    s3: S3Flags,
     #[command(flatten)]
     output: Output,
 }
 
 pub async fn run(command: SnapshotCommand) -> Result<(), Failure> {
     match command {
-        SnapshotCommand::Save(args) => tell(&save(&args).await?, None, args.output.output),
-        SnapshotCommand::Restore(args) => restore(&args),
-        SnapshotCommand::Verify(args) => tell(&backup::verify(&args.file)?, None, args.output.output),
+        SnapshotCommand::Save(args) => tell(&save(&args).await?, Map::new(), args.output.output),
+        SnapshotCommand::List(args) => list::run(&args).await,
+        SnapshotCommand::Restore(args) => {
+            let (info, details) = restore::run(&args).await?;
+            tell(&info, details, args.output.output)
+        }
+        SnapshotCommand::Verify(args) => {
+            let source = Source::fetch(&args.file, &args.s3, &std::env::temp_dir()).await?;
+            let info = backup::verify(source.path()).map_err(|error| source.explain(&error))?;
+            tell(&info, Map::new(), args.output.output)
+        }
     }
 }
 
@@ -127,60 +122,8 @@ fn folder(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let member = NewMember {
-        name: args.name.clone(),
-        peer_urls: own_urls(&args.initial_cluster, &args.name)?,
-        ids: (rand::random_range(1..=u64::MAX), rand::random_range(1..=u64::MAX)),
-    };
-    let now = chrono::Utc::now();
-    let mut rewriter = rewrite::Rewriter::new(args.paused, now);
-    let changes = Changes {
-        now: now.into(),
-        bump_revision: args.bump_revision,
-        rewrite: &mut |key, value| Ok(rewriter.edit(key, value)?),
-    };
-    let restored = backup::restore(&args.file, &args.data_dir.join("store"), &member, changes)?;
-    eprintln!(
-        "The new cluster starts at revision {}. Clients that watched the old cluster must relist.",
-        restored.revision
-    );
-    eprintln!("Warning: Jobs and CronJob runs that finished after the snapshot was taken can run again.");
-    if args.paused {
-        let (jobs, cron_jobs) = (rewriter.jobs, rewriter.cron_jobs);
-        eprintln!("Suspended {jobs} unfinished Job(s) and {cron_jobs} CronJob(s).\n{HOW_TO_RESUME}");
-    } else {
-        eprintln!(
-            "To review them first, do not start the server: remove the restored store and restore with --paused."
-        );
-    }
-    tell(&restored.info, Some(restored.revision), args.output.output)
-}
-
-const HOW_TO_RESUME: &str = "\
-Start the server, delete the Jobs that must not run again, then resume the rest in all namespaces:
-  raftsman job resume --restored
-  raftsman cron resume --restored
-A resumed CronJob treats every run since the snapshot as missed, and starts those that its catchUp and
-startingDeadlineSeconds allow.";
-
-fn own_urls(cluster: &[String], name: &str) -> Result<Vec<String>, Failure> {
-    let mut urls = Vec::new();
-    for member in cluster {
-        let Some((of, url)) = member.split_once('=') else {
-            return Err(Failure::Usage(format!("invalid --initial-cluster entry {member:?}: expected NAME=URL")));
-        };
-        if of == name {
-            urls.push(url.to_owned());
-        }
-    }
-    match urls.is_empty() && !cluster.is_empty() {
-        true => Err(Failure::Usage(format!("--initial-cluster has no entry for {name:?}, the value of --name"))),
-        false => Ok(urls),
-    }
-}
-
-fn tell(info: &Info, restored_revision: Option<i64>, format: Format) -> Result<(), Failure> {
+/// `details` are further fields for JSON and YAML.
+fn tell(info: &Info, details: Map<String, Value>, format: Format) -> Result<(), Failure> {
     let mut json = serde_json::json!({
         "revision": info.revision,
         "compactedRevision": info.compacted,
@@ -189,8 +132,8 @@ fn tell(info: &Info, restored_revision: Option<i64>, format: Format) -> Result<(
         "members": info.members,
         "bytes": info.bytes,
     });
-    if let Some(revision) = restored_revision {
-        json["restoredRevision"] = revision.into();
+    for (field, value) in details {
+        json[field] = value;
     }
     match format {
         Format::Json | Format::Yaml => print::value(&json, format)?,
@@ -235,14 +178,5 @@ mod tests {
         keep_as(begin(&path).unwrap(), &path).unwrap();
         assert!(keep_as(begin(&path).unwrap(), &path).is_err(), "the name is taken");
         assert_eq!(std::fs::read_to_string(&part).unwrap(), "mine");
-    }
-
-    #[test]
-    fn the_own_url_is_found() {
-        let cluster = ["a=https://a:2380".to_owned(), "b=https://b:2380".to_owned()];
-        assert_eq!(own_urls(&cluster, "b").unwrap(), ["https://b:2380"]);
-        assert_eq!(own_urls(&[], "b").unwrap(), Vec::<String>::new());
-        assert!(own_urls(&cluster, "c").is_err());
-        assert!(own_urls(&["https://b".to_owned()], "b").is_err());
     }
 }

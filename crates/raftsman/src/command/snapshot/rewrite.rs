@@ -37,6 +37,10 @@ impl Rewriter {
         if key.starts_with(storage::CLAIMS.as_bytes()) {
             return Ok(Edit::Delete);
         }
+        // These describe the old servers and their snapshots.
+        if [apiserver::ENDPOINTS, crate::backup::STORE_PREFIX].iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
+            return Ok(Edit::Delete);
+        }
         if !self.paused {
             return Ok(Edit::Keep);
         }
@@ -59,7 +63,7 @@ impl Rewriter {
 }
 
 /// `None` if the key belongs to another kind.
-fn decode<K: Kind>(key: &[u8], value: &[u8]) -> Result<Option<K>, Undecodable> {
+pub fn decode<K: Kind>(key: &[u8], value: &[u8]) -> Result<Option<K>, Undecodable> {
     if !key.starts_with(storage::range_prefix(DEFAULT_PREFIX, K::INFO, "").as_bytes()) {
         return Ok(None);
     }

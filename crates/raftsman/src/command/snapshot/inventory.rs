@@ -1,0 +1,182 @@
+//! The keys and credentials that a restore finds in a snapshot, and what it drops without the recovery key.
+
+use api::meta::Object;
+use apiserver::auth::UserToken;
+use apiserver::encryption::{self, DataKeys};
+use apiserver::join::record::{self as join, JoinToken};
+use chrono::{DateTime, Utc};
+use pki::seal::ClusterKey;
+use proto::core_v1::{Node, Secret, ServiceAccount};
+use serde::Serialize;
+use serde_json::{Map, Value};
+use store::backup::Edit;
+
+use super::rewrite::decode;
+
+const SECRETS: &str = "/registry/secrets/";
+const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
+
+/// Which cluster key the restored cluster gets.
+#[derive(Clone)]
+pub enum Mode {
+    /// The snapshot's own. Holds the key that should be that one, if there is any.
+    Keep(Option<ClusterKey>),
+    /// This new one, so nothing that was sealed is kept.
+    Replace(ClusterKey),
+}
+
+/// The credentials that are valid in the snapshot. Any of them may have been revoked since.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Credentials {
+    user_tokens: Vec<Token>,
+    join_tokens: Vec<Token>,
+    nodes: Vec<String>,
+    service_account_token_secrets: Vec<String>,
+    service_accounts: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Token {
+    id: String,
+    /// The user, or `agent` or `server`.
+    subject: String,
+}
+
+pub struct Inventory {
+    mode: Mode,
+    now: DateTime<Utc>,
+    /// The sealed CAs of a managed cluster.
+    pub keyring: Option<Vec<u8>>,
+    /// Present if Secrets are encrypted.
+    pub data_keys: Option<DataKeys>,
+    credentials: Credentials,
+    lost_secrets: Vec<String>,
+}
+
+impl Inventory {
+    pub fn new(mode: Mode, now: DateTime<Utc>) -> Inventory {
+        let (credentials, lost_secrets) = Default::default();
+        Inventory { mode, now, keyring: None, data_keys: None, credentials, lost_secrets }
+    }
+
+    pub fn is_managed(&self) -> bool {
+        self.keyring.is_some()
+    }
+
+    fn has_new_ca(&self) -> bool {
+        self.is_managed() && matches!(self.mode, Mode::Replace(_))
+    }
+
+    /// Must see the keys in order: the data keys then come before the Secrets. A value that cannot be decoded is kept.
+    pub fn visit(&mut self, key: &[u8], value: &[u8]) -> Edit {
+        let Ok(key) = str::from_utf8(key) else { return Edit::Keep };
+        if key == pki::KEYRING_KEY {
+            self.keyring = Some(value.to_vec());
+        } else if key == encryption::DATA_KEYS {
+            self.data_keys = DataKeys::parse(value);
+        }
+        if let Mode::Replace(new_key) = &self.mode {
+            if key == encryption::DATA_KEYS {
+                return Edit::Put(DataKeys::generate(new_key, self.now.timestamp()).to_vec());
+            }
+            if let Some(secret) = key.strip_prefix(SECRETS).filter(|_| encryption::is_encrypted(value)) {
+                self.lost_secrets.push(secret.to_owned());
+                return Edit::Delete;
+            }
+            // Join tokens pin the old CA.
+            let obsolete = [pki::STORE_PREFIX, encryption::PREFIX, encryption::RECOVERY_KEY, join::PREFIX];
+            if obsolete.iter().any(|prefix| key.starts_with(prefix)) {
+                return Edit::Delete;
+            }
+        }
+        self.note_credential(key, value);
+        Edit::Keep
+    }
+
+    fn note_credential(&mut self, key: &str, value: &[u8]) {
+        if key.starts_with(UserToken::PREFIX) {
+            let valid = UserToken::parse(value).filter(|token| token.is_valid(self.now));
+            self.credentials.user_tokens.extend(valid.map(|token| Token { id: token.id, subject: token.user }));
+        } else if key.starts_with(join::PREFIX) {
+            let token = serde_json::from_slice::<JoinToken>(value).ok();
+            let valid = token.filter(|token| token.is_valid(self.now.timestamp()));
+            self.credentials.join_tokens.extend(valid.map(|token| Token { id: token.id, subject: token.kind.to_string() }));
+        } else if let Ok(Some(node)) = decode::<Node>(key.as_bytes(), value) {
+            self.credentials.nodes.push(node.name().to_owned());
+        } else if let Ok(Some(account)) = decode::<ServiceAccount>(key.as_bytes(), value) {
+            self.credentials.service_accounts.push(account.key());
+        } else if let Some(name) = key.strip_prefix(SECRETS).filter(|_| self.is_token_secret(key, value)) {
+            self.credentials.service_account_token_secrets.push(name.to_owned());
+        }
+    }
+
+    fn is_token_secret(&self, key: &str, value: &[u8]) -> bool {
+        let decrypted = match (&self.mode, &self.data_keys) {
+            (Mode::Keep(Some(cluster_key)), Some(data_keys)) => data_keys.decrypt(cluster_key, key, value),
+            _ => None,
+        };
+        let secret = decode::<Secret>(key.as_bytes(), decrypted.as_deref().unwrap_or(value));
+        matches!(secret, Ok(Some(secret)) if secret.r#type == TOKEN_SECRET)
+    }
+
+    /// Drops the credentials that this restore cannot revive. Call it after the last key.
+    pub fn finish(&mut self) {
+        let has_new_ca = self.has_new_ca();
+        let credentials = &mut self.credentials;
+        credentials.user_tokens.sort_by(|a, b| (&a.subject, &a.id).cmp(&(&b.subject, &b.id)));
+        // The certificate of a node from `pki create` does not depend on its Node.
+        if has_new_ca || self.keyring.is_none() {
+            credentials.nodes.clear();
+        }
+        if has_new_ca {
+            credentials.service_accounts.clear();
+            credentials.service_account_token_secrets.clear();
+        }
+    }
+
+    /// Paragraphs for the operator.
+    pub fn report(&self) -> Vec<String> {
+        let Credentials { user_tokens, join_tokens, nodes, service_account_token_secrets, service_accounts } =
+            &self.credentials;
+        let tokens = |tokens: &[Token]| -> Vec<String> {
+            tokens.iter().map(|Token { id, subject }| format!("{id} ({subject})")).collect()
+        };
+        let revived = [
+            section("User tokens", "raftsman user revoke USER --token ID", &tokens(user_tokens)),
+            section("Join tokens", "raftsman join-token revoke ID", &tokens(join_tokens)),
+            section("Certificates of Nodes", "kubectl delete node NAME", nodes),
+            section("Service account tokens in Secrets", "kubectl delete secret -n NAMESPACE NAME", service_account_token_secrets),
+            section("Unexpired tokens of ServiceAccounts", "kubectl delete serviceaccount -n NAMESPACE NAME", service_accounts),
+        ]
+        .concat();
+        let mut paragraphs = Vec::new();
+        if !revived.is_empty() {
+            paragraphs.push(format!(
+                "Warning: these credentials are valid in the snapshot. The restore revives any that you revoked after it \
+                 was taken,\nand any RBAC binding that you removed. Revoke them again once the server runs.{revived}"
+            ));
+        }
+        if !self.lost_secrets.is_empty() {
+            let (count, names) = (self.lost_secrets.len(), self.lost_secrets.join("\n  "));
+            paragraphs.push(format!(
+                "Warning: {count} Secret(s) could not be decrypted and were not restored. Create them again:\n  {names}"
+            ));
+        }
+        paragraphs
+    }
+
+    pub fn to_json(&self) -> Map<String, Value> {
+        let fields = [
+            ("validCredentials", serde_json::json!(self.credentials)),
+            ("lostSecrets", self.lost_secrets.clone().into()),
+            ("newCA", self.has_new_ca().into()),
+        ];
+        fields.into_iter().map(|(field, value)| (field.to_owned(), value)).collect()
+    }
+}
+
+/// Empty if there are no items.
+fn section(title: &str, revoke: &str, items: &[String]) -> String {
+    if items.is_empty() { String::new() } else { format!("\n  {title} (`{revoke}`):\n    {}", items.join(", ")) }
+}
