@@ -15,14 +15,29 @@ use super::rewrite::decode;
 
 const SECRETS: &str = "/registry/secrets/";
 const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
+const SKIPPED_CAS: &str = "\
+Warning: the CAs in the snapshot were not restored, because no key was given. Start the server with its existing PKI
+directory. If that is lost, remove the restored store and restore with --recovery-key or --without-recovery-key.";
 
 /// Which cluster key the restored cluster gets.
 #[derive(Clone)]
 pub enum Mode {
-    /// The snapshot's own. Holds the key that should be that one, if there is any.
-    Keep(Option<ClusterKey>),
+    /// The snapshot's own, which should be this one from `--recovery-key`.
+    Given(ClusterKey),
+    /// The snapshot's own, which may be this one from the PKI directory.
+    Found(Option<ClusterKey>),
     /// This new one, so nothing that was sealed is kept.
     Replace(ClusterKey),
+}
+
+impl Mode {
+    /// The key to try on the snapshot.
+    pub fn candidate(&self) -> Option<&ClusterKey> {
+        match self {
+            Mode::Given(key) | Mode::Found(Some(key)) => Some(key),
+            Mode::Found(None) | Mode::Replace(_) => None,
+        }
+    }
 }
 
 /// The credentials that are valid in the snapshot. Any of them may have been revoked since.
@@ -50,6 +65,7 @@ pub struct Inventory {
     pub keyring: Option<Vec<u8>>,
     /// Present if Secrets are encrypted.
     pub data_keys: Option<DataKeys>,
+    has_skipped_cas: bool,
     credentials: Credentials,
     lost_secrets: Vec<String>,
 }
@@ -57,7 +73,7 @@ pub struct Inventory {
 impl Inventory {
     pub fn new(mode: Mode, now: DateTime<Utc>) -> Inventory {
         let (credentials, lost_secrets) = Default::default();
-        Inventory { mode, now, keyring: None, data_keys: None, credentials, lost_secrets }
+        Inventory { mode, now, keyring: None, data_keys: None, has_skipped_cas: false, credentials, lost_secrets }
     }
 
     pub fn is_managed(&self) -> bool {
@@ -68,10 +84,17 @@ impl Inventory {
         self.is_managed() && matches!(self.mode, Mode::Replace(_))
     }
 
-    /// Must see the keys in order: the data keys then come before the Secrets. A value that cannot be decoded is kept.
+    /// Must see the keys in order: the data keys then come before the CAs and the Secrets. A value that cannot be decoded is kept.
     pub fn visit(&mut self, key: &[u8], value: &[u8]) -> Edit {
         let Ok(key) = str::from_utf8(key) else { return Edit::Keep };
         if key == pki::KEYRING_KEY {
+            // Without encrypted Secrets no key is required: the server brings its PKI directory and stores those CAs.
+            if let (Mode::Found(found), None) = (&self.mode, &self.data_keys)
+                && found.as_ref().is_none_or(|found| pki::Keyring::open(value, found).is_err())
+            {
+                self.has_skipped_cas = true;
+                return Edit::Delete;
+            }
             self.keyring = Some(value.to_vec());
         } else if key == encryption::DATA_KEYS {
             self.data_keys = DataKeys::parse(value);
@@ -112,10 +135,8 @@ impl Inventory {
     }
 
     fn is_token_secret(&self, key: &str, value: &[u8]) -> bool {
-        let decrypted = match (&self.mode, &self.data_keys) {
-            (Mode::Keep(Some(cluster_key)), Some(data_keys)) => data_keys.decrypt(cluster_key, key, value),
-            _ => None,
-        };
+        let keys = self.data_keys.as_ref().zip(self.mode.candidate());
+        let decrypted = keys.and_then(|(data_keys, cluster_key)| data_keys.decrypt(cluster_key, key, value));
         let secret = decode::<Secret>(key.as_bytes(), decrypted.as_deref().unwrap_or(value));
         matches!(secret, Ok(Some(secret)) if secret.r#type == TOKEN_SECRET)
     }
@@ -126,7 +147,7 @@ impl Inventory {
         let credentials = &mut self.credentials;
         credentials.user_tokens.sort_by(|a, b| (&a.subject, &a.id).cmp(&(&b.subject, &b.id)));
         // The certificate of a node from `pki create` does not depend on its Node.
-        if has_new_ca || self.keyring.is_none() {
+        if has_new_ca || (self.keyring.is_none() && !self.has_skipped_cas) {
             credentials.nodes.clear();
         }
         if has_new_ca {
@@ -162,6 +183,9 @@ impl Inventory {
             paragraphs.push(format!(
                 "Warning: {count} Secret(s) could not be decrypted and were not restored. Create them again:\n  {names}"
             ));
+        }
+        if self.has_skipped_cas {
+            paragraphs.push(SKIPPED_CAS.to_owned());
         }
         paragraphs
     }

@@ -45,10 +45,10 @@ impl<'a> Keys<'a> {
         let mode = match &flags.recovery_key {
             Some(path) => {
                 let key = ClusterKey::read(path).map_err(|error| Failure::Failed(format!("--recovery-key: {error}")))?;
-                Mode::Keep(Some(key))
+                Mode::Given(key)
             }
             None if flags.without_recovery_key => Mode::Replace(ClusterKey::generate()),
-            None => Mode::Keep(ClusterKey::read(&files.path(seal::FILE_NAME)).ok()),
+            None => Mode::Found(ClusterKey::read(&files.path(seal::FILE_NAME)).ok()),
         };
         Ok(Keys { flags, data_dir, files, mode })
     }
@@ -59,7 +59,7 @@ impl<'a> Keys<'a> {
 
     /// The default name of a managed server: the one that this machine had, or its host name. `None` without a key.
     pub fn server_name(&self) -> Option<String> {
-        if matches!(self.mode, Mode::Keep(None)) {
+        if matches!(self.mode, Mode::Found(None)) {
             return None;
         }
         let host_name = || Some(nix::unistd::gethostname().ok()?.to_str()?.to_lowercase());
@@ -79,13 +79,13 @@ impl<'a> Keys<'a> {
         };
         let mut notes = Vec::new();
         match (&self.mode, &found.keyring) {
-            (Mode::Keep(key), Some(sealed)) => {
-                let key = self.check(key.as_ref(), &needed?)?;
+            (Mode::Given(_) | Mode::Found(_), Some(sealed)) => {
+                let key = self.check(&needed?)?;
                 let keyring = Keyring::open(sealed, key).map_err(damaged_keyring)?;
                 self.write_member(name, key, keyring, now, &mut notes)?;
                 notes.push(format!("{}\n{SAME_CA}", self.how_to_start()));
             }
-            (Mode::Keep(key), None) => self.write_key(self.check(key.as_ref(), &needed?)?, now, &mut notes)?,
+            (Mode::Given(_) | Mode::Found(_), None) => self.write_key(self.check(&needed?)?, now, &mut notes)?,
             (Mode::Replace(key), keyring) => {
                 if keyring.is_some() {
                     let keyring = Keyring::generate(Settings::default(), now).map_err(Failure::failed)?;
@@ -102,8 +102,8 @@ impl<'a> Keys<'a> {
     }
 
     /// `needed` is a fingerprint.
-    fn check<'k>(&self, key: Option<&'k ClusterKey>, needed: &str) -> Result<&'k ClusterKey, Failure> {
-        let problem = match (key, &self.flags.recovery_key) {
+    fn check(&self, needed: &str) -> Result<&ClusterKey, Failure> {
+        let problem = match (self.mode.candidate(), &self.flags.recovery_key) {
             (Some(key), _) if key.fingerprint() == needed => return Ok(key),
             (Some(key), Some(path)) => {
                 let (path, given) = (path.display(), key.fingerprint());
