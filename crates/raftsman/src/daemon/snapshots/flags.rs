@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use crate::backup::location::Location;
 use crate::backup::s3::S3Flags;
 use crate::failure::Failure;
+use crate::pki::managed;
 use crate::pki::member::MemberFiles;
 
 const DEFAULT_SCHEDULE: &str = "0 */6 * * *";
@@ -67,7 +68,7 @@ pub struct Settings {
 
 impl Settings {
     pub(super) fn is_enabled(&self) -> bool {
-        self.only_if_managed.as_ref().is_none_or(MemberFiles::is_managed)
+        self.only_if_managed.as_ref().is_none_or(managed::is_managed)
     }
 }
 
