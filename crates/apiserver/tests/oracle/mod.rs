@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod applied;
+mod pod_security;
 mod rbac;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,6 +12,7 @@
 mod escalation;
 mod namespace_lifecycle;
 mod node_restriction;
+mod pod_security;
 mod run_names;
 mod service_account;
 mod toleration;
@@ -28,6 +29,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &toleration::DefaultToleration,
     &run_names::RunNames,
     &service_account::ServiceAccount,
+    &pod_security::PodSecurity,
     &escalation::Escalation,
 ];
 

@@ -15,6 +15,7 @@ mod log_cursor;
 pub mod logs;
 pub mod manifest;
 pub mod progress;
+mod refusal;
 mod retry;
 mod run;
 pub mod steer;

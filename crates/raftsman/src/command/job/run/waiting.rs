@@ -10,6 +10,7 @@ use proto::core_v1::{Event, Pod};
 
 use super::outcome::container_state;
 use crate::command::connection::Session;
+use crate::command::job::refusal::Stalled;
 use crate::command::workload::delivery::report;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -68,6 +69,14 @@ pub async fn explain(session: &Session, job: &Job) -> String {
 async fn observe(session: &Session, job: &Job) -> Result<Option<Wait>, client::Error> {
     let pending = session.client.list::<Pod>(pods_of(job, "Pending")).await?.items;
     let job: Job = session.client.get(job.namespace(), job.name()).await?;
+    if let Some(stalled) = Stalled::of(&job, job.name())
+        && let Some(cause) = stalled.cause(&session.client).await
+    {
+        // Other rejections, such as a full store or a missing ServiceAccount, may pass without a change of policy.
+        let has_run = job.status.as_ref().is_some_and(|status| status.succeeded + status.failed > 0);
+        let is_hopeless = !has_run && cause.contains("violates PodSecurity");
+        return Ok(Some(if is_hopeless { Wait::Hopeless(cause) } else { Wait::Reason(format!("cannot create Pods: {cause}")) }));
+    }
     let mut wait = diagnose(&job, &pending);
     if let Some(Wait::Routine(reason)) = &mut wait {
         let field_selector = format!("involvedObject.uid={}", pending.first().map_or(job.uid(), Object::uid));

@@ -14,6 +14,7 @@ use proto::batch_v1::Job;
 use tokio::time::Instant;
 
 use super::progress::Progress;
+use super::refusal::{self, Stalled};
 use super::tries;
 use crate::command::duration;
 use crate::command::failures::Failures;
@@ -54,6 +55,8 @@ struct Watcher {
     jobs: Vec<Watched>,
     /// Positions in `jobs`, by UID.
     unfinished: HashMap<String, usize>,
+    /// The Jobs that lack Pods, by UID.
+    stalled: tokio::sync::watch::Sender<HashMap<String, Stalled>>,
     display: Display,
     /// Since when the server has been unreachable, and the latest error.
     outage: Option<(Instant, String)>,
@@ -69,7 +72,11 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
     };
     let (client, jobs) = found?;
     let mut watcher = Watcher::new(jobs, args.selection.filter.spans_namespaces(), args.output.is_none());
-    let end = until(deadline, watcher.follow(&client)).await;
+    let refusals = refusal::report_all(&client, watcher.stalled.subscribe());
+    let end = tokio::select! {
+        end = until(deadline, watcher.follow(&client)) => end,
+        never = refusals => match never {},
+    };
     watcher.display.close();
     let waiting = watcher.waiting();
     for Watched { label, job, progress } in watcher.jobs.into_iter().filter(|one| one.progress.state.is_finished()) {
@@ -118,7 +125,18 @@ impl Watcher {
                 unfinished.insert(job.uid().to_owned(), index);
             }
         }
-        Watcher { jobs, unfinished, display, outage: None }
+        let watcher = Watcher { jobs, unfinished, stalled: Default::default(), display, outage: None };
+        watcher.jobs.iter().for_each(|watched| watcher.note_stall(watched));
+        watcher
+    }
+
+    fn note_stall(&self, Watched { label, job, progress }: &Watched) {
+        self.stalled.send_modify(|stalled| {
+            match Stalled::of(job, label).filter(|_| !progress.state.is_finished()) {
+                Some(entry) => stalled.insert(job.uid().to_owned(), entry),
+                None => stalled.remove(job.uid()),
+            };
+        });
     }
 
     /// Watches until all Jobs have finished, over interruptions.
@@ -196,6 +214,7 @@ impl Watcher {
         self.display.show(index, &progress);
         let watched = &mut self.jobs[index];
         (watched.job, watched.progress) = (job, progress);
+        self.note_stall(&self.jobs[index]);
     }
 
     /// The message for a timeout.
