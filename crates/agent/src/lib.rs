@@ -140,6 +140,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         RuntimeKind::Simulated => (Arc::new(SimulatedRuntime::default()), Capacity::simulated(config.max_pods)),
     };
     let ip = node_ip(&config).to_string();
+    let host_roots = config.images.host_roots();
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
     let watcher = Watcher::new(machine);
@@ -151,6 +152,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         state: watcher.state(),
         runtime_version: format!("{}://{}", runtime.name(), env!("CARGO_PKG_VERSION")),
         version: config.version.clone(),
+        host_roots,
     };
     let facts = NodeFacts {
         ip: identity.ip.clone(),

@@ -1,12 +1,22 @@
 //! Agent features that a Pod can depend on. An agent lists its own in `status.declaredFeatures` of its Node.
 
-use proto::core_v1::PodSpec;
+use proto::core_v1::{ContainerImage, PodSpec};
 
 /// Self-fencing sends SIGTERM before SIGKILL, and the Pod fails with the condition `DisruptionTarget`.
 pub const GRACEFUL_FENCING: &str = "GracefulFencing";
 
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] = &[GRACEFUL_FENCING];
+
+/// The entry of a Node's `status.images` for `--image-root NAME=/`, with which containers run on the node's own files.
+pub fn host_root(name: &str) -> ContainerImage {
+    ContainerImage { names: vec![format!("{name}=/")], size_bytes: 0 }
+}
+
+/// Whether [`host_root`] made this entry.
+pub fn is_host_root(image: &ContainerImage) -> bool {
+    image.names.iter().any(|name| name.ends_with("=/"))
+}
 
 /// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
 pub fn required(spec: &PodSpec) -> &[String] {

@@ -73,6 +73,14 @@ pub struct Settings {
     pub logins: Option<PathBuf>,
 }
 
+impl Settings {
+    /// The image names that stand for the node's own root directory.
+    pub fn host_roots(&self) -> Vec<String> {
+        let is_root = |directory: &PathBuf| directory.canonicalize().is_ok_and(|path| path.parent().is_none());
+        self.roots.iter().filter(|(_, directory)| is_root(directory)).map(|(name, _)| name.clone()).collect()
+    }
+}
+
 /// An image that a container can run in.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Image {

@@ -53,6 +53,8 @@ pub struct Identity {
     pub runtime_version: String,
     /// The Kubernetes version that is followed, `v1.36.0+raftsman.0.1.0`.
     pub version: String,
+    /// The image names that `--image-root` maps to the node's root directory.
+    pub host_roots: Vec<String>,
 }
 
 impl Identity {
@@ -87,6 +89,7 @@ impl Identity {
             addresses: vec![address("InternalIP", &self.ip), address("Hostname", name)],
             conditions: conditions(&state, now),
             node_info: Some(self.info()),
+            images: self.host_roots.iter().map(|name| api::node_features::host_root(name)).collect(),
             declared_features: api::node_features::DECLARED.iter().map(ToString::to_string).collect(),
             ..NodeStatus::default()
         }

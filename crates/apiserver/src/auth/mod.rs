@@ -24,6 +24,7 @@ pub use certificate::Certificate;
 pub use service_account::{Account, Claims, ISSUER, KeyError, Named, ServiceAccountKeys};
 pub(crate) use streams::Permissions;
 pub(crate) use subprotocol::authorization;
+pub(crate) use tokens::FileTokens;
 pub use tokens::{TokenFile, TokenFileError};
 pub use user_token::UserToken;
 
@@ -134,13 +135,15 @@ impl Authenticator {
     }
 
     fn bearer(&self, token: &str, now: DateTime<Utc>) -> Result<Identity, StatusError> {
-        if let Some(stored) = UserToken::find(&self.caches, &UserToken::hash(token)) {
-            return stored.is_valid(now).then(|| stored.into_identity()).ok_or_else(status::unauthorized);
-        }
-        match self.tokens.identify(token, now) {
-            Some(identity) => Ok(identity),
-            None => service_account::identify(&self.keys, &self.caches, token, now),
-        }
+        let hash = UserToken::hash(token);
+        let found = match (UserToken::find(&self.caches, &hash), self.tokens.find(&hash)) {
+            (None, None) => return service_account::identify(&self.keys, &self.caches, token, now),
+            (Some(stored), _) if stored.revoked => None,
+            (_, Some(listed)) => Some(listed),
+            // The store's copy of this server's own file does not count: the file has changed, or cannot be read.
+            (Some(stored), None) => Some(stored).filter(|it| it.files.iter().all(|file| file != self.tokens.source())),
+        };
+        found.filter(|token| token.is_valid(now)).map(UserToken::into_identity).ok_or_else(status::unauthorized)
     }
 }
 

@@ -1,22 +1,21 @@
 //! Bearer tokens: a file of their hashes, read again when it has changed. While it cannot be read, none of its tokens is
-//! valid, because the change may have revoked one. Certificates and service account tokens still work.
+//! valid on this server, because the change may have revoked one. `users/shared_file.rs` copies the file to the store.
 //!
 //! ```json
-//! {"tokens": [{"sha256": "9f86...", "user": "admin", "groups": ["system:masters"], "expires": "2027-01-01T00:00:00Z"}]}
+//! {"tokens": [{"sha256": "9f86...", "user": "admin", "groups": ["system:masters"], "expires": "2027-01-01T00:00:00Z"}],
+//!  "revoked": [{"sha256": "60303...", "user": "ci"}]}
 //! ```
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chrono::{DateTime, Utc};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use sha2::{Digest, Sha256};
 
-use super::authenticated;
-use crate::context::Identity;
+use super::UserToken;
 
 /// The file's time is looked at no more often than this.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,31 +48,60 @@ pub enum TokenFileError {
 #[derive(Deserialize)]
 struct File {
     tokens: Vec<Entry>,
+    /// What `raftsman token revoke` has removed from `tokens`.
+    #[serde(default)]
+    revoked: Vec<Entry>,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 struct Entry {
+    #[serde(default)]
+    id: String,
     sha256: String,
     user: String,
     #[serde(default)]
     uid: String,
     #[serde(default)]
     groups: Vec<String>,
-    /// RFC 3339; a text that is none has expired.
+    /// RFC 3339. A token with an invalid time has expired.
     #[serde(default)]
     expires: Option<String>,
 }
 
-/// The tokens by their hash. Hashes make the comparison's timing tell nothing of a token.
+impl Entry {
+    fn keyed(self, revoked: bool) -> (String, UserToken) {
+        let hash = self.sha256.to_ascii_lowercase();
+        let token = UserToken {
+            format: UserToken::FORMAT,
+            id: if self.id.is_empty() { hash.chars().take(8).collect() } else { self.id },
+            user: self.user,
+            uid: self.uid,
+            groups: self.groups,
+            expires: self.expires.map(|text| api::time::parse_rfc3339(&text).map_or(0, |at| at.timestamp())),
+            revoked,
+            ..UserToken::default()
+        };
+        (hash, token)
+    }
+}
+
+/// The contents of a tokens file, by hash.
+pub(crate) type FileTokens = HashMap<String, UserToken>;
+
+/// A server's tokens file.
 pub struct TokenFile {
     path: Option<PathBuf>,
+    /// Whether a missing file counts as an empty one.
+    is_optional: bool,
+    source: String,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    entries: HashMap<String, Entry>,
-    /// The version that `entries` was read from; `None`: it could not be read.
+    /// `None` while the file cannot be read.
+    tokens: Option<Arc<FileTokens>>,
+    /// The version that `tokens` was read from; `None` for a missing file.
     version: Option<Version>,
     looked: Option<Instant>,
     complained: Option<Instant>,
@@ -85,13 +113,7 @@ impl TokenFile {
     /// # Errors
     /// [`TokenFileError`], which names the file.
     pub fn open(path: Option<&Path>) -> Result<Self, TokenFileError> {
-        let state = match path {
-            Some(path) => {
-                State { version: version(path), entries: read(path)?, looked: Some(Instant::now()), complained: None }
-            }
-            None => State::default(),
-        };
-        Ok(TokenFile { path: path.map(Path::to_path_buf), state: Mutex::new(state) })
+        Self::new(path, false)
     }
 
     /// Like [`TokenFile::open`] for a file that need not exist.
@@ -99,42 +121,56 @@ impl TokenFile {
     /// # Errors
     /// [`TokenFileError`], which names the file.
     pub fn open_optional(path: Option<&Path>) -> Result<Self, TokenFileError> {
-        // SKELETON
-        Self::open(path.filter(|path| path.exists()))
+        Self::new(path, true)
     }
 
-    /// The identity of a token that is known and has not expired.
-    pub fn identify(&self, token: &str, now: DateTime<Utc>) -> Option<Identity> {
-        let hash = hex(&Sha256::digest(token.as_bytes()));
+    fn new(path: Option<&Path>, is_optional: bool) -> Result<Self, TokenFileError> {
+        let (mut state, mut source) = (State::default(), String::new());
+        if let Some(path) = path {
+            (state.version, state.tokens) = (version(path), Some(Arc::new(read(path, is_optional)?)));
+            let host = nix::unistd::gethostname().unwrap_or_default();
+            source = format!("{}:{}", host.display(), std::path::absolute(path).as_deref().unwrap_or(path).display());
+        }
+        Ok(TokenFile { path: path.map(Path::to_path_buf), is_optional, source, state: Mutex::new(state) })
+    }
+
+    /// Tells this file from those of other servers: `HOST:PATH`.
+    pub(crate) fn source(&self) -> &str {
+        &self.source
+    }
+
+    /// The token with this hash, as of at most a second ago.
+    pub(super) fn find(&self, hash: &str) -> Option<UserToken> {
+        let mut state = self.state.lock();
+        if state.looked.is_none_or(|looked| looked.elapsed() >= LOOK_INTERVAL) {
+            self.refresh(&mut state);
+        }
+        state.tokens.as_ref()?.get(hash).cloned()
+    }
+
+    /// The current contents, in the same `Arc` while the file is unchanged. `None` if there is no readable file.
+    pub(crate) fn read(&self) -> Option<Arc<FileTokens>> {
         let mut state = self.state.lock();
         self.refresh(&mut state);
-        let entry = state.entries.get(&hash)?;
-        let ends = |text: &str| api::time::parse_rfc3339(text);
-        if entry.expires.as_deref().is_some_and(|text| ends(text).is_none_or(|ends| ends <= now)) {
-            return None;
-        }
-        Some(authenticated(entry.user.clone(), entry.uid.clone(), entry.groups.clone()))
+        state.tokens.clone()
     }
 
     fn refresh(&self, state: &mut State) {
         let Some(path) = &self.path else { return };
-        if state.looked.is_some_and(|looked| looked.elapsed() < LOOK_INTERVAL) {
-            return;
-        }
         state.looked = Some(Instant::now());
         let version = version(path);
-        if version.is_some() && version == state.version {
+        if state.tokens.is_some() && version == state.version {
             return;
         }
-        match read(path) {
-            Ok(entries) => {
-                (state.entries, state.version) = (entries, version);
+        match read(path, self.is_optional) {
+            Ok(tokens) => {
+                (state.tokens, state.version) = (Some(Arc::new(tokens)), version);
                 if state.complained.take().is_some() {
                     tracing::info!(path = %path.display(), "the tokens file is readable again");
                 }
             }
             Err(error) => {
-                (state.entries, state.version) = (HashMap::new(), None);
+                state.tokens = None;
                 if state.complained.is_none_or(|at| at.elapsed() >= COMPLAINT_INTERVAL) {
                     tracing::error!(%error, "rejecting all tokens from the tokens file until it is readable");
                     state.complained = state.looked;
@@ -152,13 +188,13 @@ fn version(path: &Path) -> Option<Version> {
     Some((file.ino(), file.size(), file.ctime(), file.ctime_nsec()))
 }
 
-fn read(path: &Path) -> Result<HashMap<String, Entry>, TokenFileError> {
-    let bytes = std::fs::read(path).map_err(|source| TokenFileError::Read { path: path.into(), source })?;
+fn read(path: &Path, is_optional: bool) -> Result<FileTokens, TokenFileError> {
+    let bytes = match std::fs::read(path) {
+        Err(error) if is_optional && error.kind() == std::io::ErrorKind::NotFound => return Ok(FileTokens::new()),
+        bytes => bytes.map_err(|source| TokenFileError::Read { path: path.into(), source })?,
+    };
     let file: File =
         serde_json::from_slice(&bytes).map_err(|source| TokenFileError::Parse { path: path.into(), source })?;
-    Ok(file.tokens.into_iter().map(|entry| (entry.sha256.to_ascii_lowercase(), entry)).collect())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let revoked = file.revoked.into_iter().map(|entry| entry.keyed(true));
+    Ok(file.tokens.into_iter().map(|entry| entry.keyed(false)).chain(revoked).collect())
 }

@@ -1,4 +1,4 @@
-//! `UserService`. The rules are in `users/`.
+//! `UserService`. Its methods are authorized in `methods.rs`, and the rules are in `users/`.
 
 use std::sync::Arc;
 
@@ -6,35 +6,41 @@ use proto::raftsman_v1 as pb;
 use proto::raftsman_v1::user_service_server::UserService;
 use tonic::{Request, Response, Status};
 
+use super::{context, grpc};
 use crate::registry::Registry;
+use crate::users;
 
-// SKELETON
-pub(super) struct Service(#[allow(dead_code)] pub Arc<Registry>);
+pub(super) struct Service(pub Arc<Registry>);
 
 #[tonic::async_trait]
 impl UserService for Service {
     async fn create_token(
         &self,
-        _: Request<pb::CreateUserTokenRequest>,
+        request: Request<pb::CreateUserTokenRequest>,
     ) -> Result<Response<pb::CreateUserTokenResponse>, Status> {
-        Err(Status::unimplemented("CreateToken"))
+        let ctx = context(request.extensions());
+        let dry_run = super::dry_run(&request.get_ref().dry_run)?;
+        users::create_token(&self.0, &ctx, request.into_inner(), dry_run).await.map(Response::new).map_err(grpc)
     }
 
     async fn list_tokens(
         &self,
-        _: Request<pb::ListUserTokensRequest>,
+        request: Request<pb::ListUserTokensRequest>,
     ) -> Result<Response<pb::ListUserTokensResponse>, Status> {
-        Err(Status::unimplemented("ListTokens"))
+        let tokens = users::list_tokens(&self.0, request.get_ref()).await.map_err(grpc)?;
+        Ok(Response::new(pb::ListUserTokensResponse { tokens }))
     }
 
     async fn revoke_tokens(
         &self,
-        _: Request<pb::RevokeUserTokensRequest>,
+        request: Request<pb::RevokeUserTokensRequest>,
     ) -> Result<Response<pb::RevokeUserTokensResponse>, Status> {
-        Err(Status::unimplemented("RevokeTokens"))
+        let tokens = users::revoke_tokens(&self.0, request.get_ref()).await.map_err(grpc)?;
+        Ok(Response::new(pb::RevokeUserTokensResponse { tokens }))
     }
 
-    async fn tenancy(&self, _: Request<pb::TenancyRequest>) -> Result<Response<pb::TenancyResponse>, Status> {
-        Err(Status::unimplemented("Tenancy"))
+    async fn tenancy(&self, request: Request<pb::TenancyRequest>) -> Result<Response<pb::TenancyResponse>, Status> {
+        let warnings = users::tenancy_warnings(&self.0, &request.get_ref().namespace).map_err(grpc)?;
+        Ok(Response::new(pb::TenancyResponse { warnings }))
     }
 }

@@ -1,12 +1,14 @@
 //! Users' tokens, and the report on where tenants are not separated.
 
-use std::sync::Arc;
+mod shared_file;
+mod tenancy;
+mod tokens;
 
-use crate::auth::Authenticator;
-use crate::registry::Registry;
+pub(crate) use shared_file::share_tokens_file;
+pub(crate) use tenancy::tenancy_warnings;
+pub(crate) use tokens::{create_token, list_tokens, revoke_tokens};
 
-/// Keeps the store in step with this server's tokens file. Never returns.
-pub(crate) async fn share_tokens_file(_registry: Arc<Registry>, _authenticator: Arc<Authenticator>) {
-    // SKELETON
-    std::future::pending().await
-}
+/// The cluster version from which all servers read tokens from the store.
+const SINCE_VERSION: u32 = 2;
+/// Keys per Txn. etcd allows 128 operations.
+const BATCH: usize = 50;

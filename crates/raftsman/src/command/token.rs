@@ -1,4 +1,4 @@
-//! `raftsman token`: bearer tokens of one member's folder. The API server sees a change within seconds.
+//! `raftsman token`: edits a server's `tokens.json`. That server shares a change with the others within seconds.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -115,6 +115,13 @@ fn directory(member: &TokensOf) -> Result<PathBuf, Failure> {
     if !folder.is_dir() {
         return Err(Failure::Failed(format!(
             "{} does not exist; specify the member's PKI directory with --pki-dir",
+            folder.display()
+        )));
+    }
+    // No server reads a tokens file in the output directory of `pki create`.
+    if folder.join("admin.kubeconfig").exists() && !folder.join("api.crt").exists() && !folder.join("tokens.json").exists() {
+        return Err(Failure::Failed(format!(
+            "{} is not a server's PKI directory; pass the directory that contains api.crt, or use `raftsman user add`",
             folder.display()
         )));
     }

@@ -80,6 +80,9 @@ pub struct TokenFile {
 #[derive(Default, Serialize, Deserialize)]
 struct Contents {
     tokens: Vec<TokenEntry>,
+    /// Kept until they expire, so that the server can tell the others even if it was down when they were revoked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    revoked: Vec<TokenEntry>,
 }
 
 impl TokenFile {
@@ -104,11 +107,14 @@ impl TokenFile {
         self.save()
     }
 
-    /// Removes the entry with this id and writes the file; false when there is none.
+    /// Revokes the entry with this id and writes the file; false when there is none.
     pub fn revoke(&mut self, id: &str) -> Result<bool, Error> {
-        let before = self.contents.tokens.len();
-        self.contents.tokens.retain(|entry| entry.id != id);
-        if self.contents.tokens.len() == before {
+        let Contents { tokens, revoked } = &mut self.contents;
+        let now = Utc::now();
+        revoked.retain(|entry| entry.expires.as_deref().and_then(api::time::parse_rfc3339).is_none_or(|at| now < at));
+        let before = revoked.len();
+        revoked.extend(tokens.extract_if(.., |entry| entry.id == id));
+        if revoked.len() == before {
             return Ok(false);
         }
         self.save()?;

@@ -1,0 +1,118 @@
+//! A user's kubeconfig: its text, and the file that it goes to.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use client::{Config, Identity};
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use crate::command::print;
+use crate::failure::Failure;
+use crate::pki::kubeconfig::Server;
+
+/// kubectl knows one server per cluster, so each server gets a cluster and a context. The first is named `raftsman`.
+pub struct Kubeconfig<'a> {
+    pub servers: &'a [Server],
+    /// PEM; empty for a server without TLS.
+    pub authority: &'a [u8],
+    /// The name to verify in the servers' certificates, if it is not their host.
+    pub server_name: Option<&'a str>,
+    pub user: &'a str,
+    pub namespace: Option<&'a str>,
+    pub token: &'a str,
+}
+
+/// The first line. kubectl drops comments when it edits a file, so a file that starts with it holds nothing else.
+fn header(user: &str) -> String {
+    format!("# Written by `raftsman user add {user}`. Keep it secret: it contains a token.\n")
+}
+
+impl Kubeconfig<'_> {
+    pub fn render(&self) -> Result<String, Failure> {
+        let authority = (!self.authority.is_empty()).then(|| STANDARD.encode(self.authority));
+        let (mut clusters, mut contexts) = (Vec::new(), Vec::new());
+        for (index, Server { name, url }) in self.servers.iter().enumerate() {
+            let name = if index == 0 { "raftsman".to_owned() } else { format!("raftsman-{name}") };
+            let cluster = json!({"server": url, "certificate-authority-data": authority, "tls-server-name": self.server_name});
+            clusters.push(json!({"name": name, "cluster": cluster}));
+            contexts.push(json!({"name": name, "context": {"cluster": name, "user": self.user, "namespace": self.namespace}}));
+        }
+        let document = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": clusters,
+            "contexts": contexts,
+            "current-context": "raftsman",
+            "users": [{"name": self.user, "user": {"token": self.token}}],
+        });
+        Ok(header(self.user) + &print::yaml(&crate::command::workload::template::without_unset(document))?)
+    }
+}
+
+/// What the destination holds already.
+#[derive(Debug, Default)]
+pub struct Existing {
+    /// Whether `user add` wrote it for this user.
+    pub is_generated: bool,
+    pub token: Option<String>,
+    /// The default if the file is not a valid kubeconfig.
+    pub config: Config,
+}
+
+/// Where the kubeconfig goes.
+pub enum Destination {
+    Stdout,
+    /// The draft is created first, so that nothing is changed in the cluster for a file that cannot be written.
+    File { path: PathBuf, draft: NamedTempFile },
+}
+
+impl Destination {
+    pub fn open(path: &Path) -> Result<Destination, Failure> {
+        if path == Path::new("-") {
+            return Ok(Destination::Stdout);
+        }
+        if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+            return Err(Failure::Usage(format!("--out {}: not a regular file; name a file, or - for stdout", path.display())));
+        }
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let draft = tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(directory);
+        let draft = draft.map_err(|error| cannot_write(path, &error.kind().into()).and("choose another file with --out"))?;
+        Ok(Destination::File { path: path.to_owned(), draft })
+    }
+
+    /// `None` if there is no file, or an empty one.
+    pub fn existing(&self, user: &str) -> Option<Existing> {
+        let Destination::File { path, .. } = self else { return None };
+        fs::metadata(path).ok().filter(|found| found.len() > 0)?;
+        let header = header(user);
+        let mut start = vec![0; header.len()];
+        let is_generated = fs::File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+        let config = Config::from_kubeconfig(path).unwrap_or_default();
+        let token = if let Identity::Token(token) = &config.identity { Some(token.clone()) } else { None };
+        Some(Existing { is_generated: is_generated && start == header.as_bytes(), token, config })
+    }
+
+    /// A file is replaced atomically, and gets mode 0600.
+    pub fn write(self, text: &str) -> Result<(), Failure> {
+        match self {
+            Destination::Stdout => {
+                let mut stdout = io::stdout();
+                let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
+                written.map_err(|error| cannot_write(Path::new("to stdout"), &error))
+            }
+            Destination::File { path, mut draft } => {
+                let written = draft.write_all(text.as_bytes()).and_then(|()| draft.as_file().sync_all());
+                let written = written.and_then(|()| draft.persist(&path).map(drop).map_err(|failed| failed.error));
+                written.map_err(|error| cannot_write(&path, &error))
+            }
+        }
+    }
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::Failed(format!("cannot write {}: {error}", path.display()))
+}
