@@ -1,16 +1,31 @@
 //! The audit log: `audit.k8s.io/v1` events as JSON lines.
+//!
+//! ```text
+//!  listener --Log::begin--> Record <-- handlers add what only the body tells (a task-local, see record.rs)
+//!                             | policy.rs: is it logged?    event.rs: its JSON
+//!                             v
+//!                           writer.rs: bounded queue, one thread --> file.rs: rotation
+//! ```
+//!
+//! A request never waits for the disk. What cannot be queued or written is dropped and counted.
+
+mod event;
+mod file;
+mod policy;
+mod record;
+mod writer;
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use api::status::StatusError;
-use axum::body::Body;
-use http::Response;
 use http::request::Parts;
 
+pub use file::Rotation;
+pub use record::{Record, annotate, dry_run, failed, impersonating, name, target};
+pub(crate) use record::{batch_item, end_batch_item};
+
 use crate::context::Identity;
-use crate::registry::Target;
+use writer::Writer;
 
 /// Where events are written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,60 +39,30 @@ pub enum Config {
     File(Rotation),
 }
 
-/// A log file and its limits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rotation {
-    /// The current file. Older ones have the suffixes `.1`, `.2` and so on.
-    pub path: PathBuf,
-    /// Bytes of one file.
-    pub max_size: u64,
-    /// Files to keep, including the current one.
-    pub max_files: u32,
-}
-
 /// The audit log of one API server. Clones write to the same log.
 #[derive(Clone)]
-pub struct Log; // SKELETON
+pub struct Log(Option<Arc<Writer>>);
 
 impl Log {
     /// Starts the writer thread. A destination that cannot be written is reported and retried, and never stops the server.
-    pub fn start(_config: Config, _metrics: &mut prometheus_client::registry::Registry) -> Log {
-        Log
+    pub fn start(config: Config, registry: &mut prometheus_client::registry::Registry) -> Log {
+        let metrics = writer::Metrics::register(registry);
+        Log(match config {
+            Config::Off => None,
+            Config::Stderr => Some(Writer::start(writer::Stderr, metrics)),
+            Config::File(rotation) => Some(Writer::start(file::RotatingFile::new(rotation), metrics)),
+        })
     }
 
     /// Begins the record of a request. `user` is `None` if authentication failed, and `source` for a call within the process.
-    pub fn begin(&self, _head: &mut Parts, _user: Option<&Arc<Identity>>, _source: Option<IpAddr>) -> Record {
-        Record
+    pub fn begin(&self, head: &mut Parts, user: Option<&Arc<Identity>>, source: Option<IpAddr>) -> Record {
+        Record::begin(self.0.as_ref(), head, user, source)
     }
 
     /// Waits briefly until the queued events are written.
-    pub async fn flush(&self) {}
-}
-
-/// What is known of one request.
-pub struct Record; // SKELETON
-
-impl Record {
-    /// Runs `handler`, in which the functions of this module add to the record, and logs the outcome.
-    pub async fn observe(self, handler: impl Future<Output = Response<Body>>) -> Response<Body> {
-        handler.await
+    pub async fn flush(&self) {
+        if let Some(writer) = &self.0 {
+            writer.flush().await;
+        }
     }
 }
-
-/// The current request acts as `identity`, and is allowed to.
-pub fn impersonating(_identity: &Arc<Identity>) {}
-
-/// The current request asks for permission to do `verb` to `target`.
-pub fn target(_verb: &str, _target: Target<'_>, _subresource: &str) {}
-
-/// The name of the current request's object, if its URL has none.
-pub fn name(_name: &str) {}
-
-/// The current request is a dry run.
-pub fn dry_run() {}
-
-/// Adds an annotation such as `raftsman.io/join-token-id` to the current request's event. Never pass a secret.
-pub fn annotate(_key: &'static str, _value: &str) {}
-
-/// The current request fails with `error`.
-pub fn failed(_error: &StatusError) {}
