@@ -217,9 +217,9 @@ fn the_cli_of_a_plain_user_follows_a_large_job_and_waits_for_a_free_watch() {
         serde_json::from_str(&job("large", "true", r#""completions": 300, "parallelism": 300"#)).unwrap();
     large["spec"]["template"]["metadata"] = json!({"annotations": {"raftsman.io/simulate": "run=3s,exit=0"}});
     admin.create(&large);
-    let logs = ann(&["job", "logs", "--follow", "large"]).ok();
-    let pods: std::collections::BTreeSet<&str> = logs.lines().filter_map(|line| line.split(' ').next()).collect();
-    assert_eq!(pods.len(), 300);
+    ann(&["job", "logs", "--follow", "large"]).ok();
+    // Simulated containers print nothing, so the server tells how many logs were read.
+    assert!(metric(&admin, "grpc_server_handled_total", r#"grpc_method="Read",grpc_code="OK""#) >= 300.0);
 
     let caller = Caller::new(&runtime, &admin, &token);
     let watch = || eventually(seconds(60), || Some(runtime.block_on(caller.watch())).filter(|watch| watch.status() == 200).ok_or(String::new()));
