@@ -3,7 +3,7 @@
 #
 # Servers and agents serve their metrics at --listen-metrics, without TLS or authentication: see docs/operations/monitoring.md.
 # Where that is not acceptable, use the commented job instead. It scrapes the API port with a token that can read only /metrics,
-# and gets no store or agent metrics.
+# and gets no store or agent metrics. The CA is /var/lib/raftsman/pki/ca.crt on any server.
 
 global:
   scrape_interval: 15s

@@ -23,6 +23,7 @@ expect "its output" "$(tail -n 1 output)" hello
 expect "the services" "$(state)" "active active"
 expect "the server's user" "$(stat --format %U "/proc/$(systemctl show --property MainPID --value raftsman-server)")" raftsman
 ls /usr/share/man/man1/raftsman{,-server,-agent,-job-run}.1.gz /usr/share/bash-completion/completions/raftsman
+expect "join tokens in the journal" "$(journalctl --no-pager | grep -cF -f <(cat /var/lib/raftsman/*.token | grep .) || true)" 0
 raftsman doctor | tee report
 grep -q /var/lib/raftsman-agent report
 
@@ -41,5 +42,6 @@ expect "the logs" "$(raftsman job logs long | xargs)" "started finished"
 
 dpkg --purge raftsman
 expect "the services after the purge" "$(state)" "inactive inactive"
-ls -d /var/lib/raftsman/store /etc/raftsman/pki/ca.crt
+ls -d /var/lib/raftsman/store /var/lib/raftsman/pki/cluster.key
+[ ! -e /etc/raftsman ]
 passed

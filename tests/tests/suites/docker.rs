@@ -58,8 +58,8 @@ impl Composed {
         };
         composed.say("the image is made");
         composed.compose(&["up", "--detach"]).ok();
-        for (name, text) in [("ca.crt", composed.admin("ca.crt")), ("kubeconfig", composed.admin("admin.kubeconfig"))] {
-            std::fs::write(composed.folder.path().join(name), text).unwrap();
+        for (name, file) in [("ca.crt", "pki/ca.crt"), ("kubeconfig", "admin.kubeconfig")] {
+            std::fs::write(composed.folder.path().join(name), composed.admin(file)).unwrap();
         }
         composed
     }
@@ -79,10 +79,10 @@ impl Composed {
         Ran::run(&mut command)
     }
 
-    /// A file for people, from where the one-shot has put it.
+    /// A file in the first server's data directory.
     fn admin(&self, name: &str) -> String {
         eventually(SOON, || {
-            let ran = self.compose(&["run", "--rm", "-T", "--entrypoint", "cat", "pki", &format!("/admin/{name}")]);
+            let ran = self.compose(&["exec", "-T", SERVERS[0], "cat", &format!("/var/lib/raftsman/{name}")]);
             if ran.code == Some(0) { Ok(ran.stdout) } else { Err(format!("{ran}")) }
         })
     }
@@ -165,7 +165,7 @@ impl Composed {
         }});
         let mut command = Command::new(peer("grpcurl"));
         command.arg("-cacert").arg(self.folder.path().join("ca.crt"));
-        command.arg("-H").arg(format!("authorization: Bearer {}", self.admin("admin.token").trim()));
+        command.arg("-H").arg(format!("authorization: Bearer {}", self.kubectl(&["create", "token", "default"]).trim()));
         command.args(["-d", "@", &format!("127.0.0.1:{port}"), "raftsman.v1.JobService/Create"]);
         Ran::with_input(&mut command, request.to_string().as_bytes()).ok();
         self.say(&format!("{name} is submitted"));
@@ -307,6 +307,14 @@ fn containers_come_and_go_while_jobs_run() {
     for server in SERVERS {
         cluster.serves(server);
     }
+    // The joined servers must vote before one may be lost.
+    eventually(SOON, || match SERVERS.map(|server| cluster.metric(server, "etcd_server_is_learner")) {
+        [Ok(0.0), Ok(0.0), Ok(0.0)] => Ok(()),
+        learners => Err(format!("learners: {learners:?}")),
+    });
+    cluster.compose(&["exec", "-T", SERVERS[0], "raftsman", "status"]).ok();
+    let binding = ["create", "rolebinding", "submit", "--clusterrole=edit", "--serviceaccount=default:default"];
+    cluster.kubectl_at(cluster.ports[0], &binding).unwrap();
     the_leader_is_killed(&cluster);
     every_server_is_stopped_and_started(&cluster);
     an_agent_is_stopped_and_started(&cluster);
