@@ -77,6 +77,10 @@ impl Authority {
         &self.certificate
     }
 
+    pub fn info(&self) -> Info {
+        Info::from_pem(&self.certificate).expect("it was parsed or created before")
+    }
+
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -100,7 +104,7 @@ impl Authority {
 
     /// A certificate for the name and key of `successor`, by which clients that trust only this CA verify its certificates.
     pub(crate) fn cross_sign(&self, successor: &Authority, now: DateTime<Utc>) -> Result<String, Error> {
-        let mut params = authority_params(&Info::from_pem(&successor.certificate)?.common_name, 0, now);
+        let mut params = authority_params(&successor.info().common_name, 0, now);
         params.use_authority_key_identifier_extension = true;
         Ok(params.signed_by(&KeyPair::from_pem(&successor.key)?, &self.issuer()?)?.pem())
     }

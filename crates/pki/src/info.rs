@@ -39,6 +39,10 @@ impl Validity {
         total - (total / 11).min(BACKDATE_MAX)
     }
 
+    pub fn issued_at(self) -> i64 {
+        self.not_after - self.lifetime()
+    }
+
     pub fn is_expired(self, now: DateTime<Utc>) -> bool {
         now.timestamp() >= self.not_after
     }

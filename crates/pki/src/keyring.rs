@@ -9,7 +9,7 @@ use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 
 use crate::seal::{ClusterKey, OpenError};
-use crate::{Authority, Error, Info, Lineage, Settings, Subject, new_key};
+use crate::{Authority, Error, Lineage, Settings, Subject, new_key};
 
 const FORMAT: u32 = 1;
 const PURPOSE: &str = "pki/keyring";
@@ -39,10 +39,14 @@ pub struct Keyring {
 
 /// A CA rotation in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Rotation {
     pub phase: Phase,
     pub since: i64,
-    pub retire: Retire,
+    /// The old CAs are retired once every machine has renewed, and not only when their last certificate has expired.
+    pub retire_early: bool,
+    /// No step waits for machines that are offline, or for Pods.
+    pub force: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,15 +55,6 @@ pub enum Phase {
     Trusting,
     /// The new CAs sign. The old ones are trusted, and their last certificate expires at `until`.
     Signing { until: i64 },
-}
-
-/// When the old CAs stop being trusted, from the latest to the earliest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Retire {
-    AfterExpiry,
-    WhenRenewed,
-    /// As `WhenRenewed`, without waiting for machines that are offline or for Pods.
-    Forced,
 }
 
 /// The PEM files in which `raftsman pki create` and `raftsman dev` keep their CAs.
@@ -160,9 +155,9 @@ impl Keyring {
         &self.service_account_key
     }
 
-    /// The [`Info::pin`] of the CA that issues the API servers' certificates.
+    /// The [`crate::Info::pin`] of the CA that issues the API servers' certificates.
     pub fn pin(&self) -> [u8; 32] {
-        Info::from_pem(self.api.serving().0.certificate()).expect("an Authority has a valid certificate").pin
+        self.api.serving().0.info().pin
     }
 
     /// A certificate (PEM) for the public key of `csr`, bound to the Node with this name and uid.
@@ -182,22 +177,29 @@ impl Keyring {
         Ok(())
     }
 
-    /// Starts a rotation. If one is in progress, this can only make it end earlier.
-    pub fn rotate(&mut self, retire: Retire, now: DateTime<Utc>) -> Result<(), Error> {
-        match &mut self.rotation {
-            Some(rotation) if rotation.retire >= retire => return Ok(()),
-            Some(rotation) => rotation.retire = retire,
-            None => {
-                // Verifiers find an issuer by its name, so each CA needs its own.
-                let successor = |name: &str| Authority::create(&format!("{name}-{}", self.generation + 1), now);
-                let (api, store) = (successor(API_CA)?, successor(STORE_CA)?);
-                self.api.stage(api);
-                self.store.stage(store);
-                self.rotation = Some(Rotation { phase: Phase::Trusting, since: now.timestamp(), retire });
-            }
+    /// Starts a rotation, unless one is in progress.
+    pub fn rotate(&mut self, now: DateTime<Utc>) -> Result<(), Error> {
+        if self.rotation.is_none() {
+            // Verifiers find an issuer by its name, so each CA needs its own.
+            let successor = |name: &str| Authority::create(&format!("{name}-{}", self.generation + 1), now);
+            let (api, store) = (successor(API_CA)?, successor(STORE_CA)?);
+            self.api.stage(api);
+            self.store.stage(store);
+            let since = now.timestamp();
+            self.rotation = Some(Rotation { phase: Phase::Trusting, since, retire_early: false, force: false });
+            self.generation += 1;
         }
-        self.generation += 1;
         Ok(())
+    }
+
+    /// Sets the options of the current rotation that are true. Neither can be taken back.
+    pub fn hasten(&mut self, retire_early: bool, force: bool) {
+        let Some(old) = self.rotation else { return };
+        let new = Rotation { retire_early: old.retire_early || retire_early, force: old.force || force, ..old };
+        if new != old {
+            self.rotation = Some(new);
+            self.generation += 1;
+        }
     }
 
     /// Takes the next step of the rotation. The caller decides when that is safe.

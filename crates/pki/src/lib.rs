@@ -15,10 +15,12 @@ mod lineage;
 mod request;
 pub mod seal;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 pub use authority::{Authority, Identity, Subject, Usage, new_key};
 pub use info::{Info, Validity};
-pub use keyring::{Keyring, Phase, PlainKeys, Retire, Rotation};
+pub use keyring::{Keyring, Phase, PlainKeys, Rotation};
 pub use lineage::{Issuer, Lineage};
 pub use request::{Request, csr_key_hash, is_key_of, prove, verify_proof};
 pub use settings::{Settings, check_lifetime, check_name};

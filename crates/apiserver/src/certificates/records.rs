@@ -3,6 +3,8 @@
 use pki::{Info, Validity};
 use serde::{Deserialize, Serialize};
 
+use crate::registry::Registry;
+
 /// The format of every record here.
 pub const FORMAT: u32 = 1;
 /// The prefix of [`ServerRecord`], followed by the server's name.
@@ -15,6 +17,11 @@ pub const READMISSION: &str = "/registry/raftsman.io/pki/readmission";
 pub const HANDOVER: &str = "/registry/raftsman.io/pki/handover";
 /// A [`Readmission`] in a server's PKI directory, which waits there until the cluster has a quorum.
 pub const READMISSION_FILE: &str = "readmit.json";
+
+/// Whether every server runs a release that knows these records.
+pub(super) fn may_write(registry: &Registry) -> bool {
+    crate::version::current(&registry.caches) >= 2
+}
 
 /// A certificate that is in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -131,6 +131,7 @@ fn code(error: &StatusError) -> Code {
         (409, "AlreadyExists") => Code::AlreadyExists,
         (409, _) => Code::Aborted,
         (410, _) => Code::OutOfRange,
+        (412, _) => Code::FailedPrecondition,
         (413 | 429, _) => Code::ResourceExhausted,
         (405, _) => Code::Unimplemented,
         (503, _) => Code::Unavailable,

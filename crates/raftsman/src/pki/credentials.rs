@@ -53,14 +53,24 @@ impl Credentials {
         Info::from_pem(&self.certificate).ok()
     }
 
-    /// Replaces these credentials with `new` in the kubeconfig files that have them. Each file is replaced atomically.
-    pub fn replace(&self, paths: &[PathBuf], new: &Credentials) -> Result<(), Error> {
-        let changes = [
+    /// The text of a kubeconfig with the files that it names inline, so that it works in another directory.
+    pub fn self_contained(path: &Path) -> Result<String, Error> {
+        let own = Credentials::read(path)?;
+        Ok(edit(path, &files::read(path)?, &own.changes(&own))?.0)
+    }
+
+    fn changes<'a>(&'a self, new: &'a Credentials) -> [Change<'a>; 3] {
+        [
             Change { field: "certificate-authority", old: &self.ca, new: &new.ca },
             Change { field: "client-certificate", old: &self.certificate, new: &new.certificate },
             Change { field: "client-key", old: &self.key, new: &new.key },
-        ];
-        let changes: Vec<Change<'_>> = changes.into_iter().filter(|change| change.old != change.new).collect();
+        ]
+    }
+
+    /// Replaces these credentials with `new` in the kubeconfig files that have them. Each file is replaced atomically.
+    pub fn replace(&self, paths: &[PathBuf], new: &Credentials) -> Result<(), Error> {
+        let mut changes = Vec::from(self.changes(new));
+        changes.retain(|change| change.old != change.new);
         if changes.is_empty() {
             return Ok(());
         }
@@ -137,4 +147,53 @@ fn replace_field(entry: &mut Map<String, Value>, change: &Change<'_>, directory:
 
 fn invalid(path: &Path, problem: impl ToString) -> Error {
     Error::Invalid { path: path.display().to_string(), problem: problem.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn credentials(ca: &str, certificate: &str, key: &str) -> Credentials {
+        Credentials { ca: ca.into(), certificate: certificate.into(), key: key.into() }
+    }
+
+    const CONTEXT: &str = "current-context: a\ncontexts: [{name: a, context: {cluster: a, user: a}}]\n";
+
+    #[test]
+    fn inline_values_are_replaced_and_the_rest_of_the_text_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("config");
+        let text = |values: [&str; 3]| {
+            let [ca, certificate, key] = values.map(|value| STANDARD.encode(value));
+            // The other cluster's value begins with the old one.
+            let other = STANDARD.encode("old-ca and more");
+            format!(
+                "# mine\r\n{CONTEXT}clusters:\n- {{name: a, cluster: {{server: 'https://a', certificate-authority-data: \"{ca}\"}}}}\n\
+                 - {{name: b, cluster: {{server: 'https://b', certificate-authority-data: {other}}}}}\n\
+                 users:\n- name: a\n  user:\n    client-certificate-data: {certificate}\r\n    client-key-data: {key}"
+            )
+        };
+        std::fs::write(&path, text(["old-ca", "old-certificate", "old-key"])).unwrap();
+        let (old, new) = (Credentials::read(&path).unwrap(), credentials("new-ca", "new-certificate", "new-key"));
+        old.replace(std::slice::from_ref(&path), &new).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), text(["new-ca", "new-certificate", "new-key"]));
+        assert!(old.replace(&[path], &new).unwrap_err().to_string().contains("changed during the renewal"));
+    }
+
+    #[test]
+    fn values_in_other_files_become_inline_and_a_link_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
+        ["ca", "crt", "key"].iter().for_each(|name| std::fs::write(at(name), format!("old {name}")).unwrap());
+        let clusters = "clusters: [{name: a, cluster: {server: 'https://a', certificate-authority: ca}}]\n";
+        std::fs::write(at("clusters"), format!("{CONTEXT}{clusters}")).unwrap();
+        std::fs::write(at("users"), "users: [{name: a, user: {client-certificate: crt, client-key: key}}]").unwrap();
+        std::os::unix::fs::symlink(at("users"), at("link")).unwrap();
+        let paths = [at("clusters"), at("link")];
+        let read = || Credentials::of(&client::Config::from_kubeconfigs(&paths, None).unwrap());
+        let new = credentials(&"new ca".repeat(200), "new crt", "new key");
+        read().replace(&paths, &new).unwrap();
+        assert!(read() == new && at("link").is_symlink());
+        assert_eq!(std::fs::read_to_string(at("key")).unwrap(), "old key");
+    }
 }

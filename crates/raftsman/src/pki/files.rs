@@ -1,7 +1,7 @@
 //! Writing credentials so that a crash leaves either the whole file or none.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
@@ -9,6 +9,9 @@ use nix::fcntl::OFlag;
 use nix::unistd::geteuid;
 
 use super::Error;
+
+/// Bytes of a key file.
+const KEY_MAX: u64 = 8 << 10;
 
 /// Who may read a new file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,6 +57,20 @@ pub fn update(path: &Path, contents: &str, access: Access) -> Result<(), Error> 
         return Ok(());
     }
     write(path, contents, access)
+}
+
+/// Whether [`write`] can replace the existing file `path`. It cannot replace one that is mounted into a container.
+pub fn is_replaceable(path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else { return false };
+    let (Ok(file), Ok(directory)) = (fs::metadata(&path), fs::metadata(parent(&path))) else { return false };
+    let mounts = procfs::process::Process::myself().and_then(|process| process.mountinfo());
+    let is_mounted = mounts.map_or(file.dev() != directory.dev(), |mounts| mounts.iter().any(|mount| mount.mount_point == path));
+    !is_mounted && is_writable(parent(&path)) && (geteuid().is_root() || file.uid() == geteuid().as_raw())
+}
+
+/// Whether this process can create files in `directory`.
+pub fn is_writable(directory: &Path) -> bool {
+    nix::unistd::access(directory, nix::unistd::AccessFlags::W_OK).is_ok()
 }
 
 /// Removes a file if it exists.
@@ -104,6 +121,15 @@ pub fn read(path: &Path) -> Result<String, Error> {
         io::ErrorKind::NotFound => Error::Missing { path: path.display().to_string() },
         _ => Error::File { verb: "read", path: path.display().to_string(), source },
     })
+}
+
+/// Reads a private key that a user has named.
+pub fn read_key(path: &Path) -> Result<String, Error> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(KEY_MAX + 1).read_to_end(&mut bytes));
+    read.map_err(|source| Error::File { verb: "read", path: path.display().to_string(), source })?;
+    let text = String::from_utf8(bytes).ok().filter(|text| text.len() as u64 <= KEY_MAX && text.contains("PRIVATE KEY"));
+    text.ok_or_else(|| Error::Certificate { path: path.display().to_string(), source: pki::Error::Key })
 }
 
 /// Makes a folder, with its parents, that only its owner enters.

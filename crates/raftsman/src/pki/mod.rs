@@ -18,6 +18,7 @@ pub mod inventory;
 pub mod kubeconfig;
 pub mod managed;
 pub mod member;
+pub mod renew;
 mod sec1;
 pub mod token;
 

@@ -1,5 +1,6 @@
 //! Keeps a daemon's certificates valid. It only rewrites files: listeners and clients reload them by themselves.
 
+mod monitor;
 pub mod node;
 pub mod server;
 
