@@ -21,6 +21,11 @@ const ID_FILE: &str = "id";
 pub(crate) const RENEWAL_FILE: &str = "lease";
 pub(crate) const SERVERS_FILE: &str = "servers";
 
+/// The URLs of the API servers that the agent with this directory has learned of.
+pub fn learned_servers(directory: &Path) -> Vec<String> {
+    client::server_cache::read(&directory.join(SERVERS_FILE))
+}
+
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -160,8 +160,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         allocatable,
         profiles: config.data_dir.join("seccomp"),
     };
-    let authority = config.client.ca.clone().unwrap_or_default();
-    let volumes = Arc::new(Volumes::open(&config.data_dir, client.clone(), authority).map_err(failed)?);
+    let volumes = Arc::new(Volumes::open(&config.data_dir, client.clone()).map_err(failed)?);
     let token = CancellationToken::new();
     let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, volumes: volumes.clone() };
     let claimant =

@@ -271,7 +271,7 @@ impl Inside {
     pub fn line(&self, certificate: Option<&[u8]>) -> Option<Line> {
         let read = |pem| {
             let certificate = Certificate::read(&CertificateDer::from_pem_slice(pem).ok()?)?;
-            Some(Arc::new(Certificate { ends: chrono::DateTime::<chrono::Utc>::MAX_UTC, ..certificate }))
+            Some(Arc::new(Certificate { ends: chrono::DateTime::<chrono::Utc>::MAX_UTC, issuer: None, ..certificate }))
         };
         let certificate = match certificate {
             Some(pem) => Some(read(pem)?),

@@ -210,6 +210,7 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         storage: storage.clone(),
         tokens,
         keys: keys.clone(),
+        certificates: config.certificates.clone(),
         allow_simulated_nodes: config.allow_simulated_nodes,
     });
     Ok(Arc::new(Registry {

@@ -25,7 +25,7 @@ pub mod recorder;
 mod reload;
 pub mod resource;
 mod retry;
-mod server_cache;
+pub mod server_cache;
 pub mod servers;
 mod token;
 mod users;

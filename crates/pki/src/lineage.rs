@@ -25,6 +25,7 @@ pub struct Lineage {
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Previous {
+    name: String,
     certificate: String,
     /// The signer's certificate, issued by this CA.
     cross: String,
@@ -82,6 +83,11 @@ impl Lineage {
         Some(if previous.trusted.is_some() { Issuer::Outgoing } else { Issuer::Retired })
     }
 
+    /// The common name of the predecessor, once it is no longer trusted.
+    pub fn retired(&self) -> Option<&str> {
+        self.previous.as_ref().filter(|previous| previous.trusted.is_none()).map(|previous| previous.name.as_str())
+    }
+
     pub(crate) fn stage(&mut self, next: Authority) {
         self.next = Some(next);
     }
@@ -91,7 +97,8 @@ impl Lineage {
         let Some(next) = self.next.take() else { return Ok(()) };
         let cross = self.signer.cross_sign(&next, now)?;
         let old = std::mem::replace(&mut self.signer, next);
-        self.previous = Some(Previous { certificate: old.certificate().to_owned(), cross, trusted: Some(old) });
+        let (name, certificate) = (old.info().common_name, old.certificate().to_owned());
+        self.previous = Some(Previous { name, certificate, cross, trusted: Some(old) });
         Ok(())
     }
 

@@ -66,8 +66,6 @@ pub struct Volumes {
     /// For what no disk may have.
     memory: Memory,
     client: Client,
-    /// The certificate by which Pods know the API server.
-    authority: Vec<u8>,
     /// Tells one run of the machine from the next.
     boot: String,
 }
@@ -98,12 +96,12 @@ impl Upkeep {
 }
 
 impl Volumes {
-    pub fn open(data: &Path, client: Client, authority: Vec<u8>) -> io::Result<Volumes> {
+    pub fn open(data: &Path, client: Client) -> io::Result<Volumes> {
         let folder = data.join("volumes");
         folders::make(&folder)?;
         let memory = Memory::open(data)?;
         let boot = shim::process::boot_id()?;
-        Ok(Volumes { folder, memory, client, authority, boot })
+        Ok(Volumes { folder, memory, client, boot })
     }
 
     /// Makes what is missing of a Pod's volumes. Errors are the message of the event `FailedMount`. Cancel-safe: whoever calls it
@@ -272,7 +270,7 @@ impl Volumes {
         }
         let mut files = files::files(volume, &Given { facts, sources: &sources, tokens: &tokens })?;
         if folder.ends_with(implied::ACCESS) {
-            files.insert("ca.crt".to_owned(), File { bytes: self.authority.clone(), mode: 0o644, owner: None });
+            files.insert("ca.crt".to_owned(), File { bytes: self.client.authority(), mode: 0o644, owner: None });
         }
         // From here on nothing waits, so nobody can drop this half-way.
         let medium = if files::is_secret(volume) { Medium::Secret(&self.memory) } else { Medium::Disk };

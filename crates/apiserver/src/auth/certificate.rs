@@ -18,6 +18,8 @@ pub struct Certificate {
     pub identity: Arc<Identity>,
     /// When it ends. A connection may outlive that.
     pub ends: DateTime<Utc>,
+    /// The common name of its CA, which may be retired while a connection is open.
+    pub issuer: Option<String>,
 }
 
 impl Certificate {
@@ -32,7 +34,8 @@ impl Certificate {
             Some(attribute) => attribute.as_str().ok()?.to_string(),
             None => String::new(),
         };
-        Some(Certificate { identity: Arc::new(authenticated(name, uid, groups)), ends })
+        let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned);
+        Some(Certificate { identity: Arc::new(authenticated(name, uid, groups)), ends, issuer })
     }
 
     /// The name and uid of the Node that the certificate is bound to. Certificates from `pki create` are bound to none.

@@ -55,6 +55,8 @@ pub struct Authenticator {
     pub(crate) caches: Arc<Caches>,
     /// By its clock tokens are made, and end.
     pub(crate) storage: Arc<Storage>,
+    /// Knows which CA is retired.
+    pub(crate) certificates: Arc<crate::certificates::Certificates>,
     /// Whether the identity of simulated nodes is accepted.
     pub allow_simulated_nodes: bool,
 }
@@ -131,7 +133,8 @@ impl Authenticator {
             let nodes = crate::strategy::resources().iter().find(|resource| resource.info.kind == "Node");
             nodes.and_then(|nodes| self.caches.kind(nodes).get(name)).is_some_and(|node| node.uid() == uid)
         };
-        certificate.ends > now && certificate.node_uid().is_none_or(node_exists)
+        let is_retired = certificate.issuer.as_ref().is_some_and(|issuer| self.certificates.is_retired(issuer));
+        certificate.ends > now && !is_retired && certificate.node_uid().is_none_or(node_exists)
     }
 
     fn bearer(&self, token: &str, now: DateTime<Utc>) -> Result<Identity, StatusError> {

@@ -92,6 +92,11 @@ impl Certificates {
         self.keyring().map_or_else(|| self.ca_file.get().cloned().unwrap_or_default(), |keyring| keyring.api.bundle())
     }
 
+    /// Whether the CA with this common name was retired. Connections from before that are still open.
+    pub(crate) fn is_retired(&self, issuer: &str) -> bool {
+        self.keyring.borrow().as_ref().is_some_and(|keyring| keyring.api.retired() == Some(issuer))
+    }
+
     pub fn set_ca_file(&self, pem: String) {
         self.ca_file.get_or_init(|| pem);
     }

@@ -110,11 +110,10 @@ impl Connection {
     }
 
     pub fn open(&self) -> Result<Session, Failure> {
-        let mut config = self.config()?;
+        let config = self.config()?;
         super::certificate::warn_if_expiring(&config);
-        config.server_cache = server_cache(&config);
         let namespace = non_empty(&self.namespace).or(config.namespace.as_deref()).unwrap_or("default").to_owned();
-        Ok(Session { client: Client::connect(&config)?, namespace })
+        Ok(Session { client: connect(config)?, namespace })
     }
 
     /// The value of `--namespace`, for a command that a message suggests.
@@ -132,6 +131,11 @@ impl Connection {
         };
         Config::from_kubeconfigs(&files, context).map_err(Failure::failed)
     }
+}
+
+/// A client that also uses the servers that the CLI has learned of.
+pub fn connect(config: Config) -> Result<Client, Failure> {
+    Ok(Client::connect(&Config { server_cache: server_cache(&config), ..config })?)
 }
 
 /// Where the CLI remembers the servers that it has learned of, for this cluster and these configured servers.

@@ -9,6 +9,7 @@ use clap::Args;
 use proto::raftsman_v1::AllowReadmissionRequest;
 
 use super::{Target, timestamp};
+use crate::command::connection::connect;
 use crate::command::duration;
 use crate::failure::Failure;
 use crate::pki::files::{self, Access};
@@ -59,8 +60,7 @@ async fn with_or_without_quorum(
     request: AllowReadmissionRequest,
 ) -> Result<i64, Failure> {
     // An expired admin.kubeconfig is no reason to warn: the server renews it when it starts.
-    let connection = target.connection();
-    if let Ok(client) = connection.config().and_then(|config| connection.connect(config)) {
+    if let Ok(client) = target.connection().config().and_then(connect) {
         match tokio::time::timeout(QUORUM_TIMEOUT, client.allow_readmission(request.clone())).await {
             Ok(Ok(response)) => return Ok(response.until),
             Ok(Err(error)) if !error.is_unreachable() && !error.is_servers_fault() => return Err(error.into()),

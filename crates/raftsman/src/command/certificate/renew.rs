@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 
 use chrono::Utc;
 use clap::{ArgGroup, Args};
-use client::Client;
 use pki::{Keyring, Settings, Subject};
 
-use crate::command::connection::Connection;
+use crate::command::connection::{Connection, connect};
 use crate::failure::Failure;
 use crate::pki::credentials::Credentials;
 use crate::pki::kubeconfig::Server;
@@ -100,7 +99,7 @@ pub(super) async fn kubeconfig(connection: &Connection, always: bool) -> Result<
         let at = api::time::rfc3339(info.not_after);
         return Err(Failure::Denied(format!("the client certificate expired at {at}, so it cannot renew itself; {AFTER_EXPIRY}")));
     }
-    let client: Client = connection.connect(config.clone())?;
+    let client = connect(config.clone())?;
     let checked = client.check_certificate(&old.certificate).await?;
     if old.certificate.is_empty() || !(always || checked.renew) {
         renew::trust(&old, checked.ca_bundle, paths)?;
