@@ -17,6 +17,7 @@ mod account;
 mod admission;
 mod ask;
 mod bind;
+mod cancel;
 mod committing;
 mod companions;
 pub(crate) mod delete;
@@ -192,8 +193,7 @@ impl Registry {
                 Err(error) if error.is_not_found() && part == Part::Main => {}
                 updated => return Ok((updated?.into(), false)),
             }
-            let collection = Target { name: "", ..permit.target() };
-            let permit = self.permit(ctx, "create", collection, "")?;
+            let permit = self.authorizer.permit_create(&ctx.identity, &permit)?;
             let ask = Ask::Create { permit, object: merge(None)?, begun: false };
             match self.one(ctx, ask, options.dry_run).await {
                 // Somebody was faster.

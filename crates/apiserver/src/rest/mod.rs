@@ -41,6 +41,7 @@ mod yaml;
 
 use std::sync::Arc;
 
+use api::selector::FieldSelector;
 use api::status::{self, StatusError};
 use axum::Router;
 use axum::body::Body;
@@ -94,6 +95,8 @@ struct Call {
     method: Method,
     /// Kubernetes' word for what it wants to do.
     verb: &'static str,
+    /// The name that a list or watch selects with `metadata.name`; empty otherwise.
+    selected: String,
     headers: HeaderMap,
     query: Query,
     /// What the listener knows of the connection.
@@ -109,6 +112,11 @@ impl Call {
     /// Leave to do to `target` what this request wants to do.
     fn permit<'a>(&self, target: Target<'a>, subresource: &'a str) -> Result<Permit<'a>, StatusError> {
         self.registry().permit(&self.ctx, self.verb, target, subresource)
+    }
+
+    /// The same for a request in `group`, which may be another than the one that the object is stored in.
+    fn permit_in<'a>(&self, group: &'a str, target: Target<'a>) -> Result<Permit<'a>, StatusError> {
+        self.registry().authorizer.permit_in(&self.ctx.identity, group, self.verb, target, "")
     }
 
     fn header(&self, name: header::HeaderName) -> &str {
@@ -161,16 +169,17 @@ async fn handle(State(face): State<Arc<Face>>, request: Request<Body>) -> Respon
     let path = parts.uri.path().to_owned();
     let route = path::parse(&path);
     let verb = verb(&route, &parts.method, &query);
+    let selected = selected(verb, &query);
     let counted = counted(&face.registry, &route, verb);
     let (begun, under_way) = (std::time::Instant::now(), face.requests.begin(counted.verb));
-    let response = match door::enter(&face.registry, &parts, &asked(&route, verb, &path)) {
+    let response = match door::enter(&face.registry, &parts, &asked(&route, verb, &path, &selected)) {
         Err(error) => {
             body::discard(body).await;
             Err(error)
         }
         Ok(ctx) => {
             let (method, headers, extensions) = (parts.method.clone(), parts.headers, parts.extensions);
-            let call = Call { face: face.clone(), ctx, method, verb, headers, query, extensions, body };
+            let call = Call { face: face.clone(), ctx, method, verb, selected, headers, query, extensions, body };
             match route {
                 Route::Resource(path) => serve(call, path).await,
                 Route::Health if call.method == Method::GET => {
@@ -211,8 +220,14 @@ fn is_session(route: &Route) -> bool {
     matches!(route, Route::Resource(path) if path.resource == "pods" && session::SUBRESOURCES.contains(&path.subresource.as_str()))
 }
 
+/// The only name that a list or watch can return; empty if there is none.
+fn selected(verb: &str, query: &Query) -> String {
+    let fields = FieldSelector::parse(query.get("fieldSelector")).ok().filter(|_| matches!(verb, "list" | "watch"));
+    fields.as_ref().and_then(FieldSelector::single_name).unwrap_or_default().to_owned()
+}
+
 /// What the authorizer is asked before the body is read.
-fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str) -> Attributes<'a> {
+fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str, selected: &'a str) -> Attributes<'a> {
     let Route::Resource(at) = route else { return Attributes::Path { verb, path } };
     Attributes::Resource(Deed {
         verb,
@@ -220,8 +235,8 @@ fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str) -> Attributes<'a> {
         resource: &at.resource,
         subresource: &at.subresource,
         namespace: Some(&at.namespace),
-        name: Some(at.name.as_str()).filter(|name| !name.is_empty()),
-    })
+        name: Some(if at.name.is_empty() { selected } else { &at.name }),
+    }.scoped())
 }
 
 /// What a request counts as. Only names of ours become series, never what a caller invents.
@@ -291,7 +306,8 @@ async fn serve(call: Call, path: ResourcePath) -> Result<Response, StatusError> 
 
 async fn collection(call: Call, served: Served, target: Target<'_>) -> Result<Response, StatusError> {
     let all_namespaces = served.info.namespaced && target.namespace.is_empty();
-    let permit = call.permit(target, "")?;
+    let name = call.selected.clone();
+    let permit = call.permit_in(served.info.group, Target { name: &name, ..target })?;
     match call.method {
         Method::GET if call.verb == "watch" => watch::serve(call, served, permit).await,
         Method::GET => read::list(call, served, permit).await,
@@ -303,7 +319,7 @@ async fn collection(call: Call, served: Served, target: Target<'_>) -> Result<Re
 }
 
 async fn object(call: Call, served: Served, target: Target<'_>, part: Part) -> Result<Response, StatusError> {
-    let permit = call.permit(target, if part == Part::Status { "status" } else { "" })?;
+    let permit = if part == Part::Status { call.permit(target, "status")? } else { call.permit_in(served.info.group, target)? };
     match call.method {
         Method::GET => read::get(call, served, permit).await,
         Method::PUT => write::update(call, served, permit, part).await,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
+use proto::raftsman_v1::{ProgressRequest, ProgressResponse};
 
 use crate::error::Error;
 use crate::resource::object_key;
@@ -37,7 +38,7 @@ enum State<V> {
 
 pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
     shared: Arc<Shared<V>>,
-    path: PathAndQuery,
+    (path, since): (PathAndQuery, u32),
     options: WatchOptions,
     transform: Box<Transform<K, V>>,
     turn: Option<Turn>,
@@ -74,6 +75,7 @@ pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
                 tracing::info!(%path, "the watch expired; relisting");
                 state = State::Listing(HashMap::new());
             }
+            Some(_) if since > 1 && skip_unsupported(&shared, since).await => delay = RETRY_MIN,
             Some(error) => tracing::warn!(%path, %error, "watch failed; retrying"),
             None => {}
         }
@@ -81,6 +83,15 @@ pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
         tokio::time::sleep(delay.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
         delay = (delay * 2).min(RETRY_MAX);
     }
+}
+
+/// During an upgrade, an older server does not know a kind that needs cluster version `since`. No such object can exist below that
+/// version, so the informer is up to date without a watch. Returns whether that is the case.
+async fn skip_unsupported<V>(shared: &Shared<V>, since: u32) -> bool {
+    let path = PathAndQuery::from_static("/raftsman.v1.WatchService/Progress");
+    let progress: Result<ProgressResponse, Error> = shared.progress.client().read(path, ProgressRequest::default()).await;
+    let below = progress.ok().filter(|progress| progress.cluster_version < since);
+    below.map(|progress| shared.progress.moved(progress.revision)).is_some()
 }
 
 async fn follow<K: Watched, V: Send + Sync + 'static>(

@@ -66,6 +66,8 @@ impl<V> Shared<V> {
 pub struct Builder<K, V> {
     /// The method that watches this kind.
     path: PathAndQuery,
+    /// The cluster version from which objects of this kind can exist.
+    since: u32,
     watch: WatchOptions,
     transform: Box<Transform<K, V>>,
     indices: Vec<(&'static str, IndexFn<V>)>,
@@ -93,7 +95,8 @@ impl<K: Watched, V: Send + Sync + 'static> Builder<K, V> {
     /// The same for a kind that is known by its names alone; its objects are read as `K`, mostly [`crate::watch::Metadata`].
     pub fn of_kind(kind: &KindInfo, transform: impl Fn(K) -> V + Send + Sync + 'static) -> Self {
         let (path, transform) = (watch::path(kind), Box::new(transform));
-        Builder { path, watch: WatchOptions::default(), transform, indices: Vec::new(), turn: None }
+        let since = api::version::of_kind(kind);
+        Builder { path, since, watch: WatchOptions::default(), transform, indices: Vec::new(), turn: None }
     }
 
     /// Only one namespace.
@@ -122,7 +125,7 @@ impl<K: Watched, V: Send + Sync + 'static> Builder<K, V> {
     /// Starts following, until `shutdown`. Must be called within a tokio runtime.
     pub fn start(self, client: &Client, shutdown: CancellationToken) -> Informer<V> {
         let shared = Shared::new(client, self.indices);
-        let follow = follow::run(shared.clone(), self.path, self.watch, self.transform, self.turn);
+        let follow = follow::run(shared.clone(), (self.path, self.since), self.watch, self.transform, self.turn);
         tokio::spawn(async move { shutdown.run_until_cancelled(follow).await });
         Informer { shared }
     }
