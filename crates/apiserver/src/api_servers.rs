@@ -64,6 +64,12 @@ pub(crate) fn list(caches: &Caches) -> Vec<ApiServer> {
     records::list(caches, ENDPOINTS).into_iter().map(describe).collect()
 }
 
+/// The name of the server that runs with this registration ID.
+pub(crate) fn name_of(caches: &Caches, registration: &str) -> Option<String> {
+    let servers = records::list::<Endpoint>(caches, ENDPOINTS);
+    servers.iter().find(|server| server.value.registration == registration).map(|server| name(server).to_owned())
+}
+
 fn name(record: &Record<Endpoint>) -> &str {
     record.key.strip_prefix(ENDPOINTS).unwrap_or_default()
 }

@@ -20,7 +20,7 @@ use super::{Registry, StatusError};
 use crate::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
 use crate::commit::{self, Condition, MAX_BYTES, MAX_GROUP_OPERATIONS, MAX_GROUPS, Outcome, PreparedGroup};
 use crate::context::{Identity, RequestContext};
-use crate::keys;
+use crate::{encryption, keys};
 
 /// Rounds that a group may lose against other writers.
 const MAX_ATTEMPTS: u32 = 6;
@@ -186,6 +186,7 @@ impl Registry {
             Ready { group: PreparedGroup::default(), sources: Vec::new(), writes: Vec::new(), needs_fresh: false };
         for (index, ask) in group.writes.iter().enumerate() {
             let refused = |error| Refused { error, index: i32::try_from(index).unwrap_or(i32::MAX) };
+            self.require_readable(ask).map_err(refused)?;
             let mut prepared = self.prepare(ctx, ask, lease).map_err(refused)?;
             self.require_supported(ask, &*prepared.object).map_err(refused)?;
             if group.writes.len() > 1 {
@@ -223,6 +224,9 @@ impl Registry {
             ready.group.conditions.push(Condition { key: keys::claim(&fence.claim), revision: fence.epoch });
             ready.sources.push(Source::Fence);
         }
+        encryption::delete_unreadable_with_namespace(&self.caches, &mut ready.group);
+        encryption::encrypt_secrets(&self.caches, &mut ready.group).map_err(|error| Refused { error, index: 0 })?;
+        ready.sources.resize(ready.group.conditions.len(), Source::Beside);
         let (width, room) = (ready.group.width(), self.committer.room());
         if width >= room {
             let error = status::request_entity_too_large(format!(

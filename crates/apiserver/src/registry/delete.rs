@@ -179,7 +179,10 @@ impl Registry {
         permit: Permit<'_>,
         options: &DeleteOptions,
     ) -> Result<Deleted, StatusError> {
-        let done = self.one(ctx, Ask::Delete { permit, options: options.clone() }, options.dry_run).await?;
+        // The other policies add a finalizer, which an unreadable Secret cannot take.
+        let propagation = options.propagation.filter(|_| !self.is_unreadable(permit.target()));
+        let ask = Ask::Delete { permit, options: DeleteOptions { propagation, ..options.clone() } };
+        let done = self.one(ctx, ask, options.dry_run).await?;
         Ok(match done.effect {
             Effect::Removed => Deleted::Gone(done.object),
             Effect::Stored | Effect::Unchanged => Deleted::Pending(done.object),
@@ -198,7 +201,10 @@ impl Registry {
         list: &ListOptions,
     ) -> Result<Listed, StatusError> {
         let listed = self.list(ctx, permit, list).await?;
-        for object in &listed.items {
+        let is_unfiltered = list.labels.as_ref().is_none_or(|labels| labels.is_empty())
+            && list.fields.as_ref().is_none_or(|fields| fields.is_empty());
+        let unreadable = if is_unfiltered { self.omitted(permit.target(), list) } else { Vec::new() };
+        for object in listed.items.iter().chain(&unreadable) {
             match self.delete(ctx, permit.one(object.name(), object.namespace()), options).await {
                 Err(error) if error.is_not_found() => {}
                 other => drop(other?),

@@ -39,6 +39,7 @@ mod retry;
 mod review;
 mod running;
 mod token;
+mod unreadable;
 mod write_rate;
 
 use std::sync::Arc;

@@ -10,7 +10,8 @@ use proto::etcdserverpb as pb;
 use serde::{Deserialize, Serialize};
 
 use super::{Listed, StatusError, Target};
-use crate::cache::{CachedObject, Filter};
+use crate::cache::{self, CachedObject, Caches, Filter};
+use crate::encryption::Keyring;
 use crate::keys;
 use crate::storage::{self, Storage};
 
@@ -103,18 +104,18 @@ fn within<'a>(target: Target<'_>, key: &'a str) -> &'a str {
     if target.namespace.is_empty() { key } else { key.split_once('/').map_or(key, |(_, name)| name) }
 }
 
-/// One page as of the token's revision (0: the newest). `current` is the newest that is known here. The last object may exceed
-/// the page's bytes, so the result must still be [`cut`].
+/// One page as of the token's revision (0: the newest). The last object may exceed the page's bytes, so the result must
+/// still be [`cut`].
 ///
 /// # Errors
 /// 410 Expired with a token that goes on at the newest revision, when that one has been compacted; 504 for one to come.
 pub(super) async fn read(
     storage: &Arc<Storage>,
+    caches: &Caches,
     target: Target<'_>,
     filter: &Filter,
     size: Size,
     token: Token,
-    current: i64,
 ) -> Result<Listed, StatusError> {
     let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, target.resource.info, target.namespace);
     let end = keys::end_of(&prefix);
@@ -131,14 +132,19 @@ pub(super) async fn read(
             revision: listed.revision,
             ..Default::default()
         };
-        let page = storage.range(request).await.map_err(|failure| unreadable(&failure, &token, current))?;
+        let page = storage.range(request).await.map_err(|failure| unreadable(&failure, &token, caches.revision()))?;
         if listed.revision == 0 {
             listed.revision = page.header.as_ref().map_or(0, |header| header.revision);
         }
+        if cache::is_secret(target.resource) {
+            // The cache then has the data keys of that revision.
+            caches.reached(listed.revision).await?;
+        }
+        let keyring = caches.encryption.keyring();
         let mut seen = 0;
         for kv in &page.kvs {
             seen += 1;
-            if let Some(object) = object(target, kv).filter(|object| filter.wants(object)) {
+            if let Some(object) = object(&keyring, kv).filter(|object| filter.wants(object)) {
                 bytes += weight(&object);
                 listed.items.push(object);
             }
@@ -161,11 +167,9 @@ pub(super) async fn read(
     }
 }
 
-fn object(target: Target<'_>, kv: &proto::mvccpb::KeyValue) -> Option<Arc<CachedObject>> {
+fn object(keyring: &Keyring, kv: &proto::mvccpb::KeyValue) -> Option<Arc<CachedObject>> {
     let (resource, key) = crate::strategy::of_key(std::str::from_utf8(&kv.key).ok()?)?;
-    let raw = api::storage::unwrap(&kv.value).ok()?.raw;
-    debug_assert_eq!(resource.info.resource, target.resource.info.resource);
-    CachedObject::new(resource, key, Bytes::copy_from_slice(raw), kv.mod_revision).ok().map(Arc::new)
+    cache::read(keyring, resource, key, kv)
 }
 
 /// Why the store can't show the token's revision.

@@ -14,7 +14,7 @@ impl Registry {
     /// One object.
     ///
     /// # Errors
-    /// 403, 404.
+    /// 403, 404, 500 for a Secret that cannot be decrypted.
     pub async fn get(
         &self,
         ctx: &RequestContext,
@@ -22,7 +22,9 @@ impl Registry {
         freshness: Freshness,
     ) -> Result<Arc<CachedObject>, StatusError> {
         self.freshen(freshness).await?;
-        self.current(ctx, &permit)
+        let found = self.current(ctx, &permit)?;
+        found.require_readable()?;
+        Ok(found)
     }
 
     /// Waits until the cache is as new as the reader wants.
@@ -85,8 +87,7 @@ impl Registry {
         size: page::Size,
         token: page::Token,
     ) -> Result<Listed, StatusError> {
-        let mut listed =
-            page::read(self.committer.storage(), target, filter, size, token, self.caches.revision()).await?;
+        let mut listed = page::read(self.committer.storage(), &self.caches, target, filter, size, token).await?;
         page::cut(&mut listed, target, filter, size);
         Ok(listed)
     }

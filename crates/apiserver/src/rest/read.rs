@@ -19,5 +19,8 @@ pub async fn list(call: Call, served: Served, permit: Permit<'_>) -> Result<Resp
     let wanted = call.wanted()?;
     let options = query::list_options(&call.query, served.info)?;
     let listed = call.registry().list(&call.ctx, permit, &options).await?;
-    Ok(answer::list(&wanted, served, &listed))
+    let omitted = call.registry().omitted(permit.target(), &options);
+    let warnings: Vec<String> =
+        omitted.iter().filter_map(|secret| Some(secret.require_readable().err()?.message().to_owned())).collect();
+    Ok(answer::with_warnings(answer::list(&wanted, served, &listed), &warnings))
 }

@@ -12,6 +12,7 @@ pub(crate) mod clock;
 pub(crate) mod discovery;
 mod endpoints;
 pub(crate) mod health;
+pub(crate) mod members;
 pub(crate) mod membership;
 
 use std::error::Error as _;
@@ -222,7 +223,10 @@ pub(crate) fn is_alarm(status: &Status) -> bool {
 }
 
 /// A call with a limit; etcd's own words where it passes.
-async fn in_time<T>(limit: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
+pub(crate) async fn in_time<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map(Response::into_inner),
         Err(_) => Err(Status::deadline_exceeded("etcdserver: request timed out")),

@@ -229,8 +229,11 @@ impl RocksDisk {
     /// Rewrites the files, so that what was deleted takes no space any more.
     pub fn defragment(&self) {
         let db = self.db();
+        // Without this, a deleted value could stay in the last level, and so in every snapshot.
+        let mut options = rocksdb::CompactOptions::default();
+        options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::ForceOptimized);
         for family in families(&db) {
-            db.compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
+            db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
         }
     }
 
