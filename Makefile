@@ -105,6 +105,7 @@ fix: rocksdb
 
 bench: build peers
 	scripts/bench.sh "$(TARGET)/release/raftsman"
+	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
 	cargo bench --locked --workspace --bench store --bench containers --bench cron
 
 peers:

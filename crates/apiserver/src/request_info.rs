@@ -2,7 +2,7 @@
 
 use http::{Method, Uri};
 
-use crate::auth::Attributes;
+use crate::auth::{Attributes, Deed, OWN_GROUP};
 
 /// A request in Kubernetes' terms. All but the verb is empty for a non-resource URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,11 +19,19 @@ pub(crate) struct RequestInfo {
 
 impl RequestInfo {
     pub fn of(method: &Method, uri: &Uri) -> RequestInfo {
-        if is_rpc(uri) {
-            RequestInfo::from(&crate::grpc::methods::asked(uri.path()))
-        } else {
-            crate::rest::describe(method, uri)
+        if !is_rpc(uri) {
+            return crate::rest::describe(method, uri);
         }
+        // These are not authorized as what they do: they bring their own proof, or are authorized object by object.
+        let own = |verb, resource| Attributes::Resource(Deed::cluster_wide(verb, OWN_GROUP, resource));
+        RequestInfo::from(&match uri.path().trim_start_matches("/raftsman.v1.") {
+            "JoinService/JoinNode" => own("create", "nodejoins"),
+            "JoinService/JoinServer" => own("create", "serverjoins"),
+            "CertificateService/Renew" => own("create", "certificaterenewals"),
+            "CertificateService/Readmit" => own("create", "readmissions"),
+            "ManifestService/Apply" => own("create", "manifests"),
+            _ => crate::grpc::methods::asked(uri.path()),
+        })
     }
 
     pub fn is_read(&self) -> bool {

@@ -214,19 +214,31 @@ impl Client {
         Q: Message + Default + 'static,
         A: Message + Default + 'static,
     {
-        let mut request = tonic::Request::new(request);
-        request.set_timeout(CALL_TIMEOUT);
-        server.authorize(&mut request);
-        let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
-        let asked = self.servers.clock.own();
-        let answer = grpc.unary(request, path, tonic_prost::ProstCodec::<Q, A>::default()).await;
-        let answer = answer.map_err(|status| self.failed(server, status))?;
+        let message = Bytes::from(request.encode_to_vec());
+        let mut throttled = Throttled::default();
+        let (asked, answer) = loop {
+            let mut request = tonic::Request::new(message.clone());
+            request.set_timeout(CALL_TIMEOUT);
+            server.authorize(&mut request);
+            let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
+            let asked = self.servers.clock.own();
+            match grpc.unary(request, path.clone(), BytesCodec).await {
+                Ok(answer) => break (asked, answer),
+                Err(status) => throttled.wait(self.failed(server, status)).await?,
+            }
+        };
         if let Some(told) = answer.metadata().get(proto::TIME_HEADER).and_then(|told| told.to_str().ok()?.parse().ok())
         {
             self.servers.clock.follow(told, asked);
         }
         self.discover().await;
-        Ok(answer)
+        let (metadata, message, extensions) = answer.into_parts();
+        Ok(tonic::Response::from_parts(metadata, self.decode(server, message)?, extensions))
+    }
+
+    fn decode<A: Message + Default>(&self, server: &Server, message: Bytes) -> Result<A, Error> {
+        let undecodable = |error| tonic::Status::internal(format!("cannot decode the response: {error}"));
+        A::decode(message).map_err(|error| self.failed(server, undecodable(error)))
     }
 
     /// Opens a stream of answers, on the server in use.
@@ -236,20 +248,19 @@ impl Client {
         A: Message + Default + 'static,
     {
         let server = &self.servers.current();
-        let mut request = tonic::Request::new(Bytes::from(request.encode_to_vec()));
-        server.authorize(&mut request);
-        let answer = match ready(server).await {
-            Ok(mut grpc) => grpc.server_streaming(request, path, BytesCodec).await,
-            Err(status) => Err(status),
-        };
-        match answer {
-            Ok(answer) => {
-                self.discover().await;
-                let (client, answers, read_as) = (self.clone(), answer.into_inner(), PhantomData);
-                Ok(Stream { client, server: server.clone(), answers, read_as })
+        let message = Bytes::from(request.encode_to_vec());
+        let mut throttled = Throttled::default();
+        let answers = loop {
+            let mut request = tonic::Request::new(message.clone());
+            server.authorize(&mut request);
+            let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
+            match grpc.server_streaming(request, path.clone(), BytesCodec).await {
+                Ok(answer) => break answer.into_inner(),
+                Err(status) => throttled.wait(self.failed(server, status)).await?,
             }
-            Err(status) => Err(self.failed(server, status)),
-        }
+        };
+        self.discover().await;
+        Ok(Stream { client: self.clone(), server: server.clone(), answers, read_as: PhantomData })
     }
 
     fn failed(&self, server: &Server, status: tonic::Status) -> Error {
@@ -265,6 +276,25 @@ impl Client {
             Some(certificate) => error.explained_by(&certificate),
             None => error,
         }
+    }
+}
+
+/// Counts the 429s of one call that fairness has rejected. Such a call was not executed, so even a write can be repeated.
+#[derive(Default)]
+struct Throttled(u32);
+
+impl Throttled {
+    /// As often as client-go.
+    const RETRIES: u32 = 10;
+
+    /// Waits for as long as the server asks. Returns `error` if it is another one, or has come too often.
+    async fn wait(&mut self, error: Error) -> Result<(), Error> {
+        let Error::Api { status } = &error else { return Err(error) };
+        let details = status.details.as_ref().filter(|details| details.group == "flowcontrol.apiserver.k8s.io");
+        let Some(details) = details.filter(|_| status.code == 429 && self.0 < Self::RETRIES) else { return Err(error) };
+        self.0 += 1;
+        tokio::time::sleep(Duration::from_secs(details.retry_after_seconds.clamp(1, 30).unsigned_abs().into())).await;
+        Ok(())
     }
 }
 
@@ -303,9 +333,6 @@ impl<A: Message + Default> Stream<A> {
     }
 
     pub(crate) fn read(&self, message: Bytes) -> Result<A, Error> {
-        A::decode(message).map_err(|error| {
-            let status = tonic::Status::internal(format!("cannot decode the response: {error}"));
-            self.client.failed(&self.server, status)
-        })
+        self.client.decode(&self.server, message)
     }
 }

@@ -95,11 +95,14 @@ pub(super) struct User<'a> {
     uid: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     groups: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    extra: Option<&'a BTreeMap<String, Vec<String>>>,
 }
 
 impl<'a> User<'a> {
     pub fn of(identity: &'a Identity) -> User<'a> {
-        User { username: &identity.name, uid: &identity.uid, groups: &identity.groups }
+        let extra = Some(&identity.extra).filter(|extra| !extra.is_empty());
+        User { username: &identity.name, uid: &identity.uid, groups: &identity.groups, extra }
     }
 }
 

@@ -1,13 +1,12 @@
 //! Which requests are logged.
 
+use crate::auth::OWN_GROUP;
 use crate::context::Identity;
 use crate::registry::is_component;
 use crate::request_info::RequestInfo;
 
-/// The API group under which management RPCs are authorized.
-pub(super) const MANAGEMENT: &str = "raftsman.io";
-/// Resources of that group that components use all the time.
-const ROUTINE: [&str; 4] = ["commits", "claims", "agents", "servers"];
+/// The resources of Raftsman's own group that are not about management. Components use them all the time.
+const ROUTINE: [&str; 3] = ["commits", "claims", "agents"];
 
 /// Whether a request with this outcome is logged. `user` is `None` if authentication failed.
 pub(super) fn is_logged(user: Option<&Identity>, request: &RequestInfo, code: u16) -> bool {
@@ -18,7 +17,7 @@ pub(super) fn is_logged(user: Option<&Identity>, request: &RequestInfo, code: u1
     let is_write = !request.is_read() && !is_component(user);
     match (request.group.as_str(), request.resource.as_str(), request.subresource.as_str()) {
         (_, "", _) => false,
-        (MANAGEMENT, resource, _) if !ROUTINE.contains(&resource) => true,
+        (OWN_GROUP, resource, _) if !ROUTINE.contains(&resource) => true,
         ("", "secrets", _) | ("", "serviceaccounts", "token") | ("", "pods", "exec" | "attach" | "portforward") => true,
         // These are POSTs, but they only tell callers about themselves.
         (_, "selfsubjectreviews" | "selfsubjectaccessreviews" | "selfsubjectrulesreviews", _) => false,
@@ -50,8 +49,8 @@ mod tests {
             ("create", "", "serviceaccounts", "token", 201, [true; 3]),
             ("create", "", "pods", "exec", 101, [true; 3]),
             ("create", "authorization.k8s.io", "selfsubjectaccessreviews", "", 201, [false; 3]),
-            ("create", MANAGEMENT, "commits", "", 200, [true, false, false]),
-            ("get", MANAGEMENT, "recoverykeys", "", 200, [true; 3]),
+            ("create", OWN_GROUP, "commits", "", 200, [true, false, false]),
+            ("get", OWN_GROUP, "encryption", "", 200, [true; 3]),
         ] {
             let request = RequestInfo {
                 verb: verb.into(),

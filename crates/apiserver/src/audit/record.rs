@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use super::event::{self, Event, NAME_MAX, ObjectRef, Outcome, Stage, TEXT_MAX, User};
-use super::policy::{self, MANAGEMENT};
+use super::policy;
 use super::writer::Writer;
-use crate::auth::AUTHENTICATED;
+use crate::auth::{AUTHENTICATED, OWN_GROUP};
 use crate::context::Identity;
 use crate::registry::Target;
 use crate::request_info::{RequestInfo, is_rpc};
@@ -139,7 +139,7 @@ impl Entry {
         let mut request = RequestInfo::of(&self.method, &self.uri);
         match notes.target.take() {
             // The objects that a management RPC touches on the way are not what it is about.
-            Some(_) if request.group == MANAGEMENT => {}
+            Some(_) if request.group == OWN_GROUP => {}
             Some(target) if is_rpc(&self.uri) => request = target,
             Some(target) if request.name.is_empty() => request.name = target.name,
             _ => {}
@@ -301,12 +301,15 @@ pub(crate) fn batch_item(verb: &str, target: Target<'_>, subresource: &str, erro
 /// The same for the object that has been noted since the previous one, in a request that writes them in turn.
 pub(crate) fn end_batch_item(was_created: bool, error: Option<&StatusError>) {
     note(|entry, notes| {
-        let mut request = entry.request(notes);
+        let mut request = notes.target.take().unwrap_or_else(|| RequestInfo::of(&entry.method, &entry.uri));
+        let name = std::mem::take(&mut notes.name);
+        if request.name.is_empty() {
+            request.name = name;
+        }
         if was_created {
             request.verb = "create".to_owned();
         }
         entry.log_item(notes, &request, error);
-        notes.name.clear();
         notes.annotations.clear();
     });
 }

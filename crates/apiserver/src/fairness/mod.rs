@@ -279,9 +279,9 @@ async fn reject(head: &Parts, mut body: Body, error: StatusError) -> Response<Bo
 ///
 /// # Errors
 /// 429 if the caller has exceeded its rate.
-pub fn charge_event(bytes: usize) -> Result<(), StatusError> {
+pub fn charge_event(bytes: impl FnOnce() -> usize) -> Result<(), StatusError> {
     let charge = |(account, level): &(Arc<Account>, Arc<Level>)| {
-        if account.events.lock().take(bytes.div_ceil(1024), Instant::now()) {
+        if account.events.lock().take(bytes().div_ceil(1024), Instant::now()) {
             return Ok(());
         }
         let message = format!("this caller writes more than {EVENTS_PER_SECOND} events of 1 KiB per second");

@@ -47,6 +47,8 @@ impl CommitService for Service {
         for (at, refused) in refusals {
             answers.insert(at, Err(refused));
         }
+        drop(asks);
+        groups.iter().zip(&answers).for_each(|(group, answer)| group.audit(&ctx, answer));
         // Controllers would get the same warnings for every Pod.
         let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&answers) };
         warnings::attach(Ok(response(answers)), &warnings)
@@ -79,6 +81,8 @@ fn hold(ctx: &RequestContext, not_before: Option<&MicroTime>) -> Result<Duration
 /// A group whose writes know their object's address, so that asks can borrow from it.
 struct Group {
     writes: Vec<(Address, Option<Op>)>,
+    /// The verb and subresource of each write, for the audit log.
+    verbs: Vec<(&'static str, &'static str)>,
     checks: Vec<(Address, pb::Precondition)>,
     fence: Option<pb::Fence>,
 }
@@ -120,7 +124,15 @@ impl From<pb::Group> for Group {
             (address, write.op)
         };
         let check = |check: pb::Precondition| (Address::named(&check.resource, &check.namespace, &check.name), check);
+        let verb = |write: &pb::Write| match write.op {
+            Some(Op::Create(_)) => ("create", ""),
+            Some(Op::Update(_) | Op::Metadata(_)) | None => ("update", ""),
+            Some(Op::UpdateStatus(_) | Op::UpdateAll(_)) => ("update", "status"),
+            Some(Op::Bind(_)) => ("create", "binding"),
+            Some(Op::Delete(_)) => ("delete", ""),
+        };
         Group {
+            verbs: group.writes.iter().map(verb).collect(),
             writes: group.writes.into_iter().map(write).collect(),
             checks: group.preconditions.into_iter().map(check).collect(),
             fence: group.fence,
@@ -129,6 +141,23 @@ impl From<pb::Group> for Group {
 }
 
 impl Group {
+    /// Gives each write its own audit event. Of a component's writes, only denied ones and those of Secrets have one.
+    fn audit(&self, ctx: &RequestContext, answer: &GroupAnswer) {
+        let is_routine = is_component(&ctx.identity) && ctx.identity.impersonation.is_none();
+        let refused = answer.as_ref().err();
+        for (index, ((address, _), (verb, subresource))) in self.writes.iter().zip(&self.verbs).enumerate() {
+            let is_denied = |refused: &Refused| refused.error.code() == 403 && refused.index.max(0) as usize == index;
+            if is_routine && address.asked != "secrets" && !refused.is_some_and(is_denied) {
+                continue;
+            }
+            let Ok(target) = address.target() else { continue };
+            let done = answer.as_ref().ok().and_then(|(_, done)| done.get(index));
+            let name = done.map_or(target.name, |done| &done.object.metadata().name);
+            let error = refused.map(|refused| &refused.error);
+            crate::audit::batch_item(verb, Target { name, ..target }, subresource, error);
+        }
+    }
+
     /// What the group asks of the registry; refused where the caller may not do one of its writes.
     fn ask(&mut self, registry: &Registry, ctx: &RequestContext) -> Result<GroupAsk<'_>, Refused> {
         let at = |index: usize| i32::try_from(index).unwrap_or(i32::MAX);

@@ -103,6 +103,7 @@ async fn create(
     let ctx = context(request.extensions());
     let Sent { object, options, warnings } = sent(&ctx, resource, request.into_inner())?;
     let namespace = object.metadata().namespace.clone();
+    crate::audit::name(&object.metadata().name);
     let target = namespace::target(resource, &namespace, "");
     let permit = registry.permit(&ctx, "create", target, "").map_err(grpc)?;
     respond(registry.create(&ctx, permit, object, &options).await, warnings)

@@ -41,7 +41,10 @@ impl ManifestService for Service {
         for document in documents {
             let ctx = RequestContext::new(identity.clone(), self.0.now());
             let named = named(&document);
-            results.push(completed(named, self.0.apply_manifest(&ctx, document, &options).await));
+            let applied = self.0.apply_manifest(&ctx, document, &options).await;
+            let was_created = matches!(applied.result, Ok((Action::Created, _)));
+            crate::audit::end_batch_item(was_created, applied.result.as_ref().err());
+            results.push(completed(named, applied));
             // An object that fails early has not waited for anything.
             tokio::task::yield_now().await;
         }

@@ -41,14 +41,20 @@ const TEXT_MAX: usize = 400;
 
 /// The gRPC error, shortened if it would not fit a stock client's metadata.
 pub(crate) fn grpc(error: StatusError) -> Status {
-    let code = code(&error);
+    crate::audit::failed(&error);
+    let (code, retry_after) = (code(&error), i64::from(error.retry_after_seconds()));
     let fits = |status: &meta_v1::Status| {
         let mut headers = HeaderMap::new();
         status.encoded_len() <= METADATA_MAX
             && with_details(code, status).add_header(&mut headers).is_ok()
             && headers.values().map(HeaderValue::len).sum::<usize>() <= METADATA_MAX
     };
-    with_details(code, &shortened(error.into_status(), fits))
+    let mut status = with_details(code, &shortened(error.into_status(), fits));
+    if retry_after > 0 {
+        status.metadata_mut().insert("retry-after", retry_after.into());
+        status.metadata_mut().insert("grpc-retry-pushback-ms", (retry_after * 1000).into());
+    }
+    status
 }
 
 /// The error as a field of a response message.

@@ -149,7 +149,7 @@ impl Registry {
                                 && round.len() + 1 + most <= self.committer.room();
                         if fits && ready.group.changes.iter().all(|change| !taken.contains(change.key())) {
                             let leave = self.write_rate.take(&ctx.identity, ready.group.bytes(), Instant::now());
-                            if let Err(error) = leave {
+                            if let Err(error) = leave.and_then(|()| charge_events(&ready.writes)) {
                                 state.answer = Some(Err(Refused { error, index: 0 }));
                                 continue;
                             }
@@ -346,6 +346,12 @@ impl Registry {
             }
         }
     }
+}
+
+/// Applies the caller's rate limit for events, however it sends them.
+fn charge_events(writes: &[Prepared]) -> Result<(), StatusError> {
+    let is_event = |write: &&Prepared| write.effect == Effect::Stored && write.object.kind().kind == "Event";
+    writes.iter().filter(is_event).try_for_each(|write| crate::fairness::charge_event(|| write.object.encode().len()))
 }
 
 fn finished(writes: Vec<Prepared>, revision: i64) -> Vec<Done> {

@@ -53,6 +53,7 @@ pub fn page_not_found() -> Response {
 
 /// A Status as the body of an error, always in JSON, which every client reads.
 pub fn error(error: &StatusError) -> Response {
+    crate::audit::failed(error);
     let mut response = status(error.code(), error.status());
     let seconds = error.retry_after_seconds();
     if seconds > 0 {

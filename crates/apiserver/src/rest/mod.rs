@@ -56,6 +56,7 @@ use crate::door;
 use crate::metrics::{self, Requests, SharedRegistry};
 use crate::registry::FieldValidation;
 use crate::registry::{Part, Registry, Target, WriteOptions};
+use crate::request_info::RequestInfo;
 use crate::served::Served;
 use answer::Wanted;
 use path::{ResourcePath, Route};
@@ -237,6 +238,17 @@ fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str, selected: &'a str) 
         namespace: Some(&at.namespace),
         name: Some(if at.name.is_empty() { selected } else { &at.name }),
     }.scoped())
+}
+
+/// The request in Kubernetes' terms, as far as its method and URL tell.
+pub(crate) fn describe(method: &Method, uri: &http::Uri) -> RequestInfo {
+    let method = if method == Method::HEAD { &Method::GET } else { method };
+    let route = path::parse(uri.path());
+    let verb = verb(&route, method, &Query::parse(uri.query().unwrap_or_default())).to_owned();
+    let Route::Resource(ResourcePath { group, version, namespace, resource, name, subresource }) = route else {
+        return RequestInfo { verb, ..RequestInfo::default() };
+    };
+    RequestInfo { verb, group, version, resource, subresource, namespace, name }
 }
 
 /// What a request counts as. Only names of ours become series, never what a caller invents.

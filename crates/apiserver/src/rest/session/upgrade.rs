@@ -50,6 +50,8 @@ pub struct Upgrade {
     place: OwnedSemaphorePermit,
     /// How long the connection outlives its permission.
     grace: Duration,
+    /// The request's extensions. While they live, the session counts against its caller and is open in the audit log.
+    held: http::Extensions,
 }
 
 impl Upgrade {
@@ -84,7 +86,8 @@ impl Upgrade {
         let connection = call.extensions.remove::<OnUpgrade>().ok_or_else(no_upgrade)?;
         let place = places.try_acquire_owned().map_err(|_| status::too_many_requests(full, 1))?;
         let (standing, draining) = (call.extensions.remove::<Standing>(), call.registry().caches.draining.clone());
-        Ok(Upgrade { connection, handshake, message_max, standing, draining, place, grace: Duration::ZERO })
+        let held = call.extensions.clone();
+        Ok(Upgrade { connection, handshake, message_max, standing, draining, place, grace: Duration::ZERO, held })
     }
 
     /// The request's permissions, for a caller that stops by itself when they are removed. It then has a few seconds to tell the
@@ -120,7 +123,7 @@ impl Upgrade {
         F: Future<Output = ()> + Send,
     {
         let response = self.handshake.answer();
-        let Upgrade { connection, message_max, standing, draining, place, .. } = self;
+        let Upgrade { connection, message_max, standing, draining, place, held, .. } = self;
         let (permissions, grace) = (Permissions::current(), self.grace);
         tokio::spawn(async move {
             let ended = async {
@@ -142,7 +145,7 @@ impl Upgrade {
                 () = forbidden => {}
                 () = draining.cancelled() => {}
             }
-            drop(place);
+            drop((place, held));
         });
         response
     }

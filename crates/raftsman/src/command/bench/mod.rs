@@ -2,6 +2,8 @@
 
 mod authorization;
 mod cron;
+mod fairness;
+mod flood;
 mod growth;
 mod jobs;
 mod memory;
@@ -35,6 +37,9 @@ pub enum BenchCommand {
     /// Measure the time of one RBAC decision; needs no cluster
     #[command(after_help = "Example:\n  raftsman bench authorization --bindings 10000")]
     Authorization(authorization::AuthorizationArgs),
+    /// Measure one user's latency, and the nodes' Lease renewals, while another user floods the API
+    #[command(after_help = "Example:\n  raftsman bench fairness --floods list,write --seconds 30")]
+    Fairness(fairness::FairnessArgs),
     /// Compare the store with etcd, using etcd's benchmark tool and three members each
     #[command(after_help = "Example:\n  raftsman bench store --peers ~/.cache/raftsman/peers --rounds 1")]
     Store(store::StoreArgs),
@@ -51,6 +56,7 @@ pub async fn run(command: BenchCommand) -> Result<(), Failure> {
             authorization::run(&args);
             Ok(())
         }
+        BenchCommand::Fairness(args) => fairness::run(args).await,
         BenchCommand::Store(args) => store::run(args).await,
         BenchCommand::Watch(args) => store::run_watch(args).await,
     }

@@ -16,6 +16,9 @@ pub const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long `--follow` retries while no server responds, or none reaches the Pod's node.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 
+/// Logs that are being opened at once. A server queues only 128 requests of one user.
+static OPENING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(64);
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Outcome {
     Complete,
@@ -69,7 +72,11 @@ pub async fn read(client: &Client, mut request: OutputRequest, writer: Writer<'_
     let error = loop {
         let now = Utc::now();
         let request = OutputRequest { resume: Some(read.position.clone()), ..read.request.clone() };
-        let error = match client.read_output(request).await {
+        let opened = async {
+            let _turn = OPENING.acquire().await;
+            client.read_output(request).await
+        };
+        let error = match opened.await {
             Err(error) => Some(error),
             Ok(output) => {
                 first_opened.get_or_insert(now);
