@@ -13,6 +13,7 @@ use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::Ran;
 use tests::small_disk::SmallDisk;
+use tests::team::Team;
 use tokio::runtime::Runtime;
 
 use crate::fairness::{Caller, metric, user};
@@ -180,6 +181,24 @@ fn exec_has_a_start_and_an_end(stage: &Stage) {
     let stages = events(&stage.log).into_iter().filter(|event| event["auditID"] == end["auditID"]);
     assert_eq!(stages.map(|event| event["stage"].clone()).collect::<Vec<_>>(), ["ResponseStarted", "ResponseComplete"]);
     stage.kubectl("delete pod shell --force --wait=false").ok();
+}
+
+#[test]
+fn joins_and_management_calls_are_logged_without_their_secrets() {
+    let mut team = Team::start();
+    let token = team.token(&[]);
+    team.start_as("n1", &["agent", "--join", &team.url(), "--token", &token, "--runtime", "simulated"]);
+    let kubeconfig = team.folder().join("bob.kubeconfig").display().to_string();
+    team.raftsman(&["user", "add", "bob", "--namespace", "b", "--role", "edit", "--out", &kubeconfig]).ok();
+
+    let log = team.data_dir("a").join("audit/audit.log");
+    let join = logged(&log, "/raftsman.v1.JoinService/JoinNode", "system:anonymous create nodejoins n1 201");
+    let id = join["annotations"]["raftsman.io/join-token"].as_str().unwrap();
+    assert!(token.contains(id) && join["sourceIPs"][0].is_string(), "{join}");
+    logged(&log, "/raftsman.v1.JoinTokenService/Create", &format!("admin create jointokens {id} 201"));
+    logged(&log, "/raftsman.v1.UserService/CreateToken", "admin create usertokens bob 201");
+    let text = fs::read_to_string(&log).unwrap();
+    assert!(!text.contains(token.split('.').nth(1).unwrap()) && !text.contains("rmu-"));
 }
 
 /// Sends so many writes, each of which must be served. They are dry runs, which are logged too.

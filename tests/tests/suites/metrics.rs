@@ -14,6 +14,7 @@ use tests::peers::peer;
 use tests::process::{Ran, binary, deployed, free_port};
 use tests::registry::{Registry, written};
 use tests::small_disk::SmallDisk;
+use tests::team::Team;
 use tests::turn::LIGHT;
 
 /// What the API's port tells.
@@ -91,7 +92,10 @@ fn every_family_is_explained_and_the_dashboard_asks_for_what_there_is() {
     let mut asked = Vec::new();
     expressions(&dashboard, &mut asked);
     assert!(asked.len() > 30, "the dashboard's queries were not found");
-    let all: BTreeSet<String> = api.union(&store).cloned().collect();
+    // `dev` takes no scheduled snapshots.
+    drop((client, cluster));
+    let server = api_port(&Team::start().admin()).names();
+    let all: BTreeSet<String> = [api, store, server].into_iter().flatten().collect();
     let unknown: Vec<String> =
         asked.iter().flat_map(|expression| metrics_of(expression)).filter(|name| !all.contains(name)).collect();
     assert_eq!(unknown, Vec::<String>::new(), "the dashboard asks for metrics that nobody tells");
