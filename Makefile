@@ -13,6 +13,9 @@
 # make test-chaos      inject random faults for 30 minutes
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
+# make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
+# make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
+# make test-certificates  run Jobs through five certificate renewals and a CA rotation
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -34,7 +37,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-ecosystem docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -88,6 +91,17 @@ test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/ecosystem/run.sh "$(TARGET)/debug"
 
+test-rbac: rocksdb
+	scripts/peers.sh etcd kube-apiserver
+	mkdir -p "$(TARGET)"
+	python3 crates/apiserver/tests/oracle/rbac.py 5000 >"$(TARGET)/rbac.jsonl"
+	RAFTSMAN_RECORDED_RBAC="$(abspath $(TARGET))/rbac.jsonl" cargo test --locked --workspace --test suite -- --nocapture oracle::rbac
+
+test-certificates: rocksdb peers
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_CERTIFICATES_FULL=1 cargo test --locked --workspace --test suites -- --nocapture certificates::load
+
 docs: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
@@ -106,6 +120,7 @@ fix: rocksdb
 bench: build peers
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
+	"$(TARGET)/release/raftsman" bench authorization
 	cargo bench --locked --workspace --bench store --bench containers --bench cron
 
 peers:
