@@ -121,19 +121,20 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
     if let Some(files) = files.as_ref().filter(|_| managed.is_none()) {
         files.require(&["control-plane.kubeconfig"])?;
     }
+    let snapshots = args.snapshots.settings(&data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
     components.hold(data_dir::lock(&data_dir)?);
+    let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
+    // Last, because a join changes the cluster.
     let Ports { api, advertise_api, store } = match &mut managed {
         Some(managed) => managed.prepare(&args.group, args.certificates.settings()).await?,
         None => args.bind(files.as_ref()).await?,
     };
-    let snapshots = args.snapshots.settings(&data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
     let shown = if managed.is_some() { &advertise_api } else { &args.advertise_api };
     let api_url = shown.clone().unwrap_or_else(|| api.url.clone());
     let mut ready = Ready::default().with("api", &api_url);
     if let MemberStore::Own(store) = &store {
         ready = store.tell(ready);
     }
-    let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let member = Member {
         name: managed.as_ref().map_or(args.group.name(), Managed::name).to_owned(),
         store,
