@@ -10,6 +10,7 @@ use pki::{Keyring, Settings};
 
 use super::inventory::{Inventory, Mode};
 use crate::command::recovery_key;
+use crate::daemon::join;
 use crate::failure::Failure;
 use crate::pki::files;
 use crate::pki::managed::{self, Host};
@@ -136,12 +137,10 @@ impl<'a> Keys<'a> {
             }
             None => self.clear_directory(now, notes)?,
         }
-        let record = self.data_dir.join(crate::daemon::join::SERVER_RECORD);
-        match std::fs::remove_file(&record) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Failure::Failed(format!("cannot remove {}: {error}", record.display())));
-            }
-            _ => {}
+        // A former server keeps its addresses, which its clients know.
+        let record = self.data_dir.join(join::SERVER_RECORD);
+        if record.exists() && !join::remembers_server(self.data_dir, name) {
+            std::fs::remove_file(&record).map_err(crate::backup::Error::file("remove", &record))?;
         }
         files::make_directory(self.files.folder())?;
         Ok(managed::write(&self.files, self.data_dir, &host, key, &keyring, now)?)

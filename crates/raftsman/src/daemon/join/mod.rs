@@ -22,3 +22,8 @@ pub fn store_url(data_dir: &Path) -> Option<String> {
     let address: std::net::SocketAddr = listen.parse().ok()?;
     Some(if address.ip().is_unspecified() { format!("https://127.0.0.1:{}", address.port()) } else { format!("https://{address}") })
 }
+
+/// Whether `data_dir` remembers the addresses of a server that has run under this name.
+pub fn remembers_server(data_dir: &Path, name: &str) -> bool {
+    matches!(record::Record::read(data_dir), Ok(Some(record)) if record.complete && record.settings.name == name)
+}
