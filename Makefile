@@ -97,6 +97,13 @@ test-rbac: rocksdb
 	python3 crates/apiserver/tests/oracle/rbac.py 5000 >"$(TARGET)/rbac.jsonl"
 	RAFTSMAN_RECORDED_RBAC="$(abspath $(TARGET))/rbac.jsonl" cargo test --locked --workspace --test suite -- --nocapture oracle::rbac
 
+test-pod-security: rocksdb
+	scripts/peers.sh etcd kube-apiserver
+	mkdir -p "$(TARGET)"
+	python3 crates/apiserver/tests/oracle/pod_security.py 5000 >"$(TARGET)/pod-security.jsonl"
+	RAFTSMAN_RECORDED_POD_SECURITY="$(abspath $(TARGET))/pod-security.jsonl" \
+		cargo test --locked --workspace --test suite -- --nocapture oracle::pod_security
+
 test-certificates: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins

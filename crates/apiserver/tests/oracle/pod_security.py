@@ -15,6 +15,7 @@ import time
 import kube_apiserver
 
 LABEL = "pod-security.kubernetes.io/"
+APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 LEVELS = ["privileged", "baseline", "baseline", "restricted", "restricted"]
 # Each version in which a check changed, and the one before it.
 VERSIONS = ["latest", *(f"v1.{minor}" for minor in (0, 7, 8, 18, 19, 21, 22, 23, *range(26, 37), 99))]
@@ -122,7 +123,7 @@ def annotations(names, rate):
     keys = ["seccomp.security.alpha.kubernetes.io/pod"]
     keys += [f"container.seccomp.security.alpha.kubernetes.io/{name}" for name in (*names, "absent")]
     found = vary({}, rate, dict.fromkeys(keys, [*ANNOTATION_VALUES, "docker/default"]))
-    return vary(found, rate, {f"container.apparmor.security.beta.kubernetes.io/{name}": ANNOTATION_VALUES for name in names})
+    return vary(found, rate, {APP_ARMOR + name: ANNOTATION_VALUES for name in names})
 
 
 def template():
@@ -166,6 +167,13 @@ def is_deliberate(labels, spec):
     return is_exempt and "restricted" in labels.values()
 
 
+def copy_app_armor_annotations(pod):
+    """Kubernetes does this to a new Pod, and then names the container in its message too."""
+    for one in (*pod["spec"].get("initContainers", []), *pod["spec"]["containers"]):
+        if pod["metadata"]["annotations"].get(APP_ARMOR + one["name"]) == "unconfined":
+            one.setdefault("securityContext", {}).setdefault("appArmorProfile", {"type": "Unconfined"})
+
+
 def random_labels():
     labels = {LABEL + "enforce": random.choice(LEVELS)}
     labels = vary(labels, 0.25, {LABEL + "warn": LEVELS, LABEL + "audit": LEVELS, LABEL + "warn-version": VERSIONS})
@@ -192,7 +200,7 @@ class Recorder:
         line = {"method": method, "path": path, "body": body, "code": code}
         if code >= 400:
             line["message"] = answer["message"]
-        if warnings:
+        if warnings := [text for text in warnings if not text.startswith(('299 - "spec.', '299 - "metadata.'))]:
             line["warnings"] = warnings
         print(json.dumps(line, separators=(",", ":")))
         return True
@@ -201,6 +209,7 @@ class Recorder:
         while True:
             pod = draw(labels)
             pod["metadata"]["name"] = name
+            copy_app_armor_annotations(pod)
             if self.send("POST", f"{NAMESPACES}/{namespace}/pods{query}", pod):
                 return pod
 

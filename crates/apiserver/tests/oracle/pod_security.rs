@@ -33,10 +33,9 @@ fn pod_security_warnings(headers: &[String]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_security_decides_as_kube_apiserver_does() {
-    let recording = match std::env::var("RAFTSMAN_RECORDED_POD_SECURITY") {
-        Ok(file) => std::fs::read_to_string(file).unwrap(),
-        Err(_) => include_str!("pod_security.jsonl").to_owned(),
-    };
+    let recorded = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/oracle/pod_security.jsonl");
+    let file = std::env::var("RAFTSMAN_RECORDED_POD_SECURITY").unwrap_or_else(|_| recorded.to_owned());
+    let recording = std::fs::read_to_string(file).unwrap();
     let plane = plane::start().await;
     let (mut wrong, mut rejected, mut warned) = (Vec::new(), 0, 0);
     for (number, text) in recording.lines().enumerate() {
