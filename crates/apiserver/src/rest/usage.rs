@@ -35,7 +35,7 @@ pub async fn serve(call: Call, path: &ResourcePath) -> Result<Response, StatusEr
         return Err(status::no_such_resource());
     }
     let name = if path.name.is_empty() { &call.selected } else { &path.name };
-    let permit = call.permit_in(GROUP, Target { resource, namespace: &path.namespace, name }, "")?;
+    let permit = call.permit_in(GROUP, Target { resource, namespace: &path.namespace, name })?;
     let objects: Vec<AnyObject> = if path.name.is_empty() {
         let options = query::list_options(&call.query, resource.info)?;
         let options = ListOptions { limit: 0, continue_token: String::new(), ..options };
