@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::status::{self, StatusError};
+use api::status::StatusError;
 use pki::seal::ClusterKey;
 use proto::meta_v1::Time;
 use proto::raftsman_v1 as pb;
@@ -127,7 +127,7 @@ pub(crate) fn describe(record: Option<DataKeys>, progress: Option<Progress>) -> 
     let progress = progress.unwrap_or_default();
     let data_keys = record.keys.into_iter().map(|key| pb::EncryptionDataKey {
         name: key.name,
-        created: Some(Time { seconds: key.created, ..Time::default() }),
+        created: Some(Time { seconds: Some(key.created), ..Time::default() }),
     });
     pb::EncryptionState {
         enabled: true,
