@@ -35,7 +35,7 @@ impl Stalled {
             label: label.to_owned(),
             namespace: job.namespace().to_owned(),
             uid: job.uid().to_owned(),
-            since: status.and_then(|status| time::opt(&status.back_off.as_ref()?.until)),
+            since: status.and_then(|status| time::from_micro_time(&status.back_off?.until?)),
         })
     }
 
