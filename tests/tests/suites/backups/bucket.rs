@@ -41,7 +41,8 @@ impl Bucket {
         let router = Router::new().fallback(serve).layer(DefaultBodyLimit::disable()).with_state(contents.clone());
         runtime.spawn(axum::serve(listener, router).into_future());
         let credentials = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&credentials, format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n")).unwrap();
+        std::fs::write(&credentials, format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n"))
+            .unwrap();
         Bucket { contents, endpoint, credentials, _runtime: runtime }
     }
 
@@ -90,7 +91,8 @@ async fn serve(
         }
         (Method::POST, _) if query.contains_key("uploads") => respond("<R><UploadId>1</UploadId></R>".into()),
         (Method::POST, _) => {
-            let parts: Vec<Bytes> = contents.parts.extract_if(.., |(of, _), _| *of == key).map(|(_, part)| part).collect();
+            let parts: Vec<Bytes> =
+                contents.parts.extract_if(.., |(of, _), _| *of == key).map(|(_, part)| part).collect();
             contents.store(key, parts.concat());
             respond("<R><ETag>1</ETag></R>".into())
         }

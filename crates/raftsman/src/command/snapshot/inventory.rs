@@ -124,7 +124,9 @@ impl Inventory {
         } else if key.starts_with(join::PREFIX) {
             let token = serde_json::from_slice::<JoinToken>(value).ok();
             let valid = token.filter(|token| token.is_valid(self.now.timestamp()));
-            self.credentials.join_tokens.extend(valid.map(|token| Token { id: token.id, subject: token.kind.to_string() }));
+            self.credentials
+                .join_tokens
+                .extend(valid.map(|token| Token { id: token.id, subject: token.kind.to_string() }));
         } else if let Ok(Some(node)) = decode::<Node>(key.as_bytes(), value) {
             self.credentials.nodes.push(node.name().to_owned());
         } else if let Ok(Some(account)) = decode::<ServiceAccount>(key.as_bytes(), value) {
@@ -167,8 +169,16 @@ impl Inventory {
             section("User tokens", "raftsman user revoke USER --token ID", &tokens(user_tokens)),
             section("Join tokens", "raftsman join-token revoke ID", &tokens(join_tokens)),
             section("Certificates of Nodes", "kubectl delete node NAME", nodes),
-            section("Service account tokens in Secrets", "kubectl delete secret -n NAMESPACE NAME", service_account_token_secrets),
-            section("Unexpired tokens of ServiceAccounts", "kubectl delete serviceaccount -n NAMESPACE NAME", service_accounts),
+            section(
+                "Service account tokens in Secrets",
+                "kubectl delete secret -n NAMESPACE NAME",
+                service_account_token_secrets,
+            ),
+            section(
+                "Unexpired tokens of ServiceAccounts",
+                "kubectl delete serviceaccount -n NAMESPACE NAME",
+                service_accounts,
+            ),
         ]
         .concat();
         let mut paragraphs = Vec::new();

@@ -45,7 +45,8 @@ impl<'a> Keys<'a> {
         let files = MemberFiles::at(&flags.pki_dir.clone().unwrap_or_else(|| data_dir.join("pki")));
         let mode = match &flags.recovery_key {
             Some(path) => {
-                let key = ClusterKey::read(path).map_err(|error| Failure::Failed(format!("--recovery-key: {error}")))?;
+                let key =
+                    ClusterKey::read(path).map_err(|error| Failure::Failed(format!("--recovery-key: {error}")))?;
                 Mode::Given(key)
             }
             None if flags.without_recovery_key => Mode::Replace(ClusterKey::generate()),
@@ -154,7 +155,9 @@ impl<'a> Keys<'a> {
         }
         if !self.files.path("ca.crt").exists() && self.flags.pki_dir.is_some() {
             let shown = directory.display();
-            return Err(Failure::Usage(format!("--pki-dir {shown} is neither empty nor a PKI directory; choose another")));
+            return Err(Failure::Usage(format!(
+                "--pki-dir {shown} is neither empty nor a PKI directory; choose another"
+            )));
         }
         set_aside(directory, now, notes)
     }
@@ -180,7 +183,9 @@ impl<'a> Keys<'a> {
     fn how_to_start(&self) -> String {
         let pki_dir = self.flags.pki_dir.as_ref().map(|path| format!(" --pki-dir {}", path.display()));
         let (data_dir, pki_dir) = (self.data_dir.display(), pki_dir.unwrap_or_default());
-        format!("Start the server, with the flags that it had for snapshots:\n  raftsman server --data-dir {data_dir}{pki_dir}")
+        format!(
+            "Start the server, with the flags that it had for snapshots:\n  raftsman server --data-dir {data_dir}{pki_dir}"
+        )
     }
 }
 

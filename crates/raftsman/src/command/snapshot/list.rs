@@ -29,7 +29,8 @@ pub struct ListArgs {
 pub async fn run(args: &ListArgs) -> Result<(), Failure> {
     let given = args.location.as_deref().map(Location::parse).transpose()?;
     // A server creates its directory when it first has the turn.
-    let is_unused = given.is_none() && args.data_dir.is_dir() && matches!(args.data_dir.join("snapshots").try_exists(), Ok(false));
+    let is_unused =
+        given.is_none() && args.data_dir.is_dir() && matches!(args.data_dir.join("snapshots").try_exists(), Ok(false));
     let location = given.unwrap_or_else(|| Location::default_in(&args.data_dir));
     let entries = if is_unused { Vec::new() } else { location.list(&args.s3).await? };
     match args.output.output {

@@ -80,12 +80,14 @@ impl SnapshotFlags {
         files: Option<&MemberFiles>,
         has_store: bool,
     ) -> Result<Option<Settings>, Failure> {
-        let When::At(schedule) = self.snapshot_schedule.clone().map_or_else(|| when(DEFAULT_SCHEDULE), Ok).map_err(Failure::Usage)?
+        let When::At(schedule) =
+            self.snapshot_schedule.clone().map_or_else(|| when(DEFAULT_SCHEDULE), Ok).map_err(Failure::Usage)?
         else {
             return Ok(None);
         };
-        let is_requested =
-            self.snapshot_schedule.is_some() || self.snapshot_destination.is_some() || self.snapshot_retention.is_some();
+        let is_requested = self.snapshot_schedule.is_some()
+            || self.snapshot_destination.is_some()
+            || self.snapshot_retention.is_some();
         if is_requested && !has_store {
             return Err(Failure::Usage(
                 "scheduled snapshots need the built-in store; remove the --snapshot flags, and back up the store of \
