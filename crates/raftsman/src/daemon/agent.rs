@@ -257,7 +257,6 @@ impl AgentArgs {
             name: self.node.name()?,
             name_is_default: self.node.node_name.is_none(),
             servers: self.server.clone(),
-            server_cache: self.data_dir.join("agent").join(agent::directory::SERVERS_FILE),
         }))
     }
 }

@@ -44,8 +44,6 @@ pub struct Membership {
     pub name_is_default: bool,
     /// `--server`.
     pub servers: Vec<String>,
-    /// The file in which the agent keeps the servers that it has learned of.
-    pub server_cache: PathBuf,
 }
 
 /// What the kubeconfig holds.
@@ -55,7 +53,7 @@ struct Credential {
     bundle: String,
     /// The servers that the flags and the kubeconfig name.
     configured: Vec<String>,
-    /// Those, and the learned ones.
+    /// The learned ones, then those.
     servers: Vec<String>,
 }
 
@@ -177,7 +175,9 @@ impl Membership {
     async fn refresh(&self, credential: &Credential, standing: Standing, token: Option<Token>) -> Option<String> {
         let is_expired = credential.certificate.not_after <= Utc::now();
         let helps = |token: &Token| is_expired || !pinned::pins(&credential.bundle).contains(&token.pin);
+        let (servers, bundle) = (&credential.servers, &credential.bundle);
         let failure = match token.filter(helps) {
+            Some(token) if standing == Standing::Registered && pinned::is_other_cluster(servers, &token, bundle).await => None,
             Some(token) => Some(self.join(&credential.servers, &token, Some(&credential.name), Duration::ZERO).await.err()?),
             None => None,
         };
@@ -227,7 +227,7 @@ impl Membership {
     }
 
     fn credential(&self) -> Result<Credential, Failure> {
-        let mut config = client::Config::from_kubeconfig(self.kubeconfig()).map_err(Failure::failed)?;
+        let config = client::Config::from_kubeconfig(self.kubeconfig()).map_err(Failure::failed)?;
         let invalid = || Failure::Failed(format!("{} has no node certificate", self.kubeconfig().display()));
         let client::Identity::Certificate { certificate, .. } = &config.identity else { return Err(invalid()) };
         let certificate = pki::Info::from_pem(&String::from_utf8_lossy(certificate)).map_err(|_| invalid())?;
@@ -236,8 +236,9 @@ impl Membership {
         let named = if self.servers.is_empty() { &config.servers } else { &self.servers };
         let mut configured = self.flags.urls.clone();
         configured.extend(named.iter().filter(|url| !self.flags.urls.contains(url)).cloned());
-        (config.servers, config.server_cache) = (configured.clone(), Some(self.server_cache.clone()));
-        let servers = client::Client::connect(&config)?.each_server().iter().map(|server| server.url.to_string()).collect();
+        let mut servers = agent::directory::learned_servers(&self.data_dir.join("agent"));
+        servers.retain(|url| url.starts_with("https://") && !configured.contains(url));
+        servers.extend(configured.iter().cloned());
         Ok(Credential { name, certificate, bundle, configured, servers })
     }
 }
