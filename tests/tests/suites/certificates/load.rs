@@ -76,7 +76,8 @@ fn jobs_run_through_renewals_and_a_ca_rotation() {
         let (jobs, guard) = (scope.spawn(|| load(&admin, &stop, pods, pause)), Stop(&stop));
         wait_renewed(&files, renewals, lifetime);
         // The full form lets the old CAs retire by themselves.
-        admin.raftsman(&[&["certificate", "rotate-ca"], if is_full { &[][..] } else { &["--retire-old"] }].concat()).ok();
+        let rotate = ["certificate", "rotate-ca", "--retire-old"];
+        admin.raftsman(if is_full { &rotate[..2] } else { &rotate }).ok();
         let list = wait_listed(&admin, |list| list["rotation"].is_null() && of_kind(list, "CA").len() == 2);
         for certificate in list["certificates"].as_array().unwrap() {
             assert!(!certificate["issuer"].as_str().unwrap().ends_with("-ca"), "{list}");

@@ -1,7 +1,7 @@
 //! Renews a server's certificates from the CA keys on its own disk, and follows the cluster's keyring.
 
 use std::convert::Infallible;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,17 +105,6 @@ pub async fn start(components: &mut Components, config: Config) -> Result<Arc<Ce
     };
     components.start("certificate renewal", run).await?;
     Ok(certificates)
-}
-
-/// Renews the expired certificates of a managed server, for use before [`start`].
-pub fn renew_expired(files: &MemberFiles, data_dir: &Path) -> Result<(), Failure> {
-    if managed::is_managed(files) {
-        let managed = managed::open(files)?;
-        let installer = Installer { keyring: &managed.keyring, now: Utc::now(), force: false };
-        installer.member(files, &managed.host)?;
-        managed::install_admin(&installer, data_dir, &managed.host)?;
-    }
-    Ok(())
 }
 
 fn open(files: &MemberFiles, flags: &CertificateFlags, api_url: &str, is_dev: bool) -> Result<(Source, Host), Failure> {
