@@ -201,10 +201,10 @@ fn joins_and_management_calls_are_logged_without_their_secrets() {
     assert!(!text.contains(token.split('.').nth(1).unwrap()) && !text.contains("rmu-"));
 }
 
-/// Sends so many writes, each of which must be served. They are dry runs, which are logged too.
+/// Sends so many writes, each of which must be served. They are dry runs, and a long URI makes their events about 3 KiB.
 fn write(admin: &Client, name: &str, count: usize) {
     let runtime = Runtime::new().unwrap();
-    let (caller, path) = (Caller::new(&runtime, admin, &admin.token()), format!("{CONFIG_MAPS}?dryRun=All"));
+    let (caller, path) = (Caller::new(&runtime, admin, &admin.token()), format!("{CONFIG_MAPS}?dryRun=All&pretty={}", "x".repeat(2400)));
     for number in 0..count {
         let object = json!({"metadata": {"name": format!("{name}-{number}")}});
         assert_eq!(runtime.block_on(caller.create(&path, &object)), 201);
@@ -226,17 +226,17 @@ fn the_log_rotates_and_a_full_disk_only_drops_events() {
     let admin = cluster.client();
     let has = |name: &str| eventually(seconds(60), || names(&file("")).contains(&name.to_owned()).then_some(()).ok_or(name.to_owned()));
 
-    write(&admin, "n", 500);
-    has("n-499");
+    write(&admin, "n", 90);
+    has("n-89");
     let kept: Vec<String> = [".2", ".1", ""].iter().flat_map(|suffix| names(&file(suffix))).collect();
-    assert_eq!(kept, (500 - kept.len()..500).map(|number| format!("n-{number}")).collect::<Vec<_>>());
-    assert!((150..500).contains(&kept.len()) && !file(".3").exists(), "{}", kept.len());
+    assert_eq!(kept, (90 - kept.len()..90).map(|number| format!("n-{number}")).collect::<Vec<_>>());
+    assert!((30..90).contains(&kept.len()) && !file(".3").exists(), "{}", kept.len());
     assert!(fs::metadata(file(".1")).unwrap().len() <= 64 << 10);
 
     // Without older files, rotation frees nothing.
     [".2", ".1"].iter().for_each(|suffix| fs::remove_file(file(suffix)).unwrap());
     disk.fill(0);
-    write(&admin, "lost", 30);
+    write(&admin, "lost", 5);
     let dropped = || metric(&admin, "apiserver_audit_error_total", "write-failed");
     eventually(seconds(60), || (dropped() > 0.0).then_some(()).ok_or("nothing was dropped".to_owned()));
     assert!(cluster.daemon.log().contains(&format!("cannot write the audit log: {path}: No space left")));
@@ -252,7 +252,7 @@ fn a_log_that_hangs_blocks_neither_requests_nor_the_shutdown_and_it_can_be_turne
     let pipe = directory.path().join("unread");
     Ran::run(Command::new("mkfifo").arg(&pipe)).ok();
     let mut cluster = Cluster::start(&["--runtime", "simulated", "--audit-log-path", pipe.to_str().unwrap()]);
-    write(&cluster.client(), "n", 20);
+    write(&cluster.client(), "n", 5);
     assert_eq!(metric(&cluster.client(), "apiserver_audit_event_total", ""), 0.0);
     assert_eq!(cluster.daemon.stop(), Some(0));
     assert!(cluster.daemon.log().contains("the queued events are lost"));

@@ -98,6 +98,9 @@ impl Registry {
     /// # Errors
     /// Why it was refused.
     pub(crate) async fn one(&self, ctx: &RequestContext, ask: Ask<'_>, dry_run: bool) -> Result<Done, StatusError> {
+        if dry_run {
+            crate::audit::dry_run();
+        }
         let group = GroupAsk { writes: vec![ask], ..GroupAsk::default() };
         let answer = self.commit(ctx, &mut [group], dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
         let (_, mut done) = answer.map_err(|refused| refused.error)?;
