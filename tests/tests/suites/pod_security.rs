@@ -1,8 +1,11 @@
 //! Pod Security admission, with real clients and containers. `crates/apiserver/tests/oracle/` compares the checks with Kubernetes.
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 use tests::cluster::{self, Client, Cluster};
 use tests::patience::{eventually, seconds};
+use tests::process::{Ran, binary};
 
 fn enforce(client: &Client, level: &str) -> String {
     let label = format!("pod-security.kubernetes.io/enforce={level}");
@@ -48,9 +51,14 @@ fn a_job_with_forbidden_pods_says_so_and_runs_once_they_are_allowed() {
 fn job_run_gives_up_on_forbidden_pods_and_administrators_are_not_exempt() {
     let client = Cluster::shared("run-baseline");
     enforce(&client, "baseline");
-    let said = client.raftsman(&["job", "run", "--image=busybox", "--volume=/etc:/host", "--", "true"]).fails(125);
+    let run = |args: &[&str]| {
+        let mut command = Command::new(binary("raftsman"));
+        command.args(["job", "run", "--image=busybox", "--namespace", &client.namespace]).args(args);
+        Ran::run(command.env("RAFTSMAN_KUBECONFIG", client.kubeconfig()))
+    };
+    let said = run(&["--volume=/etc:/host", "--", "true"]).fails(125);
     assert!(said.contains("cannot start") && said.contains("hostPath volumes (volume \"host-0\")"), "{said}");
-    assert_eq!(client.raftsman(&["job", "run", "--image=busybox", "--", "echo", "allowed"]).ok(), "allowed\n");
+    assert_eq!(run(&["--", "echo", "allowed"]).ok(), "allowed\n");
     let said = client.kubectl(&["run", "root", "--image=busybox", "--privileged"]).fails(1);
     assert!(said.contains(r#"pods "root" is forbidden: violates PodSecurity "baseline:latest": privileged"#), "{said}");
 }
