@@ -5,7 +5,8 @@ use proto::core_v1::ConfigMap;
 use proto::meta_v1::ObjectMeta;
 use proto::rbac_v1::{RoleBinding, RoleRef, Subject};
 use serde_json::json;
-use tests::cluster::{Client, Cluster, Daemon};
+use tests::cluster::{Client, Daemon};
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::free_port;
 
@@ -23,15 +24,19 @@ fn connect(client: &Client) -> client::Client {
 
 #[test]
 fn default_roles_appear_at_version_2_and_are_repaired_at_each_start() {
-    let mut cluster = Cluster::start(&["--max-cluster-version", "1"]);
-    let admin = cluster.client();
+    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
+    members.launch_as(0, "new", &["--max-cluster-version", "1"], &[]);
+    members.wait_ready(0);
+    let admin = members.admin(0, "default");
+    std::os::unix::fs::symlink(members.pki().join("a"), admin.data().join("pki")).unwrap();
     assert_eq!(sh(&admin, "k get clusterroles -o name").ok(), "");
     refused(&admin, "k create role r --verb get --resource pods", "requires cluster version 2");
     let user = User::new(&admin, "user");
     assert_has(&sh(&user, "k api-resources; k auth whoami").ok(), "system:serviceaccount:default:user");
     refused(&user, "k get pods", "Forbidden");
 
-    cluster.kill_and_restart(&[]);
+    members.kill(0);
+    members.restart(0);
     eventually(seconds(60), || sh(&admin, "k get clusterrole edit").code.filter(|code| *code == 0).ok_or("none".into()));
     let custom = json!({"verbs": ["get"], "nonResourceURLs": ["/custom"]});
     let kept = json!({"metadata": {"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}, "subjects": null});
@@ -43,7 +48,8 @@ fn default_roles_appear_at_version_2_and_are_repaired_at_each_start() {
     );
     sh(&admin, &damage).ok();
 
-    cluster.kill_and_restart(&[]);
+    members.kill(0);
+    members.restart(0);
     let rules = admin.get("clusterrole", "system:monitoring")["rules"].clone();
     assert!(rules[0] == custom && rules.to_string().contains("/metrics"), "{rules}");
     assert_has(&admin.get("clusterrole", "view")["rules"].to_string(), "pods/log");

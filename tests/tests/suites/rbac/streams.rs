@@ -80,7 +80,7 @@ fn open_streams_end_when_their_permission_is_removed() {
         grpcurl(&user, &["-d", &request.to_string()], &[&format!("raftsman.v1.{method}")])
     };
     let open = |name, command, sign| Open::start(&user, name, command, sign);
-    let mut spdy = kubectl(&user, "exec p -- tail -f /etc/passwd");
+    let mut spdy = kubectl(&user, "exec p -- tail -n+1 -f /etc/passwd");
     spdy.env("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", "false");
     let mut explained = [
         open("exec", kubectl(&user, "exec -i p -- cat /etc/passwd -"), "root"),
