@@ -37,7 +37,9 @@ fn disaster(later: impl FnOnce(&mut Team)) -> Disaster {
 
     // The default schedule has taken its first snapshot. The next one has everything above.
     let first = listed(&["--data-dir", text(&data)]);
-    assert!(!first.is_empty());
+    let trial = team.folder().join("trial");
+    restore(Path::new(&first[0]), &trial, &["--recovery-key", text(&data.join("recovery.key"))]).ok();
+    assert!(trial.join("admin.kubeconfig").exists(), "even the first snapshot has the CAs");
     team.stop("a");
     team.start_as("a", &["server", "--snapshot-schedule", "@every 1s", "--snapshot-retention", "1000"]);
     let newest = eventually(seconds(90), || {

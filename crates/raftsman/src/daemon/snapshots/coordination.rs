@@ -55,6 +55,12 @@ impl Keys {
         })
     }
 
+    /// Whether the store has the CAs of a managed cluster.
+    pub async fn has_keyring(&self) -> bool {
+        let request = RangeRequest { key: pki::KEYRING_KEY.into(), count_only: true, ..Default::default() };
+        KvClient::new(self.store.clone()).range(request).await.is_ok_and(|response| response.get_ref().count > 0)
+    }
+
     /// `None` if another server has the claim, or has changed the record since `state`.
     pub async fn claim(&self, state: &State, server: &str) -> Result<Option<Claim>, Status> {
         let mut kv = KvClient::new(self.store.clone());

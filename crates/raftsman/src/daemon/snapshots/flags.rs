@@ -62,13 +62,18 @@ pub struct Settings {
     pub(super) retention: usize,
     pub(super) s3: S3Flags,
     pub(super) data_dir: PathBuf,
-    /// Set if no flag asks for snapshots: then they depend on whether this member directory is managed.
-    only_if_managed: Option<MemberFiles>,
+    /// Whether a flag asks for snapshots. Otherwise only a managed server takes them.
+    is_requested: bool,
+    files: Option<MemberFiles>,
 }
 
 impl Settings {
     pub(super) fn is_enabled(&self) -> bool {
-        self.only_if_managed.as_ref().is_none_or(managed::is_managed)
+        self.is_requested || self.is_managed()
+    }
+
+    pub(super) fn is_managed(&self) -> bool {
+        self.files.as_ref().is_some_and(managed::is_managed)
     }
 }
 
@@ -115,7 +120,8 @@ impl SnapshotFlags {
             retention: self.snapshot_retention.unwrap_or(DEFAULT_RETENTION).into(),
             s3: self.s3.clone(),
             data_dir: data_dir.to_owned(),
-            only_if_managed: files.filter(|_| !is_requested).cloned(),
+            is_requested,
+            files: files.cloned(),
         }))
     }
 }

@@ -21,6 +21,7 @@ const POLL: Duration = Duration::from_secs(1);
 /// Longer than [`POLL`], so that another server gets its turn after a failure.
 const RETRY_FIRST: Duration = Duration::from_secs(3);
 const RETRY_MAX: Duration = Duration::from_secs(300);
+const KEYRING_WAIT: Duration = Duration::from_secs(60);
 /// A recorded time that is further ahead than this comes from a wrong clock.
 const CLOCK_SKEW_MAX: TimeDelta = TimeDelta::minutes(5);
 
@@ -51,6 +52,7 @@ impl Schedule {
     }
 
     pub async fn run(self) {
+        self.wait_for_keyring().await;
         let (mut done, mut retry) = (None, RETRY_FIRST);
         loop {
             let mut pause = SLEEP_MAX;
@@ -71,6 +73,18 @@ impl Schedule {
             // After a failure the others go first, also if the next time has come.
             let least = if latest == done { Duration::ZERO } else { POLL };
             tokio::time::sleep(pause.min(until_next).max(least)).await;
+        }
+    }
+
+    /// The API server of a new cluster stores the CAs in the background, and the first snapshot must contain them.
+    async fn wait_for_keyring(&self) {
+        let stored = async {
+            while self.settings.is_managed() && !self.keys.has_keyring().await {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        if tokio::time::timeout(KEYRING_WAIT, stored).await.is_err() {
+            tracing::warn!("cannot confirm that the CAs are in the store; snapshots may lack them");
         }
     }
 
