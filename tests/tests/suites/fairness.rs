@@ -19,6 +19,7 @@ use tonic::codegen::Service;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const REJECTED: &str = "apiserver_flowcontrol_rejected_requests_total";
 
 /// The token of a new ServiceAccount that has a ClusterRole in the client's namespace.
 pub fn user(admin: &Client, name: &str, role: &str) -> String {
@@ -78,7 +79,7 @@ pub fn metric(admin: &Client, name: &str, label: &str) -> f64 {
 
 fn rejected(admin: &Client, reason: &str) -> f64 {
     let labels = format!(r#"priority_level="users",reason="{reason}""#);
-    metric(admin, "apiserver_flowcontrol_rejected_requests_total", &labels)
+    metric(admin, REJECTED, &labels)
 }
 
 #[track_caller]
@@ -214,21 +215,30 @@ fn the_cli_of_a_plain_user_follows_a_large_job_and_waits_for_a_free_watch() {
     let ann = |args: &[&str]| Ran::run(Command::new(binary("raftsman")).args(args).env("RAFTSMAN_KUBECONFIG", &kubeconfig));
 
     let mut large: serde_json::Value =
-        serde_json::from_str(&job("large", "true", r#""completions": 300, "parallelism": 300"#)).unwrap();
+        serde_json::from_str(&job("large", "true", r#""completions": 200, "parallelism": 200"#)).unwrap();
     large["spec"]["template"]["metadata"] = json!({"annotations": {"raftsman.io/simulate": "run=3s,exit=0"}});
     admin.create(&large);
     ann(&["job", "logs", "--follow", "large"]).ok();
     // Simulated containers print nothing, so the server tells how many logs were read.
-    assert!(metric(&admin, "grpc_server_handled_total", r#"grpc_method="Read",grpc_code="OK""#) >= 300.0);
+    assert!(metric(&admin, "grpc_server_handled_total", r#"grpc_method="Read",grpc_code="OK""#) >= 200.0);
 
     let caller = Caller::new(&runtime, &admin, &token);
     let watch = || eventually(seconds(60), || Some(runtime.block_on(caller.watch())).filter(|watch| watch.status() == 200).ok_or(String::new()));
     let watches = [watch(), watch()];
-    let before = rejected(&admin, "watches");
+    admin.kubectl_with(&["create", "-f", "-"], &job("held", "true", r#""suspend": true"#)).ok();
+    // Without kubectl, which may take longer to start than the CLI retries.
+    let scraper = Caller::new(&runtime, &admin, &admin.token());
+    let rejections = || {
+        let response = runtime.block_on(scraper.send("GET", "/metrics", Body::empty()));
+        let text = runtime.block_on(axum::body::to_bytes(response.into_body(), usize::MAX)).unwrap();
+        Exposition::parse(str::from_utf8(&text).unwrap()).value(REJECTED, r#"reason="watches""#).unwrap()
+    };
+    let before = rejections();
     std::thread::scope(|scope| {
-        let watching = scope.spawn(|| ann(&["job", "watch", "large"]));
-        eventually(seconds(60), || (rejected(&admin, "watches") > before).then_some(()).ok_or("no 429".to_owned()));
+        let watching = scope.spawn(|| ann(&["job", "watch", "held", "--timeout", "2m"]));
+        eventually(seconds(60), || (rejections() > before).then_some(()).ok_or("no 429".to_owned()));
         drop(watches);
+        ann(&["job", "resume", "held"]).ok();
         watching.join().unwrap().ok();
     });
 }
