@@ -128,16 +128,13 @@ impl Authorizer {
         if everything(identity) {
             return Ok(Decision { allowed: true, reason: String::new() });
         }
-        let allowed = self.reach(identity, asked)?.is_some();
+        if self.reach(identity, asked)?.is_none() {
+            return Ok(Decision { allowed: false, reason: self.denial_reason(identity, asked).unwrap_or_default() });
+        }
         let stored = self.index.policy();
-        let reason = if allowed {
-            let by_default = || rbac::defaults::unless_stored(&stored)?.allowed_by(identity, asked);
-            stored.allowed_by(identity, asked).or_else(by_default)
-        } else {
-            let missing = stored.missing_roles(identity, asked.namespace().unwrap_or_default());
-            missing.map(|missing| format!("RBAC: {missing}"))
-        };
-        Ok(Decision { allowed, reason: reason.unwrap_or_default() })
+        let by_default = || rbac::defaults::unless_stored(&stored)?.allowed_by(identity, asked);
+        let reason = stored.allowed_by(identity, asked).or_else(by_default).unwrap_or_default();
+        Ok(Decision { allowed: true, reason })
     }
 
     /// Whether `identity` holds every verb on every resource, cluster-wide.
@@ -240,13 +237,24 @@ impl Authorizer {
 
     fn evaluate(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Reach, StatusError> {
         impersonation::require(self, identity, asked)?;
-        self.reach(identity, asked)?.ok_or_else(|| match asked {
-            Attributes::Resource(deed) => refused(identity, deed),
-            Attributes::Path { verb, path } => {
-                let cause = format!("User {} cannot {verb} path {}", quote(&identity.name), quote(path));
-                status::forbidden(Subject { group: "", resource: "" }, "", &cause)
-            }
+        self.reach(identity, asked)?.ok_or_else(|| {
+            let denial = match asked {
+                Attributes::Resource(deed) => refused(identity, deed),
+                Attributes::Path { verb, path } => {
+                    let cause = format!("User {} cannot {verb} path {}", quote(&identity.name), quote(path));
+                    status::forbidden(Subject { group: "", resource: "" }, "", &cause)
+                }
+            };
+            let mut status = denial.into_status();
+            status.message.extend(self.denial_reason(identity, asked).map(|reason| format!(": {reason}")));
+            StatusError::from_status(status)
         })
+    }
+
+    /// Names the missing roles of the caller's bindings, which are a likely cause of a denial.
+    fn denial_reason(&self, identity: &Identity, asked: &Attributes<'_>) -> Option<String> {
+        let missing = self.index.policy().missing_roles(identity, asked.namespace().unwrap_or_default())?;
+        Some(format!("RBAC: {missing}"))
     }
 
     /// `None` if the request is not allowed.

@@ -122,6 +122,16 @@ def review(kinds, _):
     return {'method': 'POST', 'path': '/apis/authorization.k8s.io/v1/subjectaccessreviews', 'body': {'spec': {**caller(), **asked}}}
 
 
+def valid(group, kind, namespace):
+    """Kubernetes validates the object of a PUT or apply before it authorizes its creation, and Raftsman afterwards."""
+    pod = {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'i'}]}
+    about = {'kind': 'Pod', 'namespace': namespace, 'name': 'p'}
+    if group == 'events.k8s.io':
+        return {'regarding': about, 'eventTime': '2026-01-01T00:00:00.000000Z', 'type': 'Normal', 'reason': 'R', 'action': 'A',
+                'reportingController': 'example.com/c', 'reportingInstance': 'i'}
+    return {'Pod': {'spec': pod}, 'Job': {'spec': {'template': {'spec': pod}}}, 'Event': {'involvedObject': about}}.get(kind, {})
+
+
 def request(kinds, _):
     """A request for an object that does not exist, or for the namespace `a`. `rpc` is the same request in gRPC."""
     if random() < .06:
@@ -130,7 +140,7 @@ def request(kinds, _):
     verb, name = choice(VERBS + ['apply'] + ['subresource'] * 2 * bool(subresources)), choice(NAMES)
     namespace = choice(NAMESPACES + [''] * (verb in ('list', 'watch'))) if namespaced else ''
     root = (f'/apis/{group}/v1' if group else '/api/v1') + (f'/namespaces/{namespace}/' if namespace else '/') + resource
-    body = {'apiVersion': f'{group}/v1'.lstrip('/'), 'kind': kind, 'metadata': {'name': name}}
+    body = {'apiVersion': f'{group}/v1'.lstrip('/'), 'kind': kind, 'metadata': {'name': name}, **valid(group, kind, namespace)}
     selector = choice(['', f'metadata.name={name}', f'metadata.name=={name}', f'metadata.name!={name}'])
     selecting, dry, merge = f'?fieldSelector={quote(selector)}', '?dryRun=All', 'application/merge-patch+json'
     subresource, method = choice(subresources or [('', '')])

@@ -67,11 +67,12 @@ async fn outcome(plane: &Plane, case: &Value) -> Value {
 }
 
 /// Kubernetes visits bindings in random order. So where several allow a request, or several roles are missing, texts may differ.
+/// Its resolution errors name the resource of the request instead of the role's.
 fn comparable(outcome: &Value) -> Value {
     let mut outcome = outcome.clone();
     for field in ["reason", "message"] {
         let Some(said) = outcome[field].as_str() else { continue };
-        let cut = ["RBAC: allowed by", "RBAC: [", "resolution errors: [["].iter().find_map(|mark| {
+        let cut = ["RBAC: allowed by", "RBAC: [", "resolution errors: ["].iter().find_map(|mark| {
             said.find(mark).map(|at| at + mark.len())
         });
         outcome[field] = said[..cut.unwrap_or(said.len())].into();

@@ -11,6 +11,9 @@ use super::rule;
 use crate::auth::Attributes;
 use crate::context::Identity;
 
+/// How many missing roles a message names.
+const MISSING_ROLES_MAX: usize = 10;
+
 impl Policy {
     /// The binding that allows the request, in Kubernetes' words.
     pub(crate) fn allowed_by(&self, identity: &Identity, asked: &Attributes<'_>) -> Option<String> {
@@ -44,6 +47,7 @@ impl Policy {
         let errors: Vec<String> = dangling
             .map(|binding| &binding.role)
             .filter(|role| seen.insert((&role.kind, &role.name)))
+            .take(MISSING_ROLES_MAX)
             .map(|role| format!("{}.{GROUP} {} not found", role.kind.to_lowercase(), quote(&role.name)))
             .collect();
         match errors.as_slice() {
