@@ -11,6 +11,8 @@ use tests::members::{Members, Program};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 
+use crate::grpcurl;
+
 /// An administrator with a working directory for the kubeconfigs.
 struct Admin {
     client: Client,
@@ -162,6 +164,20 @@ fn administrators_cluster_wide_roles_and_expiry() {
 }
 
 #[test]
+fn grpcurl_creates_lists_and_revokes_a_token() {
+    let client = Cluster::shared("user-grpc");
+    let call = |method: &str, request| grpcurl::call(&client, &format!("raftsman.v1.UserService/{method}"), &request);
+    let created = grpcurl::parse(&call("CreateToken", json!({"user": "heidi", "lifetimeSeconds": 3600})).ok());
+    assert!(client.kubectl_as(created["secret"].as_str().unwrap(), &["auth", "whoami"]).ok().contains("heidi"));
+    let tokens = json!({"tokens": [created["token"]]});
+    assert_eq!(grpcurl::parse(&call("ListTokens", json!({"user": "heidi"})).ok()), tokens);
+    for (method, request) in [("RevokeTokens", json!({})), ("CreateToken", json!({"user": "a", "lifetimeSeconds": -1}))] {
+        assert!(call(method, request).stderr.contains("InvalidArgument"), "{method}");
+    }
+    assert_eq!(grpcurl::parse(&call("RevokeTokens", json!({"user": "heidi"})).ok()), tokens);
+}
+
+#[test]
 fn bad_input_changes_nothing() {
     let admin = Admin::of(Cluster::shared("bad-user"));
     std::fs::write(admin.directory.path().join("notes"), "mine").unwrap();
@@ -196,6 +212,12 @@ fn a_node_that_runs_pods_on_its_own_files_is_named() {
     let warning = format!("does not separate tenants on node {node}: with --image-root '*=/'");
     let said = admin.add("erin -n team --role edit");
     assert!(said.contains(&warning), "{said}");
+
+    // A cluster-wide role makes every namespace a tenant's.
+    assert!(!admin.run("status").stdout.contains("not enforce Pod Security"));
+    admin.add("erin -A --role edit");
+    let status = admin.run("status").to_string();
+    assert!(status.contains(&warning) && status.contains("namespaces default, "), "{status}");
 }
 
 #[test]

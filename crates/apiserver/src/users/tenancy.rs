@@ -8,7 +8,7 @@ use api::node_features::is_host_root;
 use api::pod_security::{ENFORCE, Level, Policy};
 use api::status::{self, StatusError};
 use proto::core_v1::{Namespace, Node};
-use proto::rbac_v1::RoleBinding;
+use proto::rbac_v1::{ClusterRoleBinding, RoleBinding};
 
 use crate::cache::CachedObject;
 use crate::registry::Registry;
@@ -16,7 +16,7 @@ use crate::registry::Registry;
 /// How many names a warning lists.
 const NAMES_MAX: usize = 5;
 
-/// The warnings for one namespace, or with an empty name for all that have a RoleBinding. They come from the cache, so they
+/// The warnings for one namespace, or with an empty name for all that have tenants. They come from the cache, so they
 /// need no quorum.
 ///
 /// # Errors
@@ -25,12 +25,14 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
     if !registry.caches.ready() {
         return Err(status::service_unavailable("the API server has not yet read the cluster's state from the store"));
     }
-    let bindings = all::<RoleBinding>(registry);
+    let (bindings, namespaces, nodes) = (all::<RoleBinding>(registry), all::<Namespace>(registry), all::<Node>(registry));
     let tenants: BTreeSet<&str> = match namespace {
+        "" if all::<ClusterRoleBinding>(registry).iter().any(|binding| lets_tenants_run_jobs(binding)) => {
+            namespaces.iter().map(|namespace| namespace.name()).collect()
+        }
         "" => bindings.iter().map(|binding| binding.namespace()).collect(),
         namespace => BTreeSet::from([namespace]),
     };
-    let (namespaces, nodes) = (all::<Namespace>(registry), all::<Node>(registry));
     let enforces = |namespace: &CachedObject| Policy::of(&namespace.labels()).0.enforce.level >= Level::Baseline;
     let open = namespaces.iter().filter(|namespace| tenants.contains(namespace.name()) && !enforces(namespace));
     let open: Vec<&str> = open.map(|namespace| namespace.name()).collect();
@@ -53,11 +55,12 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
         ));
     }
     if !tenants.is_empty() || !exposed.is_empty() || namespaces.iter().any(|namespace| enforces(namespace)) {
-        warnings.push(
-            "Pod Security baseline does not separate tenants on the network: all Pods use the host network, and can reach \
-             each other's ports and the services on their node's loopback interface"
-                .to_owned(),
-        );
+        // A node may get the flag later, and an agent of release 0.1 does not report it.
+        let other_case = if exposed.is_empty() { "; nor would it on a node with --image-root '*=/'" } else { "" };
+        warnings.push(format!(
+            "Pod Security baseline does not separate tenants on the host network: Pods can reach each other's ports and the \
+             services on their node's loopback interface{other_case}"
+        ));
     }
     Ok(warnings)
 }
@@ -65,6 +68,11 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
 fn all<K: Kind>(registry: &Registry) -> Vec<Arc<CachedObject>> {
     let resource = registry.resource(K::INFO.group, K::INFO.version, K::INFO.resource).expect("every kind is served");
     registry.caches.kind(resource).view("", 0).objects
+}
+
+fn lets_tenants_run_jobs(binding: &CachedObject) -> bool {
+    let role = binding.decode().downcast::<ClusterRoleBinding>().and_then(|binding| binding.role_ref);
+    role.is_some_and(|role| role.name == "edit" || role.name == "admin")
 }
 
 fn runs_host_root(node: &CachedObject) -> bool {

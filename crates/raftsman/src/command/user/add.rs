@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::pod_security::{ENFORCE, Level};
 use client::{Client, Config};
-use proto::core_v1::{ConfigMap, Namespace};
+use proto::core_v1::Namespace;
 use proto::meta_v1::ObjectMeta;
 use proto::raftsman_v1::{ApiServer, CreateUserTokenRequest, ListUserTokensRequest, UserToken};
 use sha2::{Digest, Sha256};
@@ -21,8 +21,9 @@ use crate::pki::ADMIN_GROUP;
 use crate::pki::kubeconfig::Server;
 
 pub const AFTER_HELP: &str = "\
-A namespace that does not exist is created, and enforces Pod Security baseline. Repeating the command keeps the token in the
-file, refreshes its servers and CA, and replaces the role that an earlier `user add` gave in that namespace.
+A namespace that does not exist is created, and enforces Pod Security baseline.
+Repeating the command keeps the token in the file, refreshes its servers and CA, and replaces the
+role that an earlier `user add` gave in that namespace.
 
 Examples:
   raftsman user add alice --namespace team-a --role edit
@@ -119,7 +120,7 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
     client.create_user_token(CreateUserTokenRequest { dry_run: vec!["All".into()], ..request.clone() }).await?;
     let path = args.out.clone().unwrap_or_else(|| format!("{}.kubeconfig", args.name).into());
     let destination = Destination::open(&path)?;
-    let (servers, authority) = (servers(&args, &config, client).await?, authority(client).await);
+    let (servers, authority) = (servers(&args, &config, client).await?, authority(client).await?);
     let existing = destination.existing(&args.name);
     let previous = previous_token(client, &args.name, existing.as_ref()).await?;
     let is_replaceable = |file: &Existing| file.is_generated && (previous.is_some() || shares_ca(&file.config, &authority));
@@ -157,8 +158,11 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
         return Err(if is_orphan { failure.and(&format!("its token {} could not be revoked", token.id)) } else { failure });
     }
     report(client, &token, is_new, &path).await;
-    if let Some((role, namespace)) = grant {
-        warn_of_tenancy(client, role, namespace).await;
+    if servers.iter().any(|server| server.url.starts_with("http://")) {
+        warn(&["the server runs with --insecure, so every caller without a token is an administrator".to_owned()]);
+    }
+    if let Some((_, namespace)) = grant {
+        warn_of_tenancy(client, namespace).await;
     }
     Ok(())
 }
@@ -229,12 +233,11 @@ fn is_loopback(url: &str) -> bool {
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// The CAs that the cluster publishes, which include the next one during a rotation. The caller's own bundle is the fallback.
-async fn authority(client: &Client) -> Vec<u8> {
-    let published = client.get::<ConfigMap>("default", "kube-root-ca.crt").await.ok();
-    let published = published.and_then(|mut map| map.data.remove("ca.crt")).unwrap_or_default();
-    let own = client.authority();
-    if certificates(published.as_bytes()).is_disjoint(&certificates(&own)) { own } else { published.into_bytes() }
+/// The CAs that the server names, which include the next one during a rotation. If the caller trusts none of them, it reaches the
+/// cluster through a proxy with its own CA, and so will the user.
+async fn authority(client: &Client) -> Result<Vec<u8>, client::Error> {
+    let (named, own) = (client.check_certificate("").await?.ca_bundle.into_bytes(), client.authority());
+    Ok(if certificates(&named).is_disjoint(&certificates(&own)) { own } else { named })
 }
 
 fn certificates(bundle: &[u8]) -> BTreeSet<Vec<u8>> {
@@ -261,13 +264,7 @@ async fn report(client: &Client, token: &UserToken, is_new: bool, path: &std::pa
     }
 }
 
-async fn warn_of_tenancy(client: &Client, role: &str, namespace: &str) {
-    if namespace.is_empty() && role != "view" {
-        warn(&[format!(
-            "role {role} also applies in namespaces that do not enforce Pod Security baseline, where whoever may create Jobs \
-             can become root on every node"
-        )]);
-    }
+async fn warn_of_tenancy(client: &Client, namespace: &str) {
     match client.tenancy_warnings(namespace).await {
         Ok(warnings) => warn(&warnings),
         Err(error) => warn(&[format!("cannot check whether tenants are separated: {error}")]),

@@ -14,6 +14,9 @@ use crate::command::print;
 use crate::failure::Failure;
 use crate::pki::kubeconfig::Server;
 
+/// Bytes that hold the header of any user.
+const HEADER_MAX: u64 = 512;
+
 /// kubectl knows one server per cluster, so each server gets a cluster and a context. The first is named `raftsman`.
 pub struct Kubeconfig<'a> {
     pub servers: &'a [Server],
@@ -66,11 +69,11 @@ pub struct Existing {
 /// Where the kubeconfig goes.
 pub enum Destination {
     Stdout,
-    /// The draft is created first, so that nothing is changed in the cluster for a file that cannot be written.
-    File { path: PathBuf, draft: NamedTempFile },
+    File(PathBuf),
 }
 
 impl Destination {
+    /// Checks that the file can be written, so that nothing is changed in the cluster for one that cannot.
     pub fn open(path: &Path) -> Result<Destination, Failure> {
         if path == Path::new("-") {
             return Ok(Destination::Stdout);
@@ -78,22 +81,21 @@ impl Destination {
         if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
             return Err(Failure::Usage(format!("--out {}: not a regular file; name a file, or - for stdout", path.display())));
         }
-        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let draft = tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(directory);
-        let draft = draft.map_err(|error| cannot_write(path, &error.kind().into()).and("choose another file with --out"))?;
-        Ok(Destination::File { path: path.to_owned(), draft })
+        draft(path).map_err(|error| cannot_write(path, &error).and("choose another file with --out"))?;
+        Ok(Destination::File(path.to_owned()))
     }
 
     /// `None` if there is no file, or an empty one.
     pub fn existing(&self, user: &str) -> Option<Existing> {
-        let Destination::File { path, .. } = self else { return None };
+        let Destination::File(path) = self else { return None };
         fs::metadata(path).ok().filter(|found| found.len() > 0)?;
-        let header = header(user);
-        let mut start = vec![0; header.len()];
-        let is_generated = fs::File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+        let mut start = Vec::new();
+        let is_read = fs::File::open(path).and_then(|file| file.take(HEADER_MAX).read_to_end(&mut start)).is_ok();
+        let start = String::from_utf8_lossy(&start);
+        let is_generated = is_read && start.trim_start_matches('\u{feff}').starts_with(header(user).trim_end());
         let config = Config::from_kubeconfig(path).unwrap_or_default();
         let token = if let Identity::Token(token) = &config.identity { Some(token.clone()) } else { None };
-        Some(Existing { is_generated: is_generated && start == header.as_bytes(), token, config })
+        Some(Existing { is_generated, token, config })
     }
 
     /// A file is replaced atomically, and gets mode 0600.
@@ -104,13 +106,22 @@ impl Destination {
                 let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
                 written.map_err(|error| cannot_write(Path::new("to stdout"), &error))
             }
-            Destination::File { path, mut draft } => {
-                let written = draft.write_all(text.as_bytes()).and_then(|()| draft.as_file().sync_all());
-                let written = written.and_then(|()| draft.persist(&path).map(drop).map_err(|failed| failed.error));
+            Destination::File(path) => {
+                let written = draft(&path).and_then(|mut draft| {
+                    draft.write_all(text.as_bytes())?;
+                    draft.as_file().sync_all()?;
+                    draft.persist(&path).map(drop).map_err(|failed| failed.error)
+                });
                 written.map_err(|error| cannot_write(&path, &error))
             }
         }
     }
+}
+
+/// A temporary file beside `path`. Its random name is left out of errors.
+fn draft(path: &Path) -> io::Result<NamedTempFile> {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(directory).map_err(|error| error.kind().into())
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {

@@ -9,8 +9,9 @@ use crate::command::workload::delivery::warn;
 use crate::failure::Failure;
 
 pub const AFTER_HELP: &str = "\
-The user's open watches, logs and exec sessions end. Their Jobs keep running. With --namespace, only the role in that namespace is
-removed, and the tokens are revoked only if nothing else is left to them.
+The user's open watches, logs and exec sessions end. Their Jobs keep running.
+With --namespace, only the role in that namespace is removed; the tokens are revoked too if the user
+has no other role and no group.
 
 Examples:
   raftsman user revoke alice
