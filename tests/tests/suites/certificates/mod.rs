@@ -101,7 +101,9 @@ impl OldPod {
                 https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/apis",
             copy = copy.display()
         );
-        admin.kubectl_with(&["create", "-f", "-"], &job(name, &script, r#""backoffLimit": 0"#)).ok();
+        let mut manifest: Value = serde_json::from_str(&job(name, &script, r#""backoffLimit": 0"#)).unwrap();
+        manifest["spec"]["template"]["spec"]["automountServiceAccountToken"] = true.into();
+        admin.create(&manifest);
         wait_until("the Pod has read its ca.crt", || copy.exists());
         wait_until("the Pod is Running", || admin.get("job", name)["status"]["ready"] == 1);
         OldPod { name: name.to_owned(), signal }
