@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # KubernetesPodOperator runs Pods, shows their logs, reports their results and deletes them.
 set -euxo pipefail
-export AIRFLOW_HOME=$PWD AIRFLOW__CORE__LOAD_EXAMPLES=false
+export AIRFLOW_HOME=$PWD AIRFLOW__CORE__LOAD_EXAMPLES=false AIRFLOW__CORE__DAGBAG_IMPORT_TIMEOUT=600
 mkdir dags
 cp "$SOURCE/dag.py" dags
 airflow db migrate

@@ -12,7 +12,7 @@ const AUTHENTICATION: &str = "authentication.k8s.io";
 fn each_part_of_an_identity_needs_its_own_permission() {
     let client = Cluster::shared("impersonate");
     let (token, proxy) = (account(&client, "proxy"), user_name(&client, "proxy"));
-    let denied = client.kubectl_as(&token, &["get", "pods", "-n", &client.namespace, "--as=bob"]).fails(1);
+    let denied = client.kubectl_as(&token, &["get", "--raw", "/api/v1/pods", "--as=bob"]).fails(1);
     let expected = format!(r#"User "{proxy}" cannot impersonate-on:user-info:list resource "pods" in API group """#);
     assert!(denied.contains(&expected), "{denied}");
     let rules = json!([

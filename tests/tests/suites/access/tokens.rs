@@ -70,10 +70,8 @@ fn backdated(client: &Client, token: &str) -> String {
     for time in ["iat", "exp"] {
         claims[time] = json!(claims[time].as_i64().unwrap() - 25 * 3600);
     }
-    let directory = client.data().join("pki");
-    let cluster_key = pki::seal::ClusterKey::read(&directory.join(pki::seal::FILE_NAME)).unwrap();
-    let keyring = pki::Keyring::open(&std::fs::read(directory.join("keyring.json")).unwrap(), &cluster_key).unwrap();
-    let der: String = keyring.service_account_key().lines().filter(|line| !line.starts_with("-----")).collect();
+    let pem = std::fs::read_to_string(client.data().join("pki/sa.key")).unwrap();
+    let der: String = pem.lines().filter(|line| !line.starts_with("-----")).collect();
     let random = SystemRandom::new();
     let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &STANDARD.decode(der).unwrap(), &random).unwrap();
     let signed = format!("{}.{}", token.split('.').next().unwrap(), URL_SAFE_NO_PAD.encode(claims.to_string()));

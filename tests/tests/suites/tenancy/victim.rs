@@ -33,6 +33,7 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         "ConfigMap" => json!({"data": {"key": content}}),
         "Secret" => json!({"stringData": {"key": content}}),
         "Service" => json!({"spec": {"clusterIP": "None", "selector": {"content": content}}}),
+        "Event" if api_version != "v1" => json!({"regarding": {"namespace": namespace, "name": NAME}, "note": content}),
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": namespace, "name": NAME}, "message": content}),
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
