@@ -40,7 +40,6 @@ impl Drop for Meter<'_> {
 /// Runs a request, and updates its caller's `width`.
 pub(super) async fn metered<T>(width: &AtomicUsize, request: impl Future<Output = T>) -> T {
     let can_leave = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-    let leaves_worker = can_leave && width.load(Ordering::Relaxed) >= EXPENSIVE;
     let (mut request, mut meter) = (pin!(request), Meter { width, spent: Duration::ZERO });
     let meter = &mut meter;
     poll_fn(|context| {
@@ -50,6 +49,8 @@ pub(super) async fn metered<T>(width: &AtomicUsize, request: impl Future<Output 
             meter.spent += cpu_time().saturating_sub(before);
             polled
         };
+        // Read at each poll, so that the first expensive request of a burst already moves the others.
+        let leaves_worker = can_leave && width.load(Ordering::Relaxed) >= EXPENSIVE;
         if leaves_worker { tokio::task::block_in_place(poll) } else { poll() }
     })
     .await
