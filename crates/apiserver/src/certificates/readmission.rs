@@ -96,7 +96,7 @@ fn is_last(info: &Info, issuer: Issuer, reported: Option<&Held>) -> bool {
     match reported {
         Some(reported) if reported.fingerprint == info.fingerprint() => true,
         _ if issuer == Issuer::Retired => false,
-        Some(reported) => info.validity().issued_at() > reported.validity.issued_at(),
+        Some(reported) => info.validity().issued_at() >= reported.validity.issued_at(),
         None => true,
     }
 }

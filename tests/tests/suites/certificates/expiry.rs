@@ -26,10 +26,15 @@ fn a_cluster_that_was_off_past_expiry_recovers_with_one_command() {
     let node_expiry = |team: &Team, name| client_certificate(&team.data_dir(name).join("node.kubeconfig")).not_after.timestamp();
     let api_expiry = |team: &Team, name| certificate(&team.data_dir(name).join("pki/api.crt")).not_after.timestamp();
     admin.raftsman(&["certificate", "configure", "--lifetime", "20s"]).ok();
-    for name in nodes {
-        wait_until("the node has a short certificate", || node_expiry(&team, name) < now() + 30);
-        team.kill(name);
-    }
+    wait_listed(&admin, |list| {
+        let is_short = |node: &&&serde_json::Value| {
+            let expiry = node["notAfter"].as_str().unwrap();
+            let held = client_certificate(&team.data_dir(node["owner"].as_str().unwrap()).join("node.kubeconfig"));
+            held.validity().lifetime() == 20 && expiry == held.not_after.format("%FT%TZ").to_string()
+        };
+        of_kind(list, "Node").iter().filter(is_short).count() == nodes.len()
+    });
+    nodes.iter().for_each(|name| team.kill(name));
     admin.kubectl(&["delete", "node", "deleted"]).ok();
     for name in ["a", "b"] {
         wait_until("the server has a short certificate", || api_expiry(&team, name) < now() + 30);
@@ -60,7 +65,7 @@ fn a_cluster_that_was_off_past_expiry_recovers_with_one_command() {
     admin.raftsman(&["certificate", "readmit"]).ok();
     team.wait_ready("n2");
     wait_listed(&admin, |list| of_kind(list, "Node").iter().filter(|node| node["status"] == "Valid").count() == 2);
-    assert!(team.log("deleted").contains("does not exist; join it again"), "{}", team.log("deleted"));
+    assert_contains(&team.wait_exit("deleted").1, "was deleted");
     assert!(node_expiry(&team, "deleted") <= now());
 }
 

@@ -138,7 +138,7 @@ impl Renewer {
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot check the node's certificate");
-                return Ok(if matches!(error.reason(), "Forbidden" | "MethodNotAllowed") { UNSUPPORTED } else { RETRY });
+                return Ok(if matches!(error, client::Error::Config(_)) { UNSUPPORTED } else { RETRY });
             }
         };
         (self.is_managed, self.is_failing) = (Some(response.managed), false);
