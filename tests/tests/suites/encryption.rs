@@ -230,7 +230,9 @@ fn a_secret_that_cannot_be_decrypted_affects_nothing_else() {
     let mut cluster = Cluster::start(&[]);
     let client = cluster.client();
     let doomed = Client::at(&cluster.data(), "doomed");
-    assert_eq!(state(&client)["enabled"], false, "dev opts in");
+    raftsman(&["encryption", "create-key", "--data-dir", text(&cluster.data())]).ok();
+    cluster.kill_and_restart(&[]);
+    assert_eq!(state(&client)["enabled"], false, "an existing cluster opts in");
     client.raftsman(&["encryption", "enable"]).ok();
     client.kubectl_anywhere(&["create", "namespace", "doomed"]).ok();
     apply(&client, "good", "one");

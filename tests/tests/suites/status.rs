@@ -62,10 +62,19 @@ fn it_shows_alarms_and_lost_members_also_without_a_quorum() {
 
     let member_id = u64::from_str_radix(healthy["members"][1]["id"].as_str().unwrap(), 16).unwrap();
     let alarm = AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm: AlarmType::Corrupt.into() };
+    eventually(seconds(60), || match std::fs::read_to_string(group.data_dir(1).join("members.json")) {
+        Ok(known) if (0..3).all(|index| known.contains(&group.client_url(index))) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
     group.kill(1);
     report(&api, 1, |report| report["quorum"] == true && report["members"][1]["health"] == "unreachable");
     block_on(async { group.store(0).maintenance().alarm(alarm).await }).unwrap();
     report(&api, 1, |report| report["alarms"] == json!([{"member": "b", "alarm": "CORRUPT"}]));
+
+    // The list in a stopped server's data directory leads to the other members.
+    let (data, own_pki) = (group.data_dir(1), group.pki().join("b"));
+    let local = ["--data-dir", data.to_str().unwrap(), "--pki-dir", own_pki.to_str().unwrap()];
+    report(&local, 1, |report| report["quorum"] == true && report["source"] == "store");
 
     group.kill(2);
     for args in [&api[..], &direct[..]] {
@@ -80,6 +89,10 @@ fn it_shows_alarms_and_lost_members_also_without_a_quorum() {
     for expected in ["Members:       unknown", "Certificates:  first expiry", "Error: cannot reach the store", "Not checked:"] {
         assert!(stopped.stdout.contains(expected), "{stopped}");
     }
+
+    group.launch(1);
+    let waiting = report(&local, 3, |report| report["members"][1]["error"].to_string().contains("waiting for a quorum"));
+    assert_eq!(column(&waiting, "members", "name"), json!(["a", "b", "c"]));
 }
 
 #[test]
@@ -92,7 +105,7 @@ fn it_shows_backups_and_expired_certificates_of_a_stopped_server() {
     assert!(column(&running, "warnings", "message").to_string().contains("snapshots are only local"), "{running}");
 
     team.stop("a");
-    let stopped = report(&args, 3, |report| report["members"].is_null());
+    let stopped = report(&args, 3, |report| report["nodes"].is_null());
     assert_eq!(stopped["backup"]["location"], running["backup"]["location"]);
     let expired = report(&args, 3, |report| has(report, "errors", "CertificateExpired"));
     assert!(column(&expired, "errors", "message").to_string().contains("certificate renew"), "{expired}");

@@ -62,7 +62,7 @@ impl Member {
         let renewal = renewal::server::Config {
             name: name.clone(),
             files: files.clone(),
-            data_dir: Some(self.data_dir),
+            data_dir: Some(self.data_dir.clone()),
             api_url: self.advertise_api.clone().unwrap_or_else(|| self.api.url.clone()),
             flags: self.certificates,
             kubeconfigs: self.local_kubeconfigs,
@@ -73,6 +73,9 @@ impl Member {
         let (leads, prefer) = watch::channel(false);
         let store = self.store.start(components, files.as_ref(), leads, &metrics).await?;
         let (home, url) = (store.home.clone(), self.api.url.clone());
+        if let (Some(home), Some(_)) = (&home, &self.advertise_api) {
+            super::known_members::start(components, self.data_dir, home.clone()).await?;
+        }
         let server = Apiserver {
             store,
             files: files.clone(),

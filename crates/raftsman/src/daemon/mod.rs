@@ -24,6 +24,7 @@ pub mod data_dir;
 pub mod dev;
 mod group;
 pub mod join;
+pub mod known_members;
 mod listen;
 mod member;
 mod metrics;

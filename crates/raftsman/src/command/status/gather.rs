@@ -10,6 +10,7 @@ use proto::raftsman_v1::ClusterStatus;
 
 use super::StatusArgs;
 use super::report::{Certificate, Facts};
+use crate::daemon::known_members::{self, KnownMember};
 use crate::failure::Failure;
 use crate::pki::member::MemberFiles;
 
@@ -25,7 +26,12 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
     // The default kubeconfig may belong to another cluster than a named store.
     let names_store = args.pki_dir.is_some() || !args.store_endpoints.is_empty();
     let connection = args.cluster.connection();
-    let config = (connection.is_named() || !names_store).then(|| connection.config());
+    // The data directory of a `pki create` server has no kubeconfig.
+    let lacks_kubeconfig = args.cluster.data_dir.as_ref().is_some_and(|dir| !dir.join("admin.kubeconfig").exists());
+    let config = (!names_store || (connection.is_named() && !lacks_kubeconfig)).then(|| connection.config());
+    if let Some(url) = args.store_endpoints.iter().find(|url| !url.starts_with("https://") && !url.starts_with("http://")) {
+        return Err(Failure::Usage(format!("--store-endpoints {url:?}: expected https://HOST:PORT")));
+    }
     let data_dir = args.cluster.data_dir.clone().or_else(|| data_dir_of(config.as_ref()?.as_ref().ok()?));
     let pki_dir = args.pki_dir.clone().or_else(|| Some(data_dir.as_ref()?.join("pki")).filter(|pki| pki.is_dir()));
     let mut facts = Facts { local_snapshot: data_dir.as_deref().and_then(newest_snapshot), ..Facts::default() };
@@ -52,19 +58,38 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
         facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
     }
 
-    let endpoints = store_endpoints(args, data_dir.as_deref());
-    if !endpoints.is_empty() {
-        let files = pki_dir.as_deref().map(MemberFiles::at);
-        match apiserver::status::from_store(&crate::daemon::apiserver::endpoint(files.as_ref(), endpoints)).await {
-            Ok(status) => (facts.cluster, facts.source, failure) = (Some(status), Some("store".to_owned()), None),
-            Err(status) => {
-                let error = Failure::unreachable(status.message(), "store");
-                facts.store_error = Some(error.to_string());
-                failure.get_or_insert(error);
-            }
-        }
+    let members = store_members(args, data_dir.as_deref());
+    if !members.is_empty() {
+        failure = match (from_store(members, pki_dir.as_deref(), &mut facts).await, failure) {
+            (Ok(()), _) => None,
+            (Err(_), Some(denied @ Failure::Denied(_))) => Some(denied),
+            (Err(unreachable), _) => Some(unreachable),
+        };
     }
     Ok((facts, failure))
+}
+
+/// Asks all members at once, and believes one that has a quorum if there is one.
+async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &mut Facts) -> Result<(), Failure> {
+    let files = pki_dir.map(MemberFiles::at);
+    let ask = async |member: &KnownMember| {
+        let endpoint = crate::daemon::apiserver::endpoint(files.as_ref(), vec![member.client_url.clone()]);
+        apiserver::status::from_store(&endpoint).await.map_err(|status| status.message().to_owned())
+    };
+    let responses = futures::future::join_all(members.iter().map(ask)).await;
+    if let Some(status) = responses.iter().flatten().max_by_key(|status| status.quorum) {
+        (facts.cluster, facts.source) = (Some(status.clone()), Some("store".to_owned()));
+        return Ok(());
+    }
+    for (member, error) in members.into_iter().zip(responses.into_iter().filter_map(Result::err)) {
+        // A member opens its port at once, but serves it only when it has a leader.
+        let error = match error.contains("handshake timeout") || error.contains("timed out") {
+            true => format!("{} does not respond; if it runs, it is probably waiting for a quorum", member.client_url),
+            false => Failure::unreachable(&error, "server").to_string(),
+        };
+        facts.silent_members.push((member, error));
+    }
+    Err(Failure::Unreachable("no server responds".to_owned()))
 }
 
 async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
@@ -132,12 +157,18 @@ fn data_dir_of(config: &client::Config) -> Option<PathBuf> {
     (kubeconfig.ends_with("admin.kubeconfig") && directory.join("pki/api.crt").exists()).then(|| directory.to_owned())
 }
 
-fn store_endpoints(args: &StatusArgs, data_dir: Option<&Path>) -> Vec<String> {
+/// The members to ask. Those from a flag or a default have only a URL.
+fn store_members(args: &StatusArgs, data_dir: Option<&Path>) -> Vec<KnownMember> {
+    let unnamed = |client_url: String| KnownMember { id: 0, name: String::new(), client_url };
     if !args.store_endpoints.is_empty() {
-        return args.store_endpoints.clone();
+        return args.store_endpoints.iter().cloned().map(unnamed).collect();
     }
-    let recorded = data_dir.and_then(crate::daemon::join::store_url);
-    recorded.or_else(|| args.pki_dir.is_some().then(|| DEFAULT_STORE.to_owned())).into_iter().collect()
+    let known = data_dir.map(known_members::read).unwrap_or_default();
+    if !known.is_empty() {
+        return known;
+    }
+    let own = data_dir.and_then(crate::daemon::join::store_url);
+    own.or_else(|| args.pki_dir.is_some().then(|| DEFAULT_STORE.to_owned())).into_iter().map(unnamed).collect()
 }
 
 fn local_certificates(directory: &Path) -> Result<Vec<Certificate>, Failure> {

@@ -33,7 +33,7 @@ pub fn render(report: &Report, wide: bool, now: DateTime<Utc>) -> String {
 fn summary(report: &Report, now: DateTime<Utc>) -> String {
     let members = report.members.as_ref().map(|members| {
         let healthy = members.iter().filter(|member| member.health == "healthy").count();
-        format!("{healthy} of {} healthy{}", members.len(), if report.quorum == Some(true) { "" } else { ", no quorum" })
+        format!("{healthy} of {} healthy{}", members.len(), if report.quorum == Some(false) { ", no quorum" } else { "" })
     });
     let nodes = report.nodes.as_ref();
     let nodes = nodes.map(|nodes| format!("{} of {} ready", nodes.iter().filter(|node| node.ready).count(), nodes.len()));

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::backup::status as backup;
 use crate::command::encryption;
+use crate::daemon::known_members::KnownMember;
 
 /// Names in one message. The rest are counted.
 const NAMES_MAX: usize = 5;
@@ -20,7 +21,8 @@ pub struct Facts {
     pub source: Option<String>,
     pub cluster: Option<ClusterStatus>,
     pub api_error: Option<String>,
-    pub store_error: Option<String>,
+    /// If no member responds: those that were tried, each with its error.
+    pub silent_members: Vec<(KnownMember, String)>,
     pub is_dev: bool,
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<CaRotation>,
@@ -128,9 +130,6 @@ impl Report {
         if let Some(error) = facts.api_error {
             report.error("APIUnavailable", format!("cannot use the API: {error}"));
         }
-        if let Some(error) = facts.store_error {
-            report.error("StoreUnavailable", format!("cannot reach the store: {error}"));
-        }
         let has_api = report.source.as_ref().is_some_and(|source| source != "store");
         if !has_api {
             let why = report.unavailable.remove("api").unwrap_or_else(|| "no API server responds".to_owned());
@@ -139,7 +138,10 @@ impl Report {
         }
         match facts.cluster {
             Some(cluster) => report.add_cluster(cluster, facts.is_dev, now),
-            None => report.add_nothing(facts.local_snapshot),
+            None => {
+                report.add_nothing(facts.local_snapshot);
+                report.add_silent_members(facts.silent_members);
+            }
         }
         report.add_certificates(facts.certificates, now);
         report.ca_rotation = facts.ca_rotation.map(|rotation| match &rotation.waiting_for[..] {
@@ -171,6 +173,20 @@ impl Report {
         }
     }
 
+    fn add_silent_members(&mut self, silent: Vec<(KnownMember, String)>) {
+        for (KnownMember { id, name, client_url }, error) in silent {
+            if name.is_empty() {
+                self.error("StoreUnavailable", format!("cannot reach the store: {error}"));
+                continue;
+            }
+            self.error("MemberDown", format!("member {name} is unreachable: {error}"));
+            self.unavailable.insert("members".to_owned(), "the list is as this server last saw it".to_owned());
+            let (role, health, client_urls) = ("unknown".to_owned(), "unreachable".to_owned(), vec![client_url]);
+            let member = MemberHealth { id, name, role, health, client_urls, error, ..MemberHealth::default() };
+            self.members.get_or_insert_default().push(member.into());
+        }
+    }
+
     fn add_cluster(&mut self, cluster: ClusterStatus, is_dev: bool, now: DateTime<Utc>) {
         let has = |section: &str| !cluster.unavailable.contains_key(section);
         self.add_members(cluster.members, cluster.quorum);
@@ -180,9 +196,7 @@ impl Report {
         if let Some(state) = cluster.encryption {
             self.add_encryption(state.into());
         }
-        // A dev cluster's key matters only once it encrypts.
-        let is_encrypted = self.encryption.as_ref().is_some_and(|encryption| encryption.enabled);
-        if let Some(state) = cluster.recovery_key.filter(|_| is_encrypted || !is_dev) {
+        if let Some(state) = cluster.recovery_key {
             self.add_recovery_key(state);
         }
         if has("backup") {
