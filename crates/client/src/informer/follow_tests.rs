@@ -147,3 +147,22 @@ async fn what_a_watch_said_last_is_read_even_if_it_was_not_the_informers_turn() 
     stop.cancel();
     assert_eq!(revisions.lock()[..3], ["", "9", ""]);
 }
+
+#[tokio::test]
+async fn a_kind_that_an_older_server_lacks_is_empty_only_below_its_version() {
+    for (cluster_version, is_skipped) in [(1, true), (2, false)] {
+        let line = Line::Here(Arc::new(move |_| {
+            let message = ProgressResponse { revision: 9, cluster_version }.encode_to_vec();
+            let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+            let trailers = http::HeaderMap::from_iter([(http::HeaderName::from_static("grpc-status"), 0.into())]);
+            let body = Full::new(Bytes::from([&[0][..], &length, &message].concat()));
+            let body = Body::new(body.with_trailers(std::future::ready(Some(Ok(trailers)))));
+            let response = http::Response::builder().header("content-type", "application/grpc").body(body).unwrap();
+            Some(std::future::ready(response).boxed())
+        }));
+        let config = Config { servers: vec!["http://here".into()], line: Some(line), ..Default::default() };
+        let shared = Shared::<String>::new(&Client::connect(&config).unwrap(), Vec::new());
+        assert_eq!(skip_unsupported(&shared, 2).await, is_skipped);
+        assert_eq!(shared.progress.revision(), if is_skipped { 9 } else { 0 });
+    }
+}
