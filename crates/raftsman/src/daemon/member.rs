@@ -81,7 +81,8 @@ impl Member {
             files: files.clone(),
             certificates,
             requests: self.requests,
-            advertise: self.advertise_api.map(|url| Advertisement {
+            // Without TLS a client could not tell this cluster from another one at the same loopback address.
+            advertise: self.advertise_api.filter(|_| files.is_some()).map(|url| Advertisement {
                 name: name.clone(),
                 url,
                 is_member: home.is_some(),
