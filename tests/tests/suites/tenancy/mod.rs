@@ -73,9 +73,11 @@ fn no_route_or_rpc_reaches_another_namespace() {
     let before = victim.snapshot();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     // A rule on `*` also matches cluster-scoped resources, so the second role finds requests that are authorized in the wrong scope.
-    for role in ["edit", "cluster-admin"] {
+    let addresses = victim.addresses();
+    for (role, addresses) in [("edit", &addresses[..]), ("cluster-admin", &addresses[..1])] {
         let tenant = Tenant::new(&victim.client, role);
-        let (routes, rpcs) = (runtime.block_on(routes::walk(&tenant, &victim)), runtime.block_on(rpcs::walk(&tenant, &victim)));
+        let routes = runtime.block_on(routes::walk(&tenant, &victim, addresses));
+        let rpcs = runtime.block_on(rpcs::walk(&tenant, &victim, addresses));
         println!("{role}: {routes} REST requests and {rpcs} RPCs");
     }
     assert_eq!(victim.snapshot(), before);

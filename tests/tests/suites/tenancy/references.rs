@@ -73,7 +73,7 @@ fn names_resolve_only_in_their_own_namespace() {
     let rejected = tenant.kubectl(&["create", "-f", "-"], &impostor.to_string()).fails(1);
     assert!(rejected.contains(&format!("{}/{NAME}", tenant.namespace())), "{rejected}");
     let account = format!("--as=system:serviceaccount:{other}:{NAME}");
-    assert!(tenant.kubectl(&["auth", "whoami", &account], "").fails(1).contains("not"));
+    assert!(tenant.kubectl(&["get", "--raw", "/api", &account], "").fails(1).contains("cannot impersonate"));
 
     let visible = tenant.kubectl(&["get", "jobs,pods,events", "-o", "json"], "").ok();
     victim.assert_not_in(&visible, "the tenant's namespace");

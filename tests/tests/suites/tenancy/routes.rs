@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tests::patience::seconds;
 
 use super::Tenant;
-use super::victim::{self, NAME, Victim, anonymized};
+use super::victim::{self, Address, NAME, Victim, anonymized};
 
 /// Methods with their queries. A watch that is wrongly allowed ends after a second.
 const REQUESTS: [(&str, &str); 7] = [
@@ -59,7 +59,7 @@ struct Walk<'a> {
 }
 
 /// Returns the number of requests.
-pub async fn walk(tenant: &Tenant, victim: &Victim) -> usize {
+pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> usize {
     let kubeconfig = Kubeconfig::read_from(&tenant.kubeconfig).unwrap();
     let config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.unwrap();
     let walk = Walk { client: config.try_into().unwrap(), own: tenant.namespace(), victim, sent: Cell::new(0) };
@@ -67,7 +67,7 @@ pub async fn walk(tenant: &Tenant, victim: &Victim) -> usize {
     walk.require_openapi_in(&routes).await;
     for route in &routes {
         if route.is_namespaced {
-            walk.other_namespace(route).await;
+            walk.other_namespace(route, addresses).await;
             walk.from_own_namespace(route).await;
         }
         walk.cluster_scope(route).await;
@@ -152,14 +152,14 @@ impl Walk<'_> {
     }
 
     /// Each request is denied, and the denial does not depend on what exists.
-    async fn other_namespace(&self, route: &Route) {
+    async fn other_namespace(&self, route: &Route, addresses: &[Address]) {
         let forms: &[bool] = if route.subresource.is_empty() { &[true, false] } else { &[true] };
         for (&is_named, (method, query)) in forms.iter().flat_map(|form| REQUESTS.map(|request| (form, request))) {
             let mut denials = BTreeSet::new();
-            for address in self.victim.addresses() {
+            for address in addresses {
                 let (namespace, name) = (&address.0, address.1);
                 let path = route.path(namespace, if is_named { name } else { "" }) + query;
-                denials.insert(anonymized(&self.denied(method, &path, &route.body(namespace, name)).await, &address));
+                denials.insert(anonymized(&self.denied(method, &path, &route.body(namespace, name)).await, address));
             }
             assert_eq!(denials.len(), 1, "{denials:#?}");
         }

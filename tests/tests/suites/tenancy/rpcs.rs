@@ -14,7 +14,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 use tonic::{Code, Status};
 
 use super::Tenant;
-use super::victim::{NAME, Victim, anonymized};
+use super::victim::{Address, NAME, Victim, anonymized};
 use crate::grpcurl::grpcurl;
 
 /// What a method must do for a tenant.
@@ -123,20 +123,20 @@ fn manifests(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Valu
 }
 
 /// Returns the number of calls.
-pub async fn walk(tenant: &Tenant, victim: &Victim) -> usize {
+pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> usize {
     let admin = &tenant.admin;
     let ca = Certificate::from_pem(std::fs::read(admin.data().join("pki/ca.crt")).unwrap());
     let endpoint = Channel::from_shared(admin.api()).unwrap().tls_config(ClientTlsConfig::new().ca_certificate(ca));
     let mut caller = Caller { channel: endpoint.unwrap().connect().await.unwrap(), tenant, victim, calls: 0 };
     for method in reflected(tenant) {
         let mut denials = BTreeSet::new();
-        for address in victim.addresses() {
+        for address in addresses {
             let mut responses = Vec::new();
             match requests(&method, &address.0, address.1) {
                 Expected::Open(request) => drop(caller.call(&method, &request, 1).await),
                 Expected::Denied(requests) => {
                     for request in requests {
-                        responses.push(anonymized(&caller.denied(&method, &request).await, &address));
+                        responses.push(anonymized(&caller.denied(&method, &request).await, address));
                     }
                 }
             }

@@ -11,6 +11,9 @@ pub const NAME: &str = "target";
 /// In each object, and in the logs and outputs. Tenants must never see it.
 pub const SECRET: &str = "top-secret";
 
+/// A namespace and a name.
+pub type Address = (String, &'static str);
+
 pub struct Victim {
     pub client: Client,
     /// The name of the cluster's node.
@@ -94,15 +97,15 @@ impl Victim {
         }
     }
 
-    /// Namespace and name of the victim's object, of an absent object beside it, and of one in an absent namespace. Responses
+    /// The addresses of the victim's object, of an absent object beside it, and of one in an absent namespace. Responses
     /// must not tell them apart.
-    pub fn addresses(&self) -> [(String, &'static str); 3] {
+    pub fn addresses(&self) -> [Address; 3] {
         let namespace = &self.client.namespace;
         [(namespace.clone(), NAME), (namespace.clone(), "absent"), ("nowhere".to_owned(), NAME)]
     }
 }
 
 /// A response without the namespace and name that it repeats from its request.
-pub fn anonymized(response: &str, (namespace, name): &(String, &str)) -> String {
+pub fn anonymized(response: &str, (namespace, name): &Address) -> String {
     response.replace(namespace.as_str(), "NAMESPACE").replace(name, "NAME")
 }
