@@ -57,12 +57,16 @@ pub(super) fn servers(registry: &Registry) -> Vec<ServerState> {
             // The store may not have heard of the latest renewal.
             registry.certificates.installed.borrow().clone()
         } else {
-            let stored = crate::records::get(&registry.caches, &format!("{}{name}", records::SERVERS));
-            stored.ok().flatten().map(|stored| stored.value)
+            server_record(registry, &name)
         };
         ServerState { name, live, record }
     };
     live.into_iter().map(describe).collect()
+}
+
+pub(super) fn server_record(registry: &Registry, name: &str) -> Option<ServerRecord> {
+    let stored = crate::records::get(&registry.caches, &format!("{}{name}", records::SERVERS));
+    stored.ok().flatten().map(|stored| stored.value)
 }
 
 pub(super) fn nodes(registry: &Registry) -> Vec<NodeState> {

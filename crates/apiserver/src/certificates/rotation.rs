@@ -10,8 +10,9 @@ use pki::{Keyring, Phase, Rotation};
 use proto::raftsman_v1::RotateCaRequest;
 
 use super::keyring;
-use super::overview::{self, some_of};
+use super::overview::{self, ServerState, some_of};
 use crate::registry::Registry;
+use crate::storage::{health, unavailable};
 
 /// Seconds that a forced rotation gives Ready nodes to renew. Agents poll at least once a minute.
 const FORCED_GRACE: i64 = 120;
@@ -60,7 +61,14 @@ pub(super) async fn step(registry: &Registry) -> Result<(), StatusError> {
     let Some(seen) = registry.certificates.keyring() else { return Ok(()) };
     let Some(rotation) = seen.rotation() else { return Ok(()) };
     // This phase may last for months, so it must not cost a scan of all nodes and Pods each time.
-    if awaited_expiry(rotation, registry.now().timestamp()).is_some() || !waiting_for(registry, &seen).is_empty() {
+    if awaited_expiry(rotation, registry.now().timestamp()).is_some() {
+        return Ok(());
+    }
+    let members = health::member_names(registry.committer.storage()).await.map_err(|failure| unavailable(&failure))?;
+    // The members of an external store are not servers.
+    let are_servers = members.contains(&registry.certificates.local.name);
+    *registry.certificates.members.lock() = if are_servers { members } else { Vec::new() };
+    if !waiting_for(registry, &seen).is_empty() {
         return Ok(());
     }
     let advanced = keyring::change(registry, |keyring| {
@@ -83,7 +91,16 @@ pub(super) async fn step(registry: &Registry) -> Result<(), StatusError> {
 pub(super) fn waiting_for(registry: &Registry, keyring: &Keyring) -> Vec<String> {
     let Some(rotation) = keyring.rotation() else { return Vec::new() };
     let mut behind = Behind::default();
-    for server in overview::servers(registry).into_iter().filter(|server| !server.has_installed(keyring.generation())) {
+    let mut servers = overview::servers(registry);
+    // A member in the middle of its join serves no API yet, but already has its copy of the keyring.
+    for name in registry.certificates.members.lock().iter() {
+        if servers.iter().all(|server| server.name != *name) {
+            let record = overview::server_record(registry, name);
+            let name = if name.is_empty() { "a member that has not started".to_owned() } else { name.clone() };
+            servers.push(ServerState { name, live: false, record });
+        }
+    }
+    for server in servers.into_iter().filter(|server| !server.has_installed(keyring.generation())) {
         if server.live { &mut behind.servers } else { &mut behind.offline_servers }.push(server.name);
     }
     if rotation.phase != Phase::Trusting {

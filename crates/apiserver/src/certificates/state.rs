@@ -24,6 +24,8 @@ pub struct Certificates {
     ca_file: OnceLock<String>,
     pub(super) installed: watch::Sender<Option<ServerRecord>>,
     pub(super) adopted: watch::Sender<Option<Arc<Adopted>>>,
+    /// The store's members, as of the last attempt at a step of a rotation. One that has not started has an empty name.
+    pub(super) members: parking_lot::Mutex<Vec<String>>,
 }
 
 /// What does not change while the server runs.
@@ -70,6 +72,7 @@ impl Certificates {
             ca_file: OnceLock::new(),
             installed: watch::Sender::new(None),
             adopted: watch::Sender::new(None),
+            members: parking_lot::Mutex::default(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use nix::fcntl::OFlag;
@@ -18,8 +18,10 @@ const KEY_MAX: u64 = 8 << 10;
 pub enum Access {
     /// Mode 0644: certificates.
     Public,
-    /// Mode 0600: keys, tokens and what contains them.
+    /// Mode 0600: keys, tokens and what contains them. An existing file loses the permissions of "others".
     Owner,
+    /// Mode 0600, but an existing file may stay world-readable: the hashes of tokens.
+    Hashes,
 }
 
 /// Replaces `path` atomically. An existing file keeps its owner and mode, and a new one gets the owner of its directory, so
@@ -36,7 +38,10 @@ pub fn write(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
     };
     let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft).map_err(failed("write"))?;
     let owned = match fs::metadata(path) {
-        Ok(old) => set_owner(&file, &old).and_then(|()| file.set_permissions(old.permissions())),
+        Ok(old) => {
+            let mode = if access == Access::Owner { old.mode() & !0o007 } else { old.mode() };
+            set_owner(&file, &old).and_then(|()| file.set_permissions(fs::Permissions::from_mode(mode)))
+        }
         Err(_) => inherit_owner(&file, path),
     };
     let written = owned.map_err(failed("preserve the owner and mode of")).and_then(|()| {

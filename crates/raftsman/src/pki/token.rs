@@ -124,7 +124,7 @@ impl TokenFile {
     fn save(&self) -> Result<(), Error> {
         let text = serde_json::to_string_pretty(&self.contents)
             .map_err(|source| Error::Tokens { path: self.path.display().to_string(), source })?;
-        files::write(&self.path, &(text + "\n"), Access::Owner)
+        files::write(&self.path, &(text + "\n"), Access::Hashes)
     }
 }
 

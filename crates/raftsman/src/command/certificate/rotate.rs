@@ -57,6 +57,10 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
     // Drops the old CA from the kubeconfig.
     renew_own(&connection).await?;
     println!("The old CAs are no longer trusted.");
+    if let Some(rotation) = list.rotation.filter(|_| !started) {
+        let since = timestamp(rotation.since);
+        eprintln!("Warning: certificates issued since {since} remain valid; run this command again to replace their CAs, too");
+    }
     Ok(())
 }
 
