@@ -19,7 +19,7 @@ const FORMAT: u32 = 1;
 const FORMAT_FILE: &str = "format";
 const ID_FILE: &str = "id";
 pub(crate) const RENEWAL_FILE: &str = "lease";
-pub const SERVERS_FILE: &str = "servers";
+pub(crate) const SERVERS_FILE: &str = "servers";
 
 /// The URLs of the API servers that the agent with this directory has learned of.
 pub fn learned_servers(directory: &Path) -> Vec<String> {

@@ -20,6 +20,8 @@ use crate::raft::{Links, Node};
 
 /// How long a peer may take to answer; it may ask its leader in between.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long a member without an id waits for another process at its own URL. If that is slower, the leader refuses the id.
+const TWIN_MAX: Duration = Duration::from_millis(500);
 /// How long taking a member in may take.
 const JOIN_MAX: Duration = Duration::from_secs(15);
 /// Pause before the peers are asked again.
@@ -134,7 +136,11 @@ impl Introduction {
         let own = self.own(0, 0);
         let mut pause = Pause::default();
         loop {
-            let answers = self.ask(self.everybody(&own), 0, 0).await;
+            // This member's port is bound but not served yet, so only another process at its URL would answer.
+            let (own_url, others) = self.everybody(&own).into_iter().partition(|url| *url == self.url);
+            let twin = tokio::time::timeout(TWIN_MAX, self.ask(own_url, 0, 0));
+            let (mut answers, twin) = tokio::join!(self.ask(others, 0, 0), twin);
+            answers.extend(twin.unwrap_or_default());
             let reason = match decide::decide(&own, &answers) {
                 Step::AskForId(url) => match self.join(&url, marker.directory).await {
                     Ok(joined) => return Ok(joined),

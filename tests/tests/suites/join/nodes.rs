@@ -139,6 +139,26 @@ fn a_deleted_node_loses_its_certificate_and_returns_only_with_a_valid_token() {
 }
 
 #[test]
+fn agents_that_race_through_two_servers_share_exactly_the_uses_of_a_token() {
+    let mut team = Team::start_with(simulated());
+    team.join_server("b", &[]);
+    let (token, names) = (team.token(&["--uses", "2"]), ["n1", "n2", "n3", "n4", "n5"]);
+    for (name, server) in names.into_iter().zip(["a", "b"].into_iter().cycle()) {
+        team.launch(name, &join(&team.api_url(server), &token), &[]);
+    }
+    let has_joined = |name: &&str| {
+        eventually(seconds(60), || match team.log(name) {
+            log if log.contains("joined the cluster") => Ok(true),
+            log if log.contains("was already used") => Ok(false),
+            log => Err(log),
+        })
+    };
+    let joined: String = names.into_iter().filter(has_joined).map(|name| format!("node/{name}\n")).collect();
+    assert_eq!(joined.lines().count(), 2);
+    assert_eq!(team.admin().kubectl(&["get", "nodes", "-o", "name"]).ok(), joined);
+}
+
+#[test]
 fn an_agent_moves_to_another_cluster_only_when_its_own_is_gone() {
     let mut team = Team::start_with(simulated());
     team.join_agent("n1", &[]);
