@@ -99,6 +99,10 @@ fn a_pki_create_cluster_opts_in_and_rotates() {
     rotate_with_a_server_down(&mut group, &a);
     start_without_the_key(&mut group);
     assert_eq!(read(&c, "db"), passwords[1]);
+    eventually(seconds(60), || match group.log(2) {
+        log if log.contains("defragmented this member's database") => Ok(()),
+        log => Err(log),
+    });
 }
 
 /// `enable` is refused until every server has the same key.
@@ -241,7 +245,7 @@ fn a_secret_that_cannot_be_decrypted_affects_nothing_else() {
     let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": "bad", "uid": client.get("secret", "bad")["metadata"]["uid"]});
     client.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owned", "ownerReferences": [owner]}}));
 
-    let store = || StoreClient::new(&cluster.daemon.ready.field("store"), &Identity::of(&cluster.data().join("pki")));
+    let store = || StoreClient::new(&cluster.daemon.ready.field("client"), &Identity::of(&cluster.data().join("pki")));
     let mut flipped = stored(store, "/registry/secrets/default/bad").unwrap();
     *flipped.last_mut().unwrap() ^= 1;
     for (key, value) in [("/registry/secrets/default/bad", flipped), ("/registry/secrets/doomed/bad", b"junk".to_vec())] {

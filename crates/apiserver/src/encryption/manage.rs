@@ -40,8 +40,8 @@ pub(crate) async fn enable(registry: &Registry) -> Result<pb::EncryptionState, S
     }
     let (key, now) = (cluster_key(caches)?, registry.now().timestamp());
     change(registry, |old| match old {
-        None => Ok(Update::Put(DataKeys::generate(key, now))),
-        Some(old) if !old.rewriting && count(caches).unencrypted > 0 => Ok(Update::Put(old.rewriting_again())),
+        None => Ok(Update::Put(DataKeys::generate(key, now).over_clear_text())),
+        Some(old) if !old.rewriting && count(caches).unencrypted > 0 => Ok(Update::Put(old.over_clear_text())),
         Some(_) => Ok(Update::Keep),
     })
     .await

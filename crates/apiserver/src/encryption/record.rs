@@ -23,6 +23,9 @@ pub struct DataKeys {
     pub(crate) keys: Vec<DataKey>,
     /// The store may still hold Secrets, or old versions of them, that the first key has not encrypted.
     pub(crate) rewriting: bool,
+    /// The cluster has opted in, so its Raft log and Raft snapshots may contain Secrets in clear text.
+    #[serde(default)]
+    pub(crate) had_clear_text: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,8 +40,13 @@ pub(crate) struct DataKey {
 impl DataKeys {
     /// One new data key. The servers then encrypt any Secrets that are in clear text. `now` is in seconds since 1970.
     pub fn generate(cluster_key: &ClusterKey, now: i64) -> Self {
-        let empty =
-            DataKeys { version: FORMAT, cluster_key: cluster_key.fingerprint(), keys: Vec::new(), rewriting: false };
+        let empty = DataKeys {
+            version: FORMAT,
+            cluster_key: cluster_key.fingerprint(),
+            keys: Vec::new(),
+            rewriting: false,
+            had_clear_text: false,
+        };
         empty.rotated(cluster_key, now)
     }
 
@@ -61,9 +69,9 @@ impl DataKeys {
         DataKeys { rewriting: true, ..self }
     }
 
-    /// Starts a rewrite without a new key.
-    pub(super) fn rewriting_again(self) -> Self {
-        DataKeys { rewriting: true, ..self }
+    /// Starts a rewrite of Secrets that are in clear text.
+    pub(super) fn over_clear_text(self) -> Self {
+        DataKeys { rewriting: true, had_clear_text: true, ..self }
     }
 
     /// Ends a rewrite, and drops the keys that are no longer in use.

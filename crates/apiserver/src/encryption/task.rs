@@ -12,6 +12,7 @@ use super::record::{DATA_KEYS, DataKeys};
 use super::rewrite::{PROGRESS, Rewrite};
 use crate::records::Transaction;
 use crate::registry::Registry;
+use crate::storage::members;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
@@ -47,6 +48,32 @@ async fn try_initialize(registry: &Registry, encrypt_new_cluster: bool) -> Resul
 
 /// Finishes rewrites, and rotates a worn key. Returns only if this server lacks the cluster's key.
 pub(crate) async fn run(registry: Arc<Registry>) -> KeyError {
+    let purge = async {
+        purge_replayed(&registry).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        error = maintain(&registry) => error,
+        never = purge => never,
+    }
+}
+
+/// A member that joins after encryption was enabled catches up from a Raft log or snapshot that may be older than that. The clear
+/// text that it replays and deletes would stay in its database files, and so in its snapshots.
+async fn purge_replayed(registry: &Registry) {
+    while !registry.caches.ready() {
+        tokio::time::sleep(INTERVAL).await;
+    }
+    if !registry.caches.encryption.keyring().record.as_ref().is_some_and(|record| record.had_clear_text) {
+        return;
+    }
+    while let Err(error) = members::defragment_own(registry.committer.storage()).await {
+        tracing::debug!(%error, "cannot defragment this member yet; retrying");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn maintain(registry: &Registry) -> KeyError {
     let caches = &registry.caches;
     let activity = || (caches.side.revision(DATA_KEYS), caches.side.revision(PROGRESS));
     // A rewrite that is pending at the start was probably this server's.
@@ -64,7 +91,7 @@ pub(crate) async fn run(registry: Arc<Registry>) -> KeyError {
         match keyring.record.as_ref().filter(|record| record.rewriting) {
             _ if !is_ready => {}
             Some(record) if is_mine || quiet_since.elapsed() >= TAKEOVER => {
-                match Rewrite::new(&registry, &keyring, std::mem::take(&mut error)).run(record).await {
+                match Rewrite::new(registry, &keyring, std::mem::take(&mut error)).run(record).await {
                     Ok(()) => tracing::info!(key = keyring.current(), "all Secrets are encrypted with the current key"),
                     Err(failure) if failure.is_conflict() => is_mine = false,
                     Err(failure) => {
@@ -79,7 +106,7 @@ pub(crate) async fn run(registry: Arc<Registry>) -> KeyError {
                 (is_mine, error) = (false, String::new());
                 if keyring.is_enabled()
                     && keyring.writes() >= ROTATE_AFTER_WRITES
-                    && let Err(error) = manage::rotate(&registry).await
+                    && let Err(error) = manage::rotate(registry).await
                 {
                     tracing::warn!(%error, "cannot rotate the data key; retrying");
                 }

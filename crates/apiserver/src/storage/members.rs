@@ -63,6 +63,23 @@ pub(crate) async fn probe(storage: &Storage) -> Result<Vec<Member>, Status> {
     Ok(members)
 }
 
+/// Defragments the member in this process, if there is one.
+///
+/// # Errors
+/// While it has not caught up.
+pub(crate) async fn defragment_own(storage: &Storage) -> Result<(), Status> {
+    if !storage.endpoints.home_is_here() {
+        return Ok(());
+    }
+    let line = storage.endpoints.home().line;
+    in_time(TIMEOUT, KvClient::new(line.clone()).range(crate::keys::nothing())).await?;
+    // The revisions that replayed compactions have dropped are deleted in the background.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    MaintenanceClient::new(line).defragment(pb::DefragmentRequest {}).await?;
+    tracing::info!("defragmented this member's database");
+    Ok(())
+}
+
 async fn list(server: StoreServer) -> Result<(StoreServer, pb::MemberListResponse), Status> {
     let mut cluster = ClusterClient::new(server.line.clone());
     match in_time(TIMEOUT, cluster.member_list(pb::MemberListRequest { linearizable: false })).await {
