@@ -22,6 +22,8 @@ use crate::registry::{Part, StatusError, pods};
 
 /// How many existing Pods are checked when a namespace becomes stricter, as in Kubernetes.
 const EXISTING_PODS_MAX: usize = 3000;
+/// Agents never evict a Pod with this priority, so it could fill a node's disk and have all other Pods evicted.
+const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 
 pub(super) struct PodSecurity;
 
@@ -75,7 +77,7 @@ fn validate_pod(request: &Request<'_>, pod: &Pod, effects: &mut Effects) -> Resu
         audit::annotate("pod-security.kubernetes.io/enforce-policy", &policy.enforce.to_string());
     }
     annotate(policy.audit, metadata, spec);
-    if let Some(violations) = pod_security::evaluate(policy.enforce, metadata, spec) {
+    if let Some(violations) = violations(policy.enforce, metadata, spec) {
         // A generated name differs in each attempt, and each message would become a new event of the Job.
         let prefix = metadata.map(|metadata| metadata.generate_name.as_str()).filter(|_| request.old.is_none());
         let name = prefix.filter(|prefix| !prefix.is_empty()).unwrap_or(request.target.name);
@@ -88,8 +90,16 @@ fn validate_pod(request: &Request<'_>, pod: &Pod, effects: &mut Effects) -> Resu
     Ok(())
 }
 
+/// The checks of the standard, and one of our own. In Kubernetes only a PriorityClass can set `priority`; here the Pod's author does.
+fn violations(standard: Standard, metadata: Option<&ObjectMeta>, spec: &PodSpec) -> Option<String> {
+    let is_critical = standard.level != Level::Privileged && spec.priority >= Some(CRITICAL_PRIORITY);
+    let critical = is_critical.then(|| format!("critical priority (spec.priority must be less than {CRITICAL_PRIORITY})"));
+    let found = pod_security::evaluate(standard, metadata, spec).map(|found| found.to_string());
+    found.into_iter().chain(critical).reduce(|found, critical| format!("{found}, {critical}"))
+}
+
 fn would_violate(standard: Standard, metadata: Option<&ObjectMeta>, spec: &PodSpec) -> Option<String> {
-    let violations = pod_security::evaluate(standard, metadata, spec)?;
+    let violations = violations(standard, metadata, spec)?;
     Some(format!("would violate PodSecurity \"{standard}\": {violations}"))
 }
 
@@ -159,6 +169,20 @@ mod tests {
     use proto::meta_v1::OwnerReference;
 
     use super::*;
+
+    #[test]
+    fn only_privileged_namespaces_allow_a_priority_that_is_never_evicted() {
+        let found = |level, priority, host_pid| {
+            violations(Standard { level, minor: None }, None, &PodSpec { priority, host_pid, ..PodSpec::default() })
+        };
+        assert_eq!(found(Level::Privileged, Some(CRITICAL_PRIORITY), true), None);
+        assert_eq!(found(Level::Baseline, Some(CRITICAL_PRIORITY - 1), false), None);
+        assert_eq!(found(Level::Baseline, None, false), None);
+        assert_eq!(
+            found(Level::Baseline, Some(CRITICAL_PRIORITY), true).as_deref(),
+            Some("host namespaces (hostPID=true), critical priority (spec.priority must be less than 2000000000)")
+        );
+    }
 
     #[test]
     fn a_large_job_does_not_hide_the_violations_of_other_pods() {
