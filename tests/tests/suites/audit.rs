@@ -86,6 +86,7 @@ fn rest_and_grpc_are_logged_alike_without_bodies_or_tokens() {
     writes_over_rest(&stage);
     writes_over_grpc(&stage);
     denials_and_impersonation(&stage);
+    a_commit_cannot_flood_the_log_or_hide_from_it(&stage);
     exec_has_a_start_and_an_end(&stage);
 
     let text = fs::read_to_string(&stage.log).unwrap();
@@ -171,6 +172,28 @@ fn denials_and_impersonation(stage: &Stage) {
     assert!(acted(&stage.by_ann("/api/", "get configmaps default/rpc 403")));
     stage.kubectl(&format!("get configmap applied --as {ANN}")).ok();
     assert_eq!(stage.by_ann("/api/", "get configmaps default/applied 200")["impersonatedUser"]["username"], ANN);
+}
+
+fn a_commit_cannot_flood_the_log_or_hide_from_it(stage: &Stage) {
+    let delete = |name: &str| json!({"delete": {"resource": "configmaps", "namespace": "kube-system", "name": name}});
+    let commit = |count: usize| json!({"groups": [{"writes": vec![delete("many"); count]}]});
+    stage.rpc(&stage.token, "CommitService/Commit", &commit(401)).fails(72);
+    stage.rpc(&stage.token, "CommitService/Commit", &commit(400)).ok();
+
+    // A Commit that is held back is still pending when its client gives up.
+    let write = json!({"create": {"configMap": {"metadata": {"namespace": "default", "name": "left"}}}});
+    let mut limit = 0;
+    eventually(seconds(120), || {
+        let at = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 19;
+        let request = json!({"groups": [{"writes": [&write]}], "notBefore": {"seconds": at}}).to_string();
+        // On a busy machine, the first limits pass before the Commit is sent.
+        limit += 1;
+        let flags = ["-max-time", &limit.to_string(), "-d", &request];
+        Ran::run(&mut crate::grpcurl::grpcurl(&stage.admin, &flags, &["raftsman.v1.CommitService/Commit"]));
+        let is_logged = |event: &Value| summary(event).ends_with(" create configmaps default/left 499");
+        events(&stage.log).iter().any(is_logged).then_some(()).ok_or("no event with 499".to_owned())
+    });
+    assert_eq!(names(&stage.log).iter().filter(|name| *name == "many").count(), 1);
 }
 
 fn exec_has_a_start_and_an_end(stage: &Stage) {

@@ -61,6 +61,8 @@ struct Notes {
     error: Option<Outcome>,
     /// Each object of the request has its own event.
     is_batch: bool,
+    /// The writes to log if the client leaves before the response.
+    pending: Vec<RequestInfo>,
     state: State,
 }
 
@@ -139,7 +141,7 @@ impl Entry {
         let mut request = RequestInfo::of(&self.method, &self.uri);
         match notes.target.take() {
             // The objects that a management RPC touches on the way are not what it is about.
-            Some(_) if request.group == OWN_GROUP => {}
+            Some(_) if request.group == OWN_GROUP && request.resource != "manifests" => {}
             Some(target) if is_rpc(&self.uri) => request = target,
             Some(target) if request.name.is_empty() => request.name = target.name,
             _ => {}
@@ -204,6 +206,12 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let mut notes = std::mem::take(self.notes.get_mut());
         let (request, outcome) = match std::mem::take(&mut notes.state) {
+            State::Handling if !notes.pending.is_empty() => {
+                for item in std::mem::take(&mut notes.pending) {
+                    self.log(&mut notes, Stage::ResponseComplete, &item, &Outcome::abandoned());
+                }
+                return;
+            }
             State::Handling => (self.request(&mut notes), Outcome::abandoned()),
             State::Streaming(started) => *started,
             State::Done => return,
@@ -291,6 +299,11 @@ pub fn annotate(key: &'static str, value: &str) {
 /// The current request fails with `error`.
 pub fn failed(error: &StatusError) {
     note(|_, notes| notes.error = Some(Outcome::of_error(error)));
+}
+
+/// Announces one write of a request that has many, so that it is logged even if the request is cancelled.
+pub(crate) fn pending_item(verb: &str, target: Target<'_>, subresource: &str) {
+    note(|_, notes| notes.pending.push(describe(verb, target, subresource)));
 }
 
 /// Logs one write of a request that has many, in place of the request.

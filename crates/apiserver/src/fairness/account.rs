@@ -21,6 +21,7 @@ pub(super) struct Account {
     pub width: Width,
     pub watches: Usage,
     pub sessions: Usage,
+    pub logs: Usage,
     pub body_bytes: Usage,
     pub response_bytes: Usage,
     pub events: Mutex<TokenBucket>,
@@ -28,7 +29,7 @@ pub(super) struct Account {
 
 impl Account {
     fn is_in_use(self: &Arc<Self>) -> bool {
-        let usages = [&self.watches, &self.sessions, &self.body_bytes, &self.response_bytes];
+        let usages = [&self.watches, &self.sessions, &self.logs, &self.body_bytes, &self.response_bytes];
         Arc::strong_count(self) > 1 || usages.iter().any(|usage| usage.get() > 0)
     }
 }
@@ -67,6 +68,7 @@ impl Accounts {
             width: Arc::new(AtomicUsize::new(self.first_width)),
             watches: Usage::default(),
             sessions: Usage::default(),
+            logs: Usage::default(),
             body_bytes: Usage::default(),
             response_bytes: Usage::default(),
             events: Mutex::new(TokenBucket::new(EVENTS_PER_SECOND, self.event_burst, now)),

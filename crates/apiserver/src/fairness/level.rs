@@ -26,13 +26,14 @@ pub(super) enum Reason {
     TimeOut,
     Watches,
     Sessions,
+    Logs,
     BodyBytes,
     ResponseBytes,
     Events,
 }
 
 /// The values of the label `reason`, in the order of [`Reason`]. The first two are Kubernetes'.
-const REASONS: [&str; 7] = ["queue-full", "time-out", "watches", "sessions", "body-bytes", "response-bytes", "events"];
+const REASONS: [&str; 8] = ["queue-full", "time-out", "watches", "sessions", "logs", "body-bytes", "response-bytes", "events"];
 
 type ByLevel = [(&'static str, &'static str); 1];
 

@@ -59,6 +59,8 @@ const BODY_BYTES: usize = 16 << 20;
 const RESPONSE_BYTES: usize = 256 << 20;
 /// Upgraded connections of one caller, except watches.
 const SESSIONS: usize = 250;
+/// Log streams of one caller. `raftsman job logs --follow` opens up to the 1,024 that one connection allows.
+const LOGS: usize = 2048;
 /// Watches of one node. It has one for each Pod with a subdomain.
 const NODE_WATCHES: usize = 1000;
 
@@ -159,15 +161,15 @@ impl Fairness {
         if caller.in_group(CONTROL_PLANE) || caller.in_group(SIMULATED_NODES) {
             return None;
         }
-        let (class, name) = if caller.in_group(MASTERS) || self.registry.authorizer.is_cluster_admin(caller) {
+        let (class, name) = if caller.node().is_some() && !caller.in_group(MASTERS) {
+            (&self.nodes, Cow::Borrowed(caller.name.as_str()))
+        } else if self.registry.authorizer.is_cluster_admin(caller) {
             // An admin may impersonate anybody, so the header needs no check. Others are charged for whom they act as.
             let user = head.headers.get("impersonate-user")?.to_str().ok()?;
             if head.headers.get_all("impersonate-group").iter().any(|group| group == MASTERS) {
                 return None;
             }
             (&self.users, Cow::Borrowed(user))
-        } else if caller.node().is_some() {
-            (&self.nodes, Cow::Borrowed(caller.name.as_str()))
         } else if caller.in_group(AUTHENTICATED) {
             (&self.users, Cow::Borrowed(caller.name.as_str()))
         } else {
@@ -226,7 +228,7 @@ impl Fairness {
     }
 }
 
-/// Returns the charge for a request that opens a watch or a session.
+/// Returns the charge for a request that opens a watch, a session or a log.
 fn check_caps(
     class: &Class,
     level: &Level,
@@ -246,6 +248,8 @@ fn check_caps(
         open(&account.watches, class.max_watches, Reason::Watches, "watches")
     } else if head.headers.contains_key(UPGRADE) {
         open(&account.sessions, SESSIONS, Reason::Sessions, "exec, attach, port-forward and WebSocket log sessions")
+    } else if request.subresource == "log" {
+        open(&account.logs, LOGS, Reason::Logs, "log streams")
     } else {
         Ok(None)
     }

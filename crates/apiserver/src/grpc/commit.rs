@@ -35,7 +35,14 @@ impl CommitService for Service {
         let hold = hold(&ctx, asked.not_before.as_ref()).map_err(grpc)?;
         // What is written then is as old as it will be then.
         ctx.now += hold;
+        // Before authorization, so that denied groups count too.
+        let operations = asked.groups.iter().map(|group| group.writes.len() + group.preconditions.len());
+        crate::registry::require_commit_size(operations).map_err(grpc)?;
         let mut groups: Vec<Group> = asked.groups.into_iter().map(Group::from).collect();
+        let is_routine = is_component(&ctx.identity) && ctx.identity.impersonation.is_none();
+        for (_, verb, target, subresource) in groups.iter().filter(|_| !is_routine).flat_map(Group::described) {
+            crate::audit::pending_item(verb, target, subresource);
+        }
         let (mut asks, mut refusals) = (Vec::new(), Vec::new());
         for (at, group) in groups.iter_mut().enumerate() {
             match group.ask(&self.0, &ctx) {
@@ -48,7 +55,7 @@ impl CommitService for Service {
             answers.insert(at, Err(refused));
         }
         drop(asks);
-        groups.iter().zip(&answers).for_each(|(group, answer)| group.audit(&ctx, answer));
+        groups.iter().zip(&answers).for_each(|(group, answer)| group.audit(is_routine, answer));
         // Controllers would get the same warnings for every Pod.
         let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&answers) };
         warnings::attach(Ok(response(answers)), &warnings)
@@ -141,20 +148,27 @@ impl From<pb::Group> for Group {
 }
 
 impl Group {
-    /// Gives each write its own audit event. Of a component's writes, only denied ones and those of Secrets have one.
-    fn audit(&self, ctx: &RequestContext, answer: &GroupAnswer) {
-        let is_routine = is_component(&ctx.identity) && ctx.identity.impersonation.is_none();
-        let refused = answer.as_ref().err();
-        for (index, ((address, _), (verb, subresource))) in self.writes.iter().zip(&self.verbs).enumerate() {
-            let is_denied = |refused: &Refused| refused.error.code() == 403 && refused.index.max(0) as usize == index;
-            if is_routine && address.asked != "secrets" && !refused.is_some_and(is_denied) {
-                continue;
+    /// The index, verb, object and subresource of each write to a known resource.
+    fn described(&self) -> impl Iterator<Item = (usize, &'static str, Target<'_>, &'static str)> {
+        let writes = self.writes.iter().zip(&self.verbs).enumerate();
+        writes.filter_map(|(index, ((address, _), verb))| Some((index, verb.0, address.target().ok()?, verb.1)))
+    }
+
+    /// Gives each write that may have been stored its own audit event, and a rejected group one for the write at fault. Of
+    /// routine writes, only denied ones and those of Secrets have one.
+    fn audit(&self, is_routine: bool, answer: &GroupAnswer) {
+        let error = answer.as_ref().err().map(|refused| &refused.error);
+        let rejected = answer.as_ref().err().filter(|refused| refused.error.code() < 500);
+        let last = self.writes.len().saturating_sub(1);
+        let at_fault = rejected.map(|refused| usize::try_from(refused.index).unwrap_or(0).min(last));
+        let is_denied = error.is_some_and(|error| error.code() == 403);
+        for (index, verb, target, subresource) in self.described() {
+            let is_wanted = !is_routine || is_denied || target.resource.info.resource == "secrets";
+            if is_wanted && at_fault.is_none_or(|at_fault| at_fault == index) {
+                let done = answer.as_ref().ok().and_then(|(_, done)| done.get(index));
+                let name = done.map_or(target.name, |done| &done.object.metadata().name);
+                crate::audit::batch_item(verb, Target { name, ..target }, subresource, error);
             }
-            let Ok(target) = address.target() else { continue };
-            let done = answer.as_ref().ok().and_then(|(_, done)| done.get(index));
-            let name = done.map_or(target.name, |done| &done.object.metadata().name);
-            let error = refused.map(|refused| &refused.error);
-            crate::audit::batch_item(verb, Target { name, ..target }, subresource, error);
         }
     }
 

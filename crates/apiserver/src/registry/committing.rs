@@ -411,13 +411,24 @@ fn require_writer(
     authorizer.authorize(identity, &Attributes::Resource(Deed::cluster_wide("update", OWN_GROUP, "claims")))
 }
 
+/// `operations` has the number of writes and preconditions of each group.
+///
+/// # Errors
+/// 413.
+pub(crate) fn require_commit_size(mut operations: impl ExactSizeIterator<Item = usize>) -> Result<(), StatusError> {
+    let groups = operations.len();
+    let problem = match operations.find(|operations| *operations > MAX_GROUP_OPERATIONS) {
+        _ if groups > MAX_GROUPS => format!("a Commit may have at most {MAX_GROUPS} groups, got {groups}"),
+        Some(operations) => {
+            format!("a group may have at most {MAX_GROUP_OPERATIONS} writes and preconditions, got {operations}")
+        }
+        None => return Ok(()),
+    };
+    Err(status::request_entity_too_large(problem))
+}
+
 fn require_limits(groups: &[GroupAsk<'_>]) -> Result<(), StatusError> {
-    if groups.len() > MAX_GROUPS {
-        return Err(status::request_entity_too_large(format!(
-            "a Commit may have at most {MAX_GROUPS} groups, got {}",
-            groups.len()
-        )));
-    }
+    require_commit_size(groups.iter().map(|group| group.writes.len() + group.checks.len()))?;
     for group in groups {
         if group.fence.as_ref().is_some_and(|fence| fence.claim.is_empty() || fence.epoch <= 0) {
             // Epoch 0 would compare with "nobody holds it", which is the opposite of a fence.
@@ -427,12 +438,6 @@ fn require_limits(groups: &[GroupAsk<'_>]) -> Result<(), StatusError> {
         }
         if group.fence.as_ref().is_some_and(|fence| fence.claim.len() > MAX_CLAIM) {
             return Err(status::bad_request(format!("`claim` may not be longer than {MAX_CLAIM} bytes")));
-        }
-        let operations = group.writes.len() + group.checks.len();
-        if operations > MAX_GROUP_OPERATIONS {
-            return Err(status::request_entity_too_large(format!(
-                "a group may have at most {MAX_GROUP_OPERATIONS} writes and preconditions, got {operations}"
-            )));
         }
     }
     Ok(())

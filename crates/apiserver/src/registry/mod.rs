@@ -48,6 +48,7 @@ pub use api::status::StatusError;
 use api::time::Instant;
 pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Part, Refused};
 pub(crate) use bind::{binding_ask, pods};
+pub(crate) use committing::require_commit_size;
 pub(crate) use event_lease::EventLease;
 pub(crate) use follow::Followed;
 pub(crate) use manifest::{Action, Applied, ApplyOptions};
