@@ -159,6 +159,34 @@ fn agents_that_race_through_two_servers_share_exactly_the_uses_of_a_token() {
 }
 
 #[test]
+fn an_agent_does_not_return_to_the_retired_ca_that_its_token_pins() {
+    let mut team = Team::start_with(simulated());
+    let (url, token) = (team.url(), team.token(&[]));
+    team.start_as("n1", &join(&url, &token));
+    // A copy of the cluster keeps the old CA and knows the token.
+    team.stop("a");
+    Ran::run(Command::new("cp").arg("-a").arg(team.data_dir("a")).arg(team.data_dir("copy"))).ok();
+    team.restart("a");
+    team.raftsman(&["certificate", "rotate-ca", "--retire-old"]).ok();
+    let kubeconfig = team.data_dir("n1").join("node.kubeconfig");
+    let trusted = || client::Config::from_kubeconfig(&kubeconfig).unwrap().ca.unwrap();
+    let current = std::fs::read(team.data_dir("a").join("pki/ca.crt")).unwrap();
+    eventually(seconds(90), || if trusted() == current { Ok(()) } else { Err("the old CA is trusted".into()) });
+
+    team.stop("n1");
+    team.admin().kubectl(&["delete", "node", "n1"]).ok();
+    team.restart("n1");
+    wait_for_node(&team, "n1");
+
+    team.kill("a");
+    let (copy, host) = (team.data_dir("copy").display().to_string(), team.host("a"));
+    team.start_as("copy", &["server", "--name", "a", "--data-dir", &copy, "--advertise-address", &host]);
+    team.launch("n1", &join(&url, &token), &[]);
+    eventually(seconds(60), || team.log("n1").contains("does not trust").then_some(()).ok_or(team.log("n1")));
+    assert!(trusted() == current, "the agent has joined the copy");
+}
+
+#[test]
 fn an_agent_moves_to_another_cluster_only_when_its_own_is_gone() {
     let mut team = Team::start_with(simulated());
     team.join_agent("n1", &[]);

@@ -30,6 +30,10 @@ use crate::pki::kubeconfig::{Kubeconfig, Server};
 const KUBECONFIG: &str = "node.kubeconfig";
 /// The key with which this data directory joins. Renewals replace the certificate's key, but not this one.
 pub(super) const JOIN_KEY: &str = "join.key";
+/// The ID of the last token whose pin this node has trusted.
+const TOKEN_ID: &str = "join.token-id";
+/// How often an idle agent looks for a new token in its file.
+const NOTE_TOKEN_EVERY: Duration = Duration::from_secs(60);
 /// How long the servers may take to say whether the Node exists.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two checks while the Lease cannot be renewed.
@@ -108,7 +112,12 @@ impl Membership {
     async fn watch(&self, lease_failed: &Notify) -> Result<Infallible, Failure> {
         let mut logged = None;
         loop {
-            lease_failed.notified().await;
+            if tokio::time::timeout(NOTE_TOKEN_EVERY, lease_failed.notified()).await.is_err() {
+                if let (Ok(token), Ok(credential)) = (self.flags.token(Kind::Agent), self.credential()) {
+                    self.repin(token, &credential);
+                }
+                continue;
+            }
             let problem = match self.credential() {
                 Ok(credential) => self.review(&credential).await?,
                 Err(failure) => Some(failure.to_string()),
@@ -127,10 +136,11 @@ impl Membership {
         let (standing, patience) = (standing(credential).await, self.flags.join_timeout);
         if standing == Standing::Deleted {
             let token = self.flags.wait_for_token(Kind::Agent).await.map_err(|error| revoked(name, error.into()))?;
+            let token = self.repin(token, credential);
             let joined = self.join(&credential.servers, &token, Some(wanted), patience).await;
             return joined.map_err(|failure| revoked(name, failure));
         }
-        let token = self.flags.token(Kind::Agent).ok();
+        let token = self.flags.token(Kind::Agent).ok().map(|token| self.repin(token, credential));
         if let Some(token) = &token
             && pinned::is_other_cluster(&self.flags.urls, token, &credential.bundle).await
         {
@@ -156,7 +166,7 @@ impl Membership {
 
     /// Returns a problem that the agent can wait out. An error ends the agent.
     async fn review(&self, credential: &Credential) -> Result<Option<String>, Failure> {
-        let (name, token) = (&credential.name, self.flags.token(Kind::Agent));
+        let (name, token) = (&credential.name, self.flags.token(Kind::Agent).map(|token| self.repin(token, credential)));
         match standing(credential).await {
             Standing::Deleted => {
                 tracing::warn!("node {name} was deleted, or is absent from a restored snapshot");
@@ -187,6 +197,27 @@ impl Membership {
         failure.filter(|_| is_expired).map(|failure| format!("cannot replace the expired certificate: {failure}"))
     }
 
+    /// The token, with the pin that this node should verify.
+    ///
+    /// A pin that the node once trusted and no longer does is that of a retired CA, whose key may have leaked. Such a token
+    /// is still sent, but only to a server that the current CA verifies.
+    fn repin(&self, mut token: Token, credential: &Credential) -> Token {
+        let trusted = pinned::pins(&credential.bundle);
+        if trusted.contains(&token.pin) {
+            if let Err(error) = self.note(&token) {
+                tracing::warn!(%error, "cannot record the ID of the join token");
+            }
+        } else if files::read(&self.data_dir.join(TOKEN_ID)).is_ok_and(|id| id == token.id) {
+            // Servers present the oldest trusted CA in every phase of a rotation.
+            token.pin = trusted.first().copied().unwrap_or_default();
+        }
+        token
+    }
+
+    fn note(&self, token: &Token) -> Result<(), crate::pki::Error> {
+        files::update(&self.data_dir.join(TOKEN_ID), &token.id, Access::Owner)
+    }
+
     /// Writes the kubeconfig. `name` is the name to insist on; `None` follows the flags.
     async fn join(&self, urls: &[String], token: &Token, name: Option<&str>, patience: Duration) -> Result<(), Failure> {
         let key = self.join_key()?;
@@ -205,6 +236,7 @@ impl Membership {
         };
         let (url, joined) = pinned::call(urls, token, patience, send).await?;
         store::failpoint("join-answered");
+        self.note(token)?;
         let identity = pki::Identity { certificate: joined.certificate, key: key.key };
         let (servers, user) = (Server::alone(&url), format!("system:node:{}", joined.name));
         let kubeconfig = Kubeconfig { servers: &servers, authority: &joined.ca_bundle, user: &user, identity: &identity };
