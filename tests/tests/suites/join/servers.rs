@@ -116,6 +116,26 @@ fn later_starts_need_the_cluster_key_but_no_flags() {
 }
 
 #[test]
+fn a_server_that_is_restored_with_its_own_pki_directory_can_be_joined() {
+    let mut team = Team::start();
+    team.stop("a");
+    let path = |name: &str| team.folder().join(name).display().to_string();
+    let (snapshot, key, data, pki) = (path("snap"), path("a/recovery.key"), path("new"), path("new-pki"));
+    let raftsman = |args: &[&str]| Ran::run(Command::new(binary("raftsman")).args(args));
+    raftsman(&["snapshot", "save", &snapshot, "--data-dir", &path("a")]).ok();
+    let flags = ["--name", "new", "--recovery-key", &key, "--data-dir", &data, "--pki-dir", &pki];
+    let restored = raftsman(&[&["snapshot", "restore", &snapshot], &flags[..]].concat());
+    let said = format!("{}{}", restored.stdout, restored.stderr);
+    let command = said.lines().find(|line| line.trim().starts_with("raftsman server --data-dir"));
+    let command: Vec<&str> = command.unwrap_or_else(|| panic!("{restored}")).split_whitespace().skip(1).collect();
+    // The harness's --advertise-address would hide a command that starts a manually configured server.
+    assert!(command.contains(&"--init"), "{said}");
+    team.start_as("new", &command);
+    team.join_server("b", &[]);
+    wait_for_members(&team, &["b", "new"]);
+}
+
+#[test]
 fn init_refuses_the_directory_of_another_cluster() {
     let mut team = Team::prepare(Setup::default());
     let mut dev = Cluster::start(&["--runtime", "simulated"]);

@@ -181,7 +181,10 @@ impl<'a> Keys<'a> {
     }
 
     fn how_to_start(&self) -> String {
-        let pki_dir = self.flags.pki_dir.as_ref().map(|path| format!(" --pki-dir {}", path.display()));
+        // By itself, --pki-dir means a manually configured server, which has no peer port for others to join.
+        let is_new = managed::is_managed(&self.files) && !self.data_dir.join(join::SERVER_RECORD).exists();
+        let init = if is_new { " --init" } else { "" };
+        let pki_dir = self.flags.pki_dir.as_ref().map(|path| format!(" --pki-dir {}{init}", path.display()));
         let (data_dir, pki_dir) = (self.data_dir.display(), pki_dir.unwrap_or_default());
         format!(
             "Start the server, with the flags that it had for snapshots:\n  raftsman server --data-dir {data_dir}{pki_dir}"
