@@ -55,7 +55,7 @@ impl<'a> Deed<'a> {
 
     /// Puts a request for `/namespaces/N` into the namespace N, as Kubernetes does. So a RoleBinding can allow reading it.
     pub(crate) fn scoped(self) -> Self {
-        let is_collection = matches!(self.verb, "list" | "watch" | "create" | "deletecollection");
+        let is_collection = matches!(self.verb, "list" | "watch" | "deletecollection");
         if (self.group, self.resource) == ("", "namespaces") && !is_collection {
             return Deed { namespace: self.name, ..self };
         }

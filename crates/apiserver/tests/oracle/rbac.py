@@ -138,6 +138,8 @@ def request(kinds, _):
         return {'as': caller(), 'method': choice(['GET', 'GET', 'POST']), 'path': choice(PATHS[:5])}
     group, resource, kind, namespaced, subresources = choice([kind for kind in kinds if kind[0] != RBAC])
     verb, name = choice(VERBS + ['apply'] + ['subresource'] * 2 * bool(subresources)), choice(NAMES)
+    if (verb, resource) == ('deletecollection', 'namespaces'):
+        verb = 'delete'  # Kubernetes does not serve the former.
     namespace = choice(NAMESPACES + [''] * (verb in ('list', 'watch'))) if namespaced else ''
     root = (f'/apis/{group}/v1' if group else '/api/v1') + (f'/namespaces/{namespace}/' if namespace else '/') + resource
     body = {'apiVersion': f'{group}/v1'.lstrip('/'), 'kind': kind, 'metadata': {'name': name}, **valid(group, kind, namespace)}

@@ -72,13 +72,13 @@ rules:
   - apiGroups: [""]
     resources: [pods/attach, pods/exec, pods/portforward, pods/proxy, secrets, services/proxy]
     verbs: [get, list, watch]
+  - {apiGroups: [""], resources: [serviceaccounts], verbs: [impersonate]}
   - apiGroups: [""]
     resources:
       [configmaps, persistentvolumeclaims, pods, pods/attach, pods/exec, pods/portforward, pods/proxy,
        replicationcontrollers, replicationcontrollers/scale, secrets, serviceaccounts, services, services/proxy]
     verbs: [create, delete, deletecollection, patch, update]
   - {apiGroups: [""], resources: [pods/eviction, serviceaccounts/token], verbs: [create]}
-  - {apiGroups: [""], resources: [serviceaccounts], verbs: [impersonate]}
   - {apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, delete, deletecollection, patch, update]}
   - {apiGroups: [batch], resources: [cronjobs, jobs], verbs: [create, delete, deletecollection, patch, update]}
   - apiGroups: [coordination.k8s.io]
