@@ -432,11 +432,15 @@ fn following_logs_continues_at_another_server_and_fails_without_any() {
     client.create(&counter);
     let follow = |name: &str, kubeconfig: &Path| {
         let mut command = Command::new(binary("raftsman"));
+        // Without a cache directory, the CLI keeps to the servers of its kubeconfig.
+        command.env_remove("HOME").env_remove("XDG_CACHE_HOME");
+        command.envs((name == "learned").then_some(("XDG_CACHE_HOME", &directory)));
         command.args(["job", "logs", "-f", "counter", "--kubeconfig"]).arg(kubeconfig);
         Daemon::launch(&directory, name, command)
     };
     let mut everywhere = follow("everywhere", &pki.join("admin.kubeconfig"));
     let mut only_a = follow("only-a", Path::new(&members.admin(0, "default").kubeconfig()));
+    let _learned = follow("learned", Path::new(&members.admin(0, "default").kubeconfig()));
     let wait_for_lines = |name: &str, last: u32| {
         let expected: String = (100..=last).map(|line| format!("{line}\n")).collect();
         eventually(seconds(90), || match std::fs::read_to_string(directory.join(format!("{name}.stdout"))).unwrap() {
@@ -445,11 +449,10 @@ fn following_logs_continues_at_another_server_and_fails_without_any() {
         });
     };
     let open = |gate: &str| std::fs::write(gates.join(gate), "").unwrap();
-    wait_for_lines("everywhere", 199);
-    wait_for_lines("only-a", 199);
+    ["everywhere", "only-a", "learned"].into_iter().for_each(|name| wait_for_lines(name, 199));
     members.kill(0);
     open("1");
-    wait_for_lines("everywhere", 299);
+    ["everywhere", "learned"].into_iter().for_each(|name| wait_for_lines(name, 299));
     let ended = eventually(seconds(90), || only_a.ended().ok_or_else(|| "it runs".to_owned()));
     assert!(ended.code() == Some(3) && only_a.log().contains(members.host(0)), "{ended}: {}", only_a.log());
     members.restart(0);

@@ -24,6 +24,7 @@ Types that this page does not define, such as `Job` and `Status`, are Kubernetes
 - [Status codes](#status-codes)
 - [Resource services](#resource-services): create, read, update, delete and watch objects
 - [Other methods](#other-methods): apply manifests, follow and retry Jobs, read logs, issue tokens
+- [Management services](#management-services): servers, joining, users, certificates, encryption
 - [Internal services](#internal-services)
 
 ## Status codes
@@ -47,6 +48,14 @@ gRPC code. Codes with a special meaning are listed with each method.
 | `INTERNAL` | other | Any other error |
 ";
 
+/// The services behind the administrators' commands, without the suffix `Service`.
+const MANAGEMENT: [&str; 8] = ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Status", "User"];
+const MANAGEMENT_HEADING: &str = "\n## Management services\n\nThe `raftsman` commands for administrators use these services. Their \
+                                  messages are in the linked files.\n";
+const INTERNAL_HEADING: &str = "\n## Internal services\n\nRaftsman's components use these services to talk to each other; applications do \
+                                not need them. Their messages are\ndocumented in the linked files. The store also serves the etcd v3 \
+                                API: see [Compatibility](compatibility.md).\n";
+
 #[test]
 fn the_page_is_current() {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("the descriptors decode");
@@ -54,7 +63,10 @@ fn the_page_is_current() {
     services.sort_by_key(|service| service.name().to_owned());
     let (internal, public): (Vec<_>, Vec<_>) =
         services.into_iter().partition(|service| about(service).starts_with(INTERNAL));
-    let page = [INTRODUCTION, &resource_services(&public), &other_methods(&public), &internal_services(&internal)];
+    let (management, public): (Vec<_>, Vec<_>) =
+        public.into_iter().partition(|service| MANAGEMENT.contains(&service.name().trim_end_matches("Service")));
+    let tables = service_table(MANAGEMENT_HEADING, &management) + &service_table(INTERNAL_HEADING, &internal);
+    let page = [INTRODUCTION, &resource_services(&public), &other_methods(&public), &tables];
     tests::generated::assert_current("docs/reference/grpc.md", &page.concat());
 }
 
@@ -99,11 +111,8 @@ fn other_methods(services: &[ServiceDescriptor]) -> String {
     text
 }
 
-fn internal_services(services: &[ServiceDescriptor]) -> String {
-    let mut text = "\n## Internal services\n\nRaftsman's components use these services to talk to each other; applications do \
-                    not need them. Their messages are\ndocumented in the linked files. The store also serves the etcd v3 \
-                    API: see [Compatibility](compatibility.md).\n\n| Service | Port | Methods | Purpose |\n|---|---|---|---|\n"
-        .to_owned();
+fn service_table(heading: &str, services: &[ServiceDescriptor]) -> String {
+    let mut text = format!("{heading}\n| Service | Port | Methods | Purpose |\n|---|---|---|---|\n");
     for service in services {
         let port = if service.package_name() == PACKAGE { "API" } else { "peer" };
         let methods: Vec<_> =

@@ -24,12 +24,13 @@ scrape them and what to alert on. A metric with labels may be absent until its f
 ";
 
 /// Each component's heading, and the daemons that run it.
-const COMPONENTS: [(&str, &str); 5] = [
+const COMPONENTS: [(&str, &str); 6] = [
     ("Store", "`raftsman server`, `store` and `dev`"),
     ("API server", "`raftsman server`, `apiserver` and `dev`"),
     ("Controllers", "`raftsman server`, `controllers` and `dev`"),
     ("Scheduler", "`raftsman server`, `scheduler` and `dev`"),
     ("Agent", "`raftsman agent` and `dev`"),
+    ("Certificates and snapshots", "servers and agents that use TLS, and by servers with a snapshot schedule"),
 ];
 
 const PREFIXES: [&str; 8] =
@@ -53,9 +54,9 @@ fn registered(directory: &Path, names: &mut BTreeSet<String>) {
 }
 
 /// Starts each component alone, and runs a Job. Returns their metrics addresses in the order of [`COMPONENTS`].
-fn start(directory: &Path, daemons: &mut Vec<Daemon>) -> [String; 5] {
+fn start(directory: &Path, daemons: &mut Vec<Daemon>) -> [String; 6] {
     let address = || format!("127.0.0.1:{}", free_port());
-    let addresses = [(); 5].map(|()| address());
+    let addresses = [(); 6].map(|()| address());
     let launch = |name: &str, line: String| {
         let mut command = Command::new(binary("raftsman"));
         command.args(line.split(' ')).current_dir(directory);
@@ -79,6 +80,11 @@ fn start(directory: &Path, daemons: &mut Vec<Daemon>) -> [String; 5] {
         daemons.push(launch(name, format!("{name} {flags} --listen-metrics={metrics}")));
         daemons.last_mut().unwrap().wait_ready();
     }
+    let [api_port, client, peer_port] = [(); 3].map(|()| address());
+    let ports = format!("--listen-api={api_port} --listen-client={client} --listen-peer={peer_port}");
+    let managed = format!("server --init --name=m --data-dir=m {ports} --listen-metrics={}", addresses[5]);
+    daemons.push(launch("managed", managed));
+    daemons.last_mut().unwrap().wait_ready();
     let mut kubectl = Command::new(peer("kubectl"));
     kubectl.args(["--server", &format!("http://{api}"), "create", "--raw", "/apis/batch/v1/namespaces/default/jobs"]);
     let kubectl = kubectl.args(["-f", "-"]).env("KUBECONFIG", "/dev/null").env("HOME", directory);
@@ -124,7 +130,10 @@ fn the_metrics_reference_is_current() {
     let mut page = INTRODUCTION.to_owned();
     for ((heading, daemons), one) in COMPONENTS.iter().zip(&scrapes) {
         assert_eq!(one.faults, Vec::<String>::new(), "{heading}");
-        let own = table(one.families.iter().filter(|(name, _)| !is_common(name)));
+        // The last daemon is a whole server, of which only the additional families are of interest.
+        let is_whole = std::ptr::eq(one, &scrapes[5]);
+        let is_listed = |name: &String| is_whole && scrapes[..5].iter().any(|other| other.families.contains_key(name));
+        let own = table(one.families.iter().filter(|(name, _)| !is_common(name) && !is_listed(name)));
         page += &format!("\n## {heading}\n\nExported by {daemons}.\n\n{own}");
     }
     let common = table(scrapes[0].families.iter().filter(|(name, _)| is_common(name)));
