@@ -264,7 +264,9 @@ impl Team {
     #[track_caller]
     pub fn raftsman(&self, args: &[&str]) -> Ran {
         let mut command = Command::new(binary("raftsman"));
-        command.env("RAFTSMAN_KUBECONFIG", self.admin().kubeconfig()).env("XDG_CACHE_HOME", self.folder().join(".cache"));
+        command
+            .env("RAFTSMAN_KUBECONFIG", self.admin().kubeconfig())
+            .env("XDG_CACHE_HOME", self.folder().join(".cache"));
         Ran::run(command.args(args))
     }
 

@@ -274,7 +274,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_caller_has_its_own_limit_which_also_holds_for_reading_ahead() {
-        let (intake, usage, rejected) = (Intake::new(1000, Duration::from_secs(30)), Usage::default(), Counter::default());
+        let (intake, usage, rejected) =
+            (Intake::new(1000, Duration::from_secs(30)), Usage::default(), Counter::default());
         let allowance = || Some(Allowance { usage: usage.clone(), most: 500, rejected: rejected.clone() });
         let body = || Full::new(Bytes::from(vec![7; 400]));
         let (mut first, _first) = intake.bound(body(), allowance());

@@ -24,7 +24,10 @@ fn only_the_public_key_of_a_request_is_used() {
     let (csr, keyring) = (greedy.serialize_request(&key).unwrap().pem().unwrap(), keyring(60, now));
     let info = Info::from_pem(&keyring.issue_node(&csr, "n1", "uid-1", now).unwrap()).unwrap();
     assert_eq!((info.common_name.as_str(), info.uid.as_deref()), ("system:node:n1", Some("uid-1")));
-    assert_eq!((&info.groups[..], info.names.len(), info.parsed().is_ca()), (&["system:nodes".to_owned()][..], 0, false));
+    assert_eq!(
+        (&info.groups[..], info.names.len(), info.parsed().is_ca()),
+        (&["system:nodes".to_owned()][..], 0, false)
+    );
     assert!(is_key_of(&key.serialize_pem(), &info) && info.pin == csr_key_hash(&csr).unwrap());
     assert!(matches!(keyring.issue_node("junk", "n1", "uid-1", now), Err(Error::Csr(_))));
 }
@@ -74,7 +77,8 @@ fn the_old_ca_outlasts_certificates_of_an_earlier_lifetime() {
     let (old, _) = node(&keyring, now);
     keyring.configure(&Settings { lifetime: Duration::from_secs(60), names: Vec::new() }, now).unwrap();
     keyring.rotate(now).unwrap();
-    let state = |keyring: &Keyring| (Info::all_from_pem(&keyring.api.bundle()).len(), keyring.api.issuer_of(&old).unwrap());
+    let state =
+        |keyring: &Keyring| (Info::all_from_pem(&keyring.api.bundle()).len(), keyring.api.issuer_of(&old).unwrap());
     assert_eq!(state(&keyring), (2, Issuer::Current));
     keyring.advance(now).unwrap();
     assert_eq!(keyring.rotation().unwrap().phase, Phase::Signing { until: old.not_after.timestamp() });

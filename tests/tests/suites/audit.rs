@@ -47,7 +47,8 @@ fn logged(path: &Path, uri: &str, wanted: &str) -> Value {
                 && event["stage"] == "ResponseComplete"
                 && event["requestURI"].as_str().unwrap().starts_with(uri)
         };
-        let seen = || format!("no {wanted:?} at {uri} in\n{}", events.iter().map(summary).collect::<Vec<_>>().join("\n"));
+        let seen =
+            || format!("no {wanted:?} at {uri} in\n{}", events.iter().map(summary).collect::<Vec<_>>().join("\n"));
         events.iter().find(is_wanted).cloned().ok_or_else(seen)
     })
 }
@@ -94,11 +95,16 @@ fn rest_and_grpc_are_logged_alike_without_bodies_or_tokens() {
         assert!(!text.contains(secret), "the log has {secret}");
     }
     for event in events(&stage.log).iter().filter(|event| event["responseStatus"]["code"].as_u64() < Some(400)) {
-        let is_user = event["user"]["username"] == ANN || event["user"]["groups"].to_string().contains("system:masters");
+        let is_user =
+            event["user"]["username"] == ANN || event["user"]["groups"].to_string().contains("system:masters");
         let is_sensitive = event["objectRef"]["resource"] == "secrets" || event["objectRef"]["subresource"] == "token";
         let is_write = !["get", "list", "watch"].contains(&event["verb"].as_str().unwrap());
-        let is_management = event["objectRef"]["apiGroup"] == "raftsman.io" && event["objectRef"]["resource"] != "commits";
-        assert!(is_sensitive || is_management || (is_user && is_write) || event["impersonatedUser"].is_object(), "{event}");
+        let is_management =
+            event["objectRef"]["apiGroup"] == "raftsman.io" && event["objectRef"]["resource"] != "commits";
+        assert!(
+            is_sensitive || is_management || (is_user && is_write) || event["impersonatedUser"].is_object(),
+            "{event}"
+        );
     }
     assert_eq!(fs::metadata(&stage.log).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(metric(&stage.admin, "apiserver_audit_event_total", "") > 20.0);
@@ -114,7 +120,10 @@ fn writes_over_rest(stage: &Stage) {
     stage.kubectl("get secret password").ok();
     stage.by_ann("/api/", "get secrets default/password 200");
     stage.kubectl("create secret generic password").fails(1);
-    assert_eq!(stage.by_ann("/api/", "create secrets default/password 409")["responseStatus"]["reason"], "AlreadyExists");
+    assert_eq!(
+        stage.by_ann("/api/", "create secrets default/password 409")["responseStatus"]["reason"],
+        "AlreadyExists"
+    );
     // The message of this error quotes the value.
     stage.kubectl("label secret password a=hunter2!").fails(1);
     stage.kubectl("get configmaps").ok();
@@ -140,14 +149,23 @@ fn writes_over_grpc(stage: &Stage) {
     rpc("SecretService/Get", json!({"name": "password"})).ok();
     stage.by_ann("/raftsman.v1.SecretService/Get", "get secrets default/password 200");
     rpc("ConfigMapService/Delete", json!({"name": "rpc", "options": {"dryRun": ["All"]}})).ok();
-    assert_eq!(stage.by_ann("/raftsman.", "delete configmaps default/rpc 200")["annotations"]["raftsman.io/dry-run"], "true");
+    assert_eq!(
+        stage.by_ann("/raftsman.", "delete configmaps default/rpc 200")["annotations"]["raftsman.io/dry-run"],
+        "true"
+    );
 
     let group = |object: Value| json!({"writes": [{"create": {"configMap": object}}]});
-    rpc("CommitService/Commit", json!({"groups": [group(named("kube-system", "c1")), group(named("default", "c2"))]})).ok();
+    rpc("CommitService/Commit", json!({"groups": [group(named("kube-system", "c1")), group(named("default", "c2"))]}))
+        .ok();
     let denied = stage.by_ann("/raftsman.v1.CommitService", "create configmaps kube-system/c1 403");
-    assert_eq!(stage.by_ann("/raftsman.v1.CommitService", "create configmaps default/c2 201")["auditID"], denied["auditID"]);
+    assert_eq!(
+        stage.by_ann("/raftsman.v1.CommitService", "create configmaps default/c2 201")["auditID"],
+        denied["auditID"]
+    );
 
-    let document = |name: &str| format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: hunter2}}\n");
+    let document = |name: &str| {
+        format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: hunter2}}\n")
+    };
     rpc("ManifestService/Apply", json!({"manifest": document("applied") + &document("rpc")})).ok();
     stage.by_ann("/raftsman.v1.ManifestService", "create configmaps default/applied 201");
     stage.by_ann("/raftsman.v1.ManifestService", "patch configmaps default/rpc 200");
@@ -200,7 +218,8 @@ fn exec_has_a_start_and_an_end(stage: &Stage) {
     stage.kubectl("run shell --image busybox --command -- sleep 600").ok();
     stage.admin.wait_for_pod("shell", "Running");
     assert_eq!(stage.kubectl("exec shell -- echo hello").ok(), "hello\n");
-    let end = stage.by_ann("/api/v1/namespaces/default/pods/shell/exec?command=echo", "create pods/exec default/shell 101");
+    let end =
+        stage.by_ann("/api/v1/namespaces/default/pods/shell/exec?command=echo", "create pods/exec default/shell 101");
     let stages = events(&stage.log).into_iter().filter(|event| event["auditID"] == end["auditID"]);
     assert_eq!(stages.map(|event| event["stage"].clone()).collect::<Vec<_>>(), ["ResponseStarted", "ResponseComplete"]);
     stage.kubectl("delete pod shell --force --wait=false").ok();
@@ -227,7 +246,8 @@ fn joins_and_management_calls_are_logged_without_their_secrets() {
 /// Sends so many writes, each of which must be served. They are dry runs, and a long URI makes their events about 3 KiB.
 fn write(admin: &Client, name: &str, count: usize) {
     let runtime = Runtime::new().unwrap();
-    let (caller, path) = (Caller::new(&runtime, admin, &admin.token()), format!("{CONFIG_MAPS}?dryRun=All&pretty={}", "x".repeat(2400)));
+    let (caller, path) =
+        (Caller::new(&runtime, admin, &admin.token()), format!("{CONFIG_MAPS}?dryRun=All&pretty={}", "x".repeat(2400)));
     for number in 0..count {
         let object = json!({"metadata": {"name": format!("{name}-{number}")}});
         assert_eq!(runtime.block_on(caller.create(&path, &object)), 201);
@@ -247,7 +267,9 @@ fn the_log_rotates_and_a_full_disk_only_drops_events() {
     let flags = ["--audit-log-path", &path, "--audit-log-max-size", "64Ki", "--audit-log-max-files", "3"];
     let mut cluster = Cluster::start(&[&flags[..], &["--runtime", "simulated"]].concat());
     let admin = cluster.client();
-    let has = |name: &str| eventually(seconds(60), || names(&file("")).contains(&name.to_owned()).then_some(()).ok_or(name.to_owned()));
+    let has = |name: &str| {
+        eventually(seconds(60), || names(&file("")).contains(&name.to_owned()).then_some(()).ok_or(name.to_owned()))
+    };
 
     write(&admin, "n", 90);
     has("n-89");

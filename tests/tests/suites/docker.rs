@@ -165,7 +165,9 @@ impl Composed {
         }});
         let mut command = Command::new(peer("grpcurl"));
         command.arg("-cacert").arg(self.folder.path().join("ca.crt"));
-        command.arg("-H").arg(format!("authorization: Bearer {}", self.kubectl(&["create", "token", "default"]).trim()));
+        command
+            .arg("-H")
+            .arg(format!("authorization: Bearer {}", self.kubectl(&["create", "token", "default"]).trim()));
         command.args(["-d", "@", &format!("127.0.0.1:{port}"), "raftsman.v1.JobService/Create"]);
         Ran::with_input(&mut command, request.to_string().as_bytes()).ok();
         self.say(&format!("{name} is submitted"));

@@ -43,7 +43,8 @@ fn apply(client: &Client, name: &str, password: &str) {
 }
 
 fn read(client: &Client, name: &str) -> String {
-    String::from_utf8(STANDARD.decode(client.get("secret", name)["data"]["password"].as_str().unwrap()).unwrap()).unwrap()
+    String::from_utf8(STANDARD.decode(client.get("secret", name)["data"]["password"].as_str().unwrap()).unwrap())
+        .unwrap()
 }
 
 fn state(client: &Client) -> Value {
@@ -84,7 +85,8 @@ fn a_pki_create_cluster_opts_in_and_rotates() {
     (0..3).for_each(|index| assert!(leaked(&group, index, &passwords) > 0));
     a.kubectl(&["delete", "secret", "gone"]).ok();
     let many: Vec<Value> = (0..120).map(|index| secret(&format!("many-{index}"), "x")).collect();
-    a.kubectl_with(&["create", "-f", "-"], &json!({"apiVersion": "v1", "kind": "List", "items": many}).to_string()).ok();
+    a.kubectl_with(&["create", "-f", "-"], &json!({"apiVersion": "v1", "kind": "List", "items": many}).to_string())
+        .ok();
 
     distribute_the_key(&mut group, &a);
     let enabled = a.raftsman(&["encryption", "enable"]).ok();
@@ -127,7 +129,8 @@ fn distribute_the_key(group: &mut Members, client: &Client) {
     }
     // A server is listed under its name a moment after it is ready.
     eventually(seconds(60), || {
-        let keys = group.etcdctl([0], &["get", "--prefix", "/registry/raftsman.io/endpoints/", "--print-value-only"]).ok();
+        let keys =
+            group.etcdctl([0], &["get", "--prefix", "/registry/raftsman.io/endpoints/", "--print-value-only"]).ok();
         let servers = group.etcdctl([0], &["get", "--prefix", "/registry/raftsman.io/encryption/servers/"]).ok();
         let has_key = |record: &str| {
             let id = serde_json::from_str::<Value>(record).unwrap()["registration"].as_str().unwrap().to_owned();
@@ -143,7 +146,8 @@ fn decrypt_as_kubernetes(group: &Members, key: &str) -> Vec<u8> {
     let record = stored(|| group.store(0), "/registry/raftsman.io/encryption/keys").unwrap();
     let record: Value = serde_json::from_slice(&record).unwrap();
     let sealed = STANDARD.decode(record["keys"][0]["sealed"].as_str().unwrap()).unwrap();
-    let data_key = ClusterKey::read(&group.pki().join("a/cluster.key")).unwrap().open("data key key1", &sealed).unwrap();
+    let data_key =
+        ClusterKey::read(&group.pki().join("a/cluster.key")).unwrap().open("data key key1", &sealed).unwrap();
     let value = stored(|| group.store(0), key).unwrap();
     let (nonce, ciphertext) = value.strip_prefix(b"k8s:enc:aesgcm:v1:key1:").unwrap().split_at(12);
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &data_key).unwrap());
@@ -173,7 +177,10 @@ fn rotate_under_writes(rotating: &Client, writing: &Client) {
     assert_eq!(read(rotating, "busy"), last);
     let state = state(writing);
     assert_eq!(state["dataKeys"].as_array().unwrap().len(), 1, "{state}");
-    assert_eq!(state["secrets"], json!({"current": 122, "stale": 0, "unencrypted": 0, "unreadable": 0, "unreadableNames": []}));
+    assert_eq!(
+        state["secrets"],
+        json!({"current": 122, "stale": 0, "unencrypted": 0, "unreadable": 0, "unreadableNames": []})
+    );
 }
 
 /// The command does not claim success, and the servers finish without it.
@@ -243,12 +250,15 @@ fn a_secret_that_cannot_be_decrypted_affects_nothing_else() {
     apply(&client, "bad", "two");
     apply(&doomed, "bad", "three");
     let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": "bad", "uid": client.get("secret", "bad")["metadata"]["uid"]});
-    client.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owned", "ownerReferences": [owner]}}));
+    client.create(
+        &json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owned", "ownerReferences": [owner]}}),
+    );
 
     let store = || StoreClient::new(&cluster.daemon.ready.field("client"), &Identity::of(&cluster.data().join("pki")));
     let mut flipped = stored(store, "/registry/secrets/default/bad").unwrap();
     *flipped.last_mut().unwrap() ^= 1;
-    for (key, value) in [("/registry/secrets/default/bad", flipped), ("/registry/secrets/doomed/bad", b"junk".to_vec())] {
+    for (key, value) in [("/registry/secrets/default/bad", flipped), ("/registry/secrets/doomed/bad", b"junk".to_vec())]
+    {
         let request = PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() };
         block_on(async { store().kv().put(request).await }).unwrap();
     }
@@ -315,7 +325,11 @@ fn init_encrypts_from_the_start_and_warns_until_the_recovery_key_is_confirmed() 
     assert!(confirm(&other).fails(1).contains("cannot read"));
     fs::write(&other, ClusterKey::generate().to_text()).unwrap();
     assert!(confirm(&other).fails(1).contains("a valid key, but not this cluster's"));
-    assert!(raftsman(&["recovery-key", "export", text(&other), "--data-dir", text(&data)]).fails(1).contains("already exists"));
+    assert!(
+        raftsman(&["recovery-key", "export", text(&other), "--data-dir", text(&data)])
+            .fails(1)
+            .contains("already exists")
+    );
     fs::write(&other, format!("{}{}", &key[..key.len() - 1], if key.ends_with('0') { '1' } else { '0' })).unwrap();
     assert!(confirm(&other).fails(1).contains("mistyped"));
     for own in ["recovery.key", "pki/cluster.key"] {

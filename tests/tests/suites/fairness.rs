@@ -39,7 +39,8 @@ pub struct Caller {
 impl Caller {
     pub fn new(runtime: &Runtime, admin: &Client, token: &str) -> Caller {
         let ca = Certificate::from_pem(std::fs::read(admin.data().join("pki/ca.crt")).unwrap());
-        let endpoint = Endpoint::from_shared(admin.api()).unwrap().tls_config(ClientTlsConfig::new().ca_certificate(ca));
+        let endpoint =
+            Endpoint::from_shared(admin.api()).unwrap().tls_config(ClientTlsConfig::new().ca_certificate(ca));
         Caller { channel: runtime.block_on(endpoint.unwrap().connect()).unwrap(), token: token.to_owned() }
     }
 
@@ -146,7 +147,15 @@ fn watches_are_capped_except_for_admins(stage: &Stage) {
         code => Err(format!("a closed watch still counts: {code}")),
     });
     open(&Caller::new(runtime, admin, &admin.token()), 60);
-    admin.kubectl(&["create", "clusterrolebinding", "w", "--clusterrole=cluster-admin", "--serviceaccount=default:watcher"]).ok();
+    admin
+        .kubectl(&[
+            "create",
+            "clusterrolebinding",
+            "w",
+            "--clusterrole=cluster-admin",
+            "--serviceaccount=default:watcher",
+        ])
+        .ok();
     open(&watcher, 10);
 }
 
@@ -212,7 +221,8 @@ fn the_cli_of_a_plain_user_follows_a_large_job_and_waits_for_a_free_watch() {
         "current-context": "x",
     });
     std::fs::write(&kubeconfig, config.to_string()).unwrap();
-    let ann = |args: &[&str]| Ran::run(Command::new(binary("raftsman")).args(args).env("RAFTSMAN_KUBECONFIG", &kubeconfig));
+    let ann =
+        |args: &[&str]| Ran::run(Command::new(binary("raftsman")).args(args).env("RAFTSMAN_KUBECONFIG", &kubeconfig));
 
     let mut large: serde_json::Value =
         serde_json::from_str(&job("large", "true", r#""completions": 200, "parallelism": 200"#)).unwrap();
@@ -223,7 +233,11 @@ fn the_cli_of_a_plain_user_follows_a_large_job_and_waits_for_a_free_watch() {
     assert!(metric(&admin, "grpc_server_handled_total", r#"grpc_method="Read",grpc_code="OK""#) >= 200.0);
 
     let caller = Caller::new(&runtime, &admin, &token);
-    let watch = || eventually(seconds(60), || Some(runtime.block_on(caller.watch())).filter(|watch| watch.status() == 200).ok_or(String::new()));
+    let watch = || {
+        eventually(seconds(60), || {
+            Some(runtime.block_on(caller.watch())).filter(|watch| watch.status() == 200).ok_or(String::new())
+        })
+    };
     let watches = [watch(), watch()];
     admin.kubectl_with(&["create", "-f", "-"], &job("held", "true", r#""suspend": true"#)).ok();
     // Without kubectl, which may take longer to start than the CLI retries.
@@ -246,7 +260,8 @@ fn the_cli_of_a_plain_user_follows_a_large_job_and_waits_for_a_free_watch() {
 #[test]
 fn the_benchmark_reports_each_flood() {
     let cluster = Cluster::start(&["--runtime", "simulated"]);
-    let args = ["bench", "fairness", "--seconds", "1", "--objects", "20", "--concurrency", "4", "--floods", "list,write"];
+    let args =
+        ["bench", "fairness", "--seconds", "1", "--objects", "20", "--concurrency", "4", "--floods", "list,write"];
     let report = cluster.client().raftsman(&args).ok();
     let starts: Vec<&str> = report.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(starts, ["flood", "list", "write", "node"], "{report}");

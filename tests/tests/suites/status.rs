@@ -56,7 +56,9 @@ fn it_shows_alarms_and_lost_members_also_without_a_quorum() {
     let healthy = report(&api, 0, |report| column(report, "nodes", "ready") == json!([true]));
     assert_eq!(column(&healthy, "members", "health"), json!(["healthy", "healthy", "healthy"]));
     assert_eq!((&healthy["encryption"]["enabled"], &healthy["recoveryKey"]), (&json!(false), &Value::Null));
-    assert!(has(&healthy, "warnings", "Backup") && column(&healthy, "certificates", "kind").to_string().contains("Server"));
+    assert!(
+        has(&healthy, "warnings", "Backup") && column(&healthy, "certificates", "kind").to_string().contains("Server")
+    );
     assert!(run(&[&api[..], &["--strict"]].concat()).fails(1).contains("--strict"));
     run(&["--kubeconfig", group.pki().join("node-n1.kubeconfig").to_str().unwrap()]).fails(4);
 
@@ -86,12 +88,15 @@ fn it_shows_alarms_and_lost_members_also_without_a_quorum() {
     group.kill(0);
     let stopped = run(&[&api[..], &direct[..]].concat());
     assert_eq!(stopped.code, Some(3), "{stopped}");
-    for expected in ["Members:       unknown", "Certificates:  first expiry", "Error: cannot reach the store", "Not checked:"] {
+    for expected in
+        ["Members:       unknown", "Certificates:  first expiry", "Error: cannot reach the store", "Not checked:"]
+    {
         assert!(stopped.stdout.contains(expected), "{stopped}");
     }
 
     group.launch(1);
-    let waiting = report(&local, 3, |report| report["members"][1]["error"].to_string().contains("waiting for a quorum"));
+    let waiting =
+        report(&local, 3, |report| report["members"][1]["error"].to_string().contains("waiting for a quorum"));
     assert_eq!(column(&waiting, "members", "name"), json!(["a", "b", "c"]));
 }
 

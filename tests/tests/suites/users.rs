@@ -171,7 +171,8 @@ fn grpcurl_creates_lists_and_revokes_a_token() {
     assert!(client.kubectl_as(created["secret"].as_str().unwrap(), &["auth", "whoami"]).ok().contains("heidi"));
     let tokens = json!({"tokens": [created["token"]]});
     assert_eq!(grpcurl::parse(&call("ListTokens", json!({"user": "heidi"})).ok()), tokens);
-    for (method, request) in [("RevokeTokens", json!({})), ("CreateToken", json!({"user": "a", "lifetimeSeconds": -1}))] {
+    for (method, request) in [("RevokeTokens", json!({})), ("CreateToken", json!({"user": "a", "lifetimeSeconds": -1}))]
+    {
         assert!(call(method, request).stderr.contains("InvalidArgument"), "{method}");
     }
     assert_eq!(grpcurl::parse(&call("RevokeTokens", json!({"user": "heidi"})).ok()), tokens);
@@ -227,12 +228,15 @@ fn tokens_and_revocations_reach_every_server() {
     let (pki, urls) = (members.pki(), [0, 1, 2].map(|index| members.api_url(index)));
     let is_accepted = |token: &str, index: usize| {
         let mut command = admin.client.kubectl_command(&["auth", "whoami", "--server", &urls[index], "--token", token]);
-        let ran = Ran::run(command.arg("--certificate-authority").arg(pki.join("ca.crt")).env("KUBECONFIG", "/dev/null"));
+        let ran =
+            Ran::run(command.arg("--certificate-authority").arg(pki.join("ca.crt")).env("KUBECONFIG", "/dev/null"));
         assert!(ran.code == Some(0) || ran.stderr.contains("Unauthorized"), "{ran}");
         ran.code == Some(0)
     };
     let wait_until = |token: &str, index, expected| {
-        eventually(seconds(60), || if is_accepted(token, index) == expected { Ok(()) } else { Err(format!("server {index}")) });
+        eventually(seconds(60), || {
+            if is_accepted(token, index) == expected { Ok(()) } else { Err(format!("server {index}")) }
+        });
     };
     eventually(seconds(60), || {
         let ran = admin.run("user add frank -n team --role edit");
@@ -242,7 +246,8 @@ fn tokens_and_revocations_reach_every_server() {
     admin.add("grace");
     assert!([2, 1, 0].into_iter().all(|index| is_accepted(&admin.token("grace"), index)), "at once");
 
-    let token_command = |line: &str, directory: &Path| admin.run(&format!("token {line} --pki-dir {}", directory.display()));
+    let token_command =
+        |line: &str, directory: &Path| admin.run(&format!("token {line} --pki-dir {}", directory.display()));
     assert!(token_command("create --user ci", &pki).fails(1).contains("not a server's PKI directory"));
     let ci = token_command("create --user ci", &pki.join("a")).ok().trim().to_owned();
     wait_until(&ci, 2, true);

@@ -29,7 +29,9 @@ pub fn detect(server_urls: &[String]) -> IpAddr {
 
 /// The address of the interface with the default route, or else the first that is not loopback, IPv4 before IPv6.
 pub fn of_this_machine() -> Option<IpAddr> {
-    let any = || interface_addresses().into_iter().map(|(_, address)| address).filter(is_routable).min_by_key(IpAddr::is_ipv6);
+    let any = || {
+        interface_addresses().into_iter().map(|(_, address)| address).filter(is_routable).min_by_key(IpAddr::is_ipv6)
+    };
     of_default_route().or_else(any)
 }
 

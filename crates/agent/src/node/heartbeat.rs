@@ -36,7 +36,13 @@ pub struct Heartbeat<'a> {
 
 impl<'a> Heartbeat<'a> {
     /// `failed` is notified whenever a registration or a renewal fails.
-    pub fn new(client: &'a Client, identity: &'a Identity, claimant: Claimant, metrics: Arc<Metrics>, failed: Arc<Notify>) -> Heartbeat<'a> {
+    pub fn new(
+        client: &'a Client,
+        identity: &'a Identity,
+        claimant: Claimant,
+        metrics: Arc<Metrics>,
+        failed: Arc<Notify>,
+    ) -> Heartbeat<'a> {
         let leases = LeaseKeeper::new(client.clone(), claimant, &identity.names);
         Heartbeat {
             client,

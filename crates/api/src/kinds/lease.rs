@@ -21,7 +21,8 @@ impl Kind for Lease {
             verbs: &["get", "list", "watch", "create", "update", "patch", "delete"],
             objects: Objects::Named("kube-node-lease"),
         }],
-        create_on_update: true, ..KindInfo::CORE
+        create_on_update: true,
+        ..KindInfo::CORE
     };
     type List = LeaseList;
 

@@ -66,7 +66,8 @@ pub(super) fn app_armor(pod: &Subject<'_>) -> Option<Violation> {
     let forbidden = |profile: &Option<AppArmorProfile>| unconfined(&profile.as_ref()?.r#type);
     let fields = pod.setters(|pod| forbidden(&pod.app_armor_profile), |own| forbidden(&own.app_armor_profile));
     let is_allowed = |value: &str| matches!(value, "" | "runtime/default") || value.starts_with("localhost/");
-    let annotations = pod.annotations().filter(|(key, value)| key.starts_with(APP_ARMOR_ANNOTATION) && !is_allowed(value));
+    let annotations =
+        pod.annotations().filter(|(key, value)| key.starts_with(APP_ARMOR_ANNOTATION) && !is_allowed(value));
     let annotations: BTreeSet<String> = annotations.map(annotation).collect();
     let mut places = fields.places();
     if !annotations.is_empty() {
@@ -126,7 +127,10 @@ pub(super) fn probe_hosts(pod: &Subject<'_>) -> Option<Violation> {
     const REASON: &str = "probe or lifecycle host";
     let Offenders { mut containers, values, .. } = pod.offenders(hosts).any()?;
     containers.sort_unstable();
-    violation(REASON, format!("{} {} {}", users("container", &containers), plural(REASON, values.len()), quoted(values)))
+    violation(
+        REASON,
+        format!("{} {} {}", users("container", &containers), plural(REASON, values.len()), quoted(values)),
+    )
 }
 
 pub(super) fn privileged(pod: &Subject<'_>) -> Option<Violation> {
@@ -141,7 +145,10 @@ pub(super) fn proc_mount(pod: &Subject<'_>) -> Option<Violation> {
 
 pub(super) fn unmasked_proc(pod: &Subject<'_>) -> Option<Violation> {
     let found = pod.setters(|_| None, |own| own.proc_mount.as_ref().filter(|mount| *mount != "Default")).any()?;
-    violation("procMount", format!("{} must not set securityContext.procMount to {}", found.who(), quoted(&found.values)))
+    violation(
+        "procMount",
+        format!("{} must not set securityContext.procMount to {}", found.who(), quoted(&found.values)),
+    )
 }
 
 pub(super) fn se_linux(pod: &Subject<'_>) -> Option<Violation> {
@@ -151,7 +158,8 @@ pub(super) fn se_linux(pod: &Subject<'_>) -> Option<Violation> {
     };
     let found = pod.setters(|pod| forbidden(&pod.se_linux_options), |own| forbidden(&own.se_linux_options)).any()?;
     let of_containers = containers(pod.spec).flat_map(|it| &it.security_context).flat_map(|own| &own.se_linux_options);
-    let all: Vec<&SeLinuxOptions> = of_containers.chain(pod.context().and_then(|it| it.se_linux_options.as_ref())).collect();
+    let all: Vec<&SeLinuxOptions> =
+        of_containers.chain(pod.context().and_then(|it| it.se_linux_options.as_ref())).collect();
     let types: BTreeSet<&String> = all.iter().filter(|it| has_bad_type(it)).map(|it| &it.r#type).collect();
     let problems = [
         non_empty(Vec::from_iter(types)).map(|types| named("type", &types)),
@@ -178,7 +186,8 @@ fn seccomp_annotations(pod: &Subject<'_>) -> Option<Violation> {
         Some(name) => containers(pod.spec).any(|container| container.name == name),
         None => key == POD_SECCOMP_ANNOTATION,
     };
-    let is_allowed = |value: &str| matches!(value, "runtime/default" | "docker/default") || value.starts_with("localhost/");
+    let is_allowed =
+        |value: &str| matches!(value, "runtime/default" | "docker/default") || value.starts_with("localhost/");
     let found = pod.annotations().filter(|(key, value)| !is_allowed(value) && selects(key));
     let mut found = non_empty(found.map(annotation).collect())?;
     found.sort();

@@ -10,7 +10,10 @@ use super::{Violation, baseline};
 pub(super) fn privilege_escalation(pod: &Subject<'_>) -> Option<Violation> {
     let names = pod.containers_where(|own| own.and_then(|own| own.allow_privilege_escalation) != Some(false));
     let who = named("container", &non_empty(names)?);
-    violation("allowPrivilegeEscalation != false", format!("{who} must set securityContext.allowPrivilegeEscalation=false"))
+    violation(
+        "allowPrivilegeEscalation != false",
+        format!("{who} must set securityContext.allowPrivilegeEscalation=false"),
+    )
 }
 
 pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Violation> {
@@ -85,7 +88,8 @@ pub(super) fn non_root(pod: &Subject<'_>) -> Option<Violation> {
 }
 
 pub(super) fn root_user(pod: &Subject<'_>) -> Option<Violation> {
-    let found = pod.setters(|pod| pod.run_as_user.filter(|uid| *uid == 0), |own| own.run_as_user.filter(|uid| *uid == 0));
+    let found =
+        pod.setters(|pod| pod.run_as_user.filter(|uid| *uid == 0), |own| own.run_as_user.filter(|uid| *uid == 0));
     violation("runAsUser=0", format!("{} must not set runAsUser=0", found.any()?.who()))
 }
 
@@ -94,7 +98,8 @@ pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Violation> {
         let of_pod = pod.context().is_some_and(|context| context.seccomp_profile.is_some());
         let unset = pod.containers_where(|own| !of_pod && own.is_none_or(|own| own.seccomp_profile.is_none()));
         let who = named("container", &non_empty(unset)?);
-        let detail = format!(r#"pod or {who} must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost""#);
+        let detail =
+            format!(r#"pod or {who} must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost""#);
         violation("seccompProfile", detail)
     })
 }

@@ -32,11 +32,8 @@ mod tests {
 
     #[test]
     fn writes_of_users_secrets_tokens_management_and_denials_are_logged() {
-        let member = |name: &str, group: &str| Identity {
-            name: name.into(),
-            groups: vec![group.into()],
-            ..Identity::default()
-        };
+        let member =
+            |name: &str, group: &str| Identity { name: name.into(), groups: vec![group.into()], ..Identity::default() };
         let callers = [member("ann", "dev"), member("system:node:n", NODES), member("plane", CONTROL_PLANE)];
         for (verb, group, resource, subresource, code, expected) in [
             ("create", "batch", "jobs", "", 201, [true, false, false]),

@@ -200,7 +200,11 @@ impl Authorizer {
     }
 
     /// Permission to create the object that an update or apply did not find. Unlike a plain create, this request has a name.
-    pub(crate) fn permit_create<'a>(&self, identity: &Identity, update: &Permit<'a>) -> Result<Permit<'a>, StatusError> {
+    pub(crate) fn permit_create<'a>(
+        &self,
+        identity: &Identity,
+        update: &Permit<'a>,
+    ) -> Result<Permit<'a>, StatusError> {
         self.permit_in(identity, update.group, "create", update.target, "")
     }
 

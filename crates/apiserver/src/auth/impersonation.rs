@@ -217,7 +217,8 @@ fn require_constrainable(wanted: &Identity) -> Result<(), StatusError> {
         return deny("groups", group, &format!("the group {}", quote(group)));
     }
     for (key, values) in &wanted.extra {
-        let has_domain = |(domain, path): (&str, &str)| api::names::dns_subdomain(domain).is_empty() && !path.is_empty();
+        let has_domain =
+            |(domain, path): (&str, &str)| api::names::dns_subdomain(domain).is_empty() && !path.is_empty();
         if !key.split_once('/').is_some_and(has_domain) || *key != key.to_lowercase() {
             return deny("userextras", "", &format!("the key {}, which is not a lowercase DOMAIN/PATH,", quote(key)));
         }

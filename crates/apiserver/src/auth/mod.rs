@@ -18,8 +18,8 @@ use api::status::{self, StatusError};
 use chrono::{DateTime, Utc};
 
 pub use attributes::{Attributes, Deed, OWN_GROUP};
-pub use authorizer::{Authorizer, Decision, Permit, Rules};
 pub(crate) use authorizer::everything;
+pub use authorizer::{Authorizer, Decision, Permit, Rules};
 pub use certificate::Certificate;
 pub use service_account::{Account, Claims, ISSUER, KeyError, Named, ServiceAccountKeys};
 pub(crate) use streams::Permissions;

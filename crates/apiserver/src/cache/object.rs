@@ -63,7 +63,16 @@ impl CachedObject {
         let raw = if super::repair(&mut *object) { object.encode().into() } else { raw };
         let fields = resource.strategy.fields(&*object);
         let awaits = resource.strategy.awaits(&*object).into_boxed_slice();
-        Ok(CachedObject { resource, key: key.into(), revision, raw, fields, awaits, at_rest: None, json: Mutex::default() })
+        Ok(CachedObject {
+            resource,
+            key: key.into(),
+            revision,
+            raw,
+            fields,
+            awaits,
+            at_rest: None,
+            json: Mutex::default(),
+        })
     }
 
     /// Records how it is stored.

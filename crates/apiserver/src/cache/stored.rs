@@ -37,7 +37,8 @@ pub(crate) fn read(
 ) -> Option<Arc<CachedObject>> {
     if !is_secret(resource) {
         let object = decode(resource, key, &kv.value, kv.mod_revision);
-        let log = |error: &String| tracing::error!(?resource, key, error, "skipping a stored object that cannot be decoded");
+        let log =
+            |error: &String| tracing::error!(?resource, key, error, "skipping a stored object that cannot be decoded");
         return object.inspect_err(log).ok().map(Arc::new);
     }
     let decrypted = keyring.decrypt(&String::from_utf8_lossy(&kv.key), &kv.value).map_err(|error| error.to_string());

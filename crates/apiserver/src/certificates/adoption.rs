@@ -34,7 +34,8 @@ pub(crate) async fn start(registry: &Registry, request: AdoptRequest) -> Result<
         return Ok(false);
     }
     let directory = registry.certificates.local.directory.as_deref();
-    let directory = directory.ok_or_else(|| refused("a cluster that runs with --insecure has no certificates to adopt"))?;
+    let directory =
+        directory.ok_or_else(|| refused("a cluster that runs with --insecure has no certificates to adopt"))?;
     if !records::may_write(registry) {
         return Err(refused("adoption requires cluster version 2; upgrade all servers first"));
     }
@@ -65,7 +66,9 @@ fn require_ready(server: &ServerState, key: &ClusterKey) -> Result<(), StatusErr
         )));
     }
     if record.cluster_key.as_ref().is_some_and(|other| *other != key.fingerprint()) {
-        return Err(refused(format!("server {name} has a cluster.key that this server lacks; give all servers the same one")));
+        return Err(refused(format!(
+            "server {name} has a cluster.key that this server lacks; give all servers the same one"
+        )));
     }
     Ok(())
 }
@@ -73,7 +76,8 @@ fn require_ready(server: &ServerState, key: &ClusterKey) -> Result<(), StatusErr
 /// Does this server's part of an adoption in progress.
 pub(super) async fn step(registry: &Registry) -> Result<(), StatusError> {
     let Some(stored) = crate::records::get::<Handover>(&registry.caches, HANDOVER)? else { return Ok(()) };
-    let (certificates, servers, now) = (&registry.certificates, overview::servers(registry), registry.now().timestamp());
+    let (certificates, servers, now) =
+        (&registry.certificates, overview::servers(registry), registry.now().timestamp());
     let unchanged = Transaction::default().require(HANDOVER, stored.revision);
     if certificates.keyring().is_some() {
         if servers.iter().all(|server| server.has_installed(1)) {
@@ -97,7 +101,8 @@ pub(super) async fn step(registry: &Registry) -> Result<(), StatusError> {
 fn unwrap(registry: &Registry, directory: &dyn Directory, handover: &Handover) -> Result<Adopted, StatusError> {
     let wrapping = wrapping_key(&directory.plain_keys(String::new()).map_err(refused)?.ca_key)?;
     let wrapped = STANDARD.decode(&handover.cluster_key).map_err(refused)?;
-    let text = wrapping.open(PURPOSE, &wrapped).map_err(|_| refused("its ca.key differs from that of the other servers"))?;
+    let text =
+        wrapping.open(PURPOSE, &wrapped).map_err(|_| refused("its ca.key differs from that of the other servers"))?;
     let key = ClusterKey::from_text(&String::from_utf8_lossy(&text)).map_err(refused)?;
     let stored = registry.caches.side.get(KEYRING_KEY).ok_or_else(|| refused("the store has no CA keys"))?;
     Ok(Adopted { keyring: Keyring::open(&stored.value, &key).map_err(refused)?, key })

@@ -16,7 +16,9 @@ pub(super) fn require(registry: &Registry) -> Result<Arc<Keyring>, StatusError> 
 
 fn not_managed(registry: &Registry) -> StatusError {
     if registry.caches.side.get(KEYRING_KEY).is_some() {
-        return status::service_unavailable("this server does not have the cluster's CA keys yet; try again or use another server");
+        return status::service_unavailable(
+            "this server does not have the cluster's CA keys yet; try again or use another server",
+        );
     }
     let message = "this cluster does not manage its certificates; move it over with `raftsman pki adopt`";
     status::failure(412, "PreconditionFailed", message)

@@ -36,7 +36,8 @@ impl NodeState {
 
     pub fn is_ready(&self) -> bool {
         let object = self.node.decode();
-        let conditions = object.downcast_ref::<Node>().and_then(|node| node.status.as_ref()).map(|status| &status.conditions);
+        let conditions =
+            object.downcast_ref::<Node>().and_then(|node| node.status.as_ref()).map(|status| &status.conditions);
         conditions.into_iter().flatten().any(|condition| condition.r#type == "Ready" && condition.status == "True")
     }
 }

@@ -49,7 +49,9 @@ pub(super) async fn publish_file(registry: &Registry) -> Result<(), StatusError>
         Ok(readmission) => {
             registry.records().commit(Transaction::default().put(READMISSION, &readmission)).await?;
         }
-        Err(error) => tracing::warn!("discarding {}: {error}; run `raftsman certificate readmit` again", path.display()),
+        Err(error) => {
+            tracing::warn!("discarding {}: {error}; run `raftsman certificate readmit` again", path.display())
+        }
     }
     // The command may have run again meanwhile.
     if std::fs::read(&path).is_ok_and(|now| now == bytes) {
@@ -72,7 +74,10 @@ pub(crate) async fn readmit(
     let issuer = renewal::verify(&keyring, &info, request)?;
     let name = renewal::node_name(&info).ok_or_else(|| denied("only nodes can be readmitted"))?;
     crate::audit::name(name);
-    let is_allowed = || current(registry).is_some_and(|allowed| allowed.nodes.is_empty() || allowed.nodes.iter().any(|node| node == name));
+    let is_allowed = || {
+        current(registry)
+            .is_some_and(|allowed| allowed.nodes.is_empty() || allowed.nodes.iter().any(|node| node == name))
+    };
     if is_allowed() {
         // A revocation that this server has not seen yet must count.
         registry.caches.consistent().await?;

@@ -120,7 +120,9 @@ pub(super) fn node_name(info: &Info) -> Option<&str> {
 /// The Node that a certificate stands for.
 pub(super) fn node_of(registry: &Registry, name: &str, info: &Info) -> Result<Arc<CachedObject>, StatusError> {
     let node = find_node(registry, name).filter(|node| info.uid.as_ref().is_none_or(|uid| *uid == node.uid()));
-    node.ok_or_else(|| denied(format!("the Node {name} of this certificate does not exist; join it again with a token")))
+    node.ok_or_else(|| {
+        denied(format!("the Node {name} of this certificate does not exist; join it again with a token"))
+    })
 }
 
 pub(super) fn denied(message: impl Into<String>) -> StatusError {

@@ -49,7 +49,11 @@ fn has_bundle(object: &AnyObject, bundle: &str) -> bool {
     object.downcast_ref::<ConfigMap>().and_then(|map| map.data.get("ca.crt")).is_some_and(|found| found == bundle)
 }
 
-async fn publish(registry: &Registry, target: Target<'_>, (revision, bundle): &(i64, String)) -> Result<(), StatusError> {
+async fn publish(
+    registry: &Registry,
+    target: Target<'_>,
+    (revision, bundle): &(i64, String),
+) -> Result<(), StatusError> {
     let ctx = RequestContext::new(Arc::new(Identity::internal()), registry.now());
     let permit = registry.permit(&ctx, "update", target, "")?;
     let modify = |old: &AnyObject| -> Result<AnyObject, StatusError> {

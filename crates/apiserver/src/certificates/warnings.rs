@@ -38,11 +38,13 @@ async fn round(registry: &Registry) -> Result<(), StatusError> {
         let name = event.metadata.as_ref().map_or("", |metadata| metadata.name.as_str());
         registry.cached(Target { resource: events, namespace: NAMESPACE, name }).is_none()
     };
-    let expiring = list::entries(registry, &servers, &nodes).into_iter().filter(|entry| entry.held.validity.is_expiring(now));
+    let expiring =
+        list::entries(registry, &servers, &nodes).into_iter().filter(|entry| entry.held.validity.is_expiring(now));
     let new: Vec<Event> = expiring.map(|entry| event(&entry, &nodes, now)).filter(is_new).take(WRITES_MAX).collect();
     for event in new {
         let ctx = RequestContext::new(Arc::new(Identity::internal()), now);
-        let permit = registry.permit(&ctx, "create", Target { resource: events, namespace: NAMESPACE, name: "" }, "")?;
+        let permit =
+            registry.permit(&ctx, "create", Target { resource: events, namespace: NAMESPACE, name: "" }, "")?;
         match registry.create(&ctx, permit, Box::new(event), &WriteOptions::default()).await {
             Err(error) if !error.is_already_exists() => return Err(error),
             _ => {}
@@ -60,7 +62,8 @@ async fn round(registry: &Registry) -> Result<(), StatusError> {
 fn event(entry: &Entry<'_>, nodes: &[NodeState], now: Instant) -> Event {
     let Entry { kind, owner, held, renews } = *entry;
     let is_expired = held.validity.is_expired(now);
-    let (reason, verb) = if is_expired { ("CertificateExpired", "expired") } else { ("CertificateExpiring", "expires") };
+    let (reason, verb) =
+        if is_expired { ("CertificateExpired", "expired") } else { ("CertificateExpiring", "expires") };
     let advice = match (kind, renews) {
         ("CA", _) => "run `raftsman certificate rotate-ca`",
         (_, false) => "it does not renew itself; run `raftsman pki adopt`",

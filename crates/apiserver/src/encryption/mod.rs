@@ -50,7 +50,11 @@ pub(crate) struct Encryption {
 
 impl Encryption {
     pub(crate) fn new(cluster_key: Option<Arc<ClusterKey>>) -> Self {
-        Encryption { cluster_key, keyring: RwLock::new(Arc::new(Keyring::new(None, None))), changed_here: Notify::new() }
+        Encryption {
+            cluster_key,
+            keyring: RwLock::new(Arc::new(Keyring::new(None, None))),
+            changed_here: Notify::new(),
+        }
     }
 
     pub(crate) fn keyring(&self) -> Arc<Keyring> {

@@ -53,7 +53,9 @@ pub(crate) fn describe(fingerprint: String, confirmation: Option<Confirmation>) 
     let confirmation = confirmation.filter(|confirmation| confirmation.cluster_key == fingerprint);
     RecoveryKeyState {
         fingerprint,
-        confirmed: confirmation.as_ref().map(|confirmation| Time { seconds: Some(confirmation.time), ..Time::default() }),
+        confirmed: confirmation
+            .as_ref()
+            .map(|confirmation| Time { seconds: Some(confirmation.time), ..Time::default() }),
         confirmed_by: confirmation.map(|confirmation| confirmation.user).unwrap_or_default(),
     }
 }

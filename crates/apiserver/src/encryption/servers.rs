@@ -43,7 +43,8 @@ pub(super) fn mismatches(caches: &Caches, fingerprint: &str) -> Vec<Mismatch> {
     let describe = |server: records::Record<Server>| {
         let name = api_servers::name_of(caches, &server.key[PREFIX.len()..]);
         let is_certain = name.is_some();
-        let who = name.map_or_else(|| format!("an API server on {}", server.value.host), |name| format!("server {name}"));
+        let who =
+            name.map_or_else(|| format!("an API server on {}", server.value.host), |name| format!("server {name}"));
         let description = match server.value.cluster_key {
             Some(other) => format!("{who} has cluster key {other}"),
             None => format!("{who} has no cluster.key"),

@@ -33,7 +33,8 @@ pub(super) enum Reason {
 }
 
 /// The values of the label `reason`, in the order of [`Reason`]. The first two are Kubernetes'.
-const REASONS: [&str; 8] = ["queue-full", "time-out", "watches", "sessions", "logs", "body-bytes", "response-bytes", "events"];
+const REASONS: [&str; 8] =
+    ["queue-full", "time-out", "watches", "sessions", "logs", "body-bytes", "response-bytes", "events"];
 
 type ByLevel = [(&'static str, &'static str); 1];
 
@@ -98,7 +99,11 @@ impl Level {
     ///
     /// # Errors
     /// 429 if the caller's queue is full, or its turn does not come in time.
-    pub async fn seat(&self, account: &Account, meanwhile: impl Future<Output = Infallible>) -> Result<Claim<'_>, StatusError> {
+    pub async fn seat(
+        &self,
+        account: &Account,
+        meanwhile: impl Future<Output = Infallible>,
+    ) -> Result<Claim<'_>, StatusError> {
         let reject = |reason| self.reject(reason, "Too many requests, please try again later.".to_owned());
         let mut claim = self.seats.claim(&account.key, &account.width).ok_or_else(|| reject(Reason::QueueFull))?;
         let mut waited = Duration::ZERO;

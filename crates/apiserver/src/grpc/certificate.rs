@@ -18,16 +18,25 @@ pub(super) struct Service(pub Arc<Registry>);
 
 #[tonic::async_trait]
 impl CertificateService for Service {
-    async fn check(&self, request: Request<CertificateCheckRequest>) -> Result<Response<CertificateCheckResponse>, Status> {
+    async fn check(
+        &self,
+        request: Request<CertificateCheckRequest>,
+    ) -> Result<Response<CertificateCheckResponse>, Status> {
         let ctx = context(request.extensions());
         renewal::check(&self.0, &ctx, &request.get_ref().certificate).await.map(Response::new).map_err(grpc)
     }
 
-    async fn renew(&self, request: Request<CertificateRenewRequest>) -> Result<Response<CertificateRenewResponse>, Status> {
+    async fn renew(
+        &self,
+        request: Request<CertificateRenewRequest>,
+    ) -> Result<Response<CertificateRenewResponse>, Status> {
         renewal::renew(&self.0, &context(request.extensions()), request.get_ref()).map(Response::new).map_err(grpc)
     }
 
-    async fn readmit(&self, request: Request<CertificateRenewRequest>) -> Result<Response<CertificateRenewResponse>, Status> {
+    async fn readmit(
+        &self,
+        request: Request<CertificateRenewRequest>,
+    ) -> Result<Response<CertificateRenewResponse>, Status> {
         readmission::readmit(&self.0, request.get_ref()).await.map(Response::new).map_err(grpc)
     }
 

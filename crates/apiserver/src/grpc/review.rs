@@ -26,11 +26,17 @@ impl ReviewService for Service {
         reply(self.0.self_subject_review(&context(request.extensions()), request.into_inner()))
     }
 
-    async fn self_subject_access_review(&self, request: Request<SelfSubjectAccessReview>) -> Reply<SelfSubjectAccessReview> {
+    async fn self_subject_access_review(
+        &self,
+        request: Request<SelfSubjectAccessReview>,
+    ) -> Reply<SelfSubjectAccessReview> {
         reply(self.0.self_access_review(&context(request.extensions()), request.into_inner()))
     }
 
-    async fn self_subject_rules_review(&self, request: Request<SelfSubjectRulesReview>) -> Reply<SelfSubjectRulesReview> {
+    async fn self_subject_rules_review(
+        &self,
+        request: Request<SelfSubjectRulesReview>,
+    ) -> Reply<SelfSubjectRulesReview> {
         reply(self.0.rules_review(&context(request.extensions()), request.into_inner()))
     }
 
@@ -38,7 +44,10 @@ impl ReviewService for Service {
         reply(self.0.access_review(request.into_inner()))
     }
 
-    async fn local_subject_access_review(&self, request: Request<LocalSubjectAccessReview>) -> Reply<LocalSubjectAccessReview> {
+    async fn local_subject_access_review(
+        &self,
+        request: Request<LocalSubjectAccessReview>,
+    ) -> Reply<LocalSubjectAccessReview> {
         let ctx = context(request.extensions());
         let review = request.into_inner();
         let namespace = review.metadata.as_ref().map(|metadata| metadata.namespace.clone());

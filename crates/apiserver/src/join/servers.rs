@@ -66,7 +66,9 @@ impl Joins {
         for id in ids {
             // Without the ID, a repeated request does not mistake this removal for an operator's.
             self.reserve(token, Reservation { member_id: 0, ..earlier.clone() }).await?;
-            storage::membership::remove(self.registry.committer.storage(), *id).await.map_err(|error| unavailable(&error))?;
+            storage::membership::remove(self.registry.committer.storage(), *id)
+                .await
+                .map_err(|error| unavailable(&error))?;
         }
         Ok(())
     }
@@ -105,7 +107,9 @@ fn validate(request: &JoinServerRequest, cluster_version: u32) -> Result<Uri, St
              --max-cluster-version"
         )));
     }
-    let is_bare = |uri: &Uri| uri.host().zip(uri.port()).is_some_and(|(host, port)| *peer_url == format!("https://{host}:{port}"));
+    let is_bare = |uri: &Uri| {
+        uri.host().zip(uri.port()).is_some_and(|(host, port)| *peer_url == format!("https://{host}:{port}"))
+    };
     let invalid = || status::bad_request(format!("invalid peer URL {}: expected https://HOST:PORT", quote(peer_url)));
     peer_url.parse().ok().filter(is_bare).ok_or_else(invalid)
 }
@@ -124,7 +128,8 @@ fn plan(members: &[Member], earlier: Option<&Reservation>, name: &str, peer_url:
     }
     let is_at = |member: &Member, url: &str| member.peer_urls.iter().any(|own| own == url);
     let is_leftover = |member: &&Member| {
-        is_unfinished(member) && (is_at(member, peer_url) || earlier.is_some_and(|earlier| is_at(member, &earlier.peer_url)))
+        is_unfinished(member)
+            && (is_at(member, peer_url) || earlier.is_some_and(|earlier| is_at(member, &earlier.peer_url)))
     };
     let (leftovers, others): (Vec<&Member>, Vec<&Member>) = members.iter().partition(is_leftover);
     for member in others {
@@ -207,7 +212,8 @@ mod tests {
     #[test]
     fn a_repeated_join_resumes_or_replaces_its_own_member() {
         let members = [member(1, "a", "h1", true), member(2, "", "h2", false)];
-        let earlier = |member_id| Reservation { name: "b".into(), peer_url: url("h2"), member_id, ..Default::default() };
+        let earlier =
+            |member_id| Reservation { name: "b".into(), peer_url: url("h2"), member_id, ..Default::default() };
         let replace = || Plan::Add { remove: vec![2] };
         for (earlier, name, host, expected) in [
             (Some(earlier(2)), "b", "h2", Plan::Resume(2)),
@@ -217,7 +223,11 @@ mod tests {
             (None, "b", "h2", replace()),
             (None, "c", "h3", Plan::Add { remove: Vec::new() }),
         ] {
-            assert_eq!(plan(&members, earlier.as_ref(), name, &url(host)).unwrap(), expected, "{earlier:?} {name} {host}");
+            assert_eq!(
+                plan(&members, earlier.as_ref(), name, &url(host)).unwrap(),
+                expected,
+                "{earlier:?} {name} {host}"
+            );
         }
     }
 

@@ -109,7 +109,11 @@ impl Joins {
         }
         if token.is_expired(self.registry.now().timestamp()) {
             let at = token.expires.and_then(|at| DateTime::from_timestamp(at, 0)).map(api::time::rfc3339);
-            return Err(unauthorized(format!("join token {id} expired at {}; {}", at.unwrap_or_default(), renew(kind))));
+            return Err(unauthorized(format!(
+                "join token {id} expired at {}; {}",
+                at.unwrap_or_default(),
+                renew(kind)
+            )));
         }
         Ok(token)
     }
@@ -186,7 +190,9 @@ fn validate(token: &wire::JoinToken, ttl_seconds: i64) -> Result<Kind, StatusErr
         return invalid(format!("invalid token type {}: expected agent or server", quote(&token.r#type)));
     };
     if !(0..=TTL_MAX).contains(&ttl_seconds) {
-        return invalid(format!("invalid TTL of {ttl_seconds} seconds: expected at most 3650 days, or 0 for no expiry"));
+        return invalid(format!(
+            "invalid TTL of {ttl_seconds} seconds: expected at most 3650 days, or 0 for no expiry"
+        ));
     }
     if token.description.len() > DESCRIPTION_MAX || token.description.contains(char::is_control) {
         return invalid(format!("the description must be one line of at most {DESCRIPTION_MAX} bytes"));
@@ -202,7 +208,8 @@ fn validate(token: &wire::JoinToken, ttl_seconds: i64) -> Result<Kind, StatusErr
     }
     for (key, value) in &token.labels {
         let reserved = nodes::OWN_LABELS.contains(&key.as_str()).then(|| "each node sets it for itself".to_owned());
-        if let Some(problem) = names::label_key(key).into_iter().chain(names::label_value(value)).chain(reserved).next() {
+        if let Some(problem) = names::label_key(key).into_iter().chain(names::label_value(value)).chain(reserved).next()
+        {
             return invalid(format!("invalid label {}: {problem}", quote(&format!("{key}={value}"))));
         }
     }

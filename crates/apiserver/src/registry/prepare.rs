@@ -153,7 +153,8 @@ impl Registry {
         let named = Target { name: &name, ..target };
         // Before its name was known an agent could only be told that it may create some.
         self.authorizer.require_name(&ctx.identity, permit, &name)?;
-        let request = Request { registry: self, ctx, target: named, authorized_name: target.name, part: Part::Main, old: None };
+        let request =
+            Request { registry: self, ctx, target: named, authorized_name: target.name, part: Part::Main, old: None };
         let mut admission = Admission::admit(request, &mut *object)?;
         let strategy = resource.strategy;
         strategy.prepare_create(&mut *object);
@@ -194,7 +195,8 @@ impl Registry {
             metadata::keep(&mut *new, &**old);
         }
         let changed = finalizing(&ctx.identity, resource, part);
-        let request = Request { registry: self, ctx, target, authorized_name: target.name, part: changed, old: Some(&**old) };
+        let request =
+            Request { registry: self, ctx, target, authorized_name: target.name, part: changed, old: Some(&**old) };
         let mut admission = Admission::admit(request, &mut *new)?;
         match changed {
             Part::Main => strategy.prepare_update(&mut *new, &**old, ctx.now),

@@ -157,7 +157,8 @@ impl Registry {
             Err(Rejection::NotReady) => return Err(status::service_unavailable(Rejection::NotReady.to_string())),
             Err(rejection) => {
                 let unknown = Rejection::Unknown;
-                let error = if rejection == unknown { unknown.to_string() } else { format!("[{unknown}, {rejection}]") };
+                let error =
+                    if rejection == unknown { unknown.to_string() } else { format!("[{unknown}, {rejection}]") };
                 authn::TokenReviewStatus { error, ..Default::default() }
             }
         });
@@ -172,7 +173,8 @@ impl Registry {
         match service_account::authenticate(&self.keys, &self.caches, &spec.token, &audiences, self.now()) {
             // Other tokens name no audience. They are meant for the API server alone.
             Err(Rejection::Unknown) if audiences.contains(&ISSUER) => {
-                let credential = Credential { authorization: Some(format!("Bearer {}", spec.token)), certificate: None };
+                let credential =
+                    Credential { authorization: Some(format!("Bearer {}", spec.token)), certificate: None };
                 let identity = self.authenticator.identify(&credential).map_err(|_| Rejection::Unknown)?;
                 Ok((Identity::clone(&identity), vec![ISSUER.to_string()]))
             }
@@ -180,7 +182,11 @@ impl Registry {
         }
     }
 
-    fn decision(&self, subject: &Identity, action: Action<'_>) -> Result<authz::SubjectAccessReviewStatus, StatusError> {
+    fn decision(
+        &self,
+        subject: &Identity,
+        action: Action<'_>,
+    ) -> Result<authz::SubjectAccessReviewStatus, StatusError> {
         let path = action.1.cloned().unwrap_or_default();
         let asked = match action.0 {
             Some(asked) => Attributes::Resource(Deed {
@@ -194,7 +200,11 @@ impl Registry {
             None => Attributes::Path { verb: &path.verb, path: &path.path },
         };
         let decision = self.authorizer.decide(subject, &asked)?;
-        Ok(authz::SubjectAccessReviewStatus { allowed: decision.allowed, reason: decision.reason, ..Default::default() })
+        Ok(authz::SubjectAccessReviewStatus {
+            allowed: decision.allowed,
+            reason: decision.reason,
+            ..Default::default()
+        })
     }
 }
 

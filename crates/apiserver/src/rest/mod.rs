@@ -230,14 +230,17 @@ fn selected(verb: &str, query: &Query) -> String {
 /// What the authorizer is asked before the body is read.
 fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str, selected: &'a str) -> Attributes<'a> {
     let Route::Resource(at) = route else { return Attributes::Path { verb, path } };
-    Attributes::Resource(Deed {
-        verb,
-        group: &at.group,
-        resource: &at.resource,
-        subresource: &at.subresource,
-        namespace: Some(&at.namespace),
-        name: Some(if at.name.is_empty() { selected } else { &at.name }),
-    }.scoped())
+    Attributes::Resource(
+        Deed {
+            verb,
+            group: &at.group,
+            resource: &at.resource,
+            subresource: &at.subresource,
+            namespace: Some(&at.namespace),
+            name: Some(if at.name.is_empty() { selected } else { &at.name }),
+        }
+        .scoped(),
+    )
 }
 
 /// The request in Kubernetes' terms, as far as its method and URL tell.
@@ -331,7 +334,8 @@ async fn collection(call: Call, served: Served, target: Target<'_>) -> Result<Re
 }
 
 async fn object(call: Call, served: Served, target: Target<'_>, part: Part) -> Result<Response, StatusError> {
-    let permit = if part == Part::Status { call.permit(target, "status")? } else { call.permit_in(served.info.group, target)? };
+    let permit =
+        if part == Part::Status { call.permit(target, "status")? } else { call.permit_in(served.info.group, target)? };
     match call.method {
         Method::GET => read::get(call, served, permit).await,
         Method::PUT => write::update(call, served, permit, part).await,

@@ -8,7 +8,8 @@ use super::{READ_TIMEOUT, Repeat, Storage, WRITE_TIMEOUT};
 
 /// The members, by a linearizable read.
 pub(crate) async fn list(storage: &Storage) -> Result<Vec<pb::Member>, Status> {
-    let call = |line| async move { ClusterClient::new(line).member_list(pb::MemberListRequest { linearizable: true }).await };
+    let call =
+        |line| async move { ClusterClient::new(line).member_list(pb::MemberListRequest { linearizable: true }).await };
     Ok(storage.send("member_list", READ_TIMEOUT, Repeat::Always, call).await?.members)
 }
 

@@ -24,7 +24,8 @@ pub(crate) async fn share_tokens_file(registry: Arc<Registry>, authenticator: Ar
     let mut shared: Option<Arc<FileTokens>> = None;
     loop {
         let is_new = |file: Arc<FileTokens>| shared.as_ref().is_none_or(|shared| !Arc::ptr_eq(shared, &file));
-        if crate::version::current(&registry.caches) >= SINCE_VERSION && authenticator.tokens.read().is_some_and(is_new) {
+        if crate::version::current(&registry.caches) >= SINCE_VERSION && authenticator.tokens.read().is_some_and(is_new)
+        {
             match share(&registry, &authenticator).await {
                 Ok(file) => shared = file,
                 Err(error) => tracing::debug!(%error, "cannot copy the tokens file to the store; retrying"),

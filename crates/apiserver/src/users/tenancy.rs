@@ -25,7 +25,8 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
     if !registry.caches.ready() {
         return Err(status::service_unavailable("the API server has not yet read the cluster's state from the store"));
     }
-    let (bindings, namespaces, nodes) = (all::<RoleBinding>(registry), all::<Namespace>(registry), all::<Node>(registry));
+    let (bindings, namespaces, nodes) =
+        (all::<RoleBinding>(registry), all::<Namespace>(registry), all::<Node>(registry));
     let tenants: BTreeSet<&str> = match namespace {
         "" if all::<ClusterRoleBinding>(registry).iter().any(|binding| lets_tenants_run_jobs(binding)) => {
             namespaces.iter().map(|namespace| namespace.name()).collect()

@@ -38,7 +38,12 @@ pub(crate) async fn create_token(
 ) -> Result<pb::CreateUserTokenResponse, StatusError> {
     let errors = validate(&request);
     if !errors.is_empty() {
-        return Err(status::invalid_kind(RESOURCE.group, "UserToken", api::meta::cut(&request.user, NAME_MAX), &errors));
+        return Err(status::invalid_kind(
+            RESOURCE.group,
+            "UserToken",
+            api::meta::cut(&request.user, NAME_MAX),
+            &errors,
+        ));
     }
     crate::audit::name(&request.user);
     require_impersonation(registry, ctx, &request)?;
@@ -51,7 +56,8 @@ pub(crate) async fn create_token(
         return Err(status::forbidden(RESOURCE, &request.user, &cause));
     }
     if stored.iter().filter(|record| record.value.is_valid(ctx.now)).count() >= TOKENS_MAX {
-        let cause = format!("the cluster has {TOKENS_MAX} tokens, which is the limit; revoke some with `raftsman user revoke`");
+        let cause =
+            format!("the cluster has {TOKENS_MAX} tokens, which is the limit; revoke some with `raftsman user revoke`");
         return Err(status::forbidden(RESOURCE, &request.user, &cause));
     }
     if dry_run {
@@ -93,10 +99,15 @@ pub(crate) async fn revoke_tokens(
     }
     crate::audit::name(&request.user);
     let mut found = unrevoked(registry).await?;
-    found.retain(|Record { value, .. }| value.user == request.user && (request.id.is_empty() || value.id == request.id));
+    found
+        .retain(|Record { value, .. }| value.user == request.user && (request.id.is_empty() || value.id == request.id));
     for batch in found.chunks(BATCH) {
         let revoke = |all: Transaction, Record { key, value, .. }: &Record<UserToken>| {
-            if value.files.is_empty() { all.delete(key) } else { all.put(key, &UserToken { revoked: true, ..value.clone() }) }
+            if value.files.is_empty() {
+                all.delete(key)
+            } else {
+                all.put(key, &UserToken { revoked: true, ..value.clone() })
+            }
         };
         registry.records().commit(batch.iter().fold(Transaction::default(), revoke)).await?;
     }
@@ -106,7 +117,9 @@ pub(crate) async fn revoke_tokens(
 async fn unrevoked(registry: &Registry) -> Result<Vec<Record<UserToken>>, StatusError> {
     let mut found = registry.records().list::<UserToken>(UserToken::PREFIX).await?;
     found.retain(|record| !record.value.revoked);
-    found.sort_by(|a, b| (&a.value.user, a.value.created, a.revision).cmp(&(&b.value.user, b.value.created, b.revision)));
+    found.sort_by(|a, b| {
+        (&a.value.user, a.value.created, a.revision).cmp(&(&b.value.user, b.value.created, b.revision))
+    });
     Ok(found)
 }
 
@@ -160,7 +173,11 @@ fn require_impersonation(
 }
 
 /// The bearer token, and its record.
-fn generate(request: pb::CreateUserTokenRequest, ctx: &RequestContext, random: &mut impl rand::Rng) -> (String, UserToken) {
+fn generate(
+    request: pb::CreateUserTokenRequest,
+    ctx: &RequestContext,
+    random: &mut impl rand::Rng,
+) -> (String, UserToken) {
     let mut text = |length| -> String {
         (0..length).map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())])).collect()
     };

@@ -40,15 +40,22 @@ async fn pod_security_decides_as_kube_apiserver_does() {
     let (mut wrong, mut rejected, mut warned) = (Vec::new(), 0, 0);
     for (number, text) in recording.lines().enumerate() {
         let line: Line = serde_json::from_str(text).unwrap();
-        let content = if line.method == "PATCH" { "application/strategic-merge-patch+json" } else { "application/json" };
-        let ours = send(plane.address, &line.method, &line.path, &[("content-type", content)], line.body.to_string()).await;
+        let content =
+            if line.method == "PATCH" { "application/strategic-merge-patch+json" } else { "application/json" };
+        let ours =
+            send(plane.address, &line.method, &line.path, &[("content-type", content)], line.body.to_string()).await;
         let message = if ours.code >= 400 { ours.status().2 } else { String::new() };
         let ours = (ours.code, message, pod_security_warnings(&super::warnings(&ours)));
         let theirs = (line.code, line.message, pod_security_warnings(&line.warnings));
         rejected += usize::from(theirs.0 == 403);
         warned += usize::from(!theirs.2.is_empty());
         if ours != theirs {
-            wrong.push(format!("line {}: {} {}\n  theirs: {theirs:?}\n  ours:   {ours:?}", number + 1, line.path, line.body));
+            wrong.push(format!(
+                "line {}: {} {}\n  theirs: {theirs:?}\n  ours:   {ours:?}",
+                number + 1,
+                line.path,
+                line.body
+            ));
         }
     }
     let total = recording.lines().count();

@@ -72,9 +72,9 @@ fn comparable(outcome: &Value) -> Value {
     let mut outcome = outcome.clone();
     for field in ["reason", "message"] {
         let Some(said) = outcome[field].as_str() else { continue };
-        let cut = ["RBAC: allowed by", "RBAC: [", "resolution errors: ["].iter().find_map(|mark| {
-            said.find(mark).map(|at| at + mark.len())
-        });
+        let cut = ["RBAC: allowed by", "RBAC: [", "resolution errors: ["]
+            .iter()
+            .find_map(|mark| said.find(mark).map(|at| at + mark.len()));
         outcome[field] = said[..cut.unwrap_or(said.len())].into();
     }
     outcome
@@ -101,7 +101,8 @@ async fn is_denied_over_grpc(plane: &Plane, case: &Value) -> bool {
             pb::DeleteRequest { namespace, name, options }.encode_to_vec()
         }
         _ => {
-            let object = proto::core_v1::ConfigMap { metadata: Some(plane::meta(&namespace, &name)), ..Default::default() };
+            let object =
+                proto::core_v1::ConfigMap { metadata: Some(plane::meta(&namespace, &name)), ..Default::default() };
             Write { object: Some(object), dry_run }.encode_to_vec()
         }
     };
@@ -161,7 +162,15 @@ async fn rbac_decides_as_kubernetes_does() {
                 }
             }
             let is_validation = case.get("as").is_none() && theirs.get("allowed").is_none();
-            *counts.entry(if is_validation { "validated" } else if is_denied { "denied" } else { "allowed" }).or_default() += 1;
+            *counts
+                .entry(if is_validation {
+                    "validated"
+                } else if is_denied {
+                    "denied"
+                } else {
+                    "allowed"
+                })
+                .or_default() += 1;
         }
         for object in list(&line["objects"]) {
             let path = format!("{}/{}", collection(object), text(&object["metadata"]["name"]));

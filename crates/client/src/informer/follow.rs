@@ -89,7 +89,8 @@ pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
 /// version, so the informer is up to date without a watch. Returns whether that is the case.
 async fn skip_unsupported<V>(shared: &Shared<V>, since: u32) -> bool {
     let path = PathAndQuery::from_static("/raftsman.v1.WatchService/Progress");
-    let progress: Result<ProgressResponse, Error> = shared.progress.client().read(path, ProgressRequest::default()).await;
+    let progress: Result<ProgressResponse, Error> =
+        shared.progress.client().read(path, ProgressRequest::default()).await;
     let below = progress.ok().filter(|progress| progress.cluster_version < since);
     below.map(|progress| shared.progress.moved(progress.revision)).is_some()
 }

@@ -171,7 +171,8 @@ pub struct Counts {
 impl From<EncryptionState> for Summary {
     fn from(state: EncryptionState) -> Self {
         let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-        let keys = state.data_keys.into_iter().map(|key| DataKey { created: api::time::opt(&key.created), name: key.name });
+        let keys =
+            state.data_keys.into_iter().map(|key| DataKey { created: api::time::opt(&key.created), name: key.name });
         let step = non_empty(state.step).unwrap_or_else(|| "starting".to_owned());
         Summary {
             enabled: state.enabled,
@@ -217,10 +218,14 @@ impl Summary {
         lines.extend(self.cluster_key.clone().map(|fingerprint| ("Cluster key", fingerprint)));
         for (index, key) in self.data_keys.iter().enumerate() {
             let created = key.created.map(api::time::rfc3339).unwrap_or_default();
-            lines.push((if index == 0 { "Data key" } else { "Old data key" }, format!("{}, created {created}", key.name)));
+            lines.push((
+                if index == 0 { "Data key" } else { "Old data key" },
+                format!("{}, created {created}", key.name),
+            ));
         }
         if let Some(Counts { current, stale, unencrypted, unreadable, .. }) = &self.secrets {
-            let counts = format!("{current} current, {stale} stale, {unencrypted} unencrypted, {unreadable} unreadable");
+            let counts =
+                format!("{current} current, {stale} stale, {unencrypted} unencrypted, {unreadable} unreadable");
             lines.push(("Secrets", counts));
         }
         if let Some(rewrite) = &self.rewrite {

@@ -148,7 +148,8 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     let client = args.target.open()?;
     let request = CreateJoinTokenRequest { token: Some(token), ttl_seconds: seconds(args.ttl.unwrap_or(ttl)) };
     let created = client.create_join_token(request).await?;
-    let (token, command) = (created.token.unwrap_or_default(), format!("raftsman {kind} --join {}", url(&client).await));
+    let (token, command) =
+        (created.token.unwrap_or_default(), format!("raftsman {kind} --join {}", url(&client).await));
     if args.print_join_command {
         println!("{command} --token {}", created.text);
         eprintln!("created join token {} ({})", token.id, validity(&token));

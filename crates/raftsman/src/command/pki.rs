@@ -22,7 +22,9 @@ pub enum PkiCommand {
     #[command(after_help = "Example:\n  raftsman pki create --out pki --server a=10.0.0.1 --node worker-1")]
     Create(CreateArgs),
     /// Move a running cluster from `pki create` to automatic renewal, CA rotation and join tokens
-    #[command(after_help = "Example:\n  raftsman pki adopt --kubeconfig pki/admin.kubeconfig --store-ca-key pki/store-ca.key")]
+    #[command(
+        after_help = "Example:\n  raftsman pki adopt --kubeconfig pki/admin.kubeconfig --store-ca-key pki/store-ca.key"
+    )]
     Adopt(AdoptArgs),
 }
 
@@ -67,7 +69,9 @@ async fn adopt(args: AdoptArgs) -> Result<(), Failure> {
     let request = AdoptRequest { store_ca_key, lifetime_seconds: args.certificate_lifetime.as_secs() as i64 };
     let started = client.adopt(request).await.map_err(|error| match error {
         // Release 0.1 answers an unknown method as a plain HTTP request.
-        client::Error::Config(_) => Failure::failed(error).and("if it runs an earlier release, upgrade all servers first"),
+        client::Error::Config(_) => {
+            Failure::failed(error).and("if it runs an earlier release, upgrade all servers first")
+        }
         _ => error.into(),
     })?;
     if started.started {
@@ -79,8 +83,12 @@ async fn adopt(args: AdoptArgs) -> Result<(), Failure> {
         if list.managed { wait::pending_servers(list) } else { Some("a server to see the CA keys".to_owned()) }
     })
     .await?;
-    println!("All servers manage their certificates. Nodes renew theirs within a minute; see `raftsman certificate list`.");
-    println!("A restore now needs the recovery key. On a server, run `raftsman recovery-key export`, and keep the key elsewhere.");
+    println!(
+        "All servers manage their certificates. Nodes renew theirs within a minute; see `raftsman certificate list`."
+    );
+    println!(
+        "A restore now needs the recovery key. On a server, run `raftsman recovery-key export`, and keep the key elsewhere."
+    );
     Ok(())
 }
 

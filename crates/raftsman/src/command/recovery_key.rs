@@ -98,7 +98,10 @@ pub async fn run(command: RecoveryKeyCommand) -> Result<(), Failure> {
 fn export(args: &ExportArgs) -> Result<(), Failure> {
     let path = args.directory.key_file()?;
     let key = ClusterKey::read_if_present(&path).map_err(Failure::failed)?.ok_or_else(|| {
-        Failure::Failed(format!("{} does not exist, so this cluster has no recovery key and needs none", path.display()))
+        Failure::Failed(format!(
+            "{} does not exist, so this cluster has no recovery key and needs none",
+            path.display()
+        ))
     })?;
     if args.file == Path::new("-") {
         let mut stdout = std::io::stdout();

@@ -119,7 +119,10 @@ fn directory(member: &TokensOf) -> Result<PathBuf, Failure> {
         )));
     }
     // No server reads a tokens file in the output directory of `pki create`.
-    if folder.join("admin.kubeconfig").exists() && !folder.join("api.crt").exists() && !folder.join("tokens.json").exists() {
+    if folder.join("admin.kubeconfig").exists()
+        && !folder.join("api.crt").exists()
+        && !folder.join("tokens.json").exists()
+    {
         return Err(Failure::Failed(format!(
             "{} is not a server's PKI directory; pass the directory that contains api.crt, or use `raftsman user add`",
             folder.display()

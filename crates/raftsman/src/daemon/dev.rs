@@ -59,7 +59,13 @@ impl DevArgs {
             ("--listen-client", Some(self.listen_client.clone())),
             ("--listen-metrics", self.listen_metrics.clone()),
         ]);
-        Ok(Needs { data_dir: self.data_dir()?, listeners, store_quota: Some(0), node: self.node.needs(EVICTION_HARD)?, join: None })
+        Ok(Needs {
+            data_dir: self.data_dir()?,
+            listeners,
+            store_quota: Some(0),
+            node: self.node.needs(EVICTION_HARD)?,
+            join: None,
+        })
     }
 }
 

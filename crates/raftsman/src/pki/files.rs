@@ -69,7 +69,8 @@ pub fn is_replaceable(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let (Ok(file), Ok(directory)) = (fs::metadata(&path), fs::metadata(parent(&path))) else { return false };
     let mounts = procfs::process::Process::myself().and_then(|process| process.mountinfo());
-    let is_mounted = mounts.map_or(file.dev() != directory.dev(), |mounts| mounts.iter().any(|mount| mount.mount_point == path));
+    let is_mounted =
+        mounts.map_or(file.dev() != directory.dev(), |mounts| mounts.iter().any(|mount| mount.mount_point == path));
     !is_mounted && is_writable(parent(&path)) && (geteuid().is_root() || file.uid() == geteuid().as_raw())
 }
 
@@ -133,7 +134,8 @@ pub fn read_key(path: &Path) -> Result<String, Error> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(KEY_MAX + 1).read_to_end(&mut bytes));
     read.map_err(|source| Error::File { verb: "read", path: path.display().to_string(), source })?;
-    let text = String::from_utf8(bytes).ok().filter(|text| text.len() as u64 <= KEY_MAX && text.contains("PRIVATE KEY"));
+    let text =
+        String::from_utf8(bytes).ok().filter(|text| text.len() as u64 <= KEY_MAX && text.contains("PRIVATE KEY"));
     text.ok_or_else(|| Error::Certificate { path: path.display().to_string(), source: pki::Error::Key })
 }
 

@@ -24,10 +24,9 @@ fn access_reviews_give_the_decision_and_its_reason() {
     let (namespace, token, owner) = (&client.namespace, account(&client, "owner"), user_name(&client, "owner"));
     client.kubectl(&["create", "rolebinding", "owner", "--clusterrole=admin", "--user", &owner]).ok();
     client.kubectl(&["create", "rolebinding", "readers", "--clusterrole=view", "--group=readers"]).ok();
-    let spec = |verb: &str, namespace: &str| {
-        json!({"groups": ["readers"], "resourceAttributes": {"verb": verb, "resource": "pods", "namespace": namespace}})
-    };
-    let reason = format!(r#"RBAC: allowed by RoleBinding "readers/{namespace}" of ClusterRole "view" to Group "readers""#);
+    let spec = |verb: &str, namespace: &str| json!({"groups": ["readers"], "resourceAttributes": {"verb": verb, "resource": "pods", "namespace": namespace}});
+    let reason =
+        format!(r#"RBAC: allowed by RoleBinding "readers/{namespace}" of ClusterRole "view" to Group "readers""#);
     let allowed = json!({"allowed": true, "reason": reason});
     assert_eq!(status(review(&client, "SubjectAccessReview", &spec("get", namespace), &[])), allowed);
     for denied in [spec("delete", namespace), spec("get", "")] {
@@ -57,13 +56,17 @@ fn users_can_list_their_own_permissions() {
     let client = Cluster::shared("rules");
     let (token, user) = (account(&client, "reader"), user_name(&client, "reader"));
     grant(&client, "Role", &user, &json!([rule("get", "", "secrets", &["only-this"])]));
-    let can_i = |args: &[&str]| client.kubectl_as(&token, &[&["auth", "can-i", "-n", &client.namespace], args].concat());
+    let can_i =
+        |args: &[&str]| client.kubectl_as(&token, &[&["auth", "can-i", "-n", &client.namespace], args].concat());
     assert_eq!(can_i(&["get", "secrets/only-this"]).ok(), "yes\n");
     for denied in [&["get", "secrets"][..], &["get", "secrets/other"], &["get", "secrets/only-this", "-A"]] {
         assert_eq!(can_i(denied).stdout, "no\n", "{denied:?}");
     }
     let listed = can_i(&["--list"]).ok();
-    assert!(listed.lines().any(|line| line.split_whitespace().eq(["secrets", "[]", "[only-this]", "[get]"])), "{listed}");
+    assert!(
+        listed.lines().any(|line| line.split_whitespace().eq(["secrets", "[]", "[only-this]", "[get]"])),
+        "{listed}"
+    );
     assert!(!can_i(&["--list", "-n", "default"]).ok().contains("only-this"));
 
     let rules = |spec: Value| rpc(&client, &token, &[], "ReviewService/SelfSubjectRulesReview", &json!({"spec": spec}));
@@ -94,11 +97,15 @@ fn a_token_review_checks_audience_and_validity() {
         ("garbage", &[], "invalid bearer token"),
     ] {
         let rejected = reviewed(token, audiences);
-        assert!(rejected["authenticated"].is_null() && rejected["error"].as_str().unwrap().contains(error), "{rejected}");
+        assert!(
+            rejected["authenticated"].is_null() && rejected["error"].as_str().unwrap().contains(error),
+            "{rejected}"
+        );
     }
     assert!(review(&client, "TokenReview", &json!({}), &[]).fails(1).contains("token is required"));
 
-    let call = |caller: &str| rpc(&client, caller, &[], "ReviewService/TokenReview", &json!({"spec": {"token": token}}));
+    let call =
+        |caller: &str| rpc(&client, caller, &[], "ReviewService/TokenReview", &json!({"spec": {"token": token}}));
     call(&token).fails(PERMISSION_DENIED);
     assert_eq!(status(call(&client.token()))["user"]["username"], user);
     client.kubectl(&["delete", "serviceaccount", "app"]).ok();

@@ -38,7 +38,8 @@ fn a_token_in_a_secret_lasts_until_the_secret_or_its_account_is_deleted() {
     // In a manifest, the Secret may come first.
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ci"}});
     client.create(&json!({"apiVersion": "v1", "kind": "List", "items": [token_secret("first", "ci"), account]}));
-    let created = client.kubectl_with(&["create", "-f", "-", "-o", "json"], &token_secret("second", "ci").to_string()).ok();
+    let created =
+        client.kubectl_with(&["create", "-f", "-", "-o", "json"], &token_secret("second", "ci").to_string()).ok();
     assert!(!created.contains("\"data\""), "creating a Secret does not reveal its token: {created}");
     let [first, second] = ["first", "second"].map(|secret| value(&client, secret, "token"));
     assert_eq!(value(&client, "first", "namespace"), client.namespace);
@@ -73,7 +74,8 @@ fn backdated(client: &Client, token: &str) -> String {
     let pem = std::fs::read_to_string(client.data().join("pki/sa.key")).unwrap();
     let der: String = pem.lines().filter(|line| !line.starts_with("-----")).collect();
     let random = SystemRandom::new();
-    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &STANDARD.decode(der).unwrap(), &random).unwrap();
+    let key =
+        EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &STANDARD.decode(der).unwrap(), &random).unwrap();
     let signed = format!("{}.{}", token.split('.').next().unwrap(), URL_SAFE_NO_PAD.encode(claims.to_string()));
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(key.sign(&random, signed.as_bytes()).unwrap()))
 }
@@ -84,7 +86,8 @@ fn a_token_that_a_pod_reads_once_works_as_long_as_the_pod_runs() {
     tests::image::busybox_root(&directory.path().join("app"));
     let cluster = Cluster::start(&["--image-root", &format!("app={}", directory.path().join("app").display())]);
     let client = cluster.client();
-    let script = "cat /var/run/secrets/kubernetes.io/serviceaccount/token; echo; until [ -e /tmp/end ]; do sleep 0.1; done";
+    let script =
+        "cat /var/run/secrets/kubernetes.io/serviceaccount/token; echo; until [ -e /tmp/end ]; do sleep 0.1; done";
     let spec = json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "app", "command": ["sh", "-c", script]}]});
     client.create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec}));
     let pod = client.wait_for_pod("p", "Running");
@@ -98,7 +101,8 @@ fn a_token_that_a_pod_reads_once_works_as_long_as_the_pod_runs() {
     let day_old = backdated(&client, &token);
     assert_eq!(whoami(&client, &day_old, &[]).unwrap()["username"], user_name(&client, "default"));
     // Other tokens expire, even if they are bound to the Pod.
-    let requested = client.kubectl(&["create", "token", "default", "--bound-object-kind=Pod", "--bound-object-name=p"]).ok();
+    let requested =
+        client.kubectl(&["create", "token", "default", "--bound-object-kind=Pod", "--bound-object-name=p"]).ok();
     whoami(&client, requested.trim(), &[]).unwrap();
     wait_until_rejected(&client, &backdated(&client, requested.trim()));
 

@@ -39,7 +39,9 @@ fn a_running_cluster_is_adopted_and_rotated_without_losing_a_pod() {
     assert!(list["managed"] == false && of_kind(&list, "Node")[0]["renews"] == false, "{list}");
     assert_contains(&admin.raftsman(&["certificate", "rotate-ca"]).fails(1), "raftsman pki adopt");
 
-    let adopt = |key: &str, timeout| admin.raftsman(&["pki", "adopt", "--store-ca-key", text(&pki.join(key)), "--timeout", timeout]);
+    let adopt = |key: &str, timeout| {
+        admin.raftsman(&["pki", "adopt", "--store-ca-key", text(&pki.join(key)), "--timeout", timeout])
+    };
     assert_contains(&adopt("a/ca.key", "2m").fails(1), "does not belong to the certificate of raftsman-store-ca");
     assert_contains(&adopt("ca.crt", "2m").fails(1), "not an unencrypted private key");
     assert_contains(&adopt("missing.key", "2m").fails(1), "cannot read");
@@ -69,7 +71,9 @@ fn a_running_cluster_is_adopted_and_rotated_without_losing_a_pod() {
     wait_listed(&admin, |list| list["rotation"]["phase"] == "Signing");
     admin.raftsman(&["certificate", "rotate-ca", "--retire-old", "--timeout", "0"]).fails(1);
     wait_listed(&admin, |list| {
-        list["rotation"]["waitingFor"].as_array().is_some_and(|all| all.len() == 1 && all[0].to_string().contains("default/survivor"))
+        list["rotation"]["waitingFor"]
+            .as_array()
+            .is_some_and(|all| all.len() == 1 && all[0].to_string().contains("default/survivor"))
     });
     pod.finish(&admin);
     wait_listed(&admin, |list| list["rotation"].is_null() && list["pendingServers"] == serde_json::json!([]));

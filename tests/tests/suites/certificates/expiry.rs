@@ -23,7 +23,8 @@ fn a_cluster_that_was_off_past_expiry_recovers_with_one_command() {
     let nodes = ["n1", "n2", "deleted"];
     nodes.iter().for_each(|name| team.join_agent(name, &[]));
     let admin = team.admin_at("a");
-    let node_expiry = |team: &Team, name| client_certificate(&team.data_dir(name).join("node.kubeconfig")).not_after.timestamp();
+    let node_expiry =
+        |team: &Team, name| client_certificate(&team.data_dir(name).join("node.kubeconfig")).not_after.timestamp();
     let api_expiry = |team: &Team, name| certificate(&team.data_dir(name).join("pki/api.crt")).not_after.timestamp();
     admin.raftsman(&["certificate", "configure", "--lifetime", "20s"]).ok();
     wait_listed(&admin, |list| {

@@ -58,7 +58,8 @@ fn certificate(path: &Path) -> Info {
 }
 
 fn client_certificate(kubeconfig: &Path) -> Info {
-    let client::Identity::Certificate { certificate, .. } = client::Config::from_kubeconfig(kubeconfig).unwrap().identity
+    let client::Identity::Certificate { certificate, .. } =
+        client::Config::from_kubeconfig(kubeconfig).unwrap().identity
     else {
         panic!("{} has no certificate", kubeconfig.display())
     };
@@ -70,7 +71,9 @@ fn set_identity(kubeconfig: &Path, identity: &Identity) {
         Some((field, _)) if field.ends_with("client-certificate") => {
             format!("{field}-data: {}\n", STANDARD.encode(&identity.certificate))
         }
-        Some((field, _)) if field.ends_with("client-key") => format!("{field}-data: {}\n", STANDARD.encode(&identity.key)),
+        Some((field, _)) if field.ends_with("client-key") => {
+            format!("{field}-data: {}\n", STANDARD.encode(&identity.key))
+        }
         _ => format!("{line}\n"),
     };
     let changed: String = std::fs::read_to_string(kubeconfig).unwrap().lines().map(line).collect();
@@ -114,7 +117,11 @@ impl OldPod {
         std::fs::write(&self.signal, "").unwrap();
         let status = eventually(seconds(90), || {
             let status = admin.get("job", &self.name)["status"].clone();
-            if status["succeeded"].is_null() && status["failed"].is_null() { Err(status.to_string()) } else { Ok(status) }
+            if status["succeeded"].is_null() && status["failed"].is_null() {
+                Err(status.to_string())
+            } else {
+                Ok(status)
+            }
         });
         let logs = admin.kubectl(&["logs", &format!("job/{}", self.name)]);
         assert!(status["failed"].is_null(), "{status}\n{logs}");

@@ -20,7 +20,8 @@ fn a_rotation_keeps_old_clients_and_retires_old_certificates() {
     wait_listed(&admin, |list| of_kind(list, "Node").len() == 2);
     team.kill("offline");
     admin.kubectl(&["cordon", "offline"]).ok();
-    let (operator, forgotten) = (copy_of(&admin, &team.folder().join("one")), copy_of(&admin, &team.folder().join("two")));
+    let (operator, forgotten) =
+        (copy_of(&admin, &team.folder().join("one")), copy_of(&admin, &team.folder().join("two")));
     let (join_token, user_token) = (team.token(&[]), admin.kubectl(&["create", "token", "default"]).ok());
     let old_ca = team.folder().join("old-ca.crt");
     std::fs::copy(team.data_dir("a").join("pki/ca.crt"), &old_ca).unwrap();
@@ -28,13 +29,25 @@ fn a_rotation_keeps_old_clients_and_retires_old_certificates() {
 
     assert_contains(&operator.raftsman(&["certificate", "rotate-ca"]).ok(), "The old CAs retire after");
     wait_until("both CAs are published", || pki::Info::all_from_pem(&published()).len() == 2);
-    wait_listed(&admin, |list| list["pendingNodes"] == serde_json::json!(["offline"]) && of_kind(list, "CA").len() == 4);
+    wait_listed(&admin, |list| {
+        list["pendingNodes"] == serde_json::json!(["offline"]) && of_kind(list, "CA").len() == 4
+    });
     forgotten.kubectl(&["get", "nodes"]).ok();
     let blocked = operator.raftsman(&["certificate", "rotate-ca", "--retire-old", "--timeout", "1s"]).fails(1);
     assert_contains(&blocked, ": offline");
 
     // Saves the wait until the node counts as not Ready.
-    admin.kubectl(&["patch", "node", "offline", "--subresource=status", "--type=merge", "-p", r#"{"status":{"conditions":[]}}"#]).ok();
+    admin
+        .kubectl(&[
+            "patch",
+            "node",
+            "offline",
+            "--subresource=status",
+            "--type=merge",
+            "-p",
+            r#"{"status":{"conditions":[]}}"#,
+        ])
+        .ok();
     let forced = operator.raftsman(&["certificate", "rotate-ca", "--retire-old", "--force"]);
     assert_contains(&forced.stderr, "1 node(s) did not renew");
     assert_contains(&forced.stderr, "remain valid; run this command again");
@@ -49,7 +62,10 @@ fn a_rotation_keeps_old_clients_and_retires_old_certificates() {
     let mut kubectl = Command::new(peer("kubectl"));
     kubectl.args(["--server", &team.url(), "--token", user_token.trim(), "--certificate-authority", text(&old_ca)]);
     Ran::run(kubectl.args(["get", "--raw", "/apis"]).env("KUBECONFIG", "/dev/null").env("HOME", team.folder())).ok();
-    assert_contains(&operator.raftsman(&["certificate", "rotate-ca"]).fails(1), "Pods from before the last CA rotation");
+    assert_contains(
+        &operator.raftsman(&["certificate", "rotate-ca"]).fails(1),
+        "Pods from before the last CA rotation",
+    );
     old_pod.finish(&admin);
     // A new Pod gets the new CA from an agent that was never restarted.
     OldPod::start(&admin, "new", team.folder()).finish(&admin);

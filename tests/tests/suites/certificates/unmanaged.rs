@@ -21,7 +21,8 @@ fn issue(directory: &Path, subject: &Subject<'_>, days: u32) -> Identity {
 
 fn age_api_certificate(directory: &Path, days: u32) {
     let old = certificate(&directory.join("api.crt"));
-    let subject = Subject { common_name: &old.common_name, group: None, uid: None, hosts: &old.names, usage: Usage::Server };
+    let subject =
+        Subject { common_name: &old.common_name, group: None, uid: None, hosts: &old.names, usage: Usage::Server };
     let aged = issue(directory, &subject, days);
     std::fs::write(directory.join("api.crt"), aged.certificate).unwrap();
     std::fs::write(directory.join("api.key"), aged.key).unwrap();
@@ -41,7 +42,8 @@ fn dev_renews_while_it_runs_and_after_it_was_off() {
         kubeconfigs.iter().for_each(|(path, subject)| set_identity(path, &issue(&pki, subject, days)));
     };
     let is_fresh = || {
-        let all = kubeconfigs.iter().map(|(path, _)| client_certificate(path)).chain([certificate(&pki.join("api.crt"))]);
+        let all =
+            kubeconfigs.iter().map(|(path, _)| client_certificate(path)).chain([certificate(&pki.join("api.crt"))]);
         all.map(|info| info.not_after.timestamp()).all(|expiry| expiry > now() + 364 * 86_400)
     };
     age(270);

@@ -113,7 +113,8 @@ fn the_units_still_run_a_configuration_for_pki_create() {
     let _turn = LIGHT.take();
     let machine = Machine::new();
     let node = fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_lowercase();
-    Ran::run(&mut machine.raftsman(&["pki", "create", "--out", "pki", "--server", "a=127.0.0.1", "--node", &node])).ok();
+    Ran::run(&mut machine.raftsman(&["pki", "create", "--out", "pki", "--server", "a=127.0.0.1", "--node", &node]))
+        .ok();
     fs::rename(machine.path("pki/a"), machine.path("etc/raftsman/pki")).unwrap();
     let kubeconfig = machine.path(&format!("pki/node-{node}.kubeconfig"));
     fs::rename(kubeconfig, machine.path("etc/raftsman/node.kubeconfig")).unwrap();

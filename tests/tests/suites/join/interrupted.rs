@@ -73,7 +73,10 @@ fn a_server_with_a_single_use_token() {
 
     let second = team.token(&["--type", "server"]);
     let blocked = team.fails("c", &["server", "--join", &url, "--token", &second, "--join-timeout", "0"], 3);
-    assert_has(&blocked, &[&format!("https://{wrong_address}:2380 has not finished joining"), "raftsman member remove"]);
+    assert_has(
+        &blocked,
+        &[&format!("https://{wrong_address}:2380 has not finished joining"), "raftsman member remove"],
+    );
     assert_eq!(listed(&team, &second)["uses"], 0);
 
     // By now it votes, so the cluster cannot answer until it is back.

@@ -80,15 +80,21 @@ fn a_token_gives_labels_and_taints_that_the_agent_cannot_change() {
 
     // From a configuration file, with a token file that appears later.
     let (file, config) = (team.folder().join("gpu.token"), team.folder().join("agent.toml"));
-    std::fs::write(&config, format!("join = '{}'\ntoken-file = {file:?}\nwait-for-token-file = true", team.url())).unwrap();
+    std::fs::write(&config, format!("join = '{}'\ntoken-file = {file:?}\nwait-for-token-file = true", team.url()))
+        .unwrap();
     team.launch("gpu", &["agent", "--config", config.to_str().unwrap()], &[]);
     let token = team.token(&["--label", "pool=gpu", "--taint", "gpu=a100:NoSchedule"]);
-    eventually(seconds(60), || team.log("gpu").contains("waiting for the token file").then_some(()).ok_or(team.log("gpu")));
+    eventually(seconds(60), || {
+        team.log("gpu").contains("waiting for the token file").then_some(()).ok_or(team.log("gpu"))
+    });
     std::fs::write(&file, format!("{token}\r\n")).unwrap();
     team.wait_ready("gpu");
     let node = wait_for_node(&team, "gpu");
     let labels = &node["metadata"]["labels"];
-    assert_eq!([&labels["pool"], &labels["kubernetes.io/hostname"], &labels["kubernetes.io/os"]], ["gpu", "gpu", "linux"]);
+    assert_eq!(
+        [&labels["pool"], &labels["kubernetes.io/hostname"], &labels["kubernetes.io/os"]],
+        ["gpu", "gpu", "linux"]
+    );
     assert_eq!(node["spec"]["taints"], json!([{"key": "gpu", "value": "a100", "effect": "NoSchedule"}]));
     assert_eq!(listed(&team, &token)["uses"], 1);
 
@@ -108,7 +114,10 @@ fn a_token_gives_labels_and_taints_that_the_agent_cannot_change() {
         let ran = team.raftsman(&["join-token", "create", "--kubeconfig", &own]);
         if ran.code == Some(0) { Ok(()) } else { Err(ran.to_string()) }
     });
-    assert_has(&team.raftsman(&["join-token", "create", "--type=server", "--kubeconfig", &own]).fails(4), &["escalate"]);
+    assert_has(
+        &team.raftsman(&["join-token", "create", "--type=server", "--kubeconfig", &own]).fails(4),
+        &["escalate"],
+    );
 }
 
 #[test]
@@ -222,5 +231,8 @@ fn doctor_checks_the_token_and_the_pin_without_joining() {
     assert_eq!(listed(&team, &token)["uses"], 0);
     assert_has(&doctor(&["--join", &url, "--token", &token]).to_string(), &["\"agent\""]);
     let host = team.host("a");
-    assert_has(&doctor(&["--init", "--advertise-address", &host]).to_string(), &[&format!("{host}:2380"), "--listen-peer"]);
+    assert_has(
+        &doctor(&["--init", "--advertise-address", &host]).to_string(),
+        &[&format!("{host}:2380"), "--listen-peer"],
+    );
 }

@@ -17,7 +17,8 @@ fn join<'a>(url: &'a str, token: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 fn a_refused_server_changes_nothing_and_the_corrected_command_works() {
     let mut team = Team::start();
     let (url, token, agent) = (team.url(), team.token(&["--type", "server"]), team.token(&[]));
-    let (disguised, wrong_secret, wrong_pin) = (agent.replace("agent", "server"), mistyped(&token, 1), mistyped(&token, 2));
+    let (disguised, wrong_secret, wrong_pin) =
+        (agent.replace("agent", "server"), mistyped(&token, 1), mistyped(&token, 2));
     for (args, code, expected) in [
         (join(&url, &agent, &[]), 2, "is for agents and cannot join servers"),
         (join(&url, &disguised, &[]), 4, "is invalid"),
@@ -35,7 +36,11 @@ fn a_refused_server_changes_nothing_and_the_corrected_command_works() {
     // The server enforces the type, too.
     let credential = agent.strip_prefix("rm-").unwrap().rsplit_once('.').unwrap().0;
     let mut grpcurl = Command::new(tests::peers::peer("grpcurl"));
-    grpcurl.arg("-cacert").arg(team.data_dir("a").join("pki/ca.crt")).arg("-import-path").arg(tests::process::top().join("proto"));
+    grpcurl
+        .arg("-cacert")
+        .arg(team.data_dir("a").join("pki/ca.crt"))
+        .arg("-import-path")
+        .arg(tests::process::top().join("proto"));
     grpcurl.args(["-proto", "raftsman/v1/join.proto", "-d", &format!(r#"{{"token": "{credential}"}}"#)]);
     let refused = Ran::run(grpcurl.args([url.trim_start_matches("https://"), "raftsman.v1.JoinService/JoinServer"]));
     assert_has(&refused.stderr, &["PermissionDenied", "cannot join servers"]);
@@ -79,7 +84,9 @@ fn later_starts_need_the_cluster_key_but_no_flags() {
     std::fs::create_dir(team.folder().join("tokens")).unwrap();
     team.start_as("a", &flags);
     let token = std::fs::read_to_string(&token_file).unwrap();
-    assert!(!team.stdout("a").contains(token.trim()) && printed(&team.stdout("a"), "agent").contains(&token_file.as_str()));
+    assert!(
+        !team.stdout("a").contains(token.trim()) && printed(&team.stdout("a"), "agent").contains(&token_file.as_str())
+    );
     assert_eq!((&listed(&team, &token)["state"], &listed(&team, &token)["expires"]), (&"valid".into(), &Value::Null));
     team.admin().kubectl(&["create", "secret", "generic", "kept", "--from-literal=a=b"]).ok();
 
@@ -144,8 +151,17 @@ fn init_refuses_the_directory_of_another_cluster() {
     assert_has(&team.fails("a", &["server", "--init", "--data-dir", &data], 1), &["data of another cluster"]);
 
     let out = team.folder().join("pki").display().to_string();
-    Ran::run(Command::new(binary("raftsman")).args(["pki", "create", "--out", &out, "--server", &format!("a={}", team.host("a"))])).ok();
-    let (pki, api, client) = (format!("{out}/a"), format!("{}:6443", team.host("a")), format!("{}:2379", team.host("a")));
+    Ran::run(Command::new(binary("raftsman")).args([
+        "pki",
+        "create",
+        "--out",
+        &out,
+        "--server",
+        &format!("a={}", team.host("a")),
+    ]))
+    .ok();
+    let (pki, api, client) =
+        (format!("{out}/a"), format!("{}:6443", team.host("a")), format!("{}:2379", team.host("a")));
     assert_has(&team.fails("a", &["server", "--init", "--pki-dir", &pki], 1), &["certificates of another cluster"]);
     let manual = ["server", "--pki-dir", &pki, "--listen-api", &api, "--listen-client", &client];
     team.start_as("a", &manual);

@@ -9,7 +9,8 @@ fn an_editor_runs_retries_and_cancels_jobs_and_a_viewer_reads_them() {
     let admin = Cluster::shared("rbac-jobs");
     let (viewer, editor) = (User::bound_to(&admin, "viewer", "view"), User::bound_to(&admin, "editor", "edit"));
     assert_eq!(sh(&editor, "r job run --image busybox --name hello -- echo hi").ok(), "hi\n");
-    let read = sh(&viewer, "r job watch hello; r job list -o wide; r job graph; r job get hello; r job logs hello").ok();
+    let read =
+        sh(&viewer, "r job watch hello; r job list -o wide; r job graph; r job get hello; r job logs hello").ok();
     assert!(read.ends_with("\nhi\n"), "{read}");
 
     let create = r#"r job run --image busybox --name first --dry-run -o yaml -- sleep 600 | r job submit -

@@ -28,7 +28,8 @@ fn view_and_edit_hold_in_their_namespace_only() {
     refused(&editor, "k get namespace default", r#"in the namespace "default""#);
     refused(&editor, "k get rolebindings", "Forbidden");
     refused(&editor, "k get --raw /apis/metrics.k8s.io/v1beta1/namespaces/$NS/nodes", "NotFound");
-    let answers = "k auth can-i create jobs; k auth can-i update jobs --subresource status || k auth can-i list jobs -A || :";
+    let answers =
+        "k auth can-i create jobs; k auth can-i update jobs --subresource status || k auth can-i list jobs -A || :";
     assert_eq!(sh(&editor, answers).ok(), "yes\nno\nno\n");
     let table = sh(&admin, "k get rolebinding viewer -o wide").ok();
     let cells: Vec<&str> = table.split_whitespace().collect();
@@ -40,7 +41,8 @@ fn view_and_edit_hold_in_their_namespace_only() {
 fn a_namespace_admin_grants_only_what_they_hold() {
     let admin = Cluster::shared("rbac-escalation");
     let owner = User::bound_to(&admin, "owner", "admin");
-    sh(&owner, "k create role runner --verb create,get --resource jobs; k create rolebinding r --role runner --user u").ok();
+    sh(&owner, "k create role runner --verb create,get --resource jobs; k create rolebinding r --role runner --user u")
+        .ok();
     sh(&owner, "k create rolebinding e --clusterrole edit --user u").ok();
     let not_held = "is attempting to grant RBAC permissions not currently held:";
     let status = "k create role status --verb get,update --resource jobs/status";
@@ -65,7 +67,11 @@ fn an_aggregated_role_follows_the_roles_that_it_selects() {
     let name = &admin.namespace;
     sh(&admin, "k create clusterrole $NS --aggregation-rule part-of=$NS").ok();
     let user = User::bound_to(&admin, "user", name);
-    sh(&admin, "k create clusterrole $NS-part --verb list --resource podtemplates; k label clusterrole $NS-part part-of=$NS").ok();
+    sh(
+        &admin,
+        "k create clusterrole $NS-part --verb list --resource podtemplates; k label clusterrole $NS-part part-of=$NS",
+    )
+    .ok();
     until(&user, "k auth can-i list podtemplates", "yes");
     assert_eq!(admin.get("clusterrole", name)["rules"][0]["resources"], json!(["podtemplates"]));
     sh(&admin, "k label clusterrole $NS-part part-of-").ok();

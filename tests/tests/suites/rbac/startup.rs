@@ -37,7 +37,9 @@ fn default_roles_appear_at_version_2_and_are_repaired_at_each_start() {
 
     members.kill(0);
     members.restart(0);
-    eventually(seconds(60), || sh(&admin, "k get clusterrole edit").code.filter(|code| *code == 0).ok_or("none".into()));
+    eventually(seconds(60), || {
+        sh(&admin, "k get clusterrole edit").code.filter(|code| *code == 0).ok_or("none".into())
+    });
     let custom = json!({"verbs": ["get"], "nonResourceURLs": ["/custom"]});
     let kept = json!({"metadata": {"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}, "subjects": null});
     let damage = format!(
@@ -66,7 +68,10 @@ fn a_server_that_loads_many_bindings_never_denies_falsely() {
     let admin = Client::at(&directory.path().join("data"), "default");
     // A token from the file is accepted before the store has been read, unlike a ServiceAccount's.
     let pki = admin.data().join("pki");
-    let token = format!("k create rolebinding zed --clusterrole view --user zed >&2; $RAFTSMAN token create --user zed --pki-dir {}", pki.display());
+    let token = format!(
+        "k create rolebinding zed --clusterrole view --user zed >&2; $RAFTSMAN token create --user zed --pki-dir {}",
+        pki.display()
+    );
     let user = User::with_token(&admin, &sh(&admin, &token).ok());
     let binding = |number: usize| RoleBinding {
         metadata: Some(ObjectMeta { namespace: "default".into(), name: format!("b{number}"), ..Default::default() }),
@@ -75,7 +80,8 @@ fn a_server_that_loads_many_bindings_never_denies_falsely() {
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _context = runtime.enter();
-    let group = |first| Group { writes: (first..first + 200).map(binding).map(Write::create).collect(), ..Default::default() };
+    let group =
+        |first| Group { writes: (first..first + 200).map(binding).map(Write::create).collect(), ..Default::default() };
     for first in (0..count).step_by(200) {
         let results = runtime.block_on(connect(&admin).commit(vec![group(first)])).unwrap();
         assert!(matches!(results[..], [GroupResult::Committed { .. }]), "{results:?}");

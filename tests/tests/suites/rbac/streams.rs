@@ -61,7 +61,9 @@ fn a_role_that_only_reads_opens_no_session() {
     let rules = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "watch"]}]);
     let reader = User::with_rules(&admin, "reader", &rules);
     run_pod(&admin);
-    for (command, subresource) in [("exec p -- true", "exec"), ("attach p", "attach"), ("port-forward p :80", "portforward")] {
+    for (command, subresource) in
+        [("exec p -- true", "exec"), ("attach p", "attach"), ("port-forward p :80", "portforward")]
+    {
         let denial = format!(r#"cannot create resource "pods/{subresource}""#);
         refused(&reader, &format!("k {command}"), &denial);
         refused(&reader, &format!("k get --raw /api/v1/namespaces/$NS/pods/p/{subresource}"), &denial);
@@ -94,7 +96,8 @@ fn open_streams_end_when_their_permission_is_removed() {
         open("logs", kubectl(&user, "logs -f p"), "tick"),
         open("forward", kubectl(&user, "port-forward p :80"), "Forwarding"),
     ];
-    let mut impersonated = open("as", kubectl(&user, &format!("get jobs -w --as system:serviceaccount:{ns}:user")), "NAME");
+    let mut impersonated =
+        open("as", kubectl(&user, &format!("get jobs -w --as system:serviceaccount:{ns}:user")), "NAME");
     let mut follow = open("follow", rpc("JobService/Follow", json!({"namespace": ns, "name": "j"})), "Waiting");
 
     sh(&admin, "k delete rolebinding user; k create configmap afterwards").ok();

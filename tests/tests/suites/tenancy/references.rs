@@ -83,7 +83,8 @@ fn names_resolve_only_in_their_own_namespace() {
 #[test]
 fn a_job_adopts_no_pod_from_another_namespace() {
     let (other, tenant) = setup("adoption");
-    let mut selecting = parsed_job(NAME, "exec sleep 3600", r#""manualSelector": true, "selector": {"matchLabels": {"app": "a"}}"#);
+    let mut selecting =
+        parsed_job(NAME, "exec sleep 3600", r#""manualSelector": true, "selector": {"matchLabels": {"app": "a"}}"#);
     selecting["spec"]["template"]["metadata"] = json!({"labels": {"app": "a"}});
     let mut intruder = pod(INTRUDER, "true");
     // Unowned Pods are indexed by namespace and by this label.

@@ -118,7 +118,8 @@ impl Walk<'_> {
     async fn discover(&self) -> Vec<Route> {
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let groups = self.get("/apis").await;
-        let versions = groups["groups"].as_array().unwrap().iter().flat_map(|group| group["versions"].as_array().unwrap());
+        let versions =
+            groups["groups"].as_array().unwrap().iter().flat_map(|group| group["versions"].as_array().unwrap());
         let mut routes = Vec::new();
         for api_version in versions.map(|version| text(&version["groupVersion"])).chain(["v1".to_owned()]) {
             let root = if api_version == "v1" { "api" } else { "apis" };

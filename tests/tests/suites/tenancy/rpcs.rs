@@ -31,7 +31,8 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
     let service = method.parent_service();
     let is_kind = service.methods().any(|method| method.name() == "UpdateStatus");
     let named = json!({"namespace": namespace, "name": name});
-    let action = json!({"resourceAttributes": {"namespace": namespace, "verb": "get", "resource": "pods", "name": name}});
+    let action =
+        json!({"resourceAttributes": {"namespace": namespace, "verb": "get", "resource": "pods", "name": name}});
     match (service.name(), method.name()) {
         (_, "Create" | "Update" | "UpdateStatus") if is_kind => {
             Denied(vec![json!({method.input().get_field(1).unwrap().name(): {"metadata": named}})])
@@ -42,9 +43,9 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
             json!({"field_selector": format!("metadata.name={name}")}),
         ]),
         (_, "Get" | "Delete") if is_kind => Denied(vec![named]),
-        ("JobService", "Retry" | "Cancel" | "Follow") | ("PodService", "Peers") | ("ServiceAccountService", "CreateToken") => {
-            Denied(vec![named])
-        }
+        ("JobService", "Retry" | "Cancel" | "Follow")
+        | ("PodService", "Peers")
+        | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
         ("OutputService", "Read") => Denied(vec![json!({"namespace": namespace, "pod": name})]),
         ("CommitService", "Commit") => Denied(commits(method, namespace, name)),
         ("ManifestService", "Apply") => Denied(manifests(method, namespace, name)),

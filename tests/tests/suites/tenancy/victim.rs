@@ -40,7 +40,9 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": namespace, "name": NAME}, "message": content}),
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
-        "RoleBinding" => json!({"roleRef": {"kind": "Role", "name": NAME}, "subjects": [{"kind": "User", "name": content}]}),
+        "RoleBinding" => {
+            json!({"roleRef": {"kind": "Role", "name": NAME}, "subjects": [{"kind": "User", "name": content}]})
+        }
         _ => return None,
     };
     (object["apiVersion"], object["kind"]) = (json!(api_version), json!(kind));
@@ -61,7 +63,8 @@ fn stored_kinds(client: &Client) -> Vec<[String; 3]> {
 impl Victim {
     pub fn new(client: Client) -> Victim {
         let objects = stored_kinds(&client).into_iter().map(|[api_version, kind, _]| {
-            object(&api_version, &kind, &client.namespace, SECRET).unwrap_or_else(|| panic!("add a {kind} to victim.rs"))
+            object(&api_version, &kind, &client.namespace, SECRET)
+                .unwrap_or_else(|| panic!("add a {kind} to victim.rs"))
         });
         client.create(&json!({"apiVersion": "v1", "kind": "List", "items": objects.collect::<Vec<_>>()}));
         let finished = client.wait_for_job(NAME, "Complete", seconds(120));
@@ -85,7 +88,10 @@ impl Victim {
         objects.push(self.client.get("namespace", &self.client.namespace));
         let entry = |object: &Value| {
             let meta = &object["metadata"];
-            (meta["uid"].as_str().unwrap().to_owned(), format!("{} {} {}", object["kind"], meta["name"], meta["resourceVersion"]))
+            (
+                meta["uid"].as_str().unwrap().to_owned(),
+                format!("{} {} {}", object["kind"], meta["name"], meta["resourceVersion"]),
+            )
         };
         objects.iter().map(entry).collect()
     }

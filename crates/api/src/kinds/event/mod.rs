@@ -38,7 +38,8 @@ const EVENT: KindInfo = KindInfo {
         Right { subresource: "", verbs: &["create"], objects: Objects::All },
         Right { subresource: "", verbs: &["update", "patch"], objects: Objects::OfNode },
     ],
-    create_on_update: true, ..KindInfo::CORE
+    create_on_update: true,
+    ..KindInfo::CORE
 };
 
 impl Kind for Event {

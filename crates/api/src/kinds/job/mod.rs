@@ -34,7 +34,10 @@ impl Kind for Job {
         resource: "jobs",
         categories: &["all"],
         status: true,
-        subresources: &[Subresource { name: "cancel", group_version: None, kind: "Job", verbs: &["create"] }, Subresource { name: "retry", group_version: None, kind: "JobList", verbs: &["create"] }],
+        subresources: &[
+            Subresource { name: "cancel", group_version: None, kind: "Job", verbs: &["create"] },
+            Subresource { name: "retry", group_version: None, kind: "JobList", verbs: &["create"] },
+        ],
         fields: &["status.successful", "status.retryOf"],
         columns: columns::COLUMNS,
         ..KindInfo::CORE

@@ -32,7 +32,8 @@ macro_rules! binding {
                 resource: $resource,
                 namespaced: $namespaced,
                 columns: COLUMNS,
-                create_on_update: true, ..KindInfo::CORE
+                create_on_update: true,
+                ..KindInfo::CORE
             };
             type List = $list;
             const NAMES: Name = Name::PathSegment;

@@ -17,8 +17,14 @@ use crate::validate::meta::label_selector;
 const COLUMNS: &[Column] = &[NAME, column("Created At", "date", "When the object was created.")];
 
 impl Kind for Role {
-    const INFO: &'static KindInfo =
-        &KindInfo { group: GROUP, kind: "Role", resource: "roles", columns: COLUMNS, create_on_update: true, ..KindInfo::CORE };
+    const INFO: &'static KindInfo = &KindInfo {
+        group: GROUP,
+        kind: "Role",
+        resource: "roles",
+        columns: COLUMNS,
+        create_on_update: true,
+        ..KindInfo::CORE
+    };
     type List = RoleList;
     const NAMES: Name = Name::PathSegment;
 
@@ -38,7 +44,8 @@ impl Kind for ClusterRole {
         resource: "clusterroles",
         namespaced: false,
         columns: COLUMNS,
-        create_on_update: true, ..KindInfo::CORE
+        create_on_update: true,
+        ..KindInfo::CORE
     };
     type List = ClusterRoleList;
     const NAMES: Name = Name::PathSegment;

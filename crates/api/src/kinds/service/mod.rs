@@ -24,7 +24,8 @@ impl Kind for Service {
         columns: columns::COLUMNS,
         agents: &[Right { subresource: "", verbs: &["get", "list", "watch"], objects: Objects::All }],
         delete_response: DeleteResponse::Stored,
-        create_on_update: true, ..KindInfo::CORE
+        create_on_update: true,
+        ..KindInfo::CORE
     };
     type List = ServiceList;
     const NAMES: Name = Name::Label;

@@ -36,9 +36,8 @@ pub(super) fn outdated(roles: &[ClusterRole]) -> Vec<ClusterRole> {
 fn selection(role: &ClusterRole, roles: &[ClusterRole]) -> Option<Vec<usize>> {
     let selectors = role.aggregation_rule.as_ref()?.cluster_role_selectors.iter();
     let selectors = selectors.filter_map(|selector| LabelSelector::from_meta(Some(selector)).ok());
-    let selected = |selector: LabelSelector| {
-        (0..roles.len()).filter(move |index| selector.matches(&roles[*index].meta().labels))
-    };
+    let selected =
+        |selector: LabelSelector| (0..roles.len()).filter(move |index| selector.matches(&roles[*index].meta().labels));
     Some(selectors.flat_map(selected).collect())
 }
 

@@ -131,7 +131,13 @@ mod tests {
     fn rule(verbs: &str, resources: &str, names: &str) -> PolicyRule {
         let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
         let api_groups = vec!["batch".to_owned()];
-        PolicyRule { verbs: list(verbs), api_groups, resources: list(resources), resource_names: list(names), ..Default::default() }
+        PolicyRule {
+            verbs: list(verbs),
+            api_groups,
+            resources: list(resources),
+            resource_names: list(names),
+            ..Default::default()
+        }
     }
 
     #[test]

@@ -153,7 +153,8 @@ fn writes<K: Reconciled>(
             Some(Repair::Delete(old)) => {
                 let resource_version = Some(old.meta().resource_version.clone());
                 let preconditions = Some(proto::meta_v1::Preconditions { resource_version, uid: None });
-                let options = DeleteOptions::parse(&proto::meta_v1::DeleteOptions { preconditions, ..Default::default() });
+                let options =
+                    DeleteOptions::parse(&proto::meta_v1::DeleteOptions { preconditions, ..Default::default() });
                 Ask::Delete { permit: permit("delete")?, options: options? }
             }
         });

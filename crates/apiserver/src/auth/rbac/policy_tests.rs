@@ -45,7 +45,12 @@ fn policy_rule() -> impl Strategy<Value = PolicyRule> {
 fn binding() -> impl Strategy<Value = (RoleRef, Vec<Subject>)> {
     let role = (select(&["Role", "ClusterRole"][..]), select(NAMES));
     let subject = (select(&["User", "Group", "ServiceAccount"][..]), select(NAMES), select(NAMESPACES)).prop_map(
-        |(kind, name, namespace)| Subject { kind: kind.into(), name: name.into(), namespace: namespace.into(), ..Subject::default() },
+        |(kind, name, namespace)| Subject {
+            kind: kind.into(),
+            name: name.into(),
+            namespace: namespace.into(),
+            ..Subject::default()
+        },
     );
     let role = role.prop_map(|(kind, name)| RoleRef { kind: kind.into(), name: name.into(), ..RoleRef::default() });
     (role, prop::collection::vec(subject, 0..4))
@@ -66,8 +71,11 @@ fn request() -> impl Strategy<Value = Attributes<'static>> {
 
 fn step() -> impl Strategy<Value = Step> {
     let key = || (select(NAMESPACES), select(NAMES));
-    let identity = (select(USERS), some(NAMES, 0))
-        .prop_map(|(name, groups)| Identity { name: name.into(), groups, ..Identity::default() });
+    let identity = (select(USERS), some(NAMES, 0)).prop_map(|(name, groups)| Identity {
+        name: name.into(),
+        groups,
+        ..Identity::default()
+    });
     let rules = prop::option::weighted(0.8, prop::collection::vec(policy_rule(), 1..4));
     prop_oneof![
         1 => (key(), rules).prop_map(|(key, rules)| Step::Role(key, rules)),

@@ -166,8 +166,13 @@ mod tests {
     fn validate(lifetime: i64, phase: &str, deletion: Option<i64>, now: i64) -> Result<(), Rejection> {
         let at = |second| DateTime::from_timestamp(second, 0).unwrap();
         let named = || Named { name: "x".into(), uid: "u".into() };
-        let account =
-            Account { namespace: "a".into(), serviceaccount: named(), pod: Some(named()), secret: None, node: Some(named()) };
+        let account = Account {
+            namespace: "a".into(),
+            serviceaccount: named(),
+            pod: Some(named()),
+            secret: None,
+            node: Some(named()),
+        };
         let (iss, sub, aud) = (ISSUER.into(), String::new(), vec![ISSUER.into()]);
         let claims = Claims { iss, sub, aud, exp: lifetime, iat: 0, jti: String::new(), account };
         let lookup = |plural: &str, _: &str, _: &str| {

@@ -93,7 +93,8 @@ fn validate_pod(request: &Request<'_>, pod: &Pod, effects: &mut Effects) -> Resu
 /// The checks of the standard, and one of our own. In Kubernetes only a PriorityClass can set `priority`; here the Pod's author does.
 fn violations(standard: Standard, metadata: Option<&ObjectMeta>, spec: &PodSpec) -> Option<String> {
     let is_critical = standard.level != Level::Privileged && spec.priority >= Some(CRITICAL_PRIORITY);
-    let critical = is_critical.then(|| format!("critical priority (spec.priority must be less than {CRITICAL_PRIORITY})"));
+    let critical =
+        is_critical.then(|| format!("critical priority (spec.priority must be less than {CRITICAL_PRIORITY})"));
     let found = pod_security::evaluate(standard, metadata, spec).map(|found| found.to_string());
     found.into_iter().chain(critical).reduce(|found, critical| format!("{found}, {critical}"))
 }
@@ -143,13 +144,19 @@ fn existing_violations(namespace: &str, standard: Standard, pods: impl Iterator<
     for (reasons, name) in checked.into_iter().chain(siblings).take(EXISTING_PODS_MAX).flatten() {
         names.entry(reasons).or_default().push(name);
     }
-    let mut lines: Vec<String> = names.iter().map(|(reasons, names)| format!("{}: {reasons}", some_of(names))).collect();
+    let mut lines: Vec<String> =
+        names.iter().map(|(reasons, names)| format!("{}: {reasons}", some_of(names))).collect();
     lines.sort();
     let limit = (total > EXISTING_PODS_MAX).then(|| {
-        format!("new PodSecurity enforce level only checked against the first {EXISTING_PODS_MAX} of {total} existing pods")
+        format!(
+            "new PodSecurity enforce level only checked against the first {EXISTING_PODS_MAX} of {total} existing pods"
+        )
     });
     let heading = (!lines.is_empty()).then(|| {
-        format!("existing pods in namespace {} violate the new PodSecurity enforce level \"{standard}\"", quote(namespace))
+        format!(
+            "existing pods in namespace {} violate the new PodSecurity enforce level \"{standard}\"",
+            quote(namespace)
+        )
     });
     limit.into_iter().chain(heading).chain(lines).collect()
 }

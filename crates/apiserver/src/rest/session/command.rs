@@ -118,7 +118,8 @@ fn serve(mut upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> 
             Some((Reader::Channels, Writer::Channels { has_status }))
         };
         let Some((reader, writer)) = streams else { return wire.close().await };
-        let streams = Streams { wanted, is_attach: matches!(mode, Mode::Attach), writer, input: session.input, permissions };
+        let streams =
+            Streams { wanted, is_attach: matches!(mode, Mode::Attach), writer, input: session.input, permissions };
         if let (Some(killed), Mode::Exec(recorder)) = (streams.run(wire, reader, session.answer).await, mode) {
             recorder.record(killed).await;
         }

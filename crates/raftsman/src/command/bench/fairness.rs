@@ -96,8 +96,12 @@ fn meta(session: &Session, name: &str) -> Option<ObjectMeta> {
 async fn user(session: &Session, admin: &Config, name: &str) -> Result<Config, Failure> {
     let Session { client, namespace } = session;
     client.create(ServiceAccount { metadata: meta(session, name), ..ServiceAccount::default() }).await?;
-    let subject =
-        Subject { kind: "ServiceAccount".into(), name: name.into(), namespace: namespace.clone(), ..Default::default() };
+    let subject = Subject {
+        kind: "ServiceAccount".into(),
+        name: name.into(),
+        namespace: namespace.clone(),
+        ..Default::default()
+    };
     let role_ref = Some(RoleRef { kind: "ClusterRole".into(), name: "edit".into(), ..RoleRef::default() });
     client.create(RoleBinding { metadata: meta(session, name), subjects: vec![subject], role_ref }).await?;
     Ok(Config {

@@ -71,7 +71,8 @@ fn state(certificate: &CertificateStatus) -> &'static str {
 }
 
 fn table(list: &CertificateListResponse) -> Table {
-    let mut table = Table::new(&["KIND", "OWNER", "CERTIFICATE", "STATUS", "EXPIRES", "REMAINING", "RENEWAL", "ISSUER"]);
+    let mut table =
+        Table::new(&["KIND", "OWNER", "CERTIFICATE", "STATUS", "EXPIRES", "REMAINING", "RENEWAL", "ISSUER"]);
     for certificate in &list.certificates {
         let remaining = TimeDelta::seconds((certificate.not_after - Utc::now().timestamp()).max(0));
         table.row([
@@ -101,7 +102,8 @@ fn notes(list: &CertificateListResponse) -> Vec<String> {
         notes.extend(rotation.waiting_for.iter().map(|what| format!("It is waiting for {what}")));
     }
     if list.readmit_until != 0 {
-        notes.push(format!("Nodes with an expired certificate are readmitted until {}.", timestamp(list.readmit_until)));
+        notes
+            .push(format!("Nodes with an expired certificate are readmitted until {}.", timestamp(list.readmit_until)));
     }
     notes
 }

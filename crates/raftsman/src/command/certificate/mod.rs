@@ -33,7 +33,9 @@ pub enum CertificateCommand {
         raftsman certificate readmit --data-dir /var/lib/raftsman --node worker-1 --for 2d")]
     Readmit(readmit::ReadmitArgs),
     /// Replace both CAs without downtime
-    #[command(after_help = "Examples:\n  raftsman certificate rotate-ca\n  raftsman certificate rotate-ca --retire-old")]
+    #[command(
+        after_help = "Examples:\n  raftsman certificate rotate-ca\n  raftsman certificate rotate-ca --retire-old"
+    )]
     RotateCa(rotate::RotateArgs),
     /// Change the certificate lifetime, or the extra names in the API certificates
     #[command(after_help = "Examples:\n  raftsman certificate configure --lifetime 30d\n  \
@@ -106,7 +108,9 @@ pub fn warn_if_expiring(config: &client::Config) {
     if info.validity().is_expired(now) {
         eprintln!("Warning: the client certificate in {file} expired at {at}; {}", renew::AFTER_EXPIRY);
     } else {
-        eprintln!("Warning: the client certificate in {file} expires at {at}; renew it with `raftsman certificate renew`");
+        eprintln!(
+            "Warning: the client certificate in {file} expires at {at}; renew it with `raftsman certificate renew`"
+        );
     }
 }
 

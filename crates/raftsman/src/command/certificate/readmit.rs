@@ -49,7 +49,10 @@ pub async fn run(args: ReadmitArgs) -> Result<(), Failure> {
     if seconds == 0 {
         println!("Nodes are no longer readmitted.");
     } else {
-        println!("Until {}, {nodes} can exchange an expired certificate. Running agents do so within seconds.", timestamp(until));
+        println!(
+            "Until {}, {nodes} can exchange an expired certificate. Running agents do so within seconds.",
+            timestamp(until)
+        );
     }
     Ok(())
 }

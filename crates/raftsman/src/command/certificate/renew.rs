@@ -39,7 +39,9 @@ pub struct RenewArgs {
 pub async fn run(args: RenewArgs) -> Result<(), Failure> {
     let Some(directory) = args.pki_dir.clone().or_else(|| args.data_dir.as_ref().map(|data| data.join("pki"))) else {
         match kubeconfig(&args.connection, true).await? {
-            Some(info) => println!("Renewed the certificate of {} until {}", info.common_name, api::time::rfc3339(info.not_after)),
+            Some(info) => {
+                println!("Renewed the certificate of {} until {}", info.common_name, api::time::rfc3339(info.not_after))
+            }
             None => println!("The kubeconfig has no client certificate. Its CA bundle is up to date."),
         }
         return Ok(());
@@ -72,7 +74,9 @@ fn open(files: &MemberFiles, store_ca_key: Option<&Path>) -> Result<(Keyring, Ho
     // `dev` keeps the key.
     let own = Some(files.path("store-ca.key")).filter(|path| path.exists());
     let path = store_ca_key.or(own.as_deref()).ok_or_else(|| {
-        Failure::Usage(format!("{directory} is from `raftsman pki create`; pass the store-ca.key of that command with --store-ca-key"))
+        Failure::Usage(format!(
+            "{directory} is from `raftsman pki create`; pass the store-ca.key of that command with --store-ca-key"
+        ))
     })?;
     let keys = files.plain_keys(files::read_key(path)?)?;
     let keyring = Keyring::import(&keys, &Settings { lifetime: cluster::LIFETIME, names: Vec::new() }, Utc::now());
@@ -81,7 +85,9 @@ fn open(files: &MemberFiles, store_ca_key: Option<&Path>) -> Result<(Keyring, Ho
 
 /// A mistyped path must not cost the credentials of another cluster or user.
 fn require_own(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
-    let is_admin = |info: pki::Info| info.groups.iter().any(|group| group == ADMIN_GROUP) && keyring.api.issuer_of(&info).is_some();
+    let is_admin = |info: pki::Info| {
+        info.groups.iter().any(|group| group == ADMIN_GROUP) && keyring.api.issuer_of(&info).is_some()
+    };
     if !path.exists() || Credentials::read(path).ok().and_then(|old| old.info()).is_some_and(is_admin) {
         return Ok(());
     }
@@ -97,7 +103,9 @@ pub(super) async fn kubeconfig(connection: &Connection, always: bool) -> Result<
     let (old, paths) = (Credentials::of(&config), config.source.as_ref().map_or(&[][..], |source| &source.paths));
     if let Some(info) = old.info().filter(|info| info.validity().is_expired(Utc::now())) {
         let at = api::time::rfc3339(info.not_after);
-        return Err(Failure::Denied(format!("the client certificate expired at {at}, so it cannot renew itself; {AFTER_EXPIRY}")));
+        return Err(Failure::Denied(format!(
+            "the client certificate expired at {at}, so it cannot renew itself; {AFTER_EXPIRY}"
+        )));
     }
     let client = connect(config.clone())?;
     let checked = client.check_certificate(&old.certificate).await?;

@@ -48,7 +48,9 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
         }
         if let Some(rotation) = list.rotation {
             let at = timestamp(rotation.retire_at);
-            println!("The old CAs retire after {at}, when their last certificate has expired; --retire-old does it earlier.");
+            println!(
+                "The old CAs retire after {at}, when their last certificate has expired; --retire-old does it earlier."
+            );
         }
         return Ok(());
     }
@@ -59,7 +61,9 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
     println!("The old CAs are no longer trusted.");
     if let Some(rotation) = list.rotation.filter(|_| !started) {
         let since = timestamp(rotation.since);
-        eprintln!("Warning: certificates issued since {since} remain valid; run this command again to replace their CAs, too");
+        eprintln!(
+            "Warning: certificates issued since {since} remain valid; run this command again to replace their CAs, too"
+        );
     }
     Ok(())
 }
@@ -71,7 +75,9 @@ fn until_signing(list: &CertificateListResponse) -> Option<String> {
 
 async fn retire(client: &Client, force: bool, deadline: Instant) -> Result<(), Failure> {
     client.rotate_ca(RotateCaRequest { retire_old: true, force }).await?;
-    let list = wait::until(client, deadline, |list| list.rotation.as_ref().map(|rotation| reasons(&rotation.waiting_for))).await?;
+    let list =
+        wait::until(client, deadline, |list| list.rotation.as_ref().map(|rotation| reasons(&rotation.waiting_for)))
+            .await?;
     if !list.pending_nodes.is_empty() {
         let count = list.pending_nodes.len();
         eprintln!("Warning: {count} node(s) did not renew; `raftsman certificate readmit` lets them back in");

@@ -14,7 +14,9 @@ pub async fn check(needs: &JoinNeeds) -> Check {
     let mut problems = Vec::new();
     for url in &needs.urls {
         match pinned::connect(url, token).await {
-            Ok(_) => return Check::ok(NAME, format!("{url} responds, and has the CA that join token {} pins", token.id)),
+            Ok(_) => {
+                return Check::ok(NAME, format!("{url} responds, and has the CA that join token {} pins", token.id));
+            }
             Err(error) => problems.push(error),
         }
     }

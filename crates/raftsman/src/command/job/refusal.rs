@@ -46,7 +46,9 @@ impl Stalled {
 
     fn cause_in(&self, rejections: &HashMap<String, Event>) -> Option<String> {
         let seconds = |time: Option<Instant>| time.map(|time| time.timestamp());
-        let event = rejections.get(&self.uid).filter(|event| seconds(time::opt(&event.last_timestamp)) >= seconds(self.since))?;
+        let event = rejections
+            .get(&self.uid)
+            .filter(|event| seconds(time::opt(&event.last_timestamp)) >= seconds(self.since))?;
         Some(event.message.trim_start_matches("Error creating: ").to_owned())
     }
 }

@@ -29,7 +29,9 @@ pub enum MemberCommand {
     #[command(after_help = "Example:\n  raftsman member promote d")]
     Promote(OneArgs),
     /// Remove a member; its ID cannot be used again
-    #[command(after_help = "Examples:\n  raftsman member remove d\n  raftsman member remove d --kubeconfig admin.kubeconfig")]
+    #[command(
+        after_help = "Examples:\n  raftsman member remove d\n  raftsman member remove d --kubeconfig admin.kubeconfig"
+    )]
     Remove(RemoveArgs),
     /// Transfer leadership to a member
     #[command(after_help = "Example:\n  raftsman member transfer b")]

@@ -29,7 +29,9 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
     // The data directory of a `pki create` server has no kubeconfig.
     let lacks_kubeconfig = args.cluster.data_dir.as_ref().is_some_and(|dir| !dir.join("admin.kubeconfig").exists());
     let config = (!names_store || (connection.is_named() && !lacks_kubeconfig)).then(|| connection.config());
-    if let Some(url) = args.store_endpoints.iter().find(|url| !url.starts_with("https://") && !url.starts_with("http://")) {
+    if let Some(url) =
+        args.store_endpoints.iter().find(|url| !url.starts_with("https://") && !url.starts_with("http://"))
+    {
         return Err(Failure::Usage(format!("--store-endpoints {url:?}: expected https://HOST:PORT")));
     }
     let data_dir = args.cluster.data_dir.clone().or_else(|| data_dir_of(config.as_ref()?.as_ref().ok()?));
@@ -95,11 +97,8 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
 async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
     let status = best_status(client).await?;
     facts.source = Some(client.server().url.to_string());
-    let (certificates, tenancy, servers) = tokio::join!(
-        detail(client.list_certificates()),
-        detail(client.tenancy_warnings("")),
-        detail(client.servers())
-    );
+    let (certificates, tenancy, servers) =
+        tokio::join!(detail(client.list_certificates()), detail(client.tenancy_warnings("")), detail(client.servers()));
     // `raftsman dev` advertises no URL.
     facts.is_dev = servers.is_ok_and(|servers| servers.is_empty())
         && matches!(&status.members[..], [member] if member.name == "dev");

@@ -33,10 +33,15 @@ pub fn render(report: &Report, wide: bool, now: DateTime<Utc>) -> String {
 fn summary(report: &Report, now: DateTime<Utc>) -> String {
     let members = report.members.as_ref().map(|members| {
         let healthy = members.iter().filter(|member| member.health == "healthy").count();
-        format!("{healthy} of {} healthy{}", members.len(), if report.quorum == Some(false) { ", no quorum" } else { "" })
+        format!(
+            "{healthy} of {} healthy{}",
+            members.len(),
+            if report.quorum == Some(false) { ", no quorum" } else { "" }
+        )
     });
     let nodes = report.nodes.as_ref();
-    let nodes = nodes.map(|nodes| format!("{} of {} ready", nodes.iter().filter(|node| node.ready).count(), nodes.len()));
+    let nodes =
+        nodes.map(|nodes| format!("{} of {} ready", nodes.iter().filter(|node| node.ready).count(), nodes.len()));
     let alarms = report.alarms.as_ref().map(|alarms| match &alarms[..] {
         [] => "none".to_owned(),
         alarms => alarms.iter().map(|one| format!("{} on {}", one.alarm, one.member)).collect::<Vec<_>>().join(", "),

@@ -133,7 +133,9 @@ impl Report {
         let has_api = report.source.as_ref().is_some_and(|source| source != "store");
         if !has_api {
             let why = report.unavailable.remove("api").unwrap_or_else(|| "no API server responds".to_owned());
-            report.unavailable.insert("certificates".to_owned(), format!("only this machine's are shown, because {why}"));
+            report
+                .unavailable
+                .insert("certificates".to_owned(), format!("only this machine's are shown, because {why}"));
             report.unavailable.insert("tenancy".to_owned(), why);
         }
         match facts.cluster {
@@ -233,7 +235,10 @@ impl Report {
                 }
                 (_, Some(error)) => self.error("MemberDown", format!("member {name} is unreachable: {error}")),
                 _ if quorum && member.health != "healthy" => {
-                    self.error("MemberDown", format!("member {name} cannot serve reads; check its log and its network"));
+                    self.error(
+                        "MemberDown",
+                        format!("member {name} cannot serve reads; check its log and its network"),
+                    );
                 }
                 _ => {}
             }
@@ -259,7 +264,8 @@ impl Report {
             self.warning("NodeNotReady", format!("nodes that are not ready: {}", names(down)));
         }
         let pressed = nodes.iter().filter(|node| node.ready && !node.conditions.is_empty());
-        let pressed: Vec<String> = pressed.map(|node| format!("{} ({})", node.name, node.conditions.join(", "))).collect();
+        let pressed: Vec<String> =
+            pressed.map(|node| format!("{} ({})", node.name, node.conditions.join(", "))).collect();
         if !pressed.is_empty() {
             self.warning("NodePressure", format!("nodes that are short of resources: {}", names(pressed)));
         }
@@ -389,7 +395,8 @@ mod tests {
     #[test]
     fn a_voter_that_is_down_and_an_alarm_are_errors_but_a_learner_is_not() {
         let full = MemberHealth { alarms: vec!["NOSPACE".into()], ..member("a", "leader", "healthy", "") };
-        let members = vec![full, member("b", "follower", "unhealthy", ""), member("c", "learner", "unreachable", "refused")];
+        let members =
+            vec![full, member("b", "follower", "unhealthy", ""), member("c", "learner", "unreachable", "refused")];
         let nodes = (0..7).map(|index| NodeHealth { name: format!("n{index}"), ..NodeHealth::default() }).collect();
         let cluster = ClusterStatus { quorum: true, members, nodes, ..ClusterStatus::default() };
         let report = Report::new(Facts { cluster: Some(cluster), ..Facts::default() }, Utc::now());
@@ -409,7 +416,8 @@ mod tests {
             expiring,
             renews: None,
         };
-        let certificates = vec![certificate("ca.crt", 900, false), certificate("peer.crt", 3, true), certificate("api.crt", -1, true)];
+        let certificates =
+            vec![certificate("ca.crt", 900, false), certificate("peer.crt", 3, true), certificate("api.crt", -1, true)];
         let report = Report::new(Facts { certificates, ..Facts::default() }, now);
         assert!(matches!(&report.errors[..], [expired] if expired.message.contains(": api.crt in pki;")));
         assert!(matches!(&report.warnings[..], [expiring] if expiring.message.contains(": peer.crt in pki;")));

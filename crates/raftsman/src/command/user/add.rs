@@ -123,7 +123,8 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
     let (servers, authority) = (servers(&args, &config, client).await?, authority(client).await?);
     let existing = destination.existing(&args.name);
     let previous = previous_token(client, &args.name, existing.as_ref()).await?;
-    let is_replaceable = |file: &Existing| file.is_generated && (previous.is_some() || shares_ca(&file.config, &authority));
+    let is_replaceable =
+        |file: &Existing| file.is_generated && (previous.is_some() || shares_ca(&file.config, &authority));
     if !args.force && !existing.as_ref().is_none_or(is_replaceable) {
         return Err(Failure::Failed(format!(
             "{} exists, and `user add` did not write it for {} and this cluster; choose another --out, or use --force",
@@ -155,7 +156,11 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
     };
     if let Err(failure) = kubeconfig.render().and_then(|text| destination.write(&text)) {
         let is_orphan = is_new && client.revoke_user_tokens(&args.name, &token.id).await.is_err();
-        return Err(if is_orphan { failure.and(&format!("its token {} could not be revoked", token.id)) } else { failure });
+        return Err(if is_orphan {
+            failure.and(&format!("its token {} could not be revoked", token.id))
+        } else {
+            failure
+        });
     }
     report(client, &token, is_new, &path).await;
     if servers.iter().any(|server| server.url.starts_with("http://")) {
@@ -257,7 +262,10 @@ async fn report(client: &Client, token: &UserToken, is_new: bool, path: &std::pa
     let others = client.user_tokens(ListUserTokensRequest { user: user.clone(), sha256: String::new() }).await;
     let others: Vec<String> = others.into_iter().flatten().map(|other| other.id).filter(|other| other != id).collect();
     if is_new && !others.is_empty() {
-        eprintln!("Other tokens are unchanged: {}. To end one: raftsman user revoke {user} --token ID", others.join(", "));
+        eprintln!(
+            "Other tokens are unchanged: {}. To end one: raftsman user revoke {user} --token ID",
+            others.join(", ")
+        );
     }
     if path != std::path::Path::new("-") {
         eprintln!("Wrote {0}. Use it with: export KUBECONFIG={0}", path.display());
@@ -277,7 +285,12 @@ mod tests {
 
     #[test]
     fn the_first_server_is_one_that_answers_and_that_other_machines_can_reach() {
-        let server = |name: &str, live| ApiServer { name: name.into(), url: format!("https://{name}"), live, ..Default::default() };
+        let server = |name: &str, live| ApiServer {
+            name: name.into(),
+            url: format!("https://{name}"),
+            live,
+            ..Default::default()
+        };
         let hosts = |advertised: &[ApiServer], own: &str| {
             let own = format!("https://{own}");
             let servers = ordered(advertised.to_vec(), std::slice::from_ref(&own), &own);

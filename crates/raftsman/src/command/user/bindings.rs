@@ -48,7 +48,10 @@ impl Binding {
         }
     }
 
-    async fn list<K: client::Resource + Into<Binding>>(client: &Client, namespace: &str) -> Result<Vec<Binding>, client::Error> {
+    async fn list<K: client::Resource + Into<Binding>>(
+        client: &Client,
+        namespace: &str,
+    ) -> Result<Vec<Binding>, client::Error> {
         Ok(client.list::<K>(ListOptions::namespace(namespace)).await?.items.into_iter().map(Into::into).collect())
     }
 
@@ -94,7 +97,8 @@ impl Binding {
     }
 
     async fn create(&self, client: &Client) -> Result<(), client::Error> {
-        let (metadata, role_ref, subjects) = (Some(self.metadata.clone()), Some(self.role.clone()), self.subjects.clone());
+        let (metadata, role_ref, subjects) =
+            (Some(self.metadata.clone()), Some(self.role.clone()), self.subjects.clone());
         let created = match self.metadata.namespace.as_str() {
             "" => client.create(ClusterRoleBinding { metadata, subjects, role_ref }).await.map(drop),
             _ => client.create(RoleBinding { metadata, subjects, role_ref }).await.map(drop),

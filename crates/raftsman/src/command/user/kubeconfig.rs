@@ -40,9 +40,12 @@ impl Kubeconfig<'_> {
         let (mut clusters, mut contexts) = (Vec::new(), Vec::new());
         for (index, Server { name, url }) in self.servers.iter().enumerate() {
             let name = if index == 0 { "raftsman".to_owned() } else { format!("raftsman-{name}") };
-            let cluster = json!({"server": url, "certificate-authority-data": authority, "tls-server-name": self.server_name});
+            let cluster =
+                json!({"server": url, "certificate-authority-data": authority, "tls-server-name": self.server_name});
             clusters.push(json!({"name": name, "cluster": cluster}));
-            contexts.push(json!({"name": name, "context": {"cluster": name, "user": self.user, "namespace": self.namespace}}));
+            contexts.push(
+                json!({"name": name, "context": {"cluster": name, "user": self.user, "namespace": self.namespace}}),
+            );
         }
         let document = json!({
             "apiVersion": "v1",
@@ -79,7 +82,10 @@ impl Destination {
             return Ok(Destination::Stdout);
         }
         if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-            return Err(Failure::Usage(format!("--out {}: not a regular file; name a file, or - for stdout", path.display())));
+            return Err(Failure::Usage(format!(
+                "--out {}: not a regular file; name a file, or - for stdout",
+                path.display()
+            )));
         }
         draft(path).map_err(|error| cannot_write(path, &error).and("choose another file with --out"))?;
         Ok(Destination::File(path.to_owned()))

@@ -70,7 +70,8 @@ fn table(users: &BTreeMap<&str, User<'_>>, format: Format, now: Instant) -> Tabl
         let no_token = UserToken::default();
         let tokens = if user.tokens.is_empty() { &vec![&no_token] } else { &user.tokens };
         for token in tokens {
-            let applies = |it: &&&Binding| it.names("User", name) || token.groups.iter().any(|group| it.names("Group", group));
+            let applies =
+                |it: &&&Binding| it.names("User", name) || token.groups.iter().any(|group| it.names("Group", group));
             let roles: Vec<String> = user.bindings.iter().filter(applies).map(|binding| role(binding)).collect();
             let expires = match time::opt(&token.expires) {
                 Some(at) if at <= now => format!("{} (expired)", time::rfc3339(at)),
@@ -109,6 +110,7 @@ fn to_value((name, user): (&&str, &User<'_>)) -> Value {
             "fromFile": token.from_file,
         })
     };
-    let (roles, tokens): (Value, Value) = (user.bindings.iter().map(role).collect(), user.tokens.iter().map(token).collect());
+    let (roles, tokens): (Value, Value) =
+        (user.bindings.iter().map(role).collect(), user.tokens.iter().map(token).collect());
     json!({"name": name, "roles": roles, "tokens": tokens})
 }

@@ -36,9 +36,10 @@ pub async fn run(args: RevokeArgs) -> Result<(), Failure> {
     let (found, what) = match (&args.token, args.cluster.connection.namespace_flag()) {
         // The message leaves the value out: it may be the token itself, given by mistake.
         (Some(id), _) => (revoke_tokens(client, user, id).await?, "token with that ID".to_owned()),
-        (None, Some(namespace)) => {
-            (remove_from_namespace(client, user, namespace).await?, format!("role from `user add` in namespace {namespace}"))
-        }
+        (None, Some(namespace)) => (
+            remove_from_namespace(client, user, namespace).await?,
+            format!("role from `user add` in namespace {namespace}"),
+        ),
         (None, None) => (revoke_all(client, user).await?, "tokens or roles".to_owned()),
     };
     if found { Ok(()) } else { Err(Failure::Failed(format!("user {user:?} has no {what}; see `raftsman user list`"))) }
@@ -48,12 +49,14 @@ pub async fn run(args: RevokeArgs) -> Result<(), Failure> {
 async fn revoke_all(client: &Client, user: &str) -> Result<bool, Failure> {
     let had_tokens = revoke_tokens(client, user, "").await?;
     let removed = async {
-        let (own, foreign): (Vec<_>, Vec<_>) = bindings_of(client, user).await?.into_iter().partition(|it| it.owner().is_some());
+        let (own, foreign): (Vec<_>, Vec<_>) =
+            bindings_of(client, user).await?.into_iter().partition(|it| it.owner().is_some());
         remove(client, user, &own).await?;
         warn_of_remaining(user, &foreign);
         Ok::<_, client::Error>(!own.is_empty())
     };
-    let unfinished = |error| Failure::from(error).and("the user has no tokens left; repeat the command to remove the roles");
+    let unfinished =
+        |error| Failure::from(error).and("the user has no tokens left; repeat the command to remove the roles");
     Ok(removed.await.map_err(unfinished)? || had_tokens)
 }
 

@@ -71,7 +71,9 @@ pub fn resolve(
         let port = last.and_then(|last| port(remembered(last)));
         match (given, unmoved) {
             // The other servers know the port that was picked at the first start.
-            (Some(given), _) => given.strip_suffix(":0").zip(port).map_or(given.clone(), |(host, port)| format!("{host}:{port}")),
+            (Some(given), _) => {
+                given.strip_suffix(":0").zip(port).map_or(given.clone(), |(host, port)| format!("{host}:{port}"))
+            }
             (None, Some(last)) => remembered(last).clone(),
             (None, None) => format!("{}:{}", interface(&address), port.unwrap_or(default)),
         }
@@ -119,7 +121,10 @@ mod tests {
         let some = |text: &str| Some(text.to_owned());
         for (given, expected) in [
             (Given::default(), "host 10.0.0.7 0.0.0.0:6443 0.0.0.0:2380"),
-            (Given { listen_api: some("127.0.0.2:1"), ..Given::default() }, "host 127.0.0.2 127.0.0.2:1 127.0.0.2:2380"),
+            (
+                Given { listen_api: some("127.0.0.2:1"), ..Given::default() },
+                "host 127.0.0.2 127.0.0.2:1 127.0.0.2:2380",
+            ),
             (Given { listen_api: some("0.0.0.0:1"), ..Given::default() }, "host 10.0.0.7 0.0.0.0:1 0.0.0.0:2380"),
             (Given { advertise_address: some("fd00::1"), ..Given::default() }, "host fd00::1 [::]:6443 [::]:2380"),
         ] {

@@ -43,7 +43,9 @@ impl InitFlags {
     /// Writes the files and prints the instructions. A repeated call keeps the tokens that are still valid.
     pub async fn finish(&self, client: &Client, data_dir: &Path, key: &ClusterKey, url: &str) -> Result<(), Failure> {
         let recovery = match &self.recovery_key_file {
-            Some(path) => recovery_key::write_new(path, key).map_err(|failure| failure.and("see --recovery-key-file"))?,
+            Some(path) => {
+                recovery_key::write_new(path, key).map_err(|failure| failure.and("see --recovery-key-file"))?
+            }
             None => recovery_key::write_initial(data_dir, key)?,
         };
         let server = self.command(client, data_dir, Kind::Server, url).await?;
@@ -60,7 +62,8 @@ impl InitFlags {
              `raftsman join-token create` makes further tokens.\n\n{local}{recovery}\n",
             kubeconfig.display()
         );
-        writeln!(std::io::stdout(), "{text}").map_err(|error| Failure::Failed(format!("cannot write to stdout: {error}")))
+        writeln!(std::io::stdout(), "{text}")
+            .map_err(|error| Failure::Failed(format!("cannot write to stdout: {error}")))
     }
 
     /// How long the token lasts, and the command that joins with it.
@@ -97,6 +100,7 @@ impl InitFlags {
 async fn saved(client: &Client, path: &Path, kind: Kind) -> Result<Option<(String, JoinToken)>, Failure> {
     let text = path.is_file().then(|| std::fs::read_to_string(path).ok()).flatten().unwrap_or_default();
     let Some(saved) = text.parse::<Token>().ok().filter(|token| token.kind == kind) else { return Ok(None) };
-    let stored = client.list_join_tokens().await?.into_iter().find(|token| token.id == saved.id && token.state == "valid");
+    let stored =
+        client.list_join_tokens().await?.into_iter().find(|token| token.id == saved.id && token.state == "valid");
     Ok(stored.map(|token| (saved.to_text(), token)))
 }

@@ -20,7 +20,11 @@ pub use record::FILE as SERVER_RECORD;
 pub fn store_url(data_dir: &Path) -> Option<String> {
     let listen = record::Record::read(data_dir).ok()??.settings.listen_client;
     let address: std::net::SocketAddr = listen.parse().ok()?;
-    Some(if address.ip().is_unspecified() { format!("https://127.0.0.1:{}", address.port()) } else { format!("https://{address}") })
+    Some(if address.ip().is_unspecified() {
+        format!("https://127.0.0.1:{}", address.port())
+    } else {
+        format!("https://{address}")
+    })
 }
 
 /// Whether `data_dir` remembers the addresses of a server that has run under this name.

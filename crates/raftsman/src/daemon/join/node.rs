@@ -166,7 +166,8 @@ impl Membership {
 
     /// Returns a problem that the agent can wait out. An error ends the agent.
     async fn review(&self, credential: &Credential) -> Result<Option<String>, Failure> {
-        let (name, token) = (&credential.name, self.flags.token(Kind::Agent).map(|token| self.repin(token, credential)));
+        let (name, token) =
+            (&credential.name, self.flags.token(Kind::Agent).map(|token| self.repin(token, credential)));
         match standing(credential).await {
             Standing::Deleted => {
                 tracing::warn!("node {name} was deleted, or is absent from a restored snapshot");
@@ -187,8 +188,14 @@ impl Membership {
         let helps = |token: &Token| is_expired || !pinned::pins(&credential.bundle).contains(&token.pin);
         let (servers, bundle) = (&credential.servers, &credential.bundle);
         let failure = match token.filter(helps) {
-            Some(token) if standing == Standing::Registered && pinned::is_other_cluster(servers, &token, bundle).await => None,
-            Some(token) => Some(self.join(&credential.servers, &token, Some(&credential.name), Duration::ZERO).await.err()?),
+            Some(token)
+                if standing == Standing::Registered && pinned::is_other_cluster(servers, &token, bundle).await =>
+            {
+                None
+            }
+            Some(token) => {
+                Some(self.join(&credential.servers, &token, Some(&credential.name), Duration::ZERO).await.err()?)
+            }
             None => None,
         };
         if standing == Standing::Untrusted {
@@ -219,7 +226,13 @@ impl Membership {
     }
 
     /// Writes the kubeconfig. `name` is the name to insist on; `None` follows the flags.
-    async fn join(&self, urls: &[String], token: &Token, name: Option<&str>, patience: Duration) -> Result<(), Failure> {
+    async fn join(
+        &self,
+        urls: &[String],
+        token: &Token,
+        name: Option<&str>,
+        patience: Duration,
+    ) -> Result<(), Failure> {
         let key = self.join_key()?;
         store::failpoint("join-key-saved");
         let request = JoinNodeRequest {
@@ -239,7 +252,8 @@ impl Membership {
         self.note(token)?;
         let identity = pki::Identity { certificate: joined.certificate, key: key.key };
         let (servers, user) = (Server::alone(&url), format!("system:node:{}", joined.name));
-        let kubeconfig = Kubeconfig { servers: &servers, authority: &joined.ca_bundle, user: &user, identity: &identity };
+        let kubeconfig =
+            Kubeconfig { servers: &servers, authority: &joined.ca_bundle, user: &user, identity: &identity };
         files::write(&self.kubeconfig(), &kubeconfig.render(), Access::Owner)?;
         store::failpoint("join-written");
         tracing::info!(node = joined.name, server = url, token = token.id, "joined the cluster");

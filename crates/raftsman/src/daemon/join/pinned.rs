@@ -162,7 +162,9 @@ fn outcome<T>(url: &str, result: Result<Response<T>, Status>) -> Result<T, Error
 }
 
 fn unreachable(url: &str, reason: &dyn std::fmt::Display) -> Error {
-    Error::Unavailable(format!("cannot connect to {url}: {reason}; check the URL, the firewall, and that the server runs"))
+    Error::Unavailable(format!(
+        "cannot connect to {url}: {reason}; check the URL, the firewall, and that the server runs"
+    ))
 }
 
 /// Without the brackets of an IPv6 address.
@@ -178,13 +180,16 @@ async fn authorities(url: &str) -> Result<Vec<([u8; 32], CertificateDer<'static>
         let name = ServerName::try_from(host(url)).map_err(std::io::Error::other)?;
         let stream = TcpStream::connect((host(url), port)).await?;
         let config = rustls::ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(Unverified));
-        let stream = tokio_rustls::TlsConnector::from(Arc::new(config.with_no_client_auth())).connect(name, stream).await?;
+        let stream =
+            tokio_rustls::TlsConnector::from(Arc::new(config.with_no_client_auth())).connect(name, stream).await?;
         Ok::<_, std::io::Error>(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec())
     };
     let chain = match timeout(CONNECT_TIMEOUT, handshake).await {
         Ok(Ok(chain)) => chain,
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
-            return Err(Error::Untrusted(format!("{url} is not a server's API port: the TLS handshake failed: {error}")));
+            return Err(Error::Untrusted(format!(
+                "{url} is not a server's API port: the TLS handshake failed: {error}"
+            )));
         }
         Ok(Err(error)) => return Err(unreachable(url, &error)),
         Err(_) => return Err(unreachable(url, &"the connection timed out")),

@@ -91,9 +91,9 @@ pub fn origin(intent: Intent, found: &Found, data_dir: &Path, files: &MemberFile
             refuse(format!("{directory} belongs to a cluster that this server has joined; remove --init, {elsewhere}"))
         }
         (Origin::Join, Intent::Init) => Ok(Some(Origin::Init)),
-        (Origin::Join, Intent::Start | Intent::Manual) if !found.is_committed() => {
-            refuse(format!("this server has not finished joining; repeat the command with --join and --token, {elsewhere}"))
-        }
+        (Origin::Join, Intent::Start | Intent::Manual) if !found.is_committed() => refuse(format!(
+            "this server has not finished joining; repeat the command with --join and --token, {elsewhere}"
+        )),
         (Origin::Init, Intent::Join) if !record.complete => {
             refuse(format!("{directory} belongs to an unfinished --init; repeat that command, {elsewhere}"))
         }

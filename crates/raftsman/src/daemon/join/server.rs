@@ -90,12 +90,16 @@ impl ManagedFlags {
             (true, true) => return Err(Failure::Usage("--init cannot be used with --join; remove one of them".into())),
             (true, false) => Intent::Init,
             (false, true) => Intent::Join,
-            _ if manual_flag.is_some() || (group.pki_dir.is_some() && self.advertise_address.is_none()) => Intent::Manual,
+            _ if manual_flag.is_some() || (group.pki_dir.is_some() && self.advertise_address.is_none()) => {
+                Intent::Manual
+            }
             _ => Intent::Start,
         };
         let found = Found::read(&data_dir, &files)?;
         if let Some(flag) = manual_flag.filter(|_| intent != Intent::Manual || found.record.is_some()) {
-            return Err(Failure::Usage(format!("{flag} cannot be used on a server that is set up by --init or --join")));
+            return Err(Failure::Usage(format!(
+                "{flag} cannot be used on a server that is set up by --init or --join"
+            )));
         }
         let Some(origin) = plan::origin(intent, &found, &data_dir, &files)? else {
             if intent == Intent::Start && self.join.has_token() {
@@ -115,7 +119,9 @@ impl ManagedFlags {
         let last = last.filter(|_| found.record.as_ref().is_some_and(|record| record.complete)).cloned();
         if let Some(last) = last.as_ref().filter(|last| last.name != settings.name) {
             let (directory, name) = (data_dir.display(), &last.name);
-            return Err(Failure::Failed(format!("{directory} belongs to server {name}, which cannot be renamed; remove --name")));
+            return Err(Failure::Failed(format!(
+                "{directory} belongs to server {name}, which cannot be renamed; remove --name"
+            )));
         }
         if let Some(problem) = api::names::dns_subdomain(&settings.name).first().filter(|_| !found.has_store) {
             return Err(Failure::Usage(format!("invalid --name {:?}: {problem}", settings.name)));
@@ -129,7 +135,9 @@ impl ManagedFlags {
 
     fn given(&self, context: &Context<'_>) -> Result<Given, Failure> {
         let url = |flag: &str, text: Option<&String>| {
-            let parse = |text: &String| flags::url(text).map_err(|why| Failure::Usage(format!("invalid {flag} {text:?}: {why}")));
+            let parse = |text: &String| {
+                flags::url(text).map_err(|why| Failure::Usage(format!("invalid {flag} {text:?}: {why}")))
+            };
             text.map(parse).transpose()
         };
         Ok(Given {
@@ -194,7 +202,8 @@ impl Managed {
         let tls = Some(crate::daemon::group::peer_tls(&self.files)?);
         let mut store = Store::alone(&host.name, &self.data_dir, Some(&self.files), client)?;
         store.config.advertise_client = vec![client_url];
-        store.config.peers = Some(store::Peers { listener: peer.listener, tls, advertise: vec![peer_url], initial, join });
+        store.config.peers =
+            Some(store::Peers { listener: peer.listener, tls, advertise: vec![peer_url], initial, join });
         group.tune(&mut store.config)?;
         Ok(Ports { api, advertise_api: Some(api_url), store: MemberStore::Own(Box::new(store)) })
     }
@@ -283,7 +292,9 @@ impl Managed {
             };
         }
         if !flags.is_joining() {
-            return Err(Failure::Usage("this server has not finished joining; repeat the command with --join and --token".into()));
+            return Err(Failure::Usage(
+                "this server has not finished joining; repeat the command with --join and --token".into(),
+            ));
         }
         let token = flags.wait_for_token(Kind::Server).await?;
         self.record.write(&self.data_dir)?;
@@ -326,7 +337,8 @@ impl Managed {
         }
         let others = members.into_iter().filter(|member| member.id != member_id && !member.name.is_empty());
         let peers = others.filter_map(|member| Some((member.name, member.peer_urls.into_iter().next()?))).collect();
-        self.record.admission = Some(Admission { member_id, name: host.name.clone(), peer_url: peer_url.to_owned(), peers });
+        self.record.admission =
+            Some(Admission { member_id, name: host.name.clone(), peer_url: peer_url.to_owned(), peers });
         self.record.write(&self.data_dir)?;
         store::failpoint("join-admitted");
         Ok(())

@@ -43,7 +43,10 @@ impl Monitor {
         if info.is_expiring(now) {
             let advice = if AUTHORITIES.contains(&name) { "run `raftsman certificate rotate-ca`" } else { advice };
             let verb = if info.validity().is_expired(now) { "expired" } else { "expires" };
-            self.warn(format!("the {name} certificate {verb} at {}; {advice}", api::time::rfc3339(info.not_after)), now);
+            self.warn(
+                format!("the {name} certificate {verb} at {}; {advice}", api::time::rfc3339(info.not_after)),
+                now,
+            );
         }
     }
 

@@ -75,7 +75,11 @@ async fn observe(session: &Session, job: &Job) -> Result<Option<Wait>, client::E
         // Other rejections, such as a full store or a missing ServiceAccount, may pass without a change of policy.
         let has_run = job.status.as_ref().is_some_and(|status| status.succeeded + status.failed > 0);
         let is_hopeless = !has_run && cause.contains("violates PodSecurity");
-        return Ok(Some(if is_hopeless { Wait::Hopeless(cause) } else { Wait::Reason(format!("cannot create Pods: {cause}")) }));
+        return Ok(Some(if is_hopeless {
+            Wait::Hopeless(cause)
+        } else {
+            Wait::Reason(format!("cannot create Pods: {cause}"))
+        }));
     }
     let mut wait = diagnose(&job, &pending);
     if let Some(Wait::Routine(reason)) = &mut wait {
