@@ -75,7 +75,7 @@ fn one_members_full_disk_affects_that_member_only() {
 #[test]
 fn alarms_cost_no_running_pod_and_clear_by_themselves() {
     let flags =
-        ["--quota-backend-bytes", "4000000", "--default-unreachable-toleration", "20s"].map(str::to_owned).into();
+        ["--quota-backend-bytes", "4000000", "--default-unreachable-toleration", "40s"].map(str::to_owned).into();
     let mut members =
         Members::prepare(Setup { count: 1, nodes: vec!["n1".into()], flags, ..Setup::of(Program::Server) });
     let disk = SmallDisk::mount(&members.data_dir(0), DISK);
@@ -88,7 +88,7 @@ fn alarms_cost_no_running_pod_and_clear_by_themselves() {
         client.kubectl(&["wait", "--for=jsonpath={.status.ready}=1", "--timeout=60s", &format!("job/{name}")]).ok();
     }
     let tolerations = client.list("pods", "job-name=survivor")[0]["spec"]["tolerations"].to_string();
-    assert!(tolerations.contains(r#"unreachable","operator":"Exists","tolerationSeconds":20"#), "{tolerations}");
+    assert!(tolerations.contains(r#"unreachable","operator":"Exists","tolerationSeconds":40"#), "{tolerations}");
 
     // The only member's disk is no minority's. With this quota it counts as low below 16 MB.
     disk.fill(3);
@@ -105,7 +105,7 @@ fn alarms_cost_no_running_pod_and_clear_by_themselves() {
     members.stop(0);
     members.restart(0);
     client.kubectl(&["delete", "job", "unwanted", "--cascade=foreground", "--timeout=60s"]).ok();
-    std::thread::sleep(seconds(12));
+    std::thread::sleep(seconds(32));
     client.kubectl(&["exec", "job/survivor", "--", "touch", "/dev/shm/end"]).ok();
     client.wait_for_job("survivor", "Complete", seconds(60));
     members.wait_listed(0, "alarms", &json!([["NOSPACE"]]));
