@@ -106,7 +106,9 @@ fn commits(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Value>
             groups.push(json!({"writes": [{operation.name(): write}]}));
         }
     }
-    vec![json!({"groups": groups}), json!({"groups": [{"fence": {"claim": "controllers", "epoch": 1}}]})]
+    groups.push(json!({"fence": {"claim": "controllers", "epoch": 1}}));
+    // A Commit with more groups is rejected before they are authorized.
+    groups.chunks(100).map(|groups| json!({"groups": groups})).collect()
 }
 
 fn manifests(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Value> {
