@@ -26,7 +26,7 @@ use crate::context::Identity;
 use crate::registry::Target;
 use crate::request_info::{RequestInfo, is_rpc};
 
-/// The annotation by which Pod Security's `audit` mode reports. It is logged whoever the caller is.
+/// The annotation by which Pod Security's `audit` mode reports. It is logged for every caller.
 const VIOLATIONS: &str = "pod-security.kubernetes.io/audit-violations";
 
 tokio::task_local! {

@@ -52,7 +52,7 @@ pub(crate) fn acting(
     Ok(Arc::new(Identity { impersonation: Some(Arc::new(Impersonation { caller, requested })), ..identity }))
 }
 
-/// Checks that whoever impersonates `identity` may do so for this request. Passes for an identity that is not impersonated.
+/// Checks that the caller may impersonate `identity` for this request. Passes for an identity that is not impersonated.
 /// [`acting`] is not enough, because a gRPC call names its namespace and object only in its body.
 ///
 /// # Errors

@@ -44,7 +44,7 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
         let (subject, verb) = (named("namespace", &open), if open.len() == 1 { "does" } else { "do" });
         let name = if let [name] = open[..] { name } else { "NAME" };
         warnings.push(format!(
-            "{subject} {verb} not enforce Pod Security baseline, so whoever may create Jobs there can become root on every \
+            "{subject} {verb} not enforce Pod Security baseline, so anyone who can create Jobs there can become root on every \
              node; run `kubectl label --overwrite namespace {name} {ENFORCE}=baseline`"
         ));
     }

@@ -158,7 +158,7 @@ fn validate_name(name: &str, at: &Path<'_>) -> Option<Error> {
     }
 }
 
-/// Whoever creates a token can act as its user, so `create` alone would be a way to become an admin.
+/// The creator of a token can act as its user, so `create` alone would be a way to become an admin.
 fn require_impersonation(
     registry: &Registry,
     ctx: &RequestContext,

@@ -150,7 +150,9 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
         if ["Namespace", "Node", "ClusterRole", "ClusterRoleBinding"].contains(&kind.as_str()) {
             // The namespace of a request for a cluster-scoped kind must not be the one in which it is authorized.
             let name = if kind == "Node" { &victim.node } else { &victim.client.namespace };
-            let Expected::Denied(requests) = requests(&method, tenant.namespace(), name) else { unreachable!() };
+            let Expected::Denied(requests) = requests(&method, tenant.namespace(), name) else {
+                panic!("{} must be denied to a tenant", method.full_name())
+            };
             for request in requests {
                 caller.denied(&method, &request).await;
             }

@@ -1,4 +1,4 @@
-//! Pod Security admission. It applies to every caller, because controllers create Pods for whoever may create a Job.
+//! Pod Security admission. It applies to every caller, because controllers create Pods on behalf of users.
 //!
 //! | Object | Effect of the namespace's labels |
 //! |---|---|
