@@ -175,6 +175,8 @@ kinds! {
     config_map core_v1::ConfigMap, "k8s.io.api.core.v1.ConfigMap", k8s_pb::api::core::v1::ConfigMap;
     secret core_v1::Secret, "k8s.io.api.core.v1.Secret", k8s_pb::api::core::v1::Secret;
     service core_v1::Service, "k8s.io.api.core.v1.Service", k8s_pb::api::core::v1::Service;
+    endpoints core_v1::Endpoints, "k8s.io.api.core.v1.Endpoints", k8s_pb::api::core::v1::Endpoints;
+    endpoint_slice proto::discovery_v1::EndpointSlice, "k8s.io.api.discovery.v1.EndpointSlice", k8s_pb::api::discovery::v1::EndpointSlice;
     service_account core_v1::ServiceAccount, "k8s.io.api.core.v1.ServiceAccount", k8s_pb::api::core::v1::ServiceAccount;
     pod_template core_v1::PodTemplate, "k8s.io.api.core.v1.PodTemplate", k8s_pb::api::core::v1::PodTemplate;
     lease coordination_v1::Lease, "k8s.io.api.coordination.v1.Lease", k8s_pb::api::coordination::v1::Lease;
