@@ -31,6 +31,7 @@ pub mod taint;
 pub mod time;
 pub mod validate;
 pub mod version;
+pub mod volumes;
 pub mod warnings;
 
 /// The results of a CronJob's runs.

@@ -136,6 +136,8 @@ const NEWER: &[&str] = &[
     "PodStatus.nodeAllocatableResourceClaimStatuses",
     "PodSpec.schedulingGroup",
     "PodSpec.workloadRef",
+    "PersistentVolumeStatus.directory",
+    "PersistentVolumeStatus.deletion",
 ];
 
 fn same_bytes<T: Message + Json, U: Message + Default>(value: &T) {
@@ -184,6 +186,9 @@ kinds! {
     cluster_role rbac_v1::ClusterRole, "k8s.io.api.rbac.v1.ClusterRole", k8s_pb::api::rbac::v1::ClusterRole;
     role_binding rbac_v1::RoleBinding, "k8s.io.api.rbac.v1.RoleBinding", k8s_pb::api::rbac::v1::RoleBinding;
     role rbac_v1::Role, "k8s.io.api.rbac.v1.Role", k8s_pb::api::rbac::v1::Role;
+    persistent_volume core_v1::PersistentVolume, "k8s.io.api.core.v1.PersistentVolume", k8s_pb::api::core::v1::PersistentVolume;
+    persistent_volume_claim core_v1::PersistentVolumeClaim, "k8s.io.api.core.v1.PersistentVolumeClaim", k8s_pb::api::core::v1::PersistentVolumeClaim;
+    storage_class proto::storage_v1::StorageClass, "k8s.io.api.storage.v1.StorageClass", k8s_pb::api::storage::v1::StorageClass;
     status meta_v1::Status, "k8s.io.apimachinery.pkg.apis.meta.v1.Status";
     delete_options meta_v1::DeleteOptions, "k8s.io.apimachinery.pkg.apis.meta.v1.DeleteOptions";
 }

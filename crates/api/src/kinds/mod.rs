@@ -14,6 +14,7 @@ pub mod rbac;
 mod secret;
 mod service;
 mod service_account;
+mod storage;
 
 pub use event::EVENT_V1;
 
@@ -28,6 +29,8 @@ macro_rules! each_kind {
             core_v1::Event,
             core_v1::Namespace,
             core_v1::Node,
+            core_v1::PersistentVolumeClaim,
+            core_v1::PersistentVolume,
             core_v1::Pod,
             core_v1::PodTemplate,
             core_v1::Secret,
@@ -40,6 +43,7 @@ macro_rules! each_kind {
             rbac_v1::ClusterRole,
             rbac_v1::RoleBinding,
             rbac_v1::Role,
+            storage_v1::StorageClass,
         }
     };
 }
