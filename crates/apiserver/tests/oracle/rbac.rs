@@ -75,9 +75,27 @@ fn comparable(outcome: &Value) -> Value {
         let cut = ["RBAC: allowed by", "RBAC: [", "resolution errors: ["]
             .iter()
             .find_map(|mark| said.find(mark).map(|at| at + mark.len()));
-        outcome[field] = said[..cut.unwrap_or(said.len())].into();
+        let said = said[..cut.unwrap_or(said.len())].replace(NEW_NAMESPACE_SCOPE.0, NEW_NAMESPACE_SCOPE.1);
+        outcome[field] = with_sorted_verbs(&said).into();
     }
     outcome
+}
+
+/// An apply that would create a Namespace is denied by both. Kubernetes names the missing namespace as the scope.
+const NEW_NAMESPACE_SCOPE: (&str, &str) = (
+    r#"create resource "namespaces" in API group "" in the namespace "x""#,
+    r#"create resource "namespaces" in API group "" at the cluster scope"#,
+);
+
+/// The order of verbs in a list of missing rules follows the order of aggregated roles. A rule that the recording cut is dropped.
+fn with_sorted_verbs(message: &str) -> String {
+    let lines = message.lines().filter(|line| !line.starts_with('{') || line.contains("]}"));
+    let sort = |line: &str| {
+        let (rule, rest) = line.split_once("Verbs:[")?;
+        let (verbs, rest) = rest.split_once(']')?;
+        Some(format!("{rule}{:?}{rest}", verbs.split(' ').collect::<BTreeSet<_>>()))
+    };
+    lines.map(|line| sort(line).unwrap_or_else(|| line.to_owned())).collect::<Vec<_>>().join("\n")
 }
 
 /// A Create or Update of any kind, with an object that has only metadata.
