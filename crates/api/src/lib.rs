@@ -4,6 +4,7 @@
 //! scheduler and the agent all decide with these functions, so a rule is written once.
 
 pub mod clock;
+pub mod cluster_dns;
 pub mod columns;
 pub mod condition;
 mod defaults;
