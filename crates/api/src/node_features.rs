@@ -5,8 +5,11 @@ use proto::core_v1::{ContainerImage, PodSpec};
 /// Self-fencing sends SIGTERM before SIGKILL, and the Pod fails with the condition `DisruptionTarget`.
 pub const GRACEFUL_FENCING: &str = "GracefulFencing";
 
+/// The agent runs `spec.ephemeralContainers`.
+pub const EPHEMERAL_CONTAINERS: &str = "EphemeralContainers";
+
 /// The features of this release's agent, sorted.
-pub const DECLARED: &[&str] = &[GRACEFUL_FENCING];
+pub const DECLARED: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING];
 
 /// The entry of a Node's `status.images` for `--image-root NAME=/`, with which containers run on the node's own files.
 pub fn host_root(name: &str) -> ContainerImage {
