@@ -189,6 +189,7 @@ kinds! {
     persistent_volume core_v1::PersistentVolume, "k8s.io.api.core.v1.PersistentVolume", k8s_pb::api::core::v1::PersistentVolume;
     persistent_volume_claim core_v1::PersistentVolumeClaim, "k8s.io.api.core.v1.PersistentVolumeClaim", k8s_pb::api::core::v1::PersistentVolumeClaim;
     storage_class proto::storage_v1::StorageClass, "k8s.io.api.storage.v1.StorageClass", k8s_pb::api::storage::v1::StorageClass;
+    network_policy proto::networking_v1::NetworkPolicy, "k8s.io.api.networking.v1.NetworkPolicy", k8s_pb::api::networking::v1::NetworkPolicy;
     status meta_v1::Status, "k8s.io.apimachinery.pkg.apis.meta.v1.Status";
     delete_options meta_v1::DeleteOptions, "k8s.io.apimachinery.pkg.apis.meta.v1.DeleteOptions";
 }

@@ -7,6 +7,7 @@ pub mod event;
 pub(crate) mod job;
 mod lease;
 mod namespace;
+pub mod network_policy;
 pub(crate) mod node;
 pub(crate) mod pod;
 mod pod_template;
@@ -39,6 +40,7 @@ macro_rules! each_kind {
             batch_v1::CronJob,
             batch_v1::Job,
             coordination_v1::Lease,
+            networking_v1::NetworkPolicy,
             rbac_v1::ClusterRoleBinding,
             rbac_v1::ClusterRole,
             rbac_v1::RoleBinding,
