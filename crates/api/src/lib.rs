@@ -17,6 +17,7 @@ pub mod kind;
 pub mod kinds;
 pub mod meta;
 pub mod names;
+pub mod network;
 pub mod node_features;
 pub mod pod_security;
 pub mod ports;
