@@ -18,7 +18,7 @@ use crate::peers::Peers;
 use crate::runtime::{Runtime, RuntimeError, StartId};
 use crate::sources;
 use crate::volumes::{Volumes, implied};
-use crate::worker::life::{members, spec};
+use crate::types::{members, spec};
 
 pub struct Containers {
     pub runtime: Arc<dyn Runtime>,

@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Metric, Registry};
 
-use crate::worker::life::{CANNOT_RUN, Exit, Role, Run};
+use crate::types::{CANNOT_RUN, EVICTION_SIGNALS, Exit, Role, Run};
 
 type Label = (&'static str, &'static str);
 
@@ -126,7 +126,7 @@ impl Metrics {
             self.pulls.get_or_create_owned(&result(is_success));
             self.renewals.get_or_create_owned(&result(is_success));
         }
-        for signal in crate::node::shortage::Signal::names().chain([STORAGE_LIMIT, EMPTY_DIR_LIMIT]) {
+        for signal in EVICTION_SIGNALS.into_iter().chain([STORAGE_LIMIT, EMPTY_DIR_LIMIT]) {
             self.evictions.get_or_create_owned(&[("eviction_signal", signal)]);
         }
     }

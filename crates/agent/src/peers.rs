@@ -8,7 +8,7 @@ use proto::core_v1::Pod;
 use proto::raftsman_v1::PodPeer;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::worker::life::spec;
+use crate::types::spec;
 
 /// A container that starts waits for its peers' names, but not longer than this.
 const MEET_WITHIN: Duration = Duration::from_secs(2);

@@ -20,12 +20,12 @@ use proto::core_v1::Pod;
 use tokio::task::JoinSet;
 
 use crate::complaint::{Complaint, Throttle};
-use crate::node::NodeFacts;
 use crate::report::PodName;
 use crate::runtime;
-use crate::worker::life::is_terminal;
+use crate::shared::Shared;
+use crate::types::{NodeFacts, is_terminal, spec};
 use crate::worker::mailbox::{Mailbox, News};
-use crate::worker::{self, Finished, Shared};
+use crate::worker::{self, Finished};
 use ports::Ports;
 
 const RETRY: Duration = Duration::from_millis(500);
@@ -200,7 +200,7 @@ impl Pods {
             Origin::Read(name) => (name, None),
             Origin::Event(pod) => {
                 if !shared.containers.runtime.is_simulated() && is_new(&pod) {
-                    shared.teller.unsupported(&pod, &api::warnings::ignored(crate::worker::life::spec(&pod)));
+                    shared.teller.unsupported(&pod, &api::warnings::ignored(spec(&pod)));
                 }
                 // At once, and not when the worker begins: when the list has been read, all Pods in it have their seats.
                 let seat = shared.seat(&uid, &pod);

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use proto::core_v1::{Container, LifecycleHandler, Pod, Probe, ProbeHandler};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::question::{Answer, Asked};
 use super::tally::Tally;
-use super::{Cause, Condemned, Health, Listener};
 use crate::launch::expand::expand;
-use crate::runtime::StartId;
-use crate::worker::Shared;
-use crate::worker::life::LAST_GRACE;
+use crate::shared::Shared;
+use crate::types::{Cause, Condemned, Health, LAST_GRACE, StartId};
+
+/// Whom the news of a container's health reach.
+pub type Listener = mpsc::Sender<(StartId, Health)>;
 
 /// A container that is looked after, with all that is needed to do so.
 pub struct Check {

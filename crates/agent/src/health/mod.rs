@@ -13,52 +13,13 @@ mod tally;
 
 use std::collections::HashMap;
 
-use proto::core_v1::{Container, ContainerStatus, Pod};
+use proto::core_v1::Container;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::runtime::StartId;
+use crate::types::{Health, StartId};
 pub use check::Check;
-
-/// What is known of a start's health.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Health {
-    /// What waits for it may begin.
-    pub is_started: bool,
-    pub is_ready: bool,
-    pub condemned: Option<Condemned>,
-}
-
-/// Why a container has to end although its Pod goes on.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Condemned {
-    pub cause: Cause,
-    /// The seconds that it gets, where they are not its Pod's.
-    pub grace_s: Option<i64>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Cause {
-    Liveness,
-    Startup,
-    PostStart,
-}
-
-impl Health {
-    /// Of a container that nobody asks.
-    pub const GOOD: Health = Health { is_started: true, is_ready: true, condemned: None };
-
-    /// As the API has it of a running container; `None`: it does not know that it runs.
-    pub fn reported(pod: &Pod, container: &str) -> Option<Health> {
-        let status = pod.status.as_ref()?;
-        let mut all = status.init_container_statuses.iter().chain(&status.container_statuses);
-        let is_running = |status: &&ContainerStatus| {
-            status.name == container && status.state.as_ref().is_some_and(|state| state.running.is_some())
-        };
-        let status = all.find(is_running)?;
-        Some(Health { is_started: status.started == Some(true), is_ready: status.ready, condemned: None })
-    }
-}
+use check::Listener;
 
 /// Whether there is anything to do for a container while it runs.
 pub fn is_needed(container: &Container) -> bool {
@@ -66,9 +27,6 @@ pub fn is_needed(container: &Container) -> bool {
     let post_start = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref());
     post_start.is_some() || probes.iter().any(|probe| probe.is_some())
 }
-
-/// Whom the news of a container's health reach.
-type Listener = mpsc::Sender<(StartId, Health)>;
 
 /// The checks of one Pod's containers. Those that are under way end with it.
 #[derive(Default)]

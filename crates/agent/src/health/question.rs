@@ -12,7 +12,8 @@ use tokio::net::TcpStream;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::runtime::{Runtime, StartId, exec};
+use crate::runtime::{Runtime, exec};
+use crate::types::StartId;
 
 /// What came back, in a kubelet's words.
 #[derive(Debug, PartialEq)]

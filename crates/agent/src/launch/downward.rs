@@ -2,7 +2,7 @@
 
 use proto::core_v1::{Container, Pod, ResourceFieldSelector};
 
-use crate::node::NodeFacts;
+use crate::types::NodeFacts;
 
 /// The Pod and where it runs.
 #[derive(Clone, Copy)]

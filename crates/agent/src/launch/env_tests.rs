@@ -6,8 +6,7 @@ use proto::meta_v1::ObjectMeta;
 use proto::resource::Quantity;
 
 use super::*;
-use crate::node::NodeFacts;
-use crate::node::capacity::Capacity;
+use crate::types::{Capacity, NodeFacts};
 
 fn named(name: &str) -> Option<LocalObjectReference> {
     Some(LocalObjectReference { name: name.into() })

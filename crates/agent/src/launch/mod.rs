@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use images::Image;
 use proto::core_v1::Container;
 
-use crate::worker::life::{Role, members};
+use crate::types::{Role, members, spec};
 use downward::Facts;
 use env::{BYTES_MAX, Sources, Variables};
 use expand::{TEXT_BYTES_MAX, expand};
@@ -48,6 +48,8 @@ pub struct Launch {
     /// Files that it finds at these paths, with their text.
     pub files: Vec<(&'static str, String)>,
     pub mounts: Vec<Mount>,
+    /// Directories whose file systems are synced before the container's exit is recorded.
+    pub sync: Vec<PathBuf>,
     /// The image's `VOLUME` paths. They stay writable under a read-only root.
     pub image_volumes: Vec<String>,
     /// Where it may leave a word about its end.
@@ -77,6 +79,15 @@ pub struct Mount {
     pub access: Access,
     /// Whether it shows what the node mounts below while the container runs.
     pub follows_node: bool,
+    /// Further flags of the bind mount, such as `noexec`.
+    pub options: Vec<String>,
+}
+
+impl Mount {
+    pub fn read_write(source: PathBuf, target: &str) -> Mount {
+        let (inside, target) = (String::new(), target.to_owned());
+        Mount { source, inside, target, access: Access::ReadWrite, follows_node: false, options: Vec::new() }
+    }
 }
 
 /// What a container may do with a mount.
@@ -105,7 +116,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
     if args.first().is_none_or(String::is_empty) {
         return Err(error("no command specified".to_owned()));
     }
-    let spec = crate::worker::life::spec(facts.pod);
+    let spec = spec(facts.pod);
     let user = user::user(spec, container, image).map_err(error)?;
     let hostname = names::own_name(facts.pod).map_err(config_error)?;
     let mut env = Variables::default();
@@ -133,6 +144,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         hostname,
         files: Vec::new(),
         mounts: Vec::new(),
+        sync: Vec::new(),
         image_volumes: image.config.volumes.clone(),
         termination_message_path: container.termination_message_path.clone(),
         security: security(spec, container, &facts.node.profiles).map_err(error)?,
@@ -172,7 +184,7 @@ mod tests {
     use proto::core_v1::{EnvVar, Pod};
 
     use super::*;
-    use crate::node::NodeFacts;
+    use crate::types::NodeFacts;
 
     fn strings(list: &[&str]) -> Vec<String> {
         list.iter().map(ToString::to_string).collect()

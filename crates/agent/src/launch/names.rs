@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use proto::core_v1::{Pod, PodSpec};
 use proto::raftsman_v1::PodPeer;
 
-use crate::worker::life::spec;
+use crate::types::spec;
 
 pub const HOSTS: &str = "/etc/hosts";
 

@@ -5,7 +5,7 @@ use std::io::Read;
 use images::Image;
 use proto::core_v1::{Container, Pod, PodSpec};
 
-use crate::worker::life::spec;
+use crate::types::spec;
 
 /// Numbers only.
 #[derive(Clone, Debug, Default, PartialEq)]

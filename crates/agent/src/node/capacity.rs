@@ -11,15 +11,8 @@ use nix::sys::statvfs::statvfs;
 use proto::resource::Quantity;
 
 use super::shortage::{Signal, Threshold};
-
-/// A node's resources.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Capacity {
-    pub cpu_millis: i64,
-    pub memory_bytes: i64,
-    pub storage_bytes: i64,
-    pub pods: u32,
-}
+pub use crate::types::Capacity;
+use crate::types::meminfo_bytes;
 
 impl Capacity {
     /// This machine, as it is; storage is that of the data directory's file system.
@@ -29,7 +22,7 @@ impl Capacity {
         let disk = statvfs(data)?;
         Ok(Capacity {
             cpu_millis: i64::try_from(cpus).unwrap_or(1) * 1000,
-            memory_bytes: memory(&meminfo, "MemTotal")?,
+            memory_bytes: meminfo_bytes(&meminfo, "MemTotal")?,
             storage_bytes: i64::try_from(disk.blocks().saturating_mul(disk.fragment_size())).unwrap_or(i64::MAX),
             pods,
         })
@@ -93,14 +86,6 @@ impl FromStr for Capacity {
     }
 }
 
-/// An amount that `/proc/meminfo` tells.
-pub fn memory(meminfo: &str, name: &str) -> io::Result<i64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let kib = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse::<i64>().ok());
-    let missing = || io::Error::new(io::ErrorKind::InvalidData, format!("/proc/meminfo has no {name}"));
-    Ok(kib.ok_or_else(missing)? << 10)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,7 +94,7 @@ mod tests {
     fn this_machine_has_something_to_give() {
         let capacity = Capacity::of_this_machine(Path::new("/"), 110).unwrap();
         assert!(capacity.cpu_millis >= 1000 && capacity.memory_bytes > 64 << 20 && capacity.storage_bytes > 0);
-        assert_eq!(memory("MemFree: 1 kB\nMemTotal:       24105 kB\n", "MemTotal").unwrap(), 24105 << 10);
+        assert_eq!(meminfo_bytes("MemFree: 1 kB\nMemTotal:       24105 kB\n", "MemTotal").unwrap(), 24105 << 10);
         assert_eq!(capacity.quantities()["pods"].string, "110");
     }
 

@@ -11,8 +11,8 @@ use api::taint::{NO_SCHEDULE, tolerates};
 use proto::core_v1::Pod;
 
 use super::shortage::Shortage;
-use super::watcher::Pressure;
-use crate::worker::life::spec;
+use super::state::Pressure;
+use crate::types::spec;
 
 /// Pods as important as this keep the node itself alive, and stay.
 const CRITICAL: i32 = 2_000_000_000;
@@ -83,7 +83,7 @@ mod tests {
 
     use super::*;
     use crate::node::shortage::Signal;
-    use crate::node::watcher::State;
+    use crate::node::state::State;
 
     fn candidate(name: &str, priority: i32, request: &str, used: i64) -> Candidate {
         let requests = [("memory".to_owned(), resource::Quantity { string: request.into() })].into();

@@ -6,15 +6,12 @@ pub mod eviction;
 pub(crate) mod heartbeat;
 pub mod holder;
 mod lease;
-pub mod quota;
-mod reclaim;
 pub mod residents;
 pub mod shortage;
-pub mod watcher;
+pub mod state;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
 
 use api::time::to_time;
 use chrono::{DateTime, Utc};
@@ -24,21 +21,9 @@ use proto::meta_v1::ObjectMeta;
 use proto::resource::Quantity;
 use tokio::sync::watch;
 
-use capacity::Capacity;
-use watcher::State;
-
-/// What a Pod meets on a node, and its status tells.
-#[derive(Clone, Debug, Default)]
-pub struct NodeFacts {
-    /// The node's address; a Pod's too, since containers share the host's network.
-    pub ip: String,
-    /// The runtime's name in container ids: `process://...`.
-    pub runtime: &'static str,
-    /// What the node gives to Pods: the limit of a container that sets none.
-    pub allocatable: Capacity,
-    /// The folder with the node's own filters of system calls.
-    pub profiles: PathBuf,
-}
+use crate::types::Capacity;
+pub use crate::types::architecture;
+use state::State;
 
 /// What the nodes of one process have in common.
 #[derive(Clone, Debug)]
@@ -124,15 +109,6 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
     let pressures = state.pressures.iter();
     let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
     pressures.chain([condition("Ready", true, ("Ready", "is posting ready status"), now)]).collect()
-}
-
-/// Go's name of the architecture, which Kubernetes' labels use.
-pub fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 fn os_image(os_release: &str) -> String {

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use api::quantity::Quantity;
 use nix::sys::statvfs::statvfs;
 
-use super::capacity::memory;
+use crate::types::{EVICTION_SIGNALS, meminfo_bytes};
 
 /// What a node can be short of, in the order in which it gets help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,23 +22,14 @@ pub enum Signal {
     Pids,
 }
 
-const NAMES: [(&str, Signal); 6] = [
-    ("memory.available", Signal::Memory),
-    ("nodefs.available", Signal::Disk),
-    ("nodefs.inodesFree", Signal::Inodes),
-    ("imagefs.available", Signal::ImageDisk),
-    ("imagefs.inodesFree", Signal::ImageInodes),
-    ("pid.available", Signal::Pids),
-];
+/// In the order of [`EVICTION_SIGNALS`].
+const SIGNALS: [Signal; EVICTION_SIGNALS.len()] =
+    [Signal::Memory, Signal::Disk, Signal::Inodes, Signal::ImageDisk, Signal::ImageInodes, Signal::Pids];
 
 impl Signal {
-    /// The names of all signals, as thresholds write them.
-    pub fn names() -> impl Iterator<Item = &'static str> {
-        NAMES.iter().map(|(name, _)| *name)
-    }
-
+    /// As thresholds write it.
     pub fn name(self) -> &'static str {
-        NAMES.iter().find(|(_, signal)| *signal == self).map(|(name, _)| *name).expect("every signal has a name")
+        EVICTION_SIGNALS[self as usize]
     }
 
     /// What Pods use of it.
@@ -79,9 +70,8 @@ impl FromStr for Threshold {
 
     fn from_str(text: &str) -> Result<Threshold, String> {
         let (name, least) = text.split_once('<').ok_or("expected SIGNAL<AMOUNT, such as memory.available<100Mi")?;
-        let signal = NAMES.iter().find(|(known, _)| *known == name).map(|(_, signal)| *signal).ok_or_else(|| {
-            let known: Vec<&str> = Signal::names().collect();
-            format!("unknown eviction signal {name:?}; expected one of {}", known.join(", "))
+        let signal = SIGNALS.into_iter().find(|signal| signal.name() == name).ok_or_else(|| {
+            format!("unknown eviction signal {name:?}; expected one of {}", EVICTION_SIGNALS.join(", "))
         })?;
         let least = match least.strip_suffix('%') {
             Some(percent) => Least::Percent(percent.parse().map_err(|_| format!("invalid percentage {percent:?}"))?),
@@ -139,7 +129,7 @@ pub fn shortages(thresholds: &[Threshold], observed: &BTreeMap<Signal, Amount>) 
 pub fn observe(data: &Path, images: &Path) -> io::Result<BTreeMap<Signal, Amount>> {
     let meminfo = std::fs::read_to_string("/proc/meminfo")?;
     let mut observed = BTreeMap::from([
-        (Signal::Memory, Amount { available: memory(&meminfo, "MemAvailable")?, all: memory(&meminfo, "MemTotal")? }),
+        (Signal::Memory, Amount { available: meminfo_bytes(&meminfo, "MemAvailable")?, all: meminfo_bytes(&meminfo, "MemTotal")? }),
         (Signal::Pids, pids()?),
     ]);
     for (folder, space, inodes) in

@@ -8,7 +8,7 @@ use api::ports::DeclaredPorts;
 use proto::core_v1::Pod;
 use tokio::sync::watch;
 
-use crate::worker::life::spec;
+use crate::types::spec;
 
 /// Clones share their state.
 #[derive(Clone, Default)]

@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio_util::sync::CancellationToken;
 
+use super::errors::{failure, internal};
 use super::session::{Inlet, Outlet};
-use super::{failure, internal};
 use crate::output::lines::Selection;
 use crate::output::read::{Reader, Request};
 use crate::runtime::Runtime;

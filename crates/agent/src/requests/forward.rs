@@ -8,8 +8,9 @@ use proto::raftsman_v1::agent_message::Message as Answer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::errors::internal;
+use super::listeners;
 use super::session::{Inlet, Outlet};
-use super::{internal, listeners};
 use crate::runtime::Runtime;
 
 const PIECE_BYTES: usize = 32 << 10;

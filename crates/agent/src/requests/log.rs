@@ -10,12 +10,13 @@ use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Answer;
 use proto::raftsman_v1::{AgentOutputRequest, OutputChunk, OutputRequest};
 
+use super::errors::{bad_request, failure, internal};
 use super::session::Outlet;
-use super::{bad_request, failure, internal};
 use crate::output::bookmark::Bookmark;
 use crate::output::lines::Selection;
 use crate::output::read::{Chunk, Loss, Reader, Request};
-use crate::runtime::{Runtime, StartId};
+use crate::runtime::Runtime;
+use crate::types::StartId;
 
 pub async fn answer(
     request: AgentOutputRequest,

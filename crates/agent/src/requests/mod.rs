@@ -9,6 +9,7 @@
 //! ```
 
 mod command;
+mod errors;
 mod forward;
 mod listeners;
 mod log;
@@ -196,16 +197,4 @@ impl Drop for Requests {
     fn drop(&mut self) {
         self.running.values().for_each(|request| request.task.abort());
     }
-}
-
-fn bad_request(message: String) -> Status {
-    failure(400, "BadRequest", message)
-}
-
-fn internal(message: String) -> Status {
-    failure(500, "InternalError", message)
-}
-
-fn failure(code: i32, reason: &str, message: String) -> Status {
-    Status { status: "Failure".to_owned(), code, reason: reason.to_owned(), message, ..Status::default() }
 }

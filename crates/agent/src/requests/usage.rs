@@ -10,10 +10,10 @@ use proto::raftsman_v1::agent_message::Message as Answer;
 use proto::raftsman_v1::{ContainerUsage, NodeUsage};
 use tokio::time::Instant;
 
-use super::internal;
+use super::errors::internal;
 use super::session::Outlet;
-use crate::node::capacity::memory;
 use crate::runtime::Runtime;
+use crate::types::meminfo_bytes;
 
 /// How long the use of CPUs is watched.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ async fn measure(runtime: &dyn Runtime) -> io::Result<NodeUsage> {
     let window = begun.elapsed();
     let rate = |ns: u64| (ns as f64 / window.as_secs_f64()) as u64;
     let meminfo = std::fs::read_to_string("/proc/meminfo")?;
-    let used = memory(&meminfo, "MemTotal")? - memory(&meminfo, "MemAvailable")?;
+    let used = meminfo_bytes(&meminfo, "MemTotal")? - meminfo_bytes(&meminfo, "MemAvailable")?;
     let containers = now.into_iter().map(|usage| ContainerUsage {
         // One that has begun meanwhile had used nothing.
         cpu_nanos: rate(usage.cpu_ns - before.get(&usage.id).copied().unwrap_or(0).min(usage.cpu_ns)),

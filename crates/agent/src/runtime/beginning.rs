@@ -13,16 +13,16 @@ use std::sync::Arc;
 use shim::spec::Spec;
 use shim::{clock, disk, record, try_lock};
 
+use super::error::RuntimeError;
 use super::folder::fill;
 use super::leftovers::{RUN, Trash, clear, prune, remove_empty, undo};
 use super::namespaces::Joined;
-use super::process::running;
 use super::programs::{Programs, SHIM};
-use super::{RuntimeError, Settings, StartId};
+use super::settings::Settings;
 use crate::cdi::Devices;
 use crate::launch::Launch;
 use crate::memory::Memory;
-use crate::worker::life::{CANNOT_RUN, Exit, Run};
+use crate::types::{CANNOT_RUN, Exit, Run, StartId};
 
 /// The kernel counts the program that makes a container as the container's. It may need this much; Docker takes no lower limit.
 const MEMORY_NEEDED: i64 = 6 << 20;
@@ -95,7 +95,7 @@ impl Beginning {
         }
         prune(dir);
         if let Some(started) = record::Start::read(dir).map_err(&failed)? {
-            return Ok(running(&started));
+            return Ok(Run::from(&started));
         }
         let ended = shim.wait().map_err(&failed)?;
         if has_little_memory {

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::Settings;
 use super::namespaces::Joined;
+use super::settings::Settings;
 use crate::launch::security::Filter;
 use crate::launch::sharing::Circle;
 use crate::launch::{Access, Launch, Mount};
@@ -197,6 +197,7 @@ fn bind(mount: &Mount) -> Value {
         Access::ReadOnlyThroughout => "rro",
     };
     let mut options = vec!["rbind".to_owned(), access.to_owned()];
+    options.extend_from_slice(&mount.options);
     if !mount.inside.is_empty() {
         // `raftsman-runtime` looks for it, and the kernel keeps the way within the volume.
         options.push(format!("inside={}", mount.inside));
@@ -235,6 +236,7 @@ mod tests {
                 target: "/mnt".to_owned(),
                 access: Access::ReadWrite,
                 follows_node,
+                options: Vec::new(),
             };
             let config = config_with(Launch { mounts: vec![mount], ..Launch::default() });
             assert_eq!(config["linux"]["rootfsPropagation"], propagation);

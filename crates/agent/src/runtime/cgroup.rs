@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::StartId;
+use crate::types::StartId;
 
 const TREES: &str = "/sys/fs/cgroup";
 /// How long the kernel may take to see that the last process of a group has gone.

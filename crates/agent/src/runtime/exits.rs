@@ -7,7 +7,7 @@ use shim::oom;
 use shim::record::{Exit, Interruption, Start};
 use shim::spec::Spec;
 
-use super::Settings;
+use super::settings::Settings;
 
 /// `None`: the container has not ended, or its shim was killed. Call it before the container's cgroup is removed.
 pub fn read(dir: &Path, settings: Settings) -> io::Result<Option<Exit>> {

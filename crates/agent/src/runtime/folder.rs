@@ -14,10 +14,12 @@ use shim::output::LAST_WORDS;
 use super::leftovers::{POSTSTOP, RUN};
 use super::namespaces::Joined;
 use super::programs::Programs;
-use super::{Settings, StartId, bundle, cgroup, devices, own_files};
+use super::settings::Settings;
+use super::{bundle, cgroup, devices, own_files};
 use crate::cdi;
 use crate::launch::sharing::Circle;
-use crate::launch::{Access, Launch};
+use crate::launch::{Access, Launch, Mount};
+use crate::types::StartId;
 
 /// The file with a sidecar's position among its Pod's containers. It orders a shutdown that has no Pod object at hand.
 pub const SIDECAR: &str = "sidecar";
@@ -45,7 +47,7 @@ pub fn fill(
     if !launch.termination_message_path.is_empty() {
         let source = dir.join(LAST_WORDS);
         File::create(&source)?.set_permissions(fs::Permissions::from_mode(0o666))?;
-        launch.mounts.push(own_files::mount(source, &launch.termination_message_path));
+        launch.mounts.push(Mount::read_write(source, &launch.termination_message_path));
     }
     for (name, wanted) in [("stdin", launch.stdin), ("size", launch.terminal)] {
         let path = dir.join(name);

@@ -13,9 +13,9 @@ use images::tree;
 use shim::output::LAST_WORDS;
 
 use super::programs::Programs;
-use super::{StartId, cgroup};
+use super::{cgroup, last_words};
 use crate::memory::Memory;
-use crate::worker::last_words;
+use crate::types::StartId;
 
 /// In the folder of a start: the link to what its container is made from.
 pub const RUN: &str = "run";

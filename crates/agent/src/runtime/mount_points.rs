@@ -8,8 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::launch::Launch;
-use crate::volumes::implied::ACCESS_AT;
-use crate::volumes::sub_path;
+use crate::types::SERVICE_ACCOUNT_PATH;
 
 const FOLDERS: [&str; 4] = ["dev", "etc", "proc", "sys"];
 const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
@@ -26,12 +25,14 @@ impl MountPoints {
     /// Makes them in this folder, as far as they are missing.
     pub fn make(folder: &Path) -> io::Result<MountPoints> {
         let (all, access) = (folder.join("all"), folder.join("access"));
-        for (layer, places) in [(&all, &FOLDERS[..]), (&access, &[ACCESS_AT.trim_start_matches('/'), ACCESS_FROM_RUN])]
-        {
-            fs::create_dir_all(layer)?;
-            // A container's user must be able to go there, whatever the agent's umask is.
-            fs::set_permissions(layer, Permissions::from_mode(0o755))?;
-            places.iter().try_for_each(|place| sub_path::make(layer, place))?;
+        let tokens = [SERVICE_ACCOUNT_PATH.trim_start_matches('/'), ACCESS_FROM_RUN];
+        for (layer, places) in [(&all, &FOLDERS[..]), (&access, &tokens)] {
+            for place in places.iter().map(|place| layer.join(place)) {
+                fs::create_dir_all(&place)?;
+                // A container's user must be able to go there, whatever the agent's umask is.
+                let mut made = place.ancestors().take_while(|directory| directory.starts_with(layer));
+                made.try_for_each(|directory| fs::set_permissions(directory, Permissions::from_mode(0o755)))?;
+            }
         }
         for place in FILES {
             File::options().append(true).create(true).open(all.join(place))?;
@@ -46,7 +47,7 @@ impl MountPoints {
             return;
         }
         launch.layers.push(self.all.clone());
-        if launch.mounts.iter().any(|mount| mount.target == ACCESS_AT) {
+        if launch.mounts.iter().any(|mount| mount.target == SERVICE_ACCOUNT_PATH) {
             launch.layers.push(self.access.clone());
         }
     }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::launch::{Access, Mount};
+use crate::launch::Mount;
 
 /// A container may have made such a file as long as it liked. We don't write more than this to replace it.
 const REPLACED_MAX: u64 = 16 << 20;
@@ -14,7 +14,7 @@ const REPLACED_MAX: u64 = 16 << 20;
 pub fn write(dir: &Path, target: &str, text: &str) -> io::Result<Mount> {
     let source = source(dir, target);
     fs::write(&source, text)?;
-    Ok(mount(source, target))
+    Ok(Mount::read_write(source, target))
 }
 
 /// Changes such a file under a running container. Its mount holds on to the file, so another one can't take its place.
@@ -32,10 +32,6 @@ pub fn rewrite(dir: &Path, target: &str, text: &str) -> io::Result<()> {
     bytes.resize(bytes.len().max(before), b'\n');
     file.write_all(&bytes)?;
     file.set_len(text.len() as u64)
-}
-
-pub fn mount(source: PathBuf, target: &str) -> Mount {
-    Mount { source, inside: String::new(), target: target.to_owned(), access: Access::ReadWrite, follows_node: false }
 }
 
 fn source(dir: &Path, target: &str) -> PathBuf {

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::DateTime;
 use images::tree;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
@@ -27,7 +26,7 @@ use super::leftovers::{self, Trash};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined};
 use super::programs::{Helpers, Programs};
-use super::{Deadline, Runtime, RuntimeError, Settings, Start, StartId, Usage, cgroup, exec, exits, own_files};
+use super::{Deadline, Runtime, RuntimeError, Settings, Start, Usage, cgroup, exec, exits, own_files};
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
 use crate::folders;
@@ -36,7 +35,7 @@ use crate::launch::limits::Limits;
 use crate::launch::security::Security;
 use crate::launch::sharing::{Circle, Sharing};
 use crate::memory::Memory;
-use crate::worker::life::{Exit, Run};
+use crate::types::{Exit, Run, StartId};
 
 /// Starts wait for the disk twice; more of them at once only queue there.
 const STARTS_AT_ONCE: usize = 16;
@@ -176,6 +175,7 @@ impl ProcessRuntime {
             output_bytes_max: self.settings.log_max_bytes,
             output_files_max: self.settings.log_max_files,
             stop_signal: launch.stop_signal,
+            sync: launch.sync.clone(),
             ..Spec::new(self.programs.runtime())
         };
         let place = self.starts.acquire().await.expect("the semaphore is never closed");
@@ -409,7 +409,7 @@ async fn recover_start(
             return Ok(Some(Run::Exited(exit.into())));
         }
         match (lock, record::Start::read(dir).map_err(&failed)?) {
-            (None, Some(started)) => return Ok(Some(running(&started))),
+            (None, Some(started)) => return Ok(Some(Run::from(&started))),
             (None, None) => tokio::time::sleep(STARTING_POLL).await,
             (Some(_), Some(started)) => {
                 let exit = lost(dir, &started).map_err(failed)?;
@@ -430,10 +430,6 @@ async fn clear(dir: &Path, id: &StartId, trash: &Trash) {
     let (dir, id, trash) = (dir.to_owned(), id.clone(), trash.clone());
     let work = move || leftovers::clear(&dir, &id, &trash);
     tokio::task::spawn_blocking(work).await.expect("moving files does not panic");
-}
-
-pub(super) fn running(started: &record::Start) -> Run {
-    Run::Running { started_at: DateTime::from_timestamp_nanos(started.started_ns) }
 }
 
 /// The end of a container whose exit code nobody saw. Kept, so that it is told alike for ever.

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
-use super::{RuntimeError, seccomp};
+use super::error::RuntimeError;
+use super::seccomp;
 use crate::launch::security::{Filter, Security};
-use crate::node::architecture;
+use crate::types::architecture;
 
 /// Filters of system calls that are remembered. Nearly all containers have the same one.
 const FILTERS_MAX: usize = 50;

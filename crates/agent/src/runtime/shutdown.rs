@@ -9,8 +9,9 @@ use proto::meta_v1::ObjectMeta;
 use shim::record::{Interruption, SHUTDOWN};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Runtime, RuntimeError, StartId};
-use crate::worker::life::{LAST_GRACE, Run, SHUT_DOWN};
+use super::error::RuntimeError;
+use super::interface::Runtime;
+use crate::types::{LAST_GRACE, Run, SHUT_DOWN, StartId};
 
 /// Stops what runs of a Pod that no longer exists, and waits for it.
 pub async fn end(runtime: &dyn Runtime, pod_uid: &str, grace: Duration) -> Result<(), RuntimeError> {

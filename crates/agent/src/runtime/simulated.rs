@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use proto::core_v1::Pod;
 use tokio::sync::Notify;
 
-use super::{Runtime, RuntimeError, Start, StartId};
-use crate::worker::life::{Exit, Run};
+use super::{Runtime, RuntimeError, Start};
+use crate::types::{Exit, Run, StartId};
 
 pub const ANNOTATION: &str = "raftsman.io/simulate";
 

@@ -3,7 +3,7 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::life::{Exit, Life};
+use crate::types::Exit;
 
 const FIRST_S: i64 = 10;
 const LONGEST_S: i64 = 300;
@@ -25,9 +25,9 @@ pub fn delay(crashes: u32) -> TimeDelta {
 }
 
 /// When a container that has ended may start again.
-pub fn restart_at(life: &Life, exit: &Exit) -> DateTime<Utc> {
+pub fn restart_at(crashes: u32, exit: &Exit) -> DateTime<Utc> {
     let long = (exit.finished_at - exit.started_at).num_seconds() >= FORGOTTEN_AFTER_S;
-    exit.finished_at + delay(if long { 0 } else { life.crashes })
+    exit.finished_at + delay(if long { 0 } else { crashes })
 }
 
 /// As `CrashLoopBackOff` tells it: `back-off 5m0s restarting failed container=...`.
@@ -53,9 +53,8 @@ mod tests {
         let at = |s| DateTime::from_timestamp(s, 0).unwrap();
         let exit =
             |s| Exit { code: 1, reason: "Error".into(), message: String::new(), started_at: at(0), finished_at: at(s) };
-        let life = Life { crashes: 4, ..Life::default() };
-        assert_eq!(restart_at(&life, &exit(599)), at(599 + 80));
-        assert_eq!(restart_at(&life, &exit(600)), at(600));
+        assert_eq!(restart_at(4, &exit(599)), at(599 + 80));
+        assert_eq!(restart_at(4, &exit(600)), at(600));
         assert_eq!((crashes_after(4, &exit(599)), crashes_after(4, &exit(600))), (5, 1));
     }
 }

@@ -4,7 +4,8 @@ use api::time::to_time;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{Pod, PodCondition, PodStatus};
 
-use super::life::{DISRUPTION, Exit, Life, Role, SHUT_DOWN, TURNED_OUT, is_terminal, members, spec};
+use super::life::{DISRUPTION, Life, TURNED_OUT};
+use crate::types::{Exit, Role, SHUT_DOWN, is_terminal, members, spec};
 
 #[derive(Clone)]
 struct Verdict {

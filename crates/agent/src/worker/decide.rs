@@ -15,7 +15,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 
 use super::backoff;
-use super::life::{EVICTED, LAST_GRACE, Life, Member, Role, is_terminal, members, spec};
+use super::life::Life;
+use crate::types::{EVICTED, LAST_GRACE, Member, Role, is_terminal, members, spec};
 
 /// One effect; `index` counts the Pod's containers, the init containers first.
 #[derive(Clone, Debug, PartialEq)]
@@ -253,7 +254,7 @@ fn keep_going(member: Member, life: &Life, circumstances: Circumstances, plan: &
     }
     let at = match (&life.current, life.exit()) {
         (None, _) => now,
-        (Some(_), Some(exit)) if member.restarts_after(exit) => backoff::restart_at(life, exit),
+        (Some(_), Some(exit)) if member.restarts_after(exit) => backoff::restart_at(life.crashes, exit),
         _ => return,
     };
     if now < at {

@@ -1,9 +1,9 @@
 use proto::core_v1::{Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, PodSpec, PodStatus};
 use proto::meta_v1::ObjectMeta;
 
-use super::super::life::{Blocked, Exit, Run};
+use super::super::life::Blocked;
 use super::*;
-use crate::health::{Cause, Condemned, Health};
+use crate::types::{Cause, Condemned, Exit, Health, Run};
 
 fn at(seconds: i64) -> DateTime<Utc> {
     DateTime::from_timestamp(1_000_000 + seconds, 0).unwrap()

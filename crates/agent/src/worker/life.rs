@@ -2,107 +2,11 @@
 
 use std::time::Duration;
 
-use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, Utc};
-use proto::core_v1::{
-    Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, ContainerStateTerminated, Pod, PodCondition,
-    PodSpec, PodStatus,
-};
+use proto::core_v1::{Pod, PodCondition, PodStatus};
 
-use shim::record::SHUTDOWN;
-
-use crate::health::Health;
-
-/// The reason of a container that exited with 0 after it was stopped for a failed probe or postStart hook.
-pub const UNHEALTHY: &str = "Unhealthy";
-/// The reason of a Pod that has outlived its `activeDeadlineSeconds`.
-pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
-/// The message of a Pod that was stopped by a shutdown.
-pub const SHUT_DOWN: &str = "The Pod was stopped because its node shut down";
-/// What a container has between its stop signal and SIGKILL when a preStop hook or other containers have used up the grace period.
-pub const LAST_GRACE: Duration = Duration::from_secs(2);
-
-/// The reason of an end without a beginning: what the container asks for can't be run.
-pub const CANNOT_RUN: &str = "StartError";
-
-/// How one start of a container ended.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Exit {
-    /// The exit code, or 128 + signal.
-    pub code: i32,
-    /// `Completed`, `Error`, `StartError`, `ContainerStatusUnknown` ...
-    pub reason: String,
-    pub message: String,
-    pub started_at: DateTime<Utc>,
-    pub finished_at: DateTime<Utc>,
-}
-
-impl Exit {
-    /// As the API has it; `now` stands for a time that is missing.
-    pub fn reported(terminated: &ContainerStateTerminated, now: DateTime<Utc>) -> Exit {
-        Exit {
-            code: terminated.exit_code,
-            reason: terminated.reason.clone(),
-            message: terminated.message.clone(),
-            started_at: api::time::opt(&terminated.started_at).unwrap_or(now),
-            finished_at: api::time::opt(&terminated.finished_at).unwrap_or(now),
-        }
-    }
-
-    /// Of a container that could not begin.
-    pub fn never_began(message: String, now: DateTime<Utc>) -> Exit {
-        Exit { code: 128, reason: CANNOT_RUN.to_owned(), message, started_at: now, finished_at: now }
-    }
-
-    /// The node stopped it because its Lease expired. That is a failure of the whole Pod, whatever the exit code.
-    pub fn is_fenced(&self) -> bool {
-        self.reason == NODE_UNREACHABLE
-    }
-
-    /// The node stopped it while shutting down.
-    pub fn is_shut_down(&self) -> bool {
-        self.reason == SHUTDOWN
-    }
-
-    /// Whether the program finished its work: it exited with 0, and not because the node had told it to stop.
-    pub fn is_success(&self) -> bool {
-        let was_stopped = [NODE_UNREACHABLE, SHUTDOWN, UNHEALTHY, EVICTED, DEADLINE_EXCEEDED].contains(&&*self.reason);
-        self.code == 0 && !was_stopped
-    }
-
-    /// Of a container that is gone without a trace.
-    pub fn unknown(now: DateTime<Utc>) -> Exit {
-        Exit {
-            code: 137,
-            reason: "ContainerStatusUnknown".to_owned(),
-            message: "The container could not be located when the pod was terminated".to_owned(),
-            started_at: now,
-            finished_at: now,
-        }
-    }
-}
-
-impl From<shim::record::Exit> for Exit {
-    fn from(exit: shim::record::Exit) -> Exit {
-        Exit {
-            code: exit.code,
-            reason: exit.reason,
-            message: exit.message,
-            started_at: DateTime::from_timestamp_nanos(exit.started_ns),
-            finished_at: DateTime::from_timestamp_nanos(exit.finished_ns),
-        }
-    }
-}
-
-/// One start of a container.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Run {
-    Running { started_at: DateTime<Utc> },
-    Exited(Exit),
-}
-
-/// The reason in the status of a Pod that the node has turned out. Set while it still runs: its end follows.
-pub const EVICTED: &str = "Evicted";
+use super::backoff;
+use crate::types::{Exit, Health, Run, UNHEALTHY, is_terminal, members, spec};
 
 /// Why a container that should run is not even tried: told as its waiting state.
 #[derive(Clone, Debug, PartialEq)]
@@ -168,7 +72,7 @@ impl Life {
     /// The latest start, which has ended, is followed by another.
     pub fn lay_aside(&mut self) {
         if let Some(Run::Exited(exit)) = self.current.take() {
-            self.crashes = super::backoff::crashes_after(self.crashes, &exit);
+            self.crashes = backoff::crashes_after(self.crashes, &exit);
             self.failures += u32::from(exit.code != 0 || exit.reason == UNHEALTHY);
             self.previous = Some(exit);
         }
@@ -183,98 +87,6 @@ impl Life {
         self.health = Health::default();
         self.stop_by = None;
     }
-}
-
-/// What a container is for its Pod.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Role {
-    /// Runs to its end before the next.
-    Init,
-    /// An init container that restarts always: runs beside the main ones, and ends after them.
-    Sidecar,
-    Main,
-}
-
-/// When a container starts again after its end.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Restart {
-    Never,
-    OnFailure,
-    Always,
-}
-
-impl Restart {
-    fn parse(text: &str) -> Restart {
-        match text {
-            "Never" => Restart::Never,
-            "OnFailure" => Restart::OnFailure,
-            // Kubernetes' default.
-            _ => Restart::Always,
-        }
-    }
-
-    fn after(self, has_failed: bool) -> bool {
-        match self {
-            Restart::Never => false,
-            Restart::OnFailure => has_failed,
-            Restart::Always => true,
-        }
-    }
-}
-
-/// A container as a part of its Pod. A Pod's containers are counted through, the init containers first; a worker's lives
-/// are in the same order.
-#[derive(Clone, Copy)]
-pub struct Member<'a> {
-    pub index: usize,
-    pub role: Role,
-    pub restart: Restart,
-    pub container: &'a Container,
-}
-
-impl Member<'_> {
-    /// Whether it starts again after this end: by its own rules for exit codes, else by its policy.
-    pub fn restarts_after(&self, exit: &Exit) -> bool {
-        let applies = |rule: &ContainerRestartRule| {
-            let is_listed = |codes: &ContainerRestartRuleOnExitCodes| codes.values.contains(&exit.code);
-            rule.exit_codes.as_ref().is_some_and(|codes| is_listed(codes) == (codes.operator == "In"))
-        };
-        let has_failed = !self.is_complete(exit);
-        !exit.is_fenced() && (self.container.restart_policy_rules.iter().any(applies) || self.restart.after(has_failed))
-    }
-
-    /// Whether this exit counts toward the phase `Succeeded`. After a shutdown a main container's exit code decides, as under a
-    /// kubelet, and the condition `DisruptionTarget` tells the rest. Nothing may build on an init container that was cut short.
-    pub fn is_complete(&self, exit: &Exit) -> bool {
-        exit.is_success() || (self.role == Role::Main && exit.code == 0 && exit.is_shut_down())
-    }
-}
-
-/// The Pod's containers in order.
-pub fn members(spec: &PodSpec) -> impl Iterator<Item = Member<'_>> {
-    let own = |container: &Container| container.restart_policy.as_deref().map(Restart::parse);
-    let pod = Restart::parse(&spec.restart_policy);
-    let init = spec.init_containers.iter().map(move |container| match own(container) {
-        Some(Restart::Always) => (Role::Sidecar, Restart::Always, container),
-        // An init container of a Pod that restarts always is done once it has succeeded.
-        other => match other.unwrap_or(pod) {
-            Restart::Never => (Role::Init, Restart::Never, container),
-            _ => (Role::Init, Restart::OnFailure, container),
-        },
-    });
-    let main = spec.containers.iter().map(move |container| (Role::Main, own(container).unwrap_or(pod), container));
-    init.chain(main).enumerate().map(|(index, (role, restart, container))| Member { index, role, restart, container })
-}
-
-/// The Pod's spec; an absent one is empty.
-pub fn spec(pod: &Pod) -> &PodSpec {
-    static EMPTY: std::sync::LazyLock<PodSpec> = std::sync::LazyLock::new(PodSpec::default);
-    pod.spec.as_ref().unwrap_or(&EMPTY)
-}
-
-/// The phase never changes again.
-pub fn is_terminal(phase: &str) -> bool {
-    phase == "Succeeded" || phase == "Failed"
 }
 
 /// What the API's status tells of a container's life so far, for an agent whose own records do not tell it.

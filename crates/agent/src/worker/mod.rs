@@ -13,8 +13,6 @@
 pub mod backoff;
 pub mod conditions;
 pub mod decide;
-pub mod events;
-pub mod last_words;
 pub mod life;
 pub mod mailbox;
 mod recovery;
@@ -34,49 +32,23 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use proto::core_v1::{Pod, PodCondition};
 use shim::clock::boot_ns;
-use tokio::sync::watch;
 
-use crate::containers::Containers;
-use crate::health::{self, Check, Checks, Health};
+use crate::health::{self, Check, Checks};
 use crate::launch::downward::Facts;
-use crate::metrics::{EMPTY_DIR_LIMIT, Metrics, PodMetrics};
-use crate::node::NodeFacts;
+use crate::metrics::{EMPTY_DIR_LIMIT, PodMetrics};
 use crate::node::eviction;
-use crate::node::residents::{Notice, Residents, Seat};
-use crate::node::watcher::State;
-use crate::peers::Peers;
-use crate::report::{PodName, Reporter};
-use crate::runtime::StartId;
-use crate::silence::{Renewals, Short, Standing, start_window};
-use crate::volumes::Upkeep;
+use crate::node::residents::{Notice, Seat};
+use crate::report::PodName;
+use crate::runtime::last_words;
+use crate::shared::Shared;
+use crate::silence::{Short, Standing, start_window};
+use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Run, StartId, is_terminal, members, spec};
 use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
-pub use events::Teller;
-use life::{DISRUPTION, EVICTED, Exit, Life, Member, Run, TURNED_OUT, is_terminal, members, spec};
+use life::{DISRUPTION, Life, TURNED_OUT};
 use mailbox::Mailbox;
 
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
 const AFTER_SHIMS: TimeDelta = TimeDelta::seconds(2);
-
-/// What all workers of a process share.
-pub struct Shared {
-    pub containers: Containers,
-    pub reporter: Arc<Reporter>,
-    pub teller: Teller,
-    pub metrics: Arc<Metrics>,
-    pub renewals: Arc<Renewals>,
-    pub residents: Arc<Residents>,
-    pub node: watch::Receiver<State>,
-    /// When this data directory took the node over from another agent, if it ever did.
-    pub took_over_at: Option<DateTime<Utc>>,
-}
-
-impl Shared {
-    /// `None`: nobody turns out a simulated Pod, or one that has ended.
-    pub fn seat(&self, uid: &str, pod: &Pod) -> Option<Seat> {
-        let has_ended = pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase));
-        (!self.containers.runtime.is_simulated() && !has_ended).then(|| self.residents.take_in(uid, pod))
-    }
-}
 
 type End = Pin<Box<dyn Future<Output = (usize, Exit)> + Send>>;
 
@@ -228,8 +200,9 @@ impl Worker {
     fn ended(&mut self, index: usize, exit: Exit) {
         let member = self.member(index);
         self.shared.metrics.exited(member.role, &exit);
-        if member.restarts_after(&exit) && !self.is_ending() {
-            self.shared.teller.will_restart(&self.pod, member.container, &self.lives[index], &exit);
+        let is_delayed = backoff::restart_at(self.lives[index].crashes, &exit) > exit.finished_at;
+        if member.restarts_after(&exit) && is_delayed && !self.is_ending() {
+            self.shared.teller.back_off(&self.pod, member.container);
         }
         let name = member.container.name.clone();
         self.checks.end(&name);

@@ -12,12 +12,12 @@ use chrono::{DateTime, TimeDelta, Utc};
 use prost::Message;
 use proto::core_v1::PodStatus;
 
+use super::Worker;
 use super::decide::after_reboot;
-use super::life::{self, DISRUPTION, Exit, Role, Run, is_terminal, members, spec};
-use super::{Worker, last_words};
+use super::life::{self, DISRUPTION};
 use crate::complaint::Complaint;
-use crate::health::Health;
-use crate::runtime::StartId;
+use crate::runtime::last_words;
+use crate::types::{Exit, Health, Role, Run, StartId, is_terminal, members, spec};
 
 /// In a Pod's directory: how the Pod ended, where its containers' exit codes do not tell. No container's name has a dot.
 const OUTCOME: &str = "outcome.pb";

@@ -11,8 +11,8 @@ use proto::core_v1::{
 use super::backoff;
 use super::conditions::{CUT_OFF, conditions};
 use super::decide::{Circumstances, Overdue, overdue};
-use super::life::{DEADLINE_EXCEEDED, EVICTED, Exit, Life, Member, Role, Run, is_terminal, members, spec};
-use crate::node::NodeFacts;
+use super::life::Life;
+use crate::types::{DEADLINE_EXCEEDED, EVICTED, Exit, Member, NodeFacts, Role, Run, is_terminal, members, spec};
 
 /// The status to report. `over` says that nothing runs and nothing will: only then is the phase terminal.
 pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: bool, node: &NodeFacts) -> PodStatus {
@@ -145,9 +145,9 @@ impl Context<'_> {
                 ..ContainerState::default()
             },
             Some(Run::Exited(exit))
-                if !self.over && member.will_restart(life) && backoff::restart_at(life, exit) > self.now =>
+                if !self.over && member.will_restart(life) && backoff::restart_at(life.crashes, exit) > self.now =>
             {
-                let delay = backoff::shown(backoff::restart_at(life, exit) - exit.finished_at);
+                let delay = backoff::shown(backoff::restart_at(life.crashes, exit) - exit.finished_at);
                 let metadata = self.pod.metadata.as_ref();
                 let part = |pick: fn(&proto::meta_v1::ObjectMeta) -> &str| metadata.map_or("", pick);
                 waiting(

@@ -6,7 +6,7 @@ use proto::meta_v1::ObjectMeta;
 use super::super::decide::Silence;
 use super::super::life::Blocked;
 use super::*;
-use crate::health::Health;
+use crate::types::Health;
 
 fn at(seconds: i64) -> DateTime<Utc> {
     DateTime::from_timestamp(1_000_000 + seconds, 0).unwrap()

@@ -7,7 +7,8 @@ use shim::record::Interruption;
 
 use super::Worker;
 use super::decide::{Overdue, overdue};
-use super::life::{DEADLINE_EXCEEDED, DISRUPTION, EVICTED, Role, TURNED_OUT, UNHEALTHY};
+use super::life::{DISRUPTION, TURNED_OUT};
+use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, UNHEALTHY};
 use crate::node::residents::Notice;
 
 impl Worker {

@@ -134,7 +134,7 @@ async fn no_link_stands_in_the_place_of_the_kernels_own_folders() {
 
 fn mount(source: &Path, target: &str) -> Mount {
     let (source, target) = (source.to_owned(), target.to_owned());
-    Mount { source, inside: String::new(), target, access: Access::ReadWrite, follows_node: false }
+    Mount { source, inside: String::new(), target, access: Access::ReadWrite, follows_node: false, options: Vec::new() }
 }
 
 /// By a link of the image, or of a container that had the volume before.

@@ -8,7 +8,8 @@ use agent::launch::security::{Filter, Security, security};
 use agent::launch::sharing::Circle;
 use agent::launch::{Access, Launch, Mount, User};
 use agent::runtime::exec::Command;
-use agent::runtime::{Runtime, Start, StartId};
+use agent::runtime::{Runtime, Start};
+use agent::types::StartId;
 use proto::core_v1::{Container, PodSpec, SecurityContext};
 
 use super::{PATIENCE, Scene, ended, on_the_node, shell_image};
@@ -80,6 +81,7 @@ async fn neighbour(scene: &Scene) -> (StartId, PathBuf) {
         target: "/srv".into(),
         access: Access::ReadOnly,
         follows_node: false,
+        options: Vec::new(),
     });
     let id = StartId { pod_uid: format!("{}-neighbour", super::uid()), container: "main".into(), number: 0 };
     scene.agent().start(Start { id: &id, pod: &scene.pod, launch: &launch, deadline: None }).await.unwrap();
@@ -233,6 +235,7 @@ async fn a_part_of_a_volume_never_lies_outside_of_it() {
         target: "/srv".into(),
         access: Access::ReadOnly,
         follows_node: false,
+        options: Vec::new(),
     };
     for (number, inside) in ["good", "absolute", "upwards"].into_iter().enumerate() {
         let launch = Launch { mounts: vec![mount(inside)], ..on_the_node(&["/bin/cat", "/srv/file"]) };

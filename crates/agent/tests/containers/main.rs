@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use agent::launch::{Launch, User};
 use agent::runtime::process::ProcessRuntime;
-use agent::runtime::{Runtime, Start, StartId};
-use agent::worker::life::{Exit, Run};
+use agent::runtime::{Runtime, Start};
+use agent::types::{Exit, Run, StartId};
 use proto::core_v1::Pod;
 use proto::meta_v1::ObjectMeta;
 

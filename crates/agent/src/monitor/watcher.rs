@@ -12,19 +12,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use chrono::Utc;
 use images::tree::Size;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::eviction::{Candidate, first_to_go, message};
 use super::reclaim;
-use super::residents::Notice;
-use super::shortage::{Shortage, Signal, Threshold, observe, shortages};
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
-use crate::runtime::{StartId, Usage};
-use crate::worker::Shared;
+use crate::node::eviction::{Candidate, first_to_go, message};
+use crate::node::residents::Notice;
+use crate::node::shortage::{Shortage, Signal, Threshold, observe, shortages};
+use crate::node::state::{Pressure, State};
+use crate::runtime::Usage;
+use crate::shared::Shared;
+use crate::types::StartId;
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// So long after the node was last short its condition stays, so that Pods do not come and go with each gigabyte. As with a
@@ -32,43 +34,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const CALM: Duration = Duration::from_secs(300);
 /// How long the next Pod waits for the one before it to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
-
-/// What changes of a node while it runs.
-#[derive(Clone, Debug, PartialEq)]
-pub struct State {
-    /// How many it has of each kind.
-    pub devices: BTreeMap<String, usize>,
-    pub pressures: [Pressure; 3],
-}
-
-/// One of the conditions by which a node says that it is short of something.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Pressure {
-    pub condition: &'static str,
-    pub holds: bool,
-    pub since: DateTime<Utc>,
-}
-
-impl Pressure {
-    /// In one word for machines, and in words for people.
-    pub fn fact(&self) -> (&'static str, &'static str) {
-        match (self.condition, self.holds) {
-            ("MemoryPressure", true) => ("HasInsufficientMemory", "has insufficient memory available"),
-            ("MemoryPressure", false) => ("HasSufficientMemory", "has sufficient memory available"),
-            ("DiskPressure", true) => ("HasDiskPressure", "has disk pressure"),
-            ("DiskPressure", false) => ("HasNoDiskPressure", "has no disk pressure"),
-            (_, true) => ("HasInsufficientPID", "has insufficient PID available"),
-            (_, false) => ("HasSufficientPID", "has sufficient PID available"),
-        }
-    }
-}
-
-impl State {
-    pub fn new(now: DateTime<Utc>) -> State {
-        let pressure = |condition| Pressure { condition, holds: false, since: now };
-        State { devices: BTreeMap::new(), pressures: ["MemoryPressure", "DiskPressure", "PIDPressure"].map(pressure) }
-    }
-}
 
 /// What is watched.
 pub struct Machine {

@@ -3,9 +3,7 @@
 use client::{EventDraft, Recorder};
 use proto::core_v1::{Container, ObjectReference, Pod};
 
-use super::backoff;
-use super::life::{CANNOT_RUN, Exit, Life, Member, Restart, Run};
-use crate::health::{Cause, Condemned};
+use crate::types::{CANNOT_RUN, Cause, Condemned, Member, Restart, Run};
 
 /// Tells events; simulated containers have none, since their number would be that of the Pods under test.
 pub struct Teller {
@@ -60,16 +58,13 @@ impl Teller {
         self.warning(pod, container, "Failed", format!("Error: {message}"));
     }
 
-    /// A container has ended that will run again, told when that takes a while.
-    pub fn will_restart(&self, pod: &Pod, container: &Container, life: &Life, exit: &Exit) {
-        if backoff::restart_at(life, exit) > exit.finished_at {
-            let metadata = pod.metadata.as_ref();
-            let (name, namespace, uid) = metadata.map_or(("", "", ""), |m| (&m.name, &m.namespace, &m.uid));
-            let container_name = &container.name;
-            let message =
-                format!("Back-off restarting failed container {container_name} in pod {name}_{namespace}({uid})");
-            self.warning(pod, container, "BackOff", message);
-        }
+    /// A container has exited, and its restart is delayed.
+    pub fn back_off(&self, pod: &Pod, container: &Container) {
+        let metadata = pod.metadata.as_ref();
+        let (name, namespace, uid) = metadata.map_or(("", "", ""), |m| (&m.name, &m.namespace, &m.uid));
+        let container_name = &container.name;
+        let message = format!("Back-off restarting failed container {container_name} in pod {name}_{namespace}({uid})");
+        self.warning(pod, container, "BackOff", message);
     }
 
     pub fn not_mounted(&self, pod: &Pod, message: &str) {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use images::tree::{self, Size};
 use shim::{output, record};
 
-use super::shortage::Shortage;
+use crate::node::shortage::Shortage;
 use crate::runtime::process::names;
 
 /// A tenth of the threshold is freed beyond it, so that the next log does not start another round.

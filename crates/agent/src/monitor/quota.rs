@@ -6,10 +6,10 @@ use std::time::Duration;
 use api::quantity::Quantity;
 use proto::core_v1::Pod;
 
-use super::residents::Notice;
 use crate::metrics::STORAGE_LIMIT;
-use crate::worker::Shared;
-use crate::worker::life::spec;
+use crate::node::residents::Notice;
+use crate::shared::Shared;
+use crate::types::spec;
 
 /// All files of a Pod have to be looked at for this.
 const LOOK_EVERY: Duration = Duration::from_secs(30);

@@ -8,9 +8,9 @@ use std::path::Path;
 use proto::core_v1::Container;
 use shim::output::LAST_WORDS;
 
-use super::life::Exit;
+use super::interface::Runtime;
 use crate::output::read::{Reader, Request};
-use crate::runtime::{Runtime, StartId};
+use crate::types::{Exit, StartId};
 
 /// Of either, the end counts: so many bytes of the file, and so many bytes and lines of the output.
 const FILE_BYTES: i64 = 4096;
