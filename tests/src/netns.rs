@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -152,6 +152,38 @@ fn clear_dead() {
         {
             // Another test may clear it at the same moment.
             drop(Ran::run(Command::new("ip").args(["netns", "delete", name])));
+        }
+    }
+}
+
+/// The mount points below a directory, innermost first.
+pub fn mounts_below(directory: &Path) -> Vec<PathBuf> {
+    let table = std::fs::read_to_string("/proc/self/mountinfo").expect("/proc is mounted");
+    let points = table.lines().rev().filter_map(|line| line.split(' ').nth(4)).map(PathBuf::from);
+    points.filter(|point| point.starts_with(directory)).collect()
+}
+
+/// Kills the containers of the Pods whose network namespaces are pinned below a test's directory, and unmounts everything there.
+pub fn clear_pods(directory: &Path) {
+    let mounts = mounts_below(directory);
+    let is_pin = |point: &&PathBuf| point.parent().is_some_and(|parent| parent.ends_with("network/pods"));
+    kill_members(mounts.iter().filter(is_pin));
+    for point in mounts {
+        let _gone = nix::mount::umount2(&point, nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
+/// Kills the processes in these network namespaces, which a test has made.
+fn kill_members(namespaces: impl IntoIterator<Item = impl AsRef<Path>>) {
+    let identify = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    let own = identify(Path::new("/proc/self/ns/net"));
+    let namespaces: Vec<_> = namespaces.into_iter().filter_map(|path| identify(path.as_ref())).collect();
+    let namespaces: Vec<_> = namespaces.into_iter().filter(|namespace| Some(*namespace) != own).collect();
+    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+        if let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok())
+            && identify(&entry.path().join("ns/net")).is_some_and(|namespace| namespaces.contains(&namespace))
+        {
+            let _ended = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL);
         }
     }
 }
@@ -333,6 +365,8 @@ impl Drop for Network {
         self.wires.state.lock().expect("no thread panics with it").ended = true;
         self.wires.news.notify_all();
         self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        // Shims and a node's DNS process outlive their agent.
+        kill_members(self.namespaces.iter().map(|name| Path::new("/run/netns").join(name)));
         for namespace in &self.namespaces {
             drop(Ran::run(Command::new("ip").args(["netns", "delete", namespace])));
         }

@@ -21,7 +21,7 @@ use crate::turn::{HEAVY, LIGHT, Turn};
 /// What to start.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Puts each machine into a network namespace, where it detects its own address.
+    /// Puts each machine into a network namespace, where it detects its own address. Only then is the Pod network on.
     pub network: bool,
     /// With `network`: the most machines.
     pub machines: usize,
@@ -150,6 +150,8 @@ impl Team {
         let mut own = vec![("--data-dir", data_dir.as_str()), (if is_server { "--name" } else { "--node-name" }, name)];
         if self.network.is_none() {
             own.push((if is_server { "--advertise-address" } else { "--node-ip" }, &host));
+            // The Pod network would change the links, routes and firewall of the machine that runs the tests.
+            command.env("RAFTSMAN_POD_NETWORK", "false");
         }
         command.args(args).args(if is_server { &self.setup.server_flags } else { &self.setup.agent_flags });
         command.args(own.into_iter().filter(|(flag, _)| !args.contains(flag)).flat_map(|(flag, value)| [flag, value]));
@@ -281,5 +283,8 @@ impl Drop for Team {
     fn drop(&mut self) {
         // The last server has nobody to hand its leadership to, so a graceful stop would only wait.
         self.processes.values_mut().for_each(|process| process.daemon.kill());
+        if self.network.is_some() {
+            crate::netns::clear_pods(self.folder());
+        }
     }
 }
