@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 pull=true
 if [ "${1:-}" = --no-pull ]; then pull=false; shift; fi
 raftsman="${1:?the raftsman binary}" tag="${2:-raftsman}"
-base=debian:bookworm-slim packages=ca-certificates,perl,libmath-bigint-gmp-perl
+base=debian:bookworm-slim packages=ca-certificates,nftables,perl,libmath-bigint-gmp-perl
 # Debian's docker has no other builder.
 export DOCKER_BUILDKIT=0
 

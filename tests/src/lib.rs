@@ -11,6 +11,7 @@ pub mod members;
 pub mod netns;
 pub mod patience;
 pub mod peers;
+pub mod pod_network;
 pub mod process;
 pub mod registry;
 pub mod runs;
