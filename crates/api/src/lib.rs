@@ -10,6 +10,7 @@ pub mod condition;
 mod defaults;
 pub mod dependency;
 pub mod duration;
+pub mod ephemeral_containers;
 pub mod field;
 pub mod fields;
 pub mod indexes;

@@ -91,7 +91,7 @@ pub fn ignored(spec: &PodSpec) -> Vec<String> {
         (!spec.priority_class_name.is_empty(), "priorityClassName"),
         (spec.host_users == Some(false), "hostUsers"),
         (!spec.resource_claims.is_empty(), "resourceClaims"),
-        (context.sysctls.iter().any(|sysctl| !is_of_pod(&sysctl.name)), "securityContext.sysctls"),
+        (context.sysctls.iter().any(|sysctl| !is_of_pod(&sysctl.name) && !is_of_network(&sysctl.name)), "securityContext.sysctls"),
         (context.app_armor_profile.is_some(), "securityContext.appArmorProfile"),
         (context.se_linux_options.is_some(), "securityContext.seLinuxOptions"),
         (context.windows_options.is_some(), "securityContext.windowsOptions"),
@@ -132,6 +132,11 @@ const SYSCTLS: [&str; 8] = [
     "kernel.shmmax",
     "kernel.shmmni",
 ];
+
+/// Whether a sysctl belongs to a network namespace. A node without the Pod network reports it as ignored.
+pub fn is_of_network(sysctl: &str) -> bool {
+    sysctl.starts_with("net.") || sysctl.starts_with("net/")
+}
 
 /// Whether a Pod can have this parameter of the kernel for itself.
 pub fn is_of_pod(sysctl: &str) -> bool {

@@ -110,7 +110,8 @@ fn names(pod: &Pod, resource: &str, name: &str) -> bool {
     let Some(spec) = &pod.spec else { return false };
     let is = |reference: Option<&str>| reference == Some(name);
     let secret = resource == "secrets";
-    let containers = spec.containers.iter().chain(&spec.init_containers);
+    let ephemeral: Vec<_> = api::ephemeral_containers::containers(spec).collect();
+    let containers = spec.containers.iter().chain(&spec.init_containers).chain(&ephemeral);
     let in_containers = containers.into_iter().any(|container| {
         let from_env = container.env.iter().filter_map(|env| env.value_from.as_ref()).any(|source| {
             let secret_key = source.secret_key_ref.as_ref().and_then(|key| key.local_object_reference.as_ref());

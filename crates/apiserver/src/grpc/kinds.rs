@@ -85,6 +85,7 @@ async fn unary(
     match method {
         "Create" => create(registry, resource, request).await,
         "Update" | "UpdateStatus" => update(registry, resource, method, request).await,
+        "UpdateEphemeralContainers" if kind == "Pod" => update(registry, resource, method, request).await,
         "Get" => get(registry, resource, request).await.map(Response::new),
         "List" => list(registry, resource, request).await,
         "Delete" => delete(registry, resource, request).await.map(Response::new),
@@ -118,7 +119,11 @@ async fn update(
     let ctx = context(request.extensions());
     let Sent { object, options, warnings } = sent(&ctx, resource, request.into_inner())?;
     let target = namespace::target(resource, &object.metadata().namespace, &object.metadata().name);
-    let part = if method == "Update" { Part::Main } else { Part::Status };
+    let part = match method {
+        "Update" => Part::Main,
+        "UpdateStatus" => Part::Status,
+        _ => Part::EphemeralContainers,
+    };
     let permit = registry.permit(&ctx, "update", target, part.authorized_as(resource)).map_err(grpc)?;
     let modify = |_: &AnyObject| -> Result<AnyObject, StatusError> { Ok(object.clone_box()) };
     respond(registry.update(&ctx, permit, part, Box::new(modify), &options).await, warnings)

@@ -114,6 +114,7 @@ fn of_kind(kind: &str, method: &str) -> Option<Deed<'static>> {
         ("Job", "Cancel") => ("create", "cancel"),
         ("Job", "Retry") => ("create", "retry"),
         ("Pod", "Bind") => ("create", "binding"),
+        ("Pod", "UpdateEphemeralContainers") => ("update", "ephemeralcontainers"),
         ("Pod", "Peers") => ("get", "peers"),
         ("ServiceAccount", "CreateToken") => ("create", "token"),
         _ => return None,

@@ -22,6 +22,7 @@ mod committing;
 mod companions;
 pub(crate) mod delete;
 mod dependencies;
+mod ephemeral_containers;
 mod essential;
 mod event_lease;
 mod follow;

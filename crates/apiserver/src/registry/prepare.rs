@@ -105,7 +105,7 @@ impl Registry {
             Ask::Update { permit, part, modify, whole } => {
                 let mut old = Before::read(self.current(ctx, permit)?, *whole);
                 let mut new = modify(&old.object)?;
-                if matches!(part, Part::Main | Part::Finalize) {
+                if matches!(part, Part::Main | Part::Finalize | Part::EphemeralContainers) {
                     // Earlier releases stored `0.5` as it came over gRPC. Spelling it `500m` changes no immutable field.
                     old.object.normalize().map_err(status::internal_error)?;
                     new.normalize().map_err(|error| super::undecodable(new.kind(), &error))?;
@@ -202,12 +202,14 @@ impl Registry {
             Part::Main => strategy.prepare_update(&mut *new, &**old, ctx.now),
             Part::Status => strategy.prepare_status(&mut *new, &**old, ctx.now),
             Part::Finalize => strategy.prepare_finalize(&mut *new, &**old),
+            Part::EphemeralContainers => super::ephemeral_containers::prepare(&mut *new, &**old),
             Part::Binding | Part::Metadata => {}
         }
         admission.mutate(&mut *new)?;
         let errors = match changed {
             Part::Main | Part::Finalize => strategy.validate_update(&*new, &**old),
             Part::Status => strategy.validate_status(&*new, &**old),
+            Part::EphemeralContainers => super::ephemeral_containers::validate(&*new, &**old),
             Part::Binding | Part::Metadata => Vec::new(),
         };
         if !errors.is_empty() {

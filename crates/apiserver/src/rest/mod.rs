@@ -315,6 +315,9 @@ async fn serve(call: Call, path: ResourcePath) -> Result<Response, StatusError> 
         (true, _) => collection(call, served, target).await,
         (false, "") => object(call, served, target, Part::Main).await,
         (false, "status") if served.info.status => object(call, served, target, Part::Status).await,
+        (false, "ephemeralcontainers") if served.info.kind == "Pod" => {
+            object(call, served, target, Part::EphemeralContainers).await
+        }
         (false, subresource) => subresource::serve(call, served, target, subresource).await,
     }
 }
@@ -334,8 +337,10 @@ async fn collection(call: Call, served: Served, target: Target<'_>) -> Result<Re
 }
 
 async fn object(call: Call, served: Served, target: Target<'_>, part: Part) -> Result<Response, StatusError> {
-    let permit =
-        if part == Part::Status { call.permit(target, "status")? } else { call.permit_in(served.info.group, target)? };
+    let permit = match part {
+        Part::Main => call.permit_in(served.info.group, target)?,
+        _ => call.permit(target, part.subresource())?,
+    };
     match call.method {
         Method::GET => read::get(call, served, permit).await,
         Method::PUT => write::update(call, served, permit, part).await,

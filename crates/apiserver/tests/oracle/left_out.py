@@ -26,7 +26,7 @@ PLACES = {
     'kind': 'as apiVersion',
     'managedFields': 'apply.py records them',
     'resourceVersion': 'the two servers count differently',
-    'ephemeralContainers': 'we refuse them always',
+    'ephemeralContainers': 'only their subresource can set them',
     'selfLink': 'it has no meaning since Kubernetes 1.20, and we keep none',
     'priority': 'we have no PriorityClasses, and take what is written',
     'priorityClassName': 'as priority',

@@ -34,7 +34,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
     let action =
         json!({"resourceAttributes": {"namespace": namespace, "verb": "get", "resource": "pods", "name": name}});
     match (service.name(), method.name()) {
-        (_, "Create" | "Update" | "UpdateStatus") if is_kind => {
+        (_, "Create" | "Update" | "UpdateStatus" | "UpdateEphemeralContainers") if is_kind => {
             Denied(vec![json!({method.input().get_field(1).unwrap().name(): {"metadata": named}})])
         }
         (_, "List" | "Watch") if is_kind => Denied(vec![

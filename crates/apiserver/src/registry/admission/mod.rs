@@ -9,6 +9,7 @@
 //! Plugins read the watch cache and have no side effects. The chain runs again after a conflict, and a rejection is final only
 //! on a cache that is as new as the store. To add a plugin, implement [`Plugin`] in a file here and list it in [`CHAIN`].
 
+mod ephemeral_containers;
 mod escalation;
 mod namespace_lifecycle;
 mod node_restriction;
@@ -30,6 +31,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &run_names::RunNames,
     &service_account::ServiceAccount,
     &pod_security::PodSecurity,
+    &ephemeral_containers::EphemeralContainers,
     &escalation::Escalation,
 ];
 

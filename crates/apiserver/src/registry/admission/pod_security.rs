@@ -2,7 +2,7 @@
 //!
 //! | Object | Effect of the namespace's labels |
 //! |---|---|
-//! | a new Pod, or a Pod with a new image | `enforce` rejects, `warn` warns, `audit` annotates the audit event |
+//! | a new Pod, or a Pod with a new image or ephemeral container | `enforce` rejects, `warn` warns, `audit` annotates the audit event |
 //! | a Job, CronJob or PodTemplate | `warn` and `audit`, on the template |
 //! | the Namespace | invalid labels are rejected; a stricter `enforce` warns about existing Pods |
 
@@ -33,7 +33,7 @@ impl Plugin for PodSecurity {
             return validate_namespace(request, object, effects);
         }
         // Status writes, bindings and the removal of finalizers must pass, or Jobs could not end under a stricter policy.
-        if request.part != Part::Main {
+        if !matches!(request.part, Part::Main | Part::EphemeralContainers) {
             return Ok(());
         }
         if let Some(pod) = object.downcast_ref::<Pod>() {
