@@ -28,6 +28,7 @@ options=$(apt-config dump Acquire)
 mmdebstrap --quiet --variant=essential --aptopt="$options" --dpkgopt='path-exclude=/usr/share/doc/*' \
   --dpkgopt='path-exclude=/usr/share/locale/*' \
   --include=linux-image-cloud-amd64,systemd-sysv,udev,mount,passwd,libstdc++6,busybox-static,ca-certificates \
+  --include=nftables,iproute2,kmod,nfs-common,nfs-kernel-server \
   "$release" "$root" "deb $mirror $release main"
 
 rm -rf "$root/etc/apt"
