@@ -11,8 +11,11 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::OFlag;
 use walkdir::WalkDir;
 
-/// Removes a folder with all that is in it. One that does not exist is removed already.
+/// Removes a folder with all that is in it. One that does not exist is removed already. Fails at a mount point.
 pub fn remove(folder: &Path) -> io::Result<()> {
+    if remove_if_empty(folder)? {
+        return Ok(());
+    }
     let top = match Held::open(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         top => top?,
@@ -34,10 +37,14 @@ pub fn remove(folder: &Path) -> io::Result<()> {
                 fs::remove_file(entry.path())?;
                 continue;
             }
+            if remove_if_empty(&entry.path())? {
+                continue;
+            }
             let middle = Held::open(&entry.path())?;
             for inner in fs::read_dir(&middle.path)? {
                 let inner = inner?;
                 match inner.file_type()?.is_dir() {
+                    true if remove_if_empty(&inner.path())? => {}
                     // It comes up to the top, and its turn comes there.
                     true => {
                         Held::open(&inner.path())?;
@@ -51,6 +58,19 @@ pub fn remove(folder: &Path) -> io::Result<()> {
         if is_empty {
             return fs::remove_dir(folder);
         }
+    }
+}
+
+/// Returns whether the directory was empty. Also detects a mount point without touching the mounted file system, which may hang:
+/// `rmdir` reports `EBUSY` before it looks at the content.
+fn remove_if_empty(directory: &Path) -> io::Result<bool> {
+    match fs::remove_dir(directory) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+            let name = directory.file_name().unwrap_or_default();
+            Err(io::Error::new(error.kind(), format!("{name:?} is a mount point; unmount it")))
+        }
+        Err(_) => Ok(false),
     }
 }
 

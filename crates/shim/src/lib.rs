@@ -14,7 +14,7 @@
 //! | `output.N` | shim | what the container prints; N grows by one when a file is full |
 //! | `termination-log` | container | its last words; like its output, they are durable before `exit` |
 //! | `interruption` | agent | durable before the agent stops the container on its own initiative |
-//! | `exit` | shim | durable, last of all, when no process of the container is left |
+//! | `exit` | shim | durable, last of all, when no process of the container is left and its persistent volumes are synced |
 //!
 //! Beside them `raftsman-runtime` keeps the container's root (`root`, `work`), and in `run` its own `state`.
 //!

@@ -16,6 +16,9 @@ pub const FENCED: &str = "NodeUnreachable";
 /// The reason of a container that was stopped because `raftsman dev` or the machine shut down.
 pub const SHUTDOWN: &str = "NodeShutdown";
 
+/// The reason of a container whose writes to a persistent volume could not be made durable.
+pub const SYNC_FAILED: &str = "VolumeSyncFailed";
+
 /// What the shim knows at its container's start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Start {
@@ -37,7 +40,7 @@ pub struct Exit {
     pub signal: i32,
     pub started_ns: i64,
     pub finished_ns: i64,
-    /// `Completed`, `Error`, `OOMKilled`, `StartError`, `NodeUnreachable`, `NodeShutdown` or `ContainerStatusUnknown`.
+    /// `Completed`, `Error`, `OOMKilled`, `StartError`, `NodeUnreachable`, `NodeShutdown`, `VolumeSyncFailed` or `ContainerStatusUnknown`.
     pub reason: String,
     pub message: String,
 }
@@ -145,6 +148,16 @@ impl Exit {
     pub fn interrupted(self, reason: &str) -> Exit {
         let is_replaced = self.reason == "Completed" || (self.reason == "Error" && reason == SHUTDOWN);
         if is_replaced { Exit { reason: reason.to_owned(), ..self } } else { self }
+    }
+
+    /// The exit of a container whose volumes could not be synced. Exit code 0 becomes 128, so that nothing takes it for success.
+    #[must_use]
+    pub fn not_synced(self, problem: &str) -> Exit {
+        let is_replaced = ["Completed", "Error"].contains(&self.reason.as_str());
+        let separator = if self.message.is_empty() { "" } else { "; " };
+        let message = format!("{}{separator}the container exited with code {}, but {problem}", self.message, self.code);
+        let code = if self.code == 0 { 128 } else { self.code };
+        Exit { code, reason: if is_replaced { SYNC_FAILED.to_owned() } else { self.reason }, message, ..self }
     }
 
     pub fn write(&self, dir: &Path) -> io::Result<()> {

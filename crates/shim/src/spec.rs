@@ -26,6 +26,8 @@ pub struct Spec {
     pub oom_group: Option<bool>,
     /// None: it may run for ever alone.
     pub silence: Option<Silence>,
+    /// The file systems of these paths are synced before the exit is recorded.
+    pub sync: Vec<PathBuf>,
 }
 
 /// How long the node may hear nothing from the control plane before the container must be over.
@@ -54,6 +56,7 @@ impl Spec {
             memory_events: None,
             oom_group: None,
             silence: None,
+            sync: Vec::new(),
         }
     }
 
@@ -78,7 +81,7 @@ impl Spec {
             ("memory_events", self.memory_events.as_ref()),
             ("lease", silence.map(|silence| &silence.lease)),
         ];
-        for (key, path) in paths {
+        for (key, path) in paths.into_iter().chain(self.sync.iter().map(|path| ("sync", Some(path)))) {
             if let Some(path) = path {
                 field(key, path.as_os_str().as_bytes());
             }
@@ -125,6 +128,7 @@ impl Spec {
                 b"stop_signal" => spec.stop_signal = i32::try_from(number("stop_signal", value)?).ok(),
                 b"memory_events" => spec.memory_events = Some(path(value)),
                 b"oom_group" => spec.oom_group = Some(number("oom_group", value)? != 0),
+                b"sync" => spec.sync.push(path(value)),
                 b"lease" => lease = Some(path(value)),
                 b"fence_after_ms" => after_ms = Some(number("fence_after_ms", value)?),
                 b"fence_grace_ms" => grace_ms = number("fence_grace_ms", value)?,
@@ -169,6 +173,7 @@ mod tests {
             memory_events: Some("/m".into()),
             oom_group: Some(false),
             silence: Some(silence),
+            sync: vec!["/a".into(), "/b=c".into()],
         };
         for spec in [plain, full] {
             assert_eq!(Spec::parse(&spec.bytes()), Ok(spec));

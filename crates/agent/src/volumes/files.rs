@@ -107,6 +107,11 @@ pub fn group(facts: &Facts) -> Option<u32> {
     u32::try_from(context.fs_group?).ok()
 }
 
+/// Whether the volume's content comes from the API server.
+pub fn is_made_of_files(volume: &proto::core_v1::Volume) -> bool {
+    volume.volume_source.as_ref().and_then(projected).is_some()
+}
+
 fn add(source: &VolumeProjection, mode: i32, given: &Given, files: &mut Files) -> Result<(), String> {
     if let Some(from) = &source.config_map {
         let name = reference(from.local_object_reference.as_ref());

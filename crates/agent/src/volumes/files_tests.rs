@@ -7,7 +7,7 @@ use proto::core_v1::{
 use proto::meta_v1::ObjectMeta;
 
 use super::*;
-use crate::node::NodeFacts;
+use crate::types::NodeFacts;
 
 fn named(name: &str) -> Option<LocalObjectReference> {
     Some(LocalObjectReference { name: name.into() })

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 
 use images::tree;
 
@@ -90,7 +91,8 @@ pub fn empty_memory(pod: &Path) -> io::Result<()> {
     };
     for entry in entries {
         let folder = entry?.path();
-        if is_mounted(&folder)? {
+        // Any other file system is not the agent's, and its files are not deleted.
+        if is_mounted(&folder)? && statfs(&folder)?.filesystem_type() == TMPFS_MAGIC {
             // Another process may have this mount, too, so its files go first.
             for entry in fs::read_dir(&folder)? {
                 let entry = entry?;

@@ -6,6 +6,19 @@ use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt};
 use std::path::Path;
 
 use proto::core_v1::HostPathVolumeSource;
+use tokio::sync::oneshot;
+
+/// The result of [`prepare`], when it comes.
+pub type Check = oneshot::Receiver<Result<(), String>>;
+
+/// Runs [`prepare`] on a thread of its own. The path may be on a mount that hangs, and a thread of tokio's pool would then be
+/// lost to other Pods and hold up the agent's exit.
+pub fn check(source: &HostPathVolumeSource) -> Check {
+    let (source, (sender, receiver)) = (source.clone(), oneshot::channel());
+    // A failure to spawn closes the channel.
+    let _ = std::thread::Builder::new().spawn(move || sender.send(prepare(&source)));
+    receiver
+}
 
 /// Checks that the place is what the Pod expects, and makes it where that is asked for. Errors are in a kubelet's words.
 pub fn prepare(source: &HostPathVolumeSource) -> Result<(), String> {

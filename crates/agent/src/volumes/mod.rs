@@ -5,6 +5,7 @@
 //!                            configMap, secret, downwardAPI, projected: files                 (files.rs, content.rs)
 //!  DATA/memory/UID/NAME/     the same where they hold a Secret or a token
 //!  any place of the node     hostPath                                                         (host_path.rs)
+//!  outside the Pod's folder  persistentVolumeClaim, ephemeral, nfs                            (persistent/, driver/)
 //! ```
 //!
 //! Some volumes a Pod has without naming them (implied.rs).
@@ -15,11 +16,14 @@
 //! anything changes, and the API server would hold a stream for every name on every node.
 
 mod content;
+mod driver;
 mod files;
 mod folder;
+mod helper;
 mod host_path;
 pub mod implied;
 mod mounts;
+mod persistent;
 pub mod sub_path;
 mod token;
 
@@ -31,10 +35,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
-use client::Client;
+use client::{Client, Recorder};
 use images::tree;
 use proto::core_v1::{Container, EmptyDirVolumeSource, FileKeySelector, Pod, ProjectedVolumeSource, Volume};
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -44,21 +47,22 @@ use crate::launch::{CannotLaunch, Mount};
 use crate::memory::Memory;
 use crate::runtime::RuntimeError;
 use crate::sources;
-use crate::worker::life::spec;
+use crate::types::{spec, uid};
 use files::{File, Given};
 use folder::Medium;
+pub use helper::{COMMAND as HELPER_COMMAND, run_helper};
+use helper::{Call, Request};
+use persistent::{Progress, Storage};
 
 /// How old the files of a running Pod may be, and how long a folder may be larger than it should. Kubernetes takes up to a minute.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// A place of the node may lie on a server that does not answer. Meanwhile its Pod hears nothing.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-
-/// So many places of the node are looked at in one moment. Each that does not answer keeps a thread, and other Pods need some, too.
-static HOST_PATHS: Semaphore = Semaphore::const_new(64);
-
 /// Between two tries to make a Pod's volumes, as with a kubelet.
 const RETRY_MS_MAX: i64 = 122_000;
+/// The same for a persistent volume, which often waits for something that an operator is repairing.
+const PERSISTENT_RETRY_MS_MAX: i64 = 8_000;
+
+const UNSUPPORTED: &str = "no volume plugin matched; use persistentVolumeClaim, ephemeral, nfs, hostPath or emptyDir";
 
 /// The volumes of this node's Pods.
 pub struct Volumes {
@@ -68,12 +72,13 @@ pub struct Volumes {
     client: Client,
     /// Tells one run of the machine from the next.
     boot: String,
+    storage: Storage,
 }
 
 /// What a worker knows of its Pod's volumes.
 #[derive(Default)]
 pub struct Upkeep {
-    /// They are all there.
+    /// All but the persistent ones are there.
     ready: bool,
     /// Their files can't change any more.
     settled: BTreeSet<String>,
@@ -84,14 +89,24 @@ pub struct Upkeep {
     /// The looks at how large a volume is that go on, by volume. A worker that was woken meanwhile waits for the same one.
     looks: BTreeMap<String, JoinHandle<bool>>,
     /// The same for places of the node.
-    host_paths: BTreeMap<String, JoinHandle<Result<(), String>>>,
+    host_paths: BTreeMap<String, host_path::Check>,
+    persistent: Progress,
 }
 
 impl Upkeep {
     /// Counts a failure, and says after how long it is tried again: half a second first, then twice as long each time.
     pub fn failed(&mut self) -> TimeDelta {
         self.failures += 1;
-        TimeDelta::milliseconds((250 << self.failures.min(9)).min(RETRY_MS_MAX))
+        if self.persistent.is_waiting_for_helper() {
+            self.failures = 1;
+        }
+        let most = if self.ready { PERSISTENT_RETRY_MS_MAX } else { RETRY_MS_MAX };
+        TimeDelta::milliseconds((250 << self.failures.min(9)).min(most))
+    }
+
+    /// One path on each file system that the Pod writes through a persistent volume. Valid after [`Volumes::prepare`].
+    pub fn sync_paths(&self) -> Vec<PathBuf> {
+        self.persistent.available.values().flat_map(|volume| volume.sync.clone()).collect()
     }
 }
 
@@ -101,21 +116,28 @@ impl Volumes {
         folders::make(&folder)?;
         let memory = Memory::open(data)?;
         let boot = shim::process::boot_id()?;
-        Ok(Volumes { folder, memory, client, boot })
+        let storage = Storage::open(data, client.clone())?;
+        Ok(Volumes { folder, memory, client, boot, storage })
+    }
+
+    /// Deletes the data of released persistent volumes, and reports orphaned ones. Never returns.
+    pub async fn run(&self, node: &str, recorder: Option<Recorder>) {
+        persistent::run(&self.storage, node, recorder).await;
     }
 
     /// Makes what is missing of a Pod's volumes. Errors are the message of the event `FailedMount`. Cancel-safe: whoever calls it
     /// again goes on with what is there.
     pub async fn prepare(&self, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), String> {
-        if upkeep.ready {
-            return Ok(());
+        let failed = |name: &str, problem: String| format!("MountVolume.SetUp failed for volume {name:?} : {problem}");
+        if !upkeep.ready {
+            for volume in spec(facts.pod).volumes.iter().filter(|volume| !persistent::is_persistent(volume)) {
+                self.set_up(volume, facts, upkeep).await.map_err(|problem| failed(&volume.name, problem))?;
+            }
+            upkeep.ready = true;
         }
-        for volume in &spec(facts.pod).volumes {
-            let made = self.set_up(volume, facts, upkeep).await;
-            made.map_err(|problem| format!("MountVolume.SetUp failed for volume {:?} : {problem}", volume.name))?;
-        }
-        upkeep.ready = true;
-        Ok(())
+        // Before every start, because a disk may have been unmounted since the last one.
+        let result = self.storage.set_up(facts.pod, &mut upkeep.persistent).await;
+        result.map_err(|(name, error)| failed(&name, error.to_string()))
     }
 
     /// The files that a container's variables come from, by volume and path.
@@ -134,23 +156,36 @@ impl Volumes {
     }
 
     /// What a container sees of its Pod's volumes, which must be there. `env` has the container's variables.
-    pub fn mounts(
+    pub async fn mounts(
         &self,
         pod: &Pod,
         container: &Container,
         env: &[(String, String)],
+        upkeep: &Upkeep,
     ) -> Result<Vec<Mount>, CannotLaunch> {
-        let mounts = mounts::mounts(pod, container, &self.folder.join(uid(pod)), env)?;
+        let own = self.folder.join(uid(pod));
+        let mounts = mounts::mounts(pod, container, &own, &upkeep.persistent.available, env)?;
         for mount in mounts.iter().filter(|mount| !mount.inside.is_empty()) {
-            sub_path::make(&mount.source, &mount.inside).map_err(|error| {
-                // What exactly is wrong would tell of the node's files.
-                tracing::debug!(%error, inside = mount.inside, "cannot mount a subPath");
-                let message = format!(
-                    "failed to prepare subPath for volumeMount at {:?} of container {:?}",
-                    mount.target, container.name
-                );
-                CannotLaunch { reason: "CreateContainerConfigError", message }
-            })?;
+            let (volume, inside) = (mount.source.clone(), mount.inside.clone());
+            let created = if volume.starts_with(&own) {
+                Some(sub_path::make(&volume, &inside).map_err(driver::Error::at(&volume)))
+            } else {
+                Call::<()>::start(&Request::CreateSubPath { volume, inside }).within(helper::TIMEOUT).await
+            };
+            let detail = match created {
+                Some(Ok(())) => continue,
+                Some(Err(error)) => {
+                    // What exactly is wrong would tell of the node's files.
+                    tracing::debug!(%error, inside = mount.inside, "cannot mount a subPath");
+                    ""
+                }
+                None => ": the volume does not respond",
+            };
+            let message = format!(
+                "failed to prepare subPath for volumeMount at {:?} of container {:?}{detail}",
+                mount.target, container.name
+            );
+            return Err(CannotLaunch { reason: "CreateContainerConfigError", message });
         }
         Ok(mounts)
     }
@@ -169,7 +204,7 @@ impl Volumes {
                 if let Some(message) = self.too_large(volume, facts.pod, upkeep).await {
                     return message;
                 }
-                if is_made_of_files(volume)
+                if files::is_made_of_files(volume)
                     && !upkeep.settled.contains(&volume.name)
                     && let Err(problem) = self.set_up(volume, facts, upkeep).await
                 {
@@ -181,8 +216,23 @@ impl Volumes {
         }
     }
 
-    /// Removes all volumes of a Pod that runs no more.
+    /// Removes the volumes of a Pod that runs no more. Persistent ones are only unmounted.
     pub async fn remove(&self, pod_uid: &str) -> Result<(), RuntimeError> {
+        // An NFS mount that cannot be detached must not keep the Pod's Secrets on the node.
+        let (unmounted, removed) = tokio::join!(self.storage.tear_down(pod_uid), self.remove_own(pod_uid));
+        unmounted.map_err(RuntimeError::at(&self.folder.with_file_name("mounts").join(pod_uid))).and(removed)
+    }
+
+    /// Unmounts the persistent volumes of all Pods. No container may run.
+    pub async fn unmount_all(&self) {
+        let uids = self.storage.recorded();
+        let results = futures::future::join_all(uids.iter().map(|uid| self.storage.unmount(uid))).await;
+        for error in results.into_iter().filter_map(Result::err) {
+            tracing::warn!(%error, "cannot unmount a volume");
+        }
+    }
+
+    async fn remove_own(&self, pod_uid: &str) -> Result<(), RuntimeError> {
         let folder = self.folder.join(pod_uid);
         if pod_uid.is_empty() || !folder.exists() {
             return Ok(());
@@ -194,7 +244,7 @@ impl Volumes {
         tokio::task::spawn_blocking(work).await.expect("removing files does not panic")
     }
 
-    /// What a Pod's volumes take of the disk.
+    /// What a Pod's volumes take of the disk. Persistent ones do not count.
     pub async fn size(&self, pod_uid: &str) -> tree::Size {
         let folder = self.folder.join(pod_uid);
         let work = move || tree::size(&folder, u64::MAX);
@@ -214,27 +264,21 @@ impl Volumes {
     pub fn recorded(&self) -> Result<Vec<String>, RuntimeError> {
         let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
         let names = fs::read_dir(&self.folder).and_then(|entries| entries.map(name).collect());
-        names.map_err(RuntimeError::at(&self.folder))
+        let mut names: BTreeSet<String> = names.map_err(RuntimeError::at(&self.folder))?;
+        names.extend(self.storage.recorded());
+        Ok(names.into_iter().collect())
     }
 
     async fn set_up(&self, volume: &Volume, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), String> {
         let source = volume.volume_source.clone().unwrap_or_default();
         if let Some(host_path) = &source.host_path {
-            let (host_path, path) = (host_path.clone(), &host_path.path);
-            let begin = || {
-                tokio::spawn(async move {
-                    let _place = HOST_PATHS.acquire().await;
-                    let look = tokio::task::spawn_blocking(move || host_path::prepare(&host_path));
-                    look.await.expect("looking at a path does not panic")
-                })
-            };
-            let look = upkeep.host_paths.entry(volume.name.clone()).or_insert_with(begin);
-            let Ok(prepared) = tokio::time::timeout(ANSWER_WITHIN, look).await else {
-                let limit = ANSWER_WITHIN.as_secs();
+            let check = upkeep.host_paths.entry(volume.name.clone()).or_insert_with(|| host_path::check(host_path));
+            let Ok(prepared) = tokio::time::timeout(helper::TIMEOUT, check).await else {
+                let (path, limit) = (&host_path.path, helper::TIMEOUT.as_secs());
                 return Err(format!("context deadline exceeded: hostPath {path} did not respond within {limit} s"));
             };
             upkeep.host_paths.remove(&volume.name);
-            return prepared.expect("looking at a path does not panic");
+            return prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)));
         }
         let folder = self.folder.join(uid(facts.pod)).join(&volume.name);
         let medium = match (&source.empty_dir, files::projected(&source)) {
@@ -245,7 +289,7 @@ impl Volumes {
                 return Ok(());
             }
             (Some(empty), None) => medium(empty),
-            (None, None) => return Err("no volume plugin matched".to_owned()),
+            (None, None) => return Err(UNSUPPORTED.to_owned()),
         };
         make(&folder, medium, facts).map_err(|error| error.to_string())
     }
@@ -296,14 +340,6 @@ impl Volumes {
         let shown = &empty_dir.size_limit.as_ref()?.string;
         exceeds.then(|| format!("Usage of EmptyDir volume {:?} exceeds the limit {shown:?}. ", volume.name))
     }
-}
-
-fn uid(pod: &Pod) -> &str {
-    pod.metadata.as_ref().map_or("", |metadata| &metadata.uid)
-}
-
-fn is_made_of_files(volume: &Volume) -> bool {
-    volume.volume_source.as_ref().and_then(files::projected).is_some()
 }
 
 fn make(folder: &Path, medium: Medium, facts: &Facts) -> io::Result<()> {

@@ -1,13 +1,16 @@
 //! Which places of the node a container sees where: its `volumeMounts`, worked out.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use proto::core_v1::{Container, Pod, Volume, VolumeMount};
 
+use super::files::is_made_of_files;
+use super::persistent::{Available, is_persistent};
 use crate::launch::expand::expand;
 use crate::launch::{Access, CannotLaunch, Mount};
-use crate::worker::life::{CANNOT_RUN, spec};
+use crate::types::{CANNOT_RUN, spec};
 
 /// All mounts, in an order in which none hides another. `pod_folder` is where the Pod's own volumes lie, `env` has the
 /// container's variables.
@@ -15,6 +18,7 @@ pub fn mounts(
     pod: &Pod,
     container: &Container,
     pod_folder: &Path,
+    persistent: &BTreeMap<String, Available>,
     env: &[(String, String)],
 ) -> Result<Vec<Mount>, CannotLaunch> {
     let config_error = |message| CannotLaunch { reason: "CreateContainerConfigError", message };
@@ -22,11 +26,17 @@ pub fn mounts(
     for asked in &container.volume_mounts {
         let volume = spec(pod).volumes.iter().find(|volume| volume.name == asked.name);
         let volume = volume.ok_or_else(|| config_error(format!("volume {:?} not found", asked.name)))?;
+        let available = persistent.get(&volume.name);
+        if available.is_none() && is_persistent(volume) {
+            return Err(config_error(format!("volume {:?} is not mounted yet", asked.name)));
+        }
+        let is_read_only = available.map_or_else(|| is_made_of_files(volume), |available| available.is_read_only);
         mounts.push(Mount {
-            source: source(volume, pod_folder),
+            source: available.map_or_else(|| source(volume, pod_folder), |available| available.path.clone()),
             inside: inside(asked, env).map_err(config_error)?,
             target: target(asked)?,
-            access: access(asked, volume),
+            access: access(asked, is_read_only),
+            options: available.map(|available| available.options.clone()).unwrap_or_default(),
             follows_node: asked.mount_propagation.as_deref().is_some_and(|how| how != "None"),
         });
     }
@@ -40,10 +50,9 @@ fn source(volume: &Volume, pod_folder: &Path) -> PathBuf {
     host_path.map_or_else(|| pod_folder.join(&volume.name), |host_path| PathBuf::from(&host_path.path))
 }
 
-/// What comes from the API server nobody changes here.
-fn access(asked: &VolumeMount, volume: &Volume) -> Access {
+fn access(asked: &VolumeMount, is_volume_read_only: bool) -> Access {
     match asked.recursive_read_only.as_deref() {
-        _ if !asked.read_only && !super::is_made_of_files(volume) => Access::ReadWrite,
+        _ if !asked.read_only && !is_volume_read_only => Access::ReadWrite,
         Some("Enabled" | "IfPossible") => Access::ReadOnlyThroughout,
         _ => Access::ReadOnly,
     }
@@ -121,7 +130,7 @@ mod tests {
         let env =
             [("NAME", "p-1"), ("UP", ".."), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let container = Container { volume_mounts, ..Container::default() };
-        mounts(&pod, &container, Path::new("/data"), &env).map_err(|error| error.message)
+        mounts(&pod, &container, Path::new("/data"), &BTreeMap::new(), &env).map_err(|error| error.message)
     }
 
     #[test]

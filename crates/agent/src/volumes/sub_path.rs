@@ -22,14 +22,18 @@ pub fn make(volume: &Path, inside: &str) -> Result<(), Errno> {
     for part in Path::new(inside) {
         way.push(part);
         folder = match beneath(&volume, &way) {
-            Err(Errno::ENOENT) => {
-                mkdirat(&folder, part, mode)?;
-                let made =
-                    openat(&folder, part, OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?;
-                // The umask has taken away from it.
-                fchmod(&made, mode)?;
-                made
-            }
+            Err(Errno::ENOENT) => match mkdirat(&folder, part, mode) {
+                // Another Pod of the same claim was faster.
+                Err(Errno::EEXIST) => beneath(&volume, &way)?,
+                created => {
+                    created?;
+                    let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+                    let made = openat(&folder, part, flags, Mode::empty())?;
+                    // The umask has taken away from it.
+                    fchmod(&made, mode)?;
+                    made
+                }
+            },
             found => found?,
         };
     }

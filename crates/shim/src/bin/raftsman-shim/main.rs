@@ -14,6 +14,7 @@ mod reaper;
 mod shutdown;
 mod silence;
 mod supervise;
+mod sync;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -60,6 +61,7 @@ fn own(dir: &Path) -> Result<(), String> {
     let during = |what: &'static str| move |error: io::Error| format!("{what}: {error}");
     leave_the_agent();
     let spec = Spec::read(dir)?;
+    let volumes = sync::Volumes::open(&spec.sync)?;
     // Nothing is on record yet, so the agent may try again.
     let mut deadline = spec.silence.as_ref().map(Deadline::new);
     permit_start(&mut deadline)?;
@@ -87,9 +89,11 @@ fn own(dir: &Path) -> Result<(), String> {
             shutdown::handle(&signals, &control, spec.grace_ms).map_err(during("signals"))?;
             let stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
             let rules = Rules { first_pid, stop_signal, deadline };
+            let orders = control.try_clone().map_err(during("control"))?;
             let sources = Sources { stdout, stderr, input, control, signals };
             let outcome = supervise::supervise(sources, rules, &mut files).map_err(during("supervise"))?;
-            exit_of(&outcome, start.started_ns, &spec, files.lost_bytes)
+            let exit = exit_of(&outcome, start.started_ns, &spec, files.lost_bytes);
+            volumes.sync(exit, outcome.kill_at, orders)
         }
     };
     if let Err(error) = files.sync() {

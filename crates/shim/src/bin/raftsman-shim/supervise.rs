@@ -57,6 +57,8 @@ pub struct Outcome {
     pub finished_ns: i64,
     /// It was ended because its node heard nothing for too long.
     pub by_silence: bool,
+    /// The end of its grace period on the boot clock, if it was told to stop.
+    pub kill_at: Option<u64>,
 }
 
 /// The container's stdout or stderr.
@@ -241,7 +243,7 @@ impl Loop<'_> {
             pipe.stream.finish(&mut self.times, &mut lines);
         }
         self.files.append(&lines);
-        Some(Outcome { ended, finished_ns, by_silence: self.by_silence })
+        Some(Outcome { ended, finished_ns, by_silence: self.by_silence, kill_at: self.kill_at })
     }
 
     /// Sleeps until a source has something or the next moment that matters.

@@ -1,0 +1,39 @@
+//! Why a Pod cannot have one of its persistent volumes yet. The texts become `FailedMount` events.
+
+use std::io;
+
+use crate::volumes::{driver, helper};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("failed to fetch {kind} {name:?} from the API server: {source}")]
+    Fetch { kind: &'static str, name: String, source: client::Error },
+    #[error("PersistentVolumeClaim {0:?} is not bound; see kubectl describe pvc")]
+    NotBound(String),
+    #[error("PersistentVolumeClaim {0:?} is being deleted")]
+    Terminating(String),
+    #[error("PersistentVolumeClaim {0:?} was not created for this Pod (the Pod is not its owner)")]
+    NotOwned(String),
+    #[error("PersistentVolume {name:?} cannot be mounted: {reason}")]
+    Unsupported { name: String, reason: String },
+    #[error("PersistentVolume {name:?} is on node {node:?}; remove the Pod's nodeName, or set it to that node")]
+    OtherNode { name: String, node: String },
+    #[error("NodeAffinity check failed: PersistentVolume {0:?} is not available on this node")]
+    NodeAffinity(String),
+    #[error("volume uses the ReadWriteOncePod access mode and is already in use by another pod")]
+    InUse,
+    #[error("cannot report that the volume is initialized: {0}")]
+    Report(client::Error),
+    #[error("cannot write to the agent's data directory: {0}")]
+    Record(io::Error),
+    #[error("context deadline exceeded: the volume did not respond within {} s", helper::TIMEOUT.as_secs())]
+    NoResponse,
+    #[error(
+        "setting the volume's ownership takes longer than {} s, or the volume does not respond; if it has many files, \
+         set fsGroupChangePolicy to OnRootMismatch",
+        helper::TIMEOUT.as_secs()
+    )]
+    SlowOwnership,
+    #[error(transparent)]
+    Driver(#[from] driver::Error),
+}
