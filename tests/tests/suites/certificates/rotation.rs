@@ -51,6 +51,7 @@ fn a_rotation_keeps_old_clients_and_retires_old_certificates() {
     let forced = operator.raftsman(&["certificate", "rotate-ca", "--retire-old", "--force"]);
     assert_contains(&forced.stderr, "1 node(s) did not renew");
     assert_contains(&forced.stderr, "remain valid; run this command again");
+    assert_contains(&forced.stdout, "Take a snapshot now");
     assert_contains(&forced.ok(), "no longer trusted");
     operator.kubectl(&["get", "nodes"]).ok();
     forgotten.kubectl(&["get", "nodes"]).fails(1);

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 
 /// A server may be renewing the same file.
 const RENEW_ATTEMPTS: u32 = 3;
+const TAKE_SNAPSHOT: &str = "Take a snapshot now (`raftsman snapshot save`): an earlier one restores the old CAs.";
 
 #[derive(Debug, Args)]
 pub struct RotateArgs {
@@ -52,13 +53,14 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
                 "The old CAs retire after {at}, when their last certificate has expired; --retire-old does it earlier."
             );
         }
+        println!("{TAKE_SNAPSHOT}");
         return Ok(());
     }
     renewed.map_err(|failure| failure.and("the old CAs are still trusted, because your kubeconfig was not renewed"))?;
     retire(&connection.open()?.client, args.force, deadline).await?;
     // Drops the old CA from the kubeconfig.
     renew_own(&connection).await?;
-    println!("The old CAs are no longer trusted.");
+    println!("The old CAs are no longer trusted.\n{TAKE_SNAPSHOT}");
     if let Some(rotation) = list.rotation.filter(|_| !started) {
         let since = timestamp(rotation.since);
         eprintln!(

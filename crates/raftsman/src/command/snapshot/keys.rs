@@ -194,10 +194,14 @@ impl<'a> Keys<'a> {
 
 const SAME_CA: &str = "\
 Agents and kubeconfigs keep working if the server has an address that they know. Otherwise, change the address in each
-kubeconfig and in each agent's --join. A node that joined after the snapshot rejoins with one command, with a token from
-`raftsman join-token create`:
+kubeconfig and in each agent's --join or --server. A node that joined after the snapshot rejoins with one command, with a
+token from `raftsman join-token create`:
   raftsman agent --join URL --token TOKEN
-Other servers join with an empty data directory and a token from `raftsman join-token create --type server`.";
+Other servers join with an empty data directory and a token from `raftsman join-token create --type server`.
+
+The CAs are those in the snapshot. If you rotated them afterwards, the retired certificates are valid again, including old
+copies of admin.kubeconfig, and the newer ones are not. Then run `raftsman certificate rotate-ca --retire-old --force`,
+rejoin every node with a token, and hand out new kubeconfigs.";
 
 const NEW_CA: &str = "\
 The cluster has a new CA. All certificates, kubeconfigs, join tokens and service account tokens are lost. Use the new
