@@ -190,13 +190,16 @@ impl Client {
         Q: Message + Clone + Default + 'static,
         A: Message + Default + 'static,
     {
+        let mut cause = None;
         for _ in 1..self.servers.count() {
             match self.exchange(&self.servers.current(), path.clone(), request.clone()).await {
-                Err(error) if again(&error) => {}
+                Err(error) if again(&error) => cause = cause.or((!error.is_absence()).then_some(error)),
                 answer => return answer,
             }
         }
-        self.exchange(&self.servers.current(), path, request).await
+        // That the last server is down says less than why an earlier one did not serve.
+        let last = self.exchange(&self.servers.current(), path, request).await;
+        last.map_err(|error| cause.filter(|_| error.is_absence()).unwrap_or(error))
     }
 
     /// A call to one server, sent once.

@@ -82,6 +82,11 @@ impl Error {
         false
     }
 
+    /// No connection could be made, and not because of a certificate: the server is down or out of reach.
+    pub(crate) fn is_absence(&self) -> bool {
+        self.is_unsent() && !self.to_string().contains("certificate")
+    }
+
     /// Adds what is wrong with the client certificate, if anything, to the error of a connection that broke.
     pub(crate) fn explained_by(mut self, certificate: &ClientCertificate) -> Error {
         if !self.is_unsent()

@@ -31,6 +31,10 @@ impl Failure {
     pub fn unreachable(error: &str, server: &str) -> Failure {
         Failure::Unreachable(match certificate_problem(error) {
             Some(problem) => format!("{error}; {problem}"),
+            // In TLS 1.3, a rejected client certificate often looks like this.
+            None if error.to_lowercase().contains("broken pipe") => {
+                format!("{error}; is the {server} running, and does it still trust the CA of your certificate?")
+            }
             None => format!("{error}; is the {server} running?"),
         })
     }

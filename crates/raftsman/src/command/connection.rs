@@ -196,6 +196,11 @@ impl From<client::Error> for Failure {
         let text = error.to_string();
         match () {
             () if error.is_unreachable() => Failure::unreachable(&text, "API server"),
+            () if text == "Unauthorized" => Failure::Denied(text)
+                .and("the credential is missing, expired, revoked or from another cluster; ask for a new kubeconfig"),
+            () if error.is_servers_fault() && text.contains("etcdserver:") => {
+                Failure::Failed(text).and("the cluster may have no quorum; `raftsman status` on a server shows it")
+            }
             () if error.is_unauthorized() => Failure::Denied(text),
             () => Failure::Failed(text),
         }

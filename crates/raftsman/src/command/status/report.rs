@@ -132,7 +132,7 @@ impl Report {
         }
         let has_api = report.source.as_ref().is_some_and(|source| source != "store");
         if !has_api {
-            let why = report.unavailable.remove("api").unwrap_or_else(|| "no API server responds".to_owned());
+            let why = report.unavailable.remove("api").unwrap_or_else(|| "the API could not be used".to_owned());
             report
                 .unavailable
                 .insert("certificates".to_owned(), format!("only this machine's are shown, because {why}"));
