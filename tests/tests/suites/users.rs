@@ -150,6 +150,15 @@ fn administrators_cluster_wide_roles_and_expiry() {
         ran => Err(ran.to_string()),
     });
     assert!(admin.run("user list").ok().contains("(expired)"));
+    assert!(admin.run_as(&admin.file("brief"), "job list").fails(4).contains("expired, revoked"));
+    let renewed = admin.add("brief");
+    assert!(renewed.contains("Created token") && !renewed.contains("valid until revoked"), "{renewed}");
+    assert!(admin.add("brief --out elsewhere").contains("this one does not expire"));
+    let is_fixed = |line| {
+        admin.add(line);
+        std::fs::read_to_string(admin.file("far")).unwrap().contains("cluster.example")
+    };
+    assert_eq!(["far --server https://cluster.example:6443", "far", "far --force"].map(is_fixed), [true, true, false]);
     let printed = admin.run("user add piped --out - --server https://cluster.example:6443").ok();
     assert!(printed.contains("https://cluster.example:6443") && printed.contains("rmu-"), "{printed}");
 

@@ -22,8 +22,8 @@ use crate::pki::kubeconfig::Server;
 
 pub const AFTER_HELP: &str = "\
 A namespace that does not exist is created, and enforces Pod Security baseline.
-Repeating the command keeps the token in the file, refreshes its servers and CA, and replaces the
-role that an earlier `user add` gave in that namespace.
+Repeating the command keeps the token and the --server in the file, refreshes its other servers and
+its CA, and replaces the role that an earlier `user add` gave in that namespace.
 
 Examples:
   raftsman user add alice --namespace team-a --role edit
@@ -120,8 +120,9 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
     client.create_user_token(CreateUserTokenRequest { dry_run: vec!["All".into()], ..request.clone() }).await?;
     let path = args.out.clone().unwrap_or_else(|| format!("{}.kubeconfig", args.name).into());
     let destination = Destination::open(&path)?;
-    let (servers, authority) = (servers(&args, &config, client).await?, authority(client).await?);
     let existing = destination.existing(&args.name);
+    let server = args.server.as_deref().or_else(|| existing.as_ref().filter(|_| !args.force)?.fixed_server.as_deref());
+    let (servers, authority) = (servers(server, &config, client).await?, authority(client).await?);
     let previous = previous_token(client, &args.name, existing.as_ref()).await?;
     let is_replaceable =
         |file: &Existing| file.is_generated && (previous.is_some() || shares_ca(&file.config, &authority));
@@ -138,8 +139,8 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
 
     let kept = previous.clone().filter(|(_, token)| args.is_satisfied_by(token, client));
     let is_new = kept.is_none();
-    if let Some((_, old)) = previous.filter(|_| request.groups.is_empty()) {
-        request.groups = old.groups;
+    if let Some((_, old)) = previous {
+        inherit(&mut request, old);
     }
     let (secret, token) = match kept {
         Some(kept) => kept,
@@ -148,8 +149,9 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
     let earlier_namespace = existing.as_ref().and_then(|file| file.config.namespace.as_deref());
     let kubeconfig = Kubeconfig {
         servers: &servers,
+        is_server_fixed: server.is_some(),
         authority: &authority,
-        server_name: config.server_name.as_deref().filter(|_| args.server.is_none()),
+        server_name: config.server_name.as_deref().filter(|_| server.is_none()),
         user: &args.name,
         namespace: args.cluster.connection.namespace_flag().or(earlier_namespace),
         token: &secret,
@@ -170,6 +172,16 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
         warn_of_tenancy(client, namespace).await;
     }
     Ok(())
+}
+
+/// A token that replaces another has its groups and its lifetime, unless flags set them.
+fn inherit(request: &mut CreateUserTokenRequest, old: UserToken) {
+    if let (0, Some(created), Some(expires)) = (request.lifetime_seconds, &old.created, &old.expires) {
+        request.lifetime_seconds = (expires.seconds - created.seconds).max(1);
+    }
+    if request.groups.is_empty() {
+        request.groups = old.groups;
+    }
 }
 
 /// The secret and the record of the token in the existing file, if this cluster knows it as the user's.
@@ -208,8 +220,8 @@ async fn create_namespace(client: &Client, name: &str) -> Result<bool, client::E
     }
 }
 
-async fn servers(args: &AddArgs, config: &Config, client: &Client) -> Result<Vec<Server>, client::Error> {
-    match &args.server {
+async fn servers(fixed: Option<&str>, config: &Config, client: &Client) -> Result<Vec<Server>, client::Error> {
+    match fixed {
         Some(url) => Ok(Server::alone(url).into()),
         None => Ok(ordered(client.servers().await?, &config.servers, &client.server().url)),
     }
@@ -260,7 +272,14 @@ async fn report(client: &Client, token: &UserToken, is_new: bool, path: &std::pa
     let groups = if token.groups.is_empty() { String::new() } else { format!(" in {}", token.groups.join(", ")) };
     eprintln!("{} token {id} for {user}{groups}, valid until {until}.", if is_new { "Created" } else { "Kept" });
     let others = client.user_tokens(ListUserTokensRequest { user: user.clone(), sha256: String::new() }).await;
-    let others: Vec<String> = others.into_iter().flatten().map(|other| other.id).filter(|other| other != id).collect();
+    let others: Vec<UserToken> = others.into_iter().flatten().filter(|other| other.id != *id).collect();
+    if is_new && token.expires.is_none() && others.iter().any(|other| other.expires.is_some()) {
+        warn(&["unlike an earlier token, this one does not expire; --expires sets a lifetime".to_owned()]);
+    }
+    if is_new && token.groups.is_empty() && others.iter().any(|other| !other.groups.is_empty()) {
+        warn(&["unlike an earlier token, this one is in no group; --group and --admin add it to one".to_owned()]);
+    }
+    let others: Vec<String> = others.into_iter().map(|other| other.id).collect();
     if is_new && !others.is_empty() {
         eprintln!(
             "Other tokens are unchanged: {}. To end one: raftsman user revoke {user} --token ID",

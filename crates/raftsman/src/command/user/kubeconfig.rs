@@ -16,10 +16,14 @@ use crate::pki::kubeconfig::Server;
 
 /// Bytes that hold the header of any user.
 const HEADER_MAX: u64 = 512;
+/// The second line of a file that was written with `--server`.
+const FIXED_SERVER: &str = "# Its server was set with --server.";
 
 /// kubectl knows one server per cluster, so each server gets a cluster and a context. The first is named `raftsman`.
 pub struct Kubeconfig<'a> {
     pub servers: &'a [Server],
+    /// Whether a refresh keeps the server.
+    pub is_server_fixed: bool,
     /// PEM; empty for a server without TLS.
     pub authority: &'a [u8],
     /// The name to verify in the servers' certificates, if it is not their host.
@@ -55,7 +59,8 @@ impl Kubeconfig<'_> {
             "current-context": "raftsman",
             "users": [{"name": self.user, "user": {"token": self.token}}],
         });
-        Ok(header(self.user) + &print::yaml(&crate::command::workload::template::without_unset(document))?)
+        let fixed = if self.is_server_fixed { format!("{FIXED_SERVER}\n") } else { String::new() };
+        Ok(header(self.user) + &fixed + &print::yaml(&crate::command::workload::template::without_unset(document))?)
     }
 }
 
@@ -65,6 +70,8 @@ pub struct Existing {
     /// Whether `user add` wrote it for this user.
     pub is_generated: bool,
     pub token: Option<String>,
+    /// The `--server` that it was written with.
+    pub fixed_server: Option<String>,
     /// The default if the file is not a valid kubeconfig.
     pub config: Config,
 }
@@ -101,7 +108,8 @@ impl Destination {
         let is_generated = is_read && start.trim_start_matches('\u{feff}').starts_with(header(user).trim_end());
         let config = Config::from_kubeconfig(path).unwrap_or_default();
         let token = if let Identity::Token(token) = &config.identity { Some(token.clone()) } else { None };
-        Some(Existing { is_generated, token, config })
+        let fixed_server = config.servers.first().filter(|_| is_generated && start.contains(FIXED_SERVER)).cloned();
+        Some(Existing { is_generated, token, fixed_server, config })
     }
 
     /// A file is replaced atomically, and gets mode 0600.
