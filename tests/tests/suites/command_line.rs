@@ -320,8 +320,11 @@ fn the_pause_of_a_restore_keeps_pods_and_ends_by_one_command() {
     client.kubectl(&["patch", "job", "by-kubectl", "-p", r#"{"spec":{"suspend":false}}"#]).ok();
     assert!(client.get("job", "by-kubectl")["metadata"]["annotations"][PAUSED].is_null());
 
-    assert_eq!(other.raftsman(&["job", "resume", "--restored"]).ok(), "job.batch/kept resumed in namespace default\n");
-    let resumed = client.raftsman(&["cron", "resume", "--restored"]).ok();
+    assert_eq!(other.raftsman(&["job", "resume", "--restored"]).ok(), "", "--namespace limits it");
+    assert_eq!(client.raftsman(&["job", "resume", "--restored"]).ok(), "job.batch/kept resumed in namespace default\n");
+    let mut everywhere = Command::new(binary("raftsman"));
+    everywhere.args(["cron", "resume", "--restored", "--kubeconfig", &client.kubeconfig()]);
+    let resumed = Ran::run(&mut everywhere).ok();
     assert_eq!(resumed, "cronjob.batch/restored resumed in namespace kube-system\n");
     assert_eq!(other.get("cronjob", "restored")["spec"]["suspend"], false);
     assert_eq!(client.raftsman(&["job", "resume", "--restored"]).ok(), "");

@@ -12,15 +12,17 @@ pub struct ResumeArgs<K: Resource> {
     #[command(flatten)]
     pub action: ActionArgs<K>,
     #[arg(long, conflicts_with_all = ["names", "selector", "all"])]
-    #[arg(help = format!("Resume all {}s that `snapshot restore --paused` paused, in all namespaces", K::INFO.kind))]
+    #[arg(help = format!("Resume all {}s that `snapshot restore --paused` paused, in all namespaces or in --namespace", K::INFO.kind))]
     pub restored: bool,
 }
 
-/// Resumes the objects of one kind in all namespaces. `resume` changes an object if a restore has paused it, and returns
-/// whether it did. An object that cannot be resumed is reported, and the others are still resumed.
+/// Resumes the objects of one kind in --namespace, or else in all. `resume` changes an object if a restore has paused it, and
+/// returns whether it did. An object that cannot be resumed is reported, and the others are still resumed.
 pub async fn resume_all<K: Resource>(args: &ActionArgs<K>, resume: fn(&mut K) -> bool) -> Result<(), Failure> {
-    let session = args.selection.filter.connection.open()?;
-    let mut objects = session.client.list::<K>(ListOptions::default()).await?.items;
+    let connection = &args.selection.filter.connection;
+    let session = connection.open()?;
+    let scope = ListOptions::namespace(connection.namespace_flag().unwrap_or_default());
+    let mut objects = session.client.list::<K>(scope).await?.items;
     objects.retain_mut(resume);
     if objects.is_empty() {
         eprintln!("No {}s are paused by a restore.", K::INFO.kind);
