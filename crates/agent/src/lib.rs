@@ -63,6 +63,7 @@ use runtime::simulated::SimulatedRuntime;
 use runtime::{Runtime, RuntimeError};
 use silence::Renewals;
 use volumes::Volumes;
+pub use volumes::{HELPER_COMMAND as VOLUME_HELPER_COMMAND, run_helper as run_volume_helper};
 use worker::Shared;
 
 /// Which runtime runs the containers.

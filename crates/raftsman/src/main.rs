@@ -19,6 +19,10 @@ mod shutdown;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    // Not a command of the CLI: only the agent starts it, once per operation on a persistent volume.
+    if std::env::args_os().nth(1).is_some_and(|first| first == agent::VOLUME_HELPER_COMMAND) {
+        return agent::run_volume_helper();
+    }
     failure::end_quietly_without_reader();
     let cli = match settings::parse(std::env::args_os()) {
         Ok(cli) => cli,
