@@ -29,6 +29,7 @@ mod keys;
 mod lasting;
 mod managed;
 mod metrics;
+mod network_policy;
 pub mod object;
 pub mod records;
 pub mod registry;

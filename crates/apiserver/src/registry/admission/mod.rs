@@ -12,6 +12,7 @@
 mod ephemeral_containers;
 mod escalation;
 mod namespace_lifecycle;
+mod network_policy;
 mod node_restriction;
 mod pod_security;
 mod run_names;
@@ -32,6 +33,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &service_account::ServiceAccount,
     &pod_security::PodSecurity,
     &ephemeral_containers::EphemeralContainers,
+    &network_policy::NetworkPolicyWarnings,
     &escalation::Escalation,
 ];
 
