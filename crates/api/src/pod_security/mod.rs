@@ -96,15 +96,20 @@ pub fn evaluate(standard: Standard, metadata: Option<&ObjectMeta>, spec: &PodSpe
     if standard.level == Level::Privileged {
         return None;
     }
+    let with_ephemeral = (!spec.ephemeral_containers.is_empty()).then(|| {
+        let containers = spec.containers.iter().cloned().chain(crate::ephemeral_containers::containers(spec));
+        PodSpec { containers: containers.collect(), ..spec.clone() }
+    });
+    let spec = with_ephemeral.as_ref().unwrap_or(spec);
     let subject = Subject { metadata, spec, minor: standard.minor.unwrap_or(u64::MAX) };
     let checks = CHECKS.iter().filter(|check| check.applies(standard.level, subject.minor));
     let violations: Vec<Violation> = checks.filter_map(|check| (check.run)(&subject)).collect();
     (!violations.is_empty()).then_some(Violations(violations))
 }
 
-/// Whether an update of a Pod is checked. Of the fields that can change, only images are: a namespace that became stricter must
-/// not keep its Pods from being relabelled, finished or deleted.
+/// Whether an update of a Pod is checked. Of the fields that can change, only images and ephemeral containers are: a
+/// namespace that became stricter must not keep its Pods from being relabelled, finished or deleted.
 pub fn changes_containers(new: &PodSpec, old: &PodSpec) -> bool {
     let images = |spec| subject::containers(spec).map(|container| &container.image);
-    !images(new).eq(images(old))
+    !images(new).eq(images(old)) || new.ephemeral_containers.len() != old.ephemeral_containers.len()
 }

@@ -14,7 +14,7 @@ pub(super) struct Subject<'a> {
     pub minor: u64,
 }
 
-/// Init containers, then the others. Validation rejects ephemeral containers.
+/// Init containers, then the others. [`super::evaluate`] appends ephemeral containers to those.
 pub(super) fn containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.init_containers.iter().chain(&spec.containers)
 }

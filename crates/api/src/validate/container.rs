@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::core_v1::{Container, ContainerPort, PodSpec};
+use proto::core_v1::{Container, ContainerPort, PodSpec, ResourceRequirements};
 
 use super::{complain, environment, health, one_of, resources, security, volume};
 use crate::field::{Error, Errors, Path};
@@ -32,6 +32,48 @@ pub(super) fn containers(spec: &PodSpec, volumes: &BTreeSet<&str>, at: &Path<'_>
             }
             if name == "containers" {
                 taken(&container.ports, &mut host_ports, spec.host_network, &at.child("ports"), errors);
+            }
+        }
+    }
+    ephemeral(spec, volumes, &at.child("ephemeralContainers"), errors);
+}
+
+fn ephemeral(spec: &PodSpec, volumes: &BTreeSet<&str>, at: &Path<'_>, errors: &mut Errors) {
+    const NOT_ALLOWED: &str = "cannot be set for an Ephemeral Container";
+    let is_regular = |name: &str| spec.containers.iter().chain(&spec.init_containers).any(|other| other.name == name);
+    let all: Vec<Container> = crate::ephemeral_containers::containers(spec).collect();
+    trimmed_images(&all, at, errors);
+    let mut seen = BTreeSet::new();
+    for (i, (container, ephemeral)) in all.iter().zip(&spec.ephemeral_containers).enumerate() {
+        let at = at.index(i);
+        one(container, volumes, &at, errors);
+        environment::volumes_of_files(&container.env, &spec.volumes, &at.child("env"), errors);
+        if is_regular(&container.name) || !seen.insert(&container.name) {
+            errors.push(Error::duplicate(&at.child("name"), &container.name));
+        }
+        let target = &ephemeral.target_container_name;
+        if !target.is_empty() && !is_regular(target) {
+            errors.push(Error::not_found(&at.child("targetContainerName"), target));
+        }
+        let forbidden = [
+            ("ports", !container.ports.is_empty()),
+            ("resources", container.resources.as_ref().is_some_and(|asked| *asked != ResourceRequirements::default())),
+            ("resizePolicy", !container.resize_policy.is_empty()),
+            ("restartPolicy", container.restart_policy.is_some()),
+            ("restartPolicyRules", !container.restart_policy_rules.is_empty()),
+            ("livenessProbe", container.liveness_probe.is_some()),
+            ("readinessProbe", container.readiness_probe.is_some()),
+            ("startupProbe", container.startup_probe.is_some()),
+            ("lifecycle", container.lifecycle.is_some()),
+        ];
+        for (field, _) in forbidden.iter().filter(|(_, is_set)| *is_set) {
+            errors.push(Error::forbidden(&at.child(field), NOT_ALLOWED));
+        }
+        for (j, mount) in container.volume_mounts.iter().enumerate() {
+            for (field, value) in [("subPath", &mount.sub_path), ("subPathExpr", &mount.sub_path_expr)] {
+                if !value.is_empty() {
+                    errors.push(Error::forbidden(&at.child("volumeMounts").index(j).child(field), NOT_ALLOWED));
+                }
             }
         }
     }

@@ -92,7 +92,8 @@ pub(super) fn not_started(pod: &Pod, request: &OutputRequest) -> StatusError {
 
 fn container_status<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
     let status = pod.status.as_ref()?;
-    status.container_statuses.iter().chain(&status.init_container_statuses).find(|known| known.name == name)
+    let regular = status.container_statuses.iter().chain(&status.init_container_statuses);
+    regular.chain(&status.ephemeral_container_statuses).find(|known| known.name == name)
 }
 
 /// A container ID is `RUNTIME://POD_UID/CONTAINER/RUN`.

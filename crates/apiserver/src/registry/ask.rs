@@ -15,6 +15,8 @@ pub enum Part {
     Finalize,
     /// A Pod's node.
     Binding,
+    /// A Pod's `spec.ephemeralContainers`.
+    EphemeralContainers,
     /// Finalizers, owner references and annotations; the rest is known to be unchanged and not validated again.
     Metadata,
 }
@@ -26,6 +28,7 @@ impl Part {
             Part::Status => "status",
             Part::Finalize => "finalize",
             Part::Binding => "binding",
+            Part::EphemeralContainers => "ephemeralcontainers",
             Part::Main | Part::Metadata => "",
         }
     }

@@ -4,9 +4,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::future::ready;
 
-use api::status;
+use api::{ephemeral_containers, status};
 use futures::StreamExt;
-use proto::core_v1::Pod;
+use proto::core_v1::{Container, Pod};
 use proto::raftsman_v1::server_message::Message;
 use proto::raftsman_v1::{AttachRequest, ExecRequest, ForwardRequest, NodeUsage, OutputRequest};
 
@@ -73,9 +73,11 @@ impl Registry {
     ) -> Result<Session, StatusError> {
         let pod = self.pod(ctx, permit).await?;
         let container = container(&pod, &request.container)?;
-        let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-        let ends_input =
-            request.stdin && containers.into_iter().any(|known| known.name == container && known.stdin_once);
+        let is_once = |known: &Container| known.name == container && known.stdin_once;
+        let has_stdin_once = pod.spec.as_ref().is_some_and(|spec| {
+            spec.containers.iter().any(is_once) || ephemeral_containers::containers(spec).any(|known| is_once(&known))
+        });
+        let ends_input = request.stdin && has_stdin_once;
         let pod_uid = uid(&pod).to_string();
         let request = AttachRequest { pod_uid, container, window: WINDOW, ends_input, ..request };
         self.agents.begin(node(&pod)?, Message::Attach(request)).await
@@ -164,6 +166,9 @@ fn container(pod: &Pod, asked: &str) -> Result<String, StatusError> {
             )))
         }
         (asked, _) if names.contains(&asked) || inits.contains(&asked) => Ok(asked.to_string()),
+        (asked, _) if spec.ephemeral_containers.iter().any(|known| ephemeral_containers::name(known) == asked) => {
+            Ok(asked.to_string())
+        }
         (asked, _) => Err(status::bad_request(format!("container {asked} is not valid for pod {name}"))),
     }
 }

@@ -39,6 +39,12 @@ impl Kind for Pod {
             session("attach", "PodAttachOptions"),
             Subresource { name: "binding", group_version: None, kind: "Binding", verbs: &["create"] },
             Subresource {
+                name: "ephemeralcontainers",
+                group_version: None,
+                kind: "Pod",
+                verbs: &["get", "patch", "update"],
+            },
+            Subresource {
                 name: "eviction",
                 group_version: Some(("policy", "v1")),
                 kind: "Eviction",
