@@ -5,6 +5,7 @@
 //!   PODS=500      how many Pods run `true`, 50 at a time
 //!   DOCKER=100    how many containers `docker run` makes for each number of them at a time
 //!   RUNNING=100   how many Pods sleep while memory is measured
+//!   NETWORK_ONLY=1  only compare the Pod network with the host's
 //! ```
 
 use std::path::Path;
@@ -20,6 +21,7 @@ use tests::image::{self, Layer};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
+use tests::team::{self, Team};
 
 const IMAGE: &str = "docker.io/library/bench:1";
 
@@ -28,6 +30,11 @@ fn main() {
     let at = |name: &str| folder.path().join(name).display().to_string();
     image::write(&folder.path().join("layout"), &[Layer::busybox().tar()], &json!({"Cmd": ["true"]}));
     image::copy(&format!("oci:{}:latest", at("layout")), &format!("docker-archive:{}:{IMAGE}", at("archive")), &[]);
+
+    compare_networks(&at("archive"));
+    if std::env::var_os("NETWORK_ONLY").is_some() {
+        return;
+    }
 
     let docker = Docker::get();
     docker.run(&["load", "--input", &at("archive")]).ok();
@@ -46,6 +53,24 @@ fn main() {
     let ours = pods(&client);
     println!("{:.1} times as many as Docker", ours / docker_best);
     memory(&client, &agent, &data);
+}
+
+/// The same node inside a network namespace, first with the host's network and then with the Pod network.
+fn compare_networks(archive: &str) {
+    let [host, own] = ["--pod-network=false", "--pod-network"].map(|flag| {
+        let env = vec![("RAFTSMAN_IMAGE_ROOT".to_owned(), "unused=/".to_owned())];
+        let mut team = Team::start_with(team::Setup { network: true, env, ..team::Setup::default() });
+        team.join_agent("n1", &[flag]);
+        let mut import = Command::new(binary("raftsman"));
+        Ran::run(import.args(["image", "import", archive, "--data-dir"]).arg(team.data_dir("n1"))).ok();
+        let client = team.admin();
+        // The first Pod waits for the node's network.
+        create_job(&client, "first", 1, 1, &["true"]);
+        client.wait_for_job("first", "Complete", seconds(60));
+        print!("{flag}: ");
+        pods(&client)
+    });
+    println!("the Pod network reaches {:.0} % of the host-network rate", 100.0 * own / host);
 }
 
 /// Containers a second.

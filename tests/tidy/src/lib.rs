@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use source::{Source, functions};
 
+mod agent_layers;
 mod reference;
 mod source;
 
