@@ -1,4 +1,4 @@
-//! The Pods that a Pod finds by name. An API server tells them, and the Pod's containers have them in `/etc/hosts`.
+//! The Pods of a subdomain, for `/etc/hosts` where cluster DNS does not serve them. Every release of the API server streams them.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -8,10 +8,8 @@ use proto::core_v1::Pod;
 use proto::raftsman_v1::PodPeer;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::types::spec;
-
-/// A container that starts waits for its peers' names, but not longer than this.
-const MEET_WITHIN: Duration = Duration::from_secs(2);
+/// How long a Pod's first container waits for the names of its peers.
+const FIRST_WITHIN: Duration = Duration::from_secs(2);
 /// Before a stream that has ended is opened again.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -23,6 +21,8 @@ static PLACES: Semaphore = Semaphore::const_new(500);
 #[derive(Default)]
 pub struct Peers {
     known: Vec<PodPeer>,
+    /// A server has sent them.
+    is_known: bool,
     /// A container has waited for them.
     were_awaited: bool,
     stream: Option<Box<Following>>,
@@ -38,20 +38,21 @@ impl Peers {
         &self.known
     }
 
-    /// Gives the Pod's first container the time to learn who is there already.
-    pub async fn meet(&mut self, client: &Client, pod: &Pod) {
-        if !self.were_awaited && has_any(pod) {
-            self.were_awaited = true;
-            // Those that come later are told later.
-            tokio::time::timeout(MEET_WITHIN, self.change(client, pod)).await.ok();
-        }
+    pub fn is_known(&self) -> bool {
+        self.is_known
     }
 
-    /// Waits until others are known than before: for ever where the Pod has no subdomain. Cancel-safe.
-    pub async fn change(&mut self, client: &Client, pod: &Pod) {
-        if !has_any(pod) {
-            return std::future::pending().await;
+    /// Gives the Pod's first container the time to learn which peers exist already. Cancel-safe.
+    pub async fn wait_for_first(&mut self, client: &Client, pod: &Pod) {
+        if !self.were_awaited && !self.is_known {
+            // On a timeout, the file is rewritten when they arrive.
+            tokio::time::timeout(FIRST_WITHIN, self.change(client, pod)).await.ok();
         }
+        self.were_awaited = true;
+    }
+
+    /// Waits for the next list. Cancel-safe.
+    pub async fn change(&mut self, client: &Client, pod: &Pod) {
         loop {
             // Boxed: a worker without peers must not have room for it.
             match Box::pin(self.next(client, pod)).await {
@@ -80,14 +81,11 @@ impl Peers {
     /// Whoever was known keeps its place. So a list that grows is the old one with more at its end, and a program that is just reading
     /// `/etc/hosts`, piece by piece, misses nobody.
     fn take(&mut self, told: Vec<PodPeer>) {
+        self.is_known = true;
         let mut new: HashSet<PodPeer> = told.iter().cloned().collect();
         self.known.retain(|peer| new.remove(peer));
         self.known.extend(told.into_iter().filter(|peer| new.remove(peer)));
     }
-}
-
-fn has_any(pod: &Pod) -> bool {
-    !spec(pod).subdomain.is_empty()
 }
 
 #[cfg(test)]

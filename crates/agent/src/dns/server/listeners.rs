@@ -1,0 +1,81 @@
+//! DNS over UDP and TCP.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::timeout;
+
+use super::accept;
+use super::limits::{self, BATCH, Limit};
+use super::resolver::{Resolver, Response};
+use super::shared::Shared;
+use crate::dns::message::{self, QUERY_BYTES_MAX};
+use crate::dns::sockets::{Socket, Transport};
+
+const CONNECTIONS_EACH: usize = 64;
+const CONNECTIONS_TOTAL: usize = 1024;
+/// For a client to send a query, or to take the response.
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serves the socket until the server drains.
+pub fn start(shared: &Arc<Shared>, socket: Socket) -> io::Result<()> {
+    let resolver = Arc::new(Resolver::new(shared.clone(), *socket.address.ip(), socket.transport));
+    if socket.transport == Transport::Udp {
+        let socket = Arc::new(UdpSocket::from_std(socket.fd.into())?);
+        shared.tasks.spawn(serve_udp(shared.clone(), socket, resolver));
+        return Ok(());
+    }
+    let limit = Limit::new(CONNECTIONS_EACH, CONNECTIONS_TOTAL);
+    accept::start(shared, socket, limit, move |shared, stream, client| serve_tcp(shared, stream, client, resolver.clone()))
+}
+
+async fn serve_udp(shared: Arc<Shared>, socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
+    let mut buffer = [0; QUERY_BYTES_MAX as usize];
+    while let Some(Ok(())) = shared.draining.run_until_cancelled(socket.readable()).await {
+        let receive = || {
+            let (length, client) = socket.try_recv_from(&mut buffer).ok()?;
+            Some((client, buffer[..length].to_vec()))
+        };
+        let batch = std::iter::from_fn(receive).take(BATCH).collect();
+        for (client, query) in limits::fair_order(batch) {
+            if !shared.admits(client) {
+                continue;
+            }
+            match resolver.respond(query, client) {
+                Response::Ready(response) => send(&socket, response, client),
+                Response::Pending(response) => {
+                    let socket = socket.clone();
+                    shared.tasks.spawn(async move { send(&socket, response.await, client) });
+                }
+            }
+        }
+        // Under a flood the socket is always readable.
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Never waits: a response that cannot be sent is lost, and the client retries.
+fn send(socket: &UdpSocket, response: Option<Vec<u8>>, client: SocketAddr) {
+    if let Some(response) = response {
+        rustix::net::sendto(socket, &response, rustix::net::SendFlags::DONTWAIT, &client).ok();
+    }
+}
+
+async fn serve_tcp(shared: Arc<Shared>, mut stream: TcpStream, client: SocketAddr, resolver: Arc<Resolver>) -> Option<()> {
+    // A draining server's zone is no longer updated, but a connection that it has accepted gets its first response.
+    let mut is_first = true;
+    loop {
+        let query = timeout(TCP_TIMEOUT, message::read_frame(&mut stream, QUERY_BYTES_MAX));
+        let query = if is_first { query.await } else { shared.draining.run_until_cancelled(query).await? };
+        let response = match resolver.respond(query.ok()?.ok()?, client) {
+            Response::Ready(response) => response,
+            Response::Pending(response) => response.await,
+        };
+        timeout(TCP_TIMEOUT, message::write_frame(&mut stream, &response?)).await.ok()?.ok()?;
+        is_first = false;
+        tokio::task::yield_now().await;
+    }
+}

@@ -1,0 +1,16 @@
+//! The node's DNS process, which is also the proxy behind the `kubernetes` Service.
+
+mod accept;
+mod limits;
+mod listeners;
+mod process;
+mod proxy;
+mod records;
+#[cfg(test)]
+mod records_tests;
+mod resolver;
+mod shared;
+
+pub use process::main;
+
+pub use super::control::PROCESS_NAME;
