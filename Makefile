@@ -10,7 +10,7 @@
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
-# make test-chaos      inject random faults for 30 minutes
+# make test-chaos test-network      inject random faults for 30 minutes
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
 # make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
@@ -82,6 +82,11 @@ test-chaos: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
 	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
+
+test-network: rocksdb peers
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} cargo test --locked --workspace --test suites -- --nocapture sandbox::kills
 
 test-cgroup2: rocksdb peers
 	cargo build --locked --workspace --bins
