@@ -19,6 +19,9 @@ mod shutdown;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    if std::env::args_os().next().is_some_and(|name| name == agent::dns::server::PROCESS_NAME) {
+        return agent::dns::server::main();
+    }
     // Not a command of the CLI: only the agent starts it, once per operation on a persistent volume.
     if std::env::args_os().nth(1).is_some_and(|first| first == agent::VOLUME_HELPER_COMMAND) {
         return agent::run_volume_helper();

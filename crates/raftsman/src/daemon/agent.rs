@@ -80,6 +80,8 @@ pub struct NodeArgs {
     )]
     pub cdi_spec_dir: Vec<PathBuf>,
     #[command(flatten)]
+    pub dns: super::dns::DnsArgs,
+    #[command(flatten)]
     pub containers: ContainerArgs,
     #[command(flatten)]
     pub registries: RegistryArgs,
@@ -336,6 +338,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
             Runtime::Simulated => agent::RuntimeKind::Simulated,
         },
         node_ip: node.args.node_ip,
+        dns: node.args.dns.settings(),
         containers: node.args.containers.settings(),
         needs_overlay: node.args.mounts_overlays(),
         max_pods: node.args.max_pods,

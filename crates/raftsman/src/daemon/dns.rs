@@ -1,0 +1,42 @@
+//! The flags of a node's cluster DNS.
+
+use std::path::PathBuf;
+
+use clap::{ArgAction, Args};
+
+#[derive(Clone, Debug, Args)]
+pub struct DnsArgs {
+    /// File with the resolvers and search domains for names outside the cluster [default: /etc/resolv.conf]
+    #[arg(long, value_name = "FILE", env = "RAFTSMAN_RESOLV_CONF", value_parser = resolv_conf)]
+    resolv_conf: Option<PathBuf>,
+    /// Without the Pod network, serve cluster DNS on ports 53 and 443 of a loopback address; with false, Pods get Service names
+    /// through /etc/hosts
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "RAFTSMAN_LOOPBACK_DNS",
+        action = ArgAction::Set,
+        default_value_t = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    loopback_dns: bool,
+}
+
+impl DnsArgs {
+    pub fn settings(&self) -> agent::dns::Settings {
+        agent::dns::Settings {
+            // This stays the agent's own build when the file is replaced by an upgrade.
+            program: "/proc/self/exe".into(),
+            resolv_conf: self.resolv_conf.clone().unwrap_or_else(|| "/etc/resolv.conf".into()),
+            loopback: self.loopback_dns,
+        }
+    }
+}
+
+fn resolv_conf(path: &str) -> Result<PathBuf, String> {
+    let path = std::path::absolute(path).map_err(|error| error.to_string())?;
+    agent::dns::check_resolv_conf(&path).map_err(|error| error.to_string())?;
+    Ok(path)
+}
