@@ -1,0 +1,87 @@
+//! Persistent volumes on real nodes: what Pods see in them, and what survives faults. Mounting the test disks needs root.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod disks;
+mod faults;
+mod pods;
+mod postgres;
+mod restore;
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use tests::cluster::Client;
+use tests::patience::{eventually, seconds};
+
+/// Waits for a file in the claim, and gives up after three minutes so that a failed test leaves no container behind.
+const UNTIL_RELEASED: &str = "timeout 180 sh -c 'until [ -e /srv/go ]; do sleep 0.2; done'";
+
+/// `class` is `None` for the default class.
+fn claim(name: &str, class: Option<&str>, access_mode: &str) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+        "spec": {"storageClassName": class, "accessModes": [access_mode], "resources": {"requests": {"storage": "1Mi"}}},
+    })
+}
+
+/// `kind` is `local` or `shared`.
+fn class(name: &str, kind: &str, path: &Path) -> Value {
+    json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
+        "provisioner": format!("raftsman.io/{kind}"), "parameters": {"path": path},
+        "volumeBindingMode": "WaitForFirstConsumer",
+    })
+}
+
+/// A Pod that runs a script once, with the claim at `/srv`.
+fn pod(name: &str, claim: &str, script: &str) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
+        "spec": {
+            "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}],
+            "containers": [{
+                "name": "main", "image": "busybox", "command": ["/bin/sh", "-ec", script],
+                "volumeMounts": [{"name": "data", "mountPath": "/srv"}],
+            }],
+        },
+    })
+}
+
+/// The same, bypassing the scheduler.
+fn pod_on(node: &str, name: &str, claim: &str, script: &str) -> Value {
+    let mut pod = pod(name, claim, script);
+    pod["spec"]["nodeName"] = node.into();
+    pod
+}
+
+/// Creates the Pod, and returns its log once it has succeeded.
+#[track_caller]
+fn run(client: &Client, pod: &Value) -> String {
+    client.create(pod);
+    client.output(pod["metadata"]["name"].as_str().unwrap())
+}
+
+/// The name of a claim's PersistentVolume and the directory with its data.
+#[track_caller]
+fn volume_of(client: &Client, claim: &str) -> (String, PathBuf) {
+    let name = client.get("pvc", claim)["spec"]["volumeName"].as_str().unwrap().to_owned();
+    let path = client.get("pv", &name)["status"]["directory"]["path"].as_str().unwrap().into();
+    (name, path)
+}
+
+/// Waits until the output of `kubectl ARGS` contains `expected`.
+#[track_caller]
+fn wait_for_text(client: &Client, args: &[&str], expected: &str) {
+    eventually(seconds(90), || {
+        let ran = client.kubectl(args);
+        let is_there = ran.stdout.contains(expected) || ran.stderr.contains(expected);
+        if is_there { Ok(()) } else { Err(ran.to_string()) }
+    });
+}
+
+#[track_caller]
+fn wait_until_deleted(client: &Client, volume: &str, data: &Path) {
+    wait_for_text(client, &["get", "pv", volume], "NotFound");
+    assert!(!data.parent().unwrap().exists(), "{} is left", data.display());
+}
