@@ -1,17 +1,57 @@
-//! Services. Nothing here routes to them. A headless one gives its Pods names.
+//! Services. The API server's admission chain allocates cluster IPs and keeps them immutable.
 
 mod columns;
+mod defaults;
 mod validate;
+mod warnings;
 
-use proto::core_v1::{Service, ServiceList, ServicePort, ServiceSpec};
-use proto::intstr::IntOrString;
+use proto::core_v1::{Service, ServiceList, ServiceSpec};
 use serde_json::Value;
 
-use crate::defaults::text;
-use crate::field::{Errors, Path};
+use crate::field::Errors;
 use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right};
 use crate::time::Instant;
 use crate::validate::Name;
+
+/// The `clusterIP` of a headless Service.
+pub const HEADLESS: &str = "None";
+/// The key of the Service for the API servers.
+pub const API_SERVICE: &str = "default/kubernetes";
+/// The key of the Service for cluster DNS.
+pub const DNS_SERVICE: &str = "kube-system/kube-dns";
+
+/// Whether the Service is an alias for a DNS name, and has neither an address nor backends.
+pub fn is_external_name(spec: &ServiceSpec) -> bool {
+    spec.r#type == "ExternalName"
+}
+
+/// Whether the Service's backends are the Pods that its selector matches.
+pub fn selects_pods(spec: &ServiceSpec) -> bool {
+    !spec.selector.is_empty() && !is_external_name(spec)
+}
+
+/// Whether the Service should have a cluster IP and has none yet.
+pub fn lacks_cluster_ip(spec: &ServiceSpec) -> bool {
+    let is_ipv4 = spec.ip_families.iter().all(|family| family == "IPv4");
+    !is_external_name(spec) && spec.cluster_ip.is_empty() && spec.cluster_ips.is_empty() && is_ipv4
+}
+
+fn is_load_balancer(spec: &ServiceSpec) -> bool {
+    spec.r#type == "LoadBalancer"
+}
+
+fn has_node_ports(spec: &ServiceSpec) -> bool {
+    spec.r#type == "NodePort" || is_load_balancer(spec)
+}
+
+/// Whether Kubernetes would route traffic from outside the cluster to it.
+fn is_external(spec: &ServiceSpec) -> bool {
+    has_node_ports(spec) || (matches!(spec.r#type.as_str(), "" | "ClusterIP") && !spec.external_ips.is_empty())
+}
+
+fn has_health_check(spec: &ServiceSpec) -> bool {
+    is_load_balancer(spec) && spec.external_traffic_policy == "Local"
+}
 
 impl Kind for Service {
     const INFO: &'static KindInfo = &KindInfo {
@@ -31,7 +71,7 @@ impl Kind for Service {
     const NAMES: Name = Name::Label;
 
     fn set_defaults(&mut self) {
-        spec(self.spec.get_or_insert_default());
+        defaults::fill(self.spec.get_or_insert_default());
         self.status.get_or_insert_default();
     }
 
@@ -39,20 +79,23 @@ impl Kind for Service {
         self.status = Some(Default::default());
     }
 
-    /// An address stays where a writer does not repeat it.
     fn prepare_update(&mut self, old: &Self) {
         self.status = old.status.clone();
-        let Some(was) = &old.spec else { return };
         let spec = self.spec.get_or_insert_default();
-        let addressed = was.r#type != "ExternalName" && spec.r#type != "ExternalName";
-        if addressed && spec.cluster_ip.is_empty() && spec.cluster_ips.is_empty() {
-            spec.cluster_ip = was.cluster_ip.clone();
-            spec.cluster_ips = was.cluster_ips.clone();
+        if let Some(old) = &old.spec {
+            defaults::carry_over(spec, old);
+        }
+        if let Some(status) = self.status.as_mut().filter(|_| !is_load_balancer(spec)) {
+            status.load_balancer.iter_mut().for_each(|balancer| balancer.ingress.clear());
         }
     }
 
-    fn validate(&self, _old: Option<&Self>, errors: &mut Errors) {
-        validate::spec(&self.spec.clone().unwrap_or_default(), &Path::new("spec"), errors);
+    fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
+        validate::spec(&self.spec.clone().unwrap_or_default(), old.and_then(|old| old.spec.as_ref()), errors);
+    }
+
+    fn warnings(&self, _old: Option<&Self>) -> Vec<String> {
+        self.spec.as_ref().map(warnings::of).unwrap_or_default()
     }
 
     fn prepare_status(&mut self, old: &Self) {
@@ -67,63 +110,5 @@ impl Kind for Service {
 
     fn cells(&self, now: Instant) -> Vec<Value> {
         columns::cells(self, now)
-    }
-}
-
-/// Type, affinity, policies and ports.
-fn spec(spec: &mut ServiceSpec) {
-    text(&mut spec.session_affinity, "None");
-    text(&mut spec.r#type, "ClusterIP");
-    match spec.session_affinity.as_str() {
-        "None" => spec.session_affinity_config = None,
-        "ClientIP" => {
-            let config = spec.session_affinity_config.get_or_insert_default();
-            config.client_ip.get_or_insert_default().timeout_seconds.get_or_insert(10_800);
-        }
-        _ => {}
-    }
-    spec.ports.iter_mut().for_each(port);
-    if spec.cluster_ips.is_empty() && !spec.cluster_ip.is_empty() && spec.r#type != "ExternalName" {
-        spec.cluster_ips.push(spec.cluster_ip.clone());
-    }
-    families(spec);
-    let external = matches!(spec.r#type.as_str(), "NodePort" | "LoadBalancer")
-        || (spec.r#type == "ClusterIP" && !spec.external_ips.is_empty());
-    if external {
-        text(&mut spec.external_traffic_policy, "Cluster");
-    }
-    if matches!(spec.r#type.as_str(), "ClusterIP" | "NodePort" | "LoadBalancer") {
-        spec.internal_traffic_policy.get_or_insert_with(|| "Cluster".to_string());
-    }
-    if spec.r#type == "LoadBalancer" {
-        spec.allocate_load_balancer_node_ports.get_or_insert(true);
-    }
-}
-
-/// Which families of addresses a Service has: one, or both where it is a name for addresses that others write.
-fn families(spec: &mut ServiceSpec) {
-    if spec.r#type == "ExternalName" {
-        return;
-    }
-    let both = spec.cluster_ip == "None" && spec.selector.is_empty();
-    let policy = if both { "RequireDualStack" } else { "SingleStack" };
-    let policy = spec.ip_family_policy.get_or_insert_with(|| policy.to_string()).clone();
-    if spec.ip_families.is_empty() {
-        spec.ip_families.push("IPv4".to_string());
-    }
-    if both && policy != "SingleStack" && spec.ip_families.len() == 1 {
-        let other = if spec.ip_families[0] == "IPv4" { "IPv6" } else { "IPv4" };
-        spec.ip_families.push(other.to_string());
-    }
-}
-
-fn port(port: &mut ServicePort) {
-    text(&mut port.protocol, "TCP");
-    let unset = match &port.target_port {
-        None => true,
-        Some(target) => target.r#type == 0 && target.int_val == 0 || target.r#type == 1 && target.str_val.is_empty(),
-    };
-    if unset {
-        port.target_port = Some(IntOrString { r#type: 0, int_val: port.port, str_val: String::new() });
     }
 }

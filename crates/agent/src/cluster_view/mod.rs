@@ -1,0 +1,128 @@
+//! The node's network view: settings, nodes, Services and policies, as an API server streams them.
+//!
+//! During an outage the last view stays in place, so routes, rules and DNS stay as they are.
+
+mod state;
+mod variables;
+mod view;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Client;
+use tokio::sync::watch;
+
+use state::State;
+pub use variables::{API_HOST, service_variables};
+pub use view::{Address, Endpoint, Node, Port, Protocol, Service, Slice, View};
+
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// A handle to the latest view.
+#[derive(Clone)]
+pub struct ClusterView(Arc<Channels>);
+
+struct Channels {
+    view: watch::Sender<Option<Arc<View>>>,
+    /// The server does not have the RPC.
+    unsupported: watch::Sender<bool>,
+}
+
+/// Keeps a [`ClusterView`] current.
+pub struct Subscriber {
+    client: Client,
+    node: String,
+    channels: Arc<Channels>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Client(#[from] client::Error),
+    #[error("invalid network settings: {0}")]
+    Settings(#[from] serde_json::Error),
+}
+
+impl ClusterView {
+    pub fn new(client: Client, node: String) -> (ClusterView, Subscriber) {
+        let view = ClusterView::with(None, false);
+        let subscriber = Subscriber { client, node, channels: view.0.clone() };
+        (view, subscriber)
+    }
+
+    /// A handle that never has a view, for simulated nodes.
+    pub fn unavailable() -> ClusterView {
+        ClusterView::with(None, true)
+    }
+
+    fn with(view: Option<Arc<View>>, unsupported: bool) -> ClusterView {
+        ClusterView(Arc::new(Channels { view: watch::Sender::new(view), unsupported: watch::Sender::new(unsupported) }))
+    }
+
+    /// The value is `None` until the first snapshot.
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<View>>> {
+        self.0.view.subscribe()
+    }
+
+    pub fn current(&self) -> Option<Arc<View>> {
+        self.0.view.borrow().clone()
+    }
+
+    /// Waits until the view includes `revision`, which must be that of a Pod of this node, or 0 for any view. That takes as
+    /// long as an outage lasts. `None` means that the server is too old to send a view. Cancel-safe.
+    pub async fn reached(&self, revision: i64) -> Option<Arc<View>> {
+        let (mut views, mut unsupported) = (self.subscribe(), self.0.unsupported.subscribe());
+        let is_reached = |view: &Option<Arc<View>>| view.as_ref().is_some_and(|view| view.revision >= revision);
+        let reached = async { views.wait_for(is_reached).await.ok().and_then(|view| view.clone()) };
+        let unsupported = async { unsupported.wait_for(|unsupported| *unsupported).await.is_ok() };
+        tokio::select! {
+            biased;
+            view = reached => view,
+            _ = unsupported => None,
+        }
+    }
+}
+
+impl Subscriber {
+    /// Never returns.
+    pub async fn run(self) {
+        let (mut delay, mut is_reported) = (RETRY_MIN, false);
+        loop {
+            let mut has_view = false;
+            let ended = self.follow(&mut has_view).await;
+            if has_view {
+                (delay, is_reported) = (RETRY_MIN, false);
+            }
+            match ended {
+                Err(Error::Client(error)) if error.reason() == "MethodNotAllowed" => {
+                    if !self.channels.unsupported.send_replace(true) {
+                        tracing::info!("the API server is too old to send the network view; Service names need an upgrade");
+                    }
+                }
+                Err(error) if delay == RETRY_MAX && !is_reported => {
+                    is_reported = true;
+                    tracing::warn!(%error, "cannot update the network view; keeping the last one and retrying");
+                }
+                Err(error) => tracing::debug!(%error, "the network view's stream has failed; retrying"),
+                Ok(()) => {}
+            }
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(RETRY_MAX);
+        }
+    }
+
+    /// Follows one stream to its end.
+    async fn follow(&self, has_view: &mut bool) -> Result<(), Error> {
+        let mut stream = self.client.network_view(&self.node).await?;
+        self.channels.unsupported.send_replace(false);
+        let mut state = State::default();
+        while let Some(update) = stream.next().await? {
+            if let Some(view) = state.apply(update)? {
+                self.channels.view.send_replace(Some(Arc::new(view.clone())));
+                *has_view = true;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,45 @@
+//! `NetworkViewService/Watch`. The messages are encoded once for all agents, so this route bypasses the generated server.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use proto::raftsman_v1::NetworkViewRequest;
+use tonic::server::Grpc;
+use tonic::{Request, Response, Status};
+use transport::BytesCodec;
+
+use super::kinds::decoded;
+use super::status::invalid_argument;
+use super::{QUESTION, context, grpc, watch};
+use crate::auth::{Attributes, Deed, OWN_GROUP};
+use crate::registry::Registry;
+
+pub(super) fn router(registry: &Arc<Registry>) -> Router {
+    let registry = registry.clone();
+    let handler = move |request: axum::extract::Request| async move {
+        let service = tower::service_fn(move |request| serve(registry.clone(), request));
+        let mut server = Grpc::new(BytesCodec).max_decoding_message_size(QUESTION);
+        server.server_streaming(service, request).await.map(Body::new)
+    };
+    Router::new().route("/raftsman.v1.NetworkViewService/Watch", axum::routing::post(handler))
+}
+
+async fn serve(
+    registry: Arc<Registry>,
+    request: Request<Bytes>,
+) -> Result<Response<BoxStream<'static, Result<Bytes, Status>>>, Status> {
+    let identity = context(request.extensions()).identity;
+    let NetworkViewRequest { node } = decoded(request.into_inner())?;
+    if node.is_empty() {
+        return Err(invalid_argument("`node` is required"));
+    }
+    crate::audit::name(&node);
+    let deed = Deed { name: Some(&node), ..Deed::cluster_wide("watch", OWN_GROUP, "networkviews") };
+    registry.authorizer.authorize(&identity, &Attributes::Resource(deed)).map_err(grpc)?;
+    let updates = registry.network_views.watch(&node).await.map_err(grpc)?;
+    Ok(Response::new(updates.map(Ok).chain(futures::stream::iter([Err(watch::stopping())])).boxed()))
+}
