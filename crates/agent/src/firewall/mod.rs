@@ -1,0 +1,155 @@
+//! The node's nftables table: Services, hostPorts, masquerade, source checks and NetworkPolicy.
+//!
+//! ```text
+//!  network view --+
+//!                 +--> table::compute --> sync: if it differs, or another program changed nftables --> nft
+//!  local Pods ----+
+//! ```
+//!
+//! The table names only those Pods that a policy or a Service refers to, or that have a hostPort, so most Pods start without
+//! running `nft`. Nothing is stored on disk. While the agent is down or has no view, the kernel keeps the last table.
+
+mod error;
+mod flows;
+mod host_firewall;
+mod host_ports;
+mod inputs;
+mod kernel;
+mod nft;
+mod policy;
+mod ruleset;
+mod services;
+mod state;
+mod sync;
+mod table;
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::meta::Object;
+use proto::core_v1::Pod;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+pub use error::Error;
+pub use inputs::Settings;
+pub use state::Warn;
+
+use crate::cluster_view::ClusterView;
+use inputs::LocalPod;
+use state::State;
+
+/// How long [`Firewall::add_pod`] waits for the view, and then for the table.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A handle to the firewall of this node.
+#[derive(Clone)]
+pub struct Firewall(Arc<State>);
+
+impl Firewall {
+    /// Changes nothing on the host.
+    pub fn new(view: ClusterView) -> Firewall {
+        Firewall(Arc::new(State {
+            view,
+            wanted: Default::default(),
+            changed: Default::default(),
+            awaited: Default::default(),
+            outcome: Default::default(),
+            problem: Default::default(),
+        }))
+    }
+
+    /// Keeps the table up to date. It never returns, and dropping it leaves the table in place.
+    ///
+    /// Every recovered Pod must have been passed to [`Firewall::update_pod`] before, or it would lose its protection.
+    pub async fn run(&self, settings: Settings, warn: Warn) {
+        sync::run(&self.0, settings, warn).await;
+    }
+
+    /// Why the node has no table, so that no Pod can start on the Pod network.
+    pub fn problem(&self) -> watch::Receiver<Option<String>> {
+        self.0.problem.subscribe()
+    }
+
+    /// Waits until the table covers a new Pod, and every Service and policy that is older than the Pod. `interface` is the
+    /// host's end of its link. Idempotent and cancel-safe.
+    ///
+    /// # Errors
+    /// If the Pod must not start yet. The call can be repeated.
+    pub async fn add_pod(&self, pod: &Pod, address: Ipv4Addr, interface: &str) -> Result<(), Error> {
+        let (state, local) = (&self.0, LocalPod::of(pod));
+        let revision = pod.meta().resource_version.parse().unwrap_or(0);
+        let view = timeout(WAIT_MAX, state.view.reached(revision)).await.map_err(|_| Error::ViewBehind)?;
+        let view = view.ok_or(Error::ViewUnsupported)?;
+        host_ports::check(&local, view.settings.vxlan_port)?;
+        let has_host_ports = local.host_ports().next().is_some();
+
+        let version = self.insert(address, local.clone());
+        state.awaited.notify_one();
+        let mut outcomes = state.outcome.subscribe();
+        let outcome = timeout(WAIT_MAX, outcomes.wait_for(|outcome| outcome.version >= version)).await;
+        let Ok(Ok(outcome)) = outcome else { return Err(Error::TableBehind) };
+        if let Some(error) = &outcome.error {
+            // An older table does for a Pod that needs no rules and inherits none.
+            let is_covered = outcome.older_table.as_ref().is_some_and(|addresses| !addresses.contains(&address));
+            if !is_covered || has_host_ports || policy::selects(&state.view.current().unwrap_or(view), &local) {
+                return Err(error.clone());
+            }
+        }
+        if has_host_ports {
+            host_ports::allow_loopback(interface);
+        }
+        Ok(())
+    }
+
+    /// Registers a recovered Pod, or follows a change of its labels. Does not wait.
+    pub fn update_pod(&self, pod: &Pod, address: Ipv4Addr) {
+        let local = LocalPod::of(pod);
+        let is_known = self.0.wanted.lock().pods.get(&address).is_some_and(|known| **known == local);
+        if !is_known {
+            self.insert(address, local);
+            self.0.changed.notify_one();
+        }
+    }
+
+    /// Forgets a Pod whose link is gone. Idempotent; does not wait.
+    pub fn remove_pod(&self, uid: &str) {
+        let mut wanted = self.0.wanted.lock();
+        let before = wanted.pods.len();
+        wanted.pods.retain(|_, pod| pod.uid != uid);
+        if wanted.pods.len() != before {
+            wanted.version += 1;
+            self.0.changed.notify_one();
+        }
+    }
+
+    /// Returns the version that includes the Pod.
+    fn insert(&self, address: Ipv4Addr, pod: LocalPod) -> u64 {
+        let mut wanted = self.0.wanted.lock();
+        wanted.pods.retain(|_, other| other.uid != pod.uid);
+        wanted.pods.insert(address, Arc::new(pod));
+        wanted.version += 1;
+        wanted.version
+    }
+}
+
+/// Checks that this host has `nft` and nf_tables. Changes nothing.
+///
+/// # Errors
+/// What is missing, and what to do.
+pub fn check() -> Result<(), String> {
+    nft::check().map_err(|error| error.to_string())
+}
+
+/// Deletes the table and our iptables rules, if there are any. Blocks.
+///
+/// # Errors
+/// If `nft` fails.
+pub fn remove_table() -> Result<(), Error> {
+    host_firewall::remove();
+    nft::remove()
+}
+
+#[cfg(test)]
+mod tests;

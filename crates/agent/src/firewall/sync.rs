@@ -1,0 +1,195 @@
+//! The task that keeps the kernel's table equal to the computed one.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use super::error::Error;
+use super::flows::UdpTargets;
+use super::inputs::Settings;
+use super::state::{Outcome, State, Wanted, Warn};
+use super::table::{self, Table};
+use super::{host_firewall, kernel, nft};
+use crate::cluster_view::View;
+
+/// How often we check whether another program has changed nftables.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Changes that no Pod waits for are collected for at least this long.
+const COALESCE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Changes to legacy iptables do not show in the generation.
+const HOST_FIREWALL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Never returns.
+pub(super) async fn run(state: &State, settings: Settings, warn: Warn) {
+    let foreign_change = Notify::new();
+    let warn = |reason, message: &str| {
+        tracing::warn!(reason, "{message}");
+        warn(reason, message);
+    };
+    let syncer = Syncer {
+        state,
+        settings,
+        warn: &warn,
+        foreign_change: &foreign_change,
+        computed: None,
+        loaded: None,
+        generation: None,
+        cleaned: None,
+    };
+    tokio::join!(syncer.run(), follow_host_firewall(state, &foreign_change, &warn));
+}
+
+struct Syncer<'a> {
+    state: &'a State,
+    settings: Settings,
+    warn: &'a (dyn Fn(&'static str, &str) + Sync),
+    foreign_change: &'a Notify,
+    /// The last table, with the view and the version of the Pods that it was computed from.
+    computed: Option<(Arc<View>, u64, Arc<Table>)>,
+    /// The last table that was loaded, and the addresses of the Pods for which it was made.
+    loaded: Option<(Arc<Table>, BTreeSet<Ipv4Addr>)>,
+    /// The kernel's generation while that table is known to be in place.
+    generation: Option<u32>,
+    /// The targets for which stale UDP flows were last deleted.
+    cleaned: Option<UdpTargets>,
+}
+
+impl Syncer<'_> {
+    async fn run(mut self) {
+        let (state, mut views) = (self.state, self.state.view.subscribe());
+        loop {
+            let started = Instant::now();
+            // In this order, the view is at least as new as the one that each waiting Pod has seen.
+            let wanted = state.wanted.lock().clone();
+            let view = views.borrow_and_update().clone();
+            if let Some(view) = view
+                && !self.sync(view, wanted).await
+            {
+                sleep(RETRY_DELAY).await;
+                continue;
+            }
+            let pause = COALESCE.max(started.elapsed());
+            let change = async {
+                sleep(pause).await;
+                tokio::select! {
+                    Ok(()) = views.changed() => {}
+                    () = state.changed.notified() => {}
+                    () = sleep(CHECK_INTERVAL) => {}
+                }
+            };
+            tokio::select! {
+                () = change => {}
+                () = state.awaited.notified() => {}
+            }
+        }
+    }
+
+    /// Returns whether the table is up to date.
+    async fn sync(&mut self, view: Arc<View>, wanted: Wanted) -> bool {
+        let (version, addresses) = (wanted.version, wanted.pods.keys().copied().collect());
+        let result = match self.compute(&view, wanted).await {
+            Ok(table) => self.install(&table).await.map(|()| table),
+            Err(error) => Err(error),
+        };
+        let mut outcome = Outcome { version, ..Outcome::default() };
+        match result {
+            Ok(table) => {
+                self.delete_stale_flows(&view, &table.udp).await;
+                self.loaded = Some((table, addresses));
+            }
+            Err(error) => {
+                if self.state.outcome.borrow().error.as_ref() != Some(&error) {
+                    (self.warn)("FirewallFailed", &error.to_string());
+                }
+                let is_in_place = self.generation.is_some();
+                outcome.older_table = self.loaded.as_ref().filter(|_| is_in_place).map(|(_, pods)| pods.clone());
+                outcome.error = Some(error);
+            }
+        }
+        let problem = outcome.error.as_ref().filter(|_| outcome.older_table.is_none()).map(Error::to_string);
+        self.state.problem.send_if_modified(|current| std::mem::replace(current, problem.clone()) != problem);
+        let is_done = outcome.error.is_none();
+        self.state.outcome.send_replace(outcome);
+        is_done
+    }
+
+    async fn compute(&mut self, view: &Arc<View>, wanted: Wanted) -> Result<Arc<Table>, Error> {
+        if let Some((before, version, table)) = &self.computed
+            && *version == wanted.version
+            && is_same(before, view)
+        {
+            return Ok(table.clone());
+        }
+        let (settings, input, Wanted { pods, version }) = (self.settings.clone(), view.clone(), wanted);
+        let table = spawn_blocking(move || Arc::new(table::compute(&settings, &input, &pods))).await;
+        let table = table.map_err(|error| Error::Load(error.to_string()))?;
+        let before = self.computed.replace((view.clone(), version, table.clone()));
+        for warning in &table.warnings {
+            if before.as_ref().is_none_or(|(_, _, before)| !before.warnings.contains(warning)) {
+                (self.warn)("FirewallLimitExceeded", warning);
+            }
+        }
+        Ok(table)
+    }
+
+    async fn install(&mut self, table: &Arc<Table>) -> Result<(), Error> {
+        let before = kernel::generation().map_err(|error| Error::Load(error.to_string()))?;
+        let is_same = |(loaded, _): &(Arc<Table>, _)| Arc::ptr_eq(loaded, table) || loaded.ruleset == table.ruleset;
+        let is_foreign = self.generation != Some(before);
+        if !is_foreign && self.loaded.as_ref().is_some_and(is_same) {
+            return Ok(());
+        }
+        if is_foreign {
+            // Flows that began while the table was gone have no NAT.
+            (self.generation, self.cleaned) = (None, None);
+        }
+        let started = Instant::now();
+        nft::load(&table.ruleset).await?;
+        tracing::debug!(elapsed = ?started.elapsed(), "loaded the nftables table");
+        // If another program made a change meanwhile, the kernel is further, and the next check loads the table again.
+        self.generation = Some(before.wrapping_add(1));
+        if is_foreign {
+            self.foreign_change.notify_one();
+        }
+        Ok(())
+    }
+
+    async fn delete_stale_flows(&mut self, view: &View, targets: &UdpTargets) {
+        if self.cleaned.as_ref() == Some(targets) {
+            return;
+        }
+        let (current, range, subnet) = (targets.clone(), view.settings.service_cidr, self.settings.pod_cidr);
+        let deleted = spawn_blocking(move || crate::conntrack::delete(|flow| current.is_stale(flow, range, subnet))).await;
+        if let Ok(Err(error)) = deleted {
+            tracing::warn!(%error, "cannot delete stale conntrack entries; UDP clients may keep using an old endpoint");
+        }
+        self.cleaned = Some(targets.clone());
+    }
+}
+
+/// Whether two views differ at most in their revisions.
+fn is_same(one: &View, other: &View) -> bool {
+    one.settings == other.settings
+        && Arc::ptr_eq(&one.nodes, &other.nodes)
+        && Arc::ptr_eq(&one.services, &other.services)
+        && Arc::ptr_eq(&one.policies, &other.policies)
+        && Arc::ptr_eq(&one.policy_pods, &other.policy_pods)
+}
+
+async fn follow_host_firewall(state: &State, foreign_change: &Notify, warn: &(dyn Fn(&'static str, &str) + Sync)) {
+    let mut reported = BTreeSet::new();
+    loop {
+        timeout(HOST_FIREWALL_INTERVAL, foreign_change.notified()).await.ok();
+        let Some(view) = state.view.current() else { continue };
+        let warnings = spawn_blocking(move || host_firewall::reconcile(&view.settings, view.nodes.len() > 1)).await;
+        let warnings = warnings.unwrap_or_default();
+        warnings.difference(&reported).for_each(|warning| warn("HostFirewall", warning));
+        reported = warnings;
+    }
+}

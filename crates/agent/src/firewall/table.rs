@@ -1,0 +1,63 @@
+//! Computes the node's table from the network view and the local Pods. It does no I/O.
+//!
+//! ```text
+//!  prerouting   raw: forged sources         nat: Services (from Pods only), hostPorts
+//!  forward      egress policy, ingress policy, then what may be forwarded at all
+//!  input        VXLAN, DNS and the API proxy, egress policy
+//!  output       nat: Services, hostPorts    filter: Services without endpoints
+//!  postrouting  nat: hairpin, masquerade
+//! ```
+//!
+//! An `accept` ends only its own base chain, so a packet must pass each of the three chains on the forward hook.
+
+use std::collections::BTreeSet;
+
+use api::cluster_dns::{API_PROXY_PORT, DNS_PORT};
+use api::network::{POD_LINK_PREFIX, VXLAN_DEVICE};
+
+use super::flows::UdpTargets;
+use super::inputs::{LocalPods, Settings};
+use super::ruleset::Ruleset;
+use super::{host_ports, policy, services};
+use crate::cluster_view::View;
+
+/// The state that the kernel should have.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub ruleset: Ruleset,
+    pub udp: UdpTargets,
+    /// What was left out because a namespace exceeds a limit.
+    pub warnings: BTreeSet<String>,
+}
+
+pub(super) fn compute(settings: &Settings, view: &View, pods: &LocalPods) -> Table {
+    let Table { mut ruleset, mut udp, mut warnings } = Table::default();
+    let mut hairpin = services::add(&mut ruleset, &mut udp, &mut warnings, settings, view);
+    hairpin.extend(host_ports::add(&mut ruleset, &mut udp, pods, view.settings.vxlan_port));
+    ruleset.set("hairpin", "type ipv4_addr . ipv4_addr", hairpin.iter().map(|pod| format!("{pod} . {pod}")));
+    policy::add(&mut ruleset, &mut warnings, settings, view, pods);
+    ruleset.set("nodes", "type ipv4_addr", view.nodes.values().map(|node| node.address).collect::<BTreeSet<_>>());
+
+    let variables = [
+        ("$POD_LINK", format!("\"{POD_LINK_PREFIX}*\"")),
+        ("$VXLAN_LINK", format!("\"{VXLAN_DEVICE}\"")),
+        ("$VXLAN_PORT", view.settings.vxlan_port.to_string()),
+        ("$POD_RANGE", view.settings.pod_cidr.to_string()),
+        ("$SERVICE_RANGE", view.settings.service_cidr.to_string()),
+        ("$GATEWAY", settings.gateway.to_string()),
+        ("$DNS_ADDRESS", view.settings.dns_address().to_string()),
+        ("$API_ADDRESS", view.settings.api_address().to_string()),
+        ("$DNS_PORT", DNS_PORT.to_string()),
+        ("$API_PORT", API_PROXY_PORT.to_string()),
+    ];
+    for chain in include_str!("chains.nft").split("\nchain ").skip(1) {
+        let mut lines = chain.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let name = lines.next().unwrap_or_default().trim_end_matches(" {");
+        let fill = |line: &str| {
+            let used = variables.iter().filter(|(name, _)| line.contains(name));
+            used.fold(line.to_owned(), |line, (name, value)| line.replace(name, value))
+        };
+        ruleset.chain(name, lines.filter(|line| *line != "}").map(fill));
+    }
+    Table { ruleset, udp, warnings }
+}
