@@ -12,6 +12,7 @@
 # make test-upgrade    run a rolling upgrade from the last release
 # make test-chaos test-network      inject random faults for 30 minutes
 # make test-cgroup2    test container limits in an emulated Debian
+# make test-nfs        test NFS volumes in an emulated Debian
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
 # make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
 # make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
@@ -37,7 +38,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-nfs test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -91,6 +92,10 @@ test-network: rocksdb peers
 test-cgroup2: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/vm/run.sh "$(TARGET)/debug"
+
+test-nfs: rocksdb peers
+	cargo build --locked --workspace --bins
+	tests/vm/nfs.sh "$(TARGET)/debug"
 
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins

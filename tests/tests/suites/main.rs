@@ -61,6 +61,7 @@ mod metrics;
 mod names;
 mod node;
 mod partitions;
+mod persistent_volumes;
 mod placement;
 mod pod_faults;
 mod pod_fields;
