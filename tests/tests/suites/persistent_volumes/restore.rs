@@ -21,6 +21,9 @@ fn adoption(handle: &str, claim: &str) -> Value {
             "capacity": {"storage": "1Mi"}, "accessModes": ["ReadWriteOnce"], "storageClassName": "local",
             "claimRef": {"namespace": "default", "name": claim},
             "csi": {"driver": "local.raftsman.io", "volumeHandle": handle, "volumeAttributes": {"node": "n1"}},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [
+                {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]},
+            ]}},
         },
     })
 }

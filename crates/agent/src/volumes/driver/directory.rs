@@ -66,8 +66,9 @@ pub struct Marker {
     pub claim: String,
     /// The claims that have used the volume, oldest first.
     pub claim_uids: Vec<String>,
-    /// The node that created the directory.
+    /// The node that reports the directory if it is orphaned. In a shared root, that is the one that created it.
     pub node: String,
+    pub shared: bool,
 }
 
 impl Directory {
@@ -181,7 +182,7 @@ impl Directory {
 
     fn create(&self) -> Result<(), Error> {
         let (path, draft) = (self.path(), self.root.join(temporary_name().map_err(Error::at(&self.root))?));
-        let marker = self.updated(Marker { id: self.id.clone(), node: self.node.clone(), ..Marker::default() });
+        let marker = self.updated(Marker { id: self.id.clone(), ..Marker::default() });
         let build = || {
             // Any user of a container may write the data. The directory above it keeps the node's users out.
             DirBuilder::new().mode(0o700).create(&draft)?;
@@ -224,7 +225,9 @@ impl Directory {
             marker.claim_uids.drain(..marker.claim_uids.len().saturating_sub(CLAIMS_MAX - 1));
             marker.claim_uids.push(self.claim_uid.clone());
         }
-        Marker { volume: self.volume.clone(), claim: self.claim.clone(), ..marker }
+        let shared = self.root_kind == RootKind::Shared;
+        let node = if shared && !marker.node.is_empty() { marker.node } else { self.node.clone() };
+        Marker { volume: self.volume.clone(), claim: self.claim.clone(), node, shared, ..marker }
     }
 }
 

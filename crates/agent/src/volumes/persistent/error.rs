@@ -22,6 +22,8 @@ pub enum Error {
     NodeAffinity(String),
     #[error("volume uses the ReadWriteOncePod access mode and is already in use by another pod")]
     InUse,
+    #[error(transparent)]
+    Access(#[from] api::volumes::InUse),
     #[error("cannot report that the volume is initialized: {0}")]
     Report(client::Error),
     #[error("cannot write to the agent's data directory: {0}")]
@@ -36,4 +38,15 @@ pub enum Error {
     SlowOwnership,
     #[error(transparent)]
     Driver(#[from] driver::Error),
+}
+
+impl Error {
+    /// Whether this is normal for a moment after the Pod's creation, while the controllers and caches catch up.
+    pub fn is_expected_at_first(&self) -> bool {
+        match self {
+            Error::Fetch { source, .. } => source.is_not_found() || source.is_unauthorized(),
+            Error::NotBound(_) | Error::Access(_) => true,
+            _ => false,
+        }
+    }
 }

@@ -29,7 +29,6 @@ pub async fn run(storage: &Storage, node: &str) {
             let call = calls.entry(root.clone()).or_insert_with(|| Call::start(&Request::List(root.clone())));
             let Some(markers) = call.within(helper::TIMEOUT).await else { continue };
             calls.remove(&root);
-            // In a shared root, each volume is checked by the node that created it.
             for marker in markers.into_iter().flatten().filter(|marker| marker.node == node) {
                 if is_orphan(storage, &marker).await {
                     orphans.push((root.join(&marker.id), marker));
@@ -50,10 +49,13 @@ pub async fn run(storage: &Storage, node: &str) {
 
 async fn is_orphan(storage: &Storage, marker: &Marker) -> bool {
     match storage.client.get::<PersistentVolume>("", &marker.volume).await {
-        Ok(volume) => !matches!(
-            volumes::backend(&volume),
-            Ok(Backend::Local { id, .. } | Backend::Shared { id, .. }) if id == marker.id
-        ),
+        Ok(volume) => match volumes::backend(&volume) {
+            Ok(Backend::Local { id, node, .. }) => id != marker.id || node != marker.node,
+            Ok(Backend::Shared { id, .. }) => id != marker.id,
+            _ => true,
+        },
+        // A node may read its own local volumes, so this one was provisioned again on another node.
+        Err(error) if error.reason() == "Forbidden" => !marker.shared,
         Err(error) => error.is_not_found(),
     }
 }

@@ -54,10 +54,13 @@ pub async fn resolve(
     }
     let node = &spec(pod).node_name;
     let found = of_volume(&bound, volume_name, node)?;
-    let has_affinity = bound.spec.as_ref().is_some_and(|spec| spec.node_affinity.is_some());
+    // The node of a provisioned local volume is checked by name.
+    let is_local = matches!(volumes::backend(&bound), Ok(Backend::Local { .. }));
+    let has_affinity = !is_local && bound.spec.as_ref().is_some_and(|spec| spec.node_affinity.is_some());
     if has_affinity && !volumes::admits(&bound, &fetch::<Node>(client, "", node).await?) {
         return Err(Error::NodeAffinity(volume_name.to_owned()));
     }
+    volumes::check_access(&bound, &claim, pod)?;
     Ok(Attachment {
         claim: name,
         claim_uid: claim_metadata.uid,

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use client::{Client, EventDraft, Recorder};
-use proto::core_v1::{PersistentVolume, Pod, VolumeDirectory};
+use proto::core_v1::{PersistentVolume, Pod, Volume, VolumeDirectory};
 use tokio::time::Instant;
 
 use super::attachment::{Attachment, Attachments, PodAttachments};
@@ -22,6 +22,8 @@ use crate::volumes::helper::{self, Call, Request};
 
 /// Containers that start within this time share one check of the volumes.
 const CHECK_VALID_FOR: Duration = Duration::from_secs(1);
+const QUIET_FOR: Duration = Duration::from_millis(1500);
+const QUIET_RETRY: Duration = Duration::from_millis(50);
 /// The mount is detached at once. Only releasing its superblock can take longer.
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -48,6 +50,7 @@ pub struct Available {
 pub struct Progress {
     /// By volume name.
     pub available: BTreeMap<String, Available>,
+    began_at: Option<Instant>,
     checked_at: Option<Instant>,
     /// Helpers that have not responded yet. The next attempt waits for the same ones.
     calls: BTreeMap<String, Call<Mounted>>,
@@ -76,7 +79,7 @@ impl Storage {
         for volume in spec(pod).volumes.iter().filter(|volume| is_persistent(volume)) {
             let held = attachments.get(&volume.name);
             if held.is_none_or(|held| !held.is_set_up) && !progress.calls.contains_key(&volume.name) {
-                let resolved = resolve(&self.client, pod, volume, held).await;
+                let resolved = self.resolve(pod, volume, held, progress).await;
                 attachments.insert(volume.name.clone(), resolved.map_err(|error| (volume.name.clone(), error))?);
             }
         }
@@ -86,6 +89,25 @@ impl Storage {
         }
         progress.checked_at = Some(Instant::now());
         Ok(())
+    }
+
+    /// A new Pod waits a little for its claim without an event.
+    async fn resolve(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        held: Option<&Attachment>,
+        progress: &mut Progress,
+    ) -> Result<Attachment, Error> {
+        loop {
+            let waited = progress.began_at.get_or_insert_with(Instant::now).elapsed();
+            match resolve(&self.client, pod, volume, held).await {
+                Err(error) if error.is_expected_at_first() && waited < QUIET_FOR => {
+                    tokio::time::sleep(waited.max(QUIET_RETRY)).await;
+                }
+                resolved => return resolved,
+            }
+        }
     }
 
     async fn mount(
