@@ -1,11 +1,10 @@
-//! What exists in every cluster: three namespaces with their companions, the Service `default/kubernetes`, and the default roles.
+//! What exists in every cluster: three namespaces with their companions, the system Services, and the default roles.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::StatusError;
-use proto::core_v1::{Namespace, Service, ServicePort, ServiceSpec};
-use proto::intstr::IntOrString;
+use proto::core_v1::Namespace;
 use proto::meta_v1::ObjectMeta;
 
 use crate::context::{Identity, RequestContext};
@@ -39,8 +38,8 @@ async fn ensure(registry: &Registry, api_port: u16) -> Result<(), StatusError> {
             create(registry, namespace.name(), companion).await?;
         }
     }
-    create(registry, "default", Box::new(kubernetes(api_port))).await?;
-    // An existing cluster must be served even if it takes no writes now. `rbac::run` keeps trying, and reports errors.
+    // An existing cluster must be served even if it takes no writes now. `system_services::run` and `rbac::run` keep trying.
+    crate::system_services::reconcile(registry, api_port).await.ok();
     crate::auth::rbac::defaults::reconcile(registry).await.ok();
     Ok(())
 }
@@ -63,25 +62,4 @@ async fn create(registry: &Registry, namespace: &str, object: AnyObject) -> Resu
 
 fn named(name: &str) -> ObjectMeta {
     ObjectMeta { name: name.to_string(), ..ObjectMeta::default() }
-}
-
-fn kubernetes(api_port: u16) -> Service {
-    let mut metadata = named("kubernetes");
-    for (key, value) in [("component", "apiserver"), ("provider", "kubernetes")] {
-        metadata.labels.insert(key.to_string(), value.to_string());
-    }
-    let port = ServicePort {
-        name: "https".into(),
-        protocol: "TCP".into(),
-        port: 443,
-        target_port: Some(IntOrString { r#type: 0, int_val: i32::from(api_port), str_val: String::new() }),
-        ..ServicePort::default()
-    };
-    let spec = ServiceSpec {
-        r#type: "ClusterIP".into(),
-        cluster_ip: "None".into(),
-        ports: vec![port],
-        ..ServiceSpec::default()
-    };
-    Service { metadata: Some(metadata), spec: Some(spec), ..Service::default() }
 }

@@ -225,6 +225,7 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         certificates: config.certificates.clone(),
         api_servers: Arc::default(),
         agents: Arc::new(Agents::default()),
+        network_views: crate::network_view::NetworkViews::new(caches.clone()),
         subdomains: Subdomains::new(caches),
         version: config.version.clone(),
     }))
@@ -268,14 +269,15 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Outd
     let advertiser = Advertiser::new(&registry, config.advertise, registration.id());
     let start = async {
         encryption::initialize(&registry, config.encrypt_new_cluster).await;
-        bootstrap::run(registry, ready.address.port()).await;
+        bootstrap::run(registry.clone(), ready.address.port()).await;
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
         advertiser.advertise().await.ok();
+        let api_port = ready.address.port();
         if let Some(told) = config.ready {
             // Whoever asked may have gone away.
             told.send(ready).ok();
         }
-        advertiser.run().await;
+        tokio::join!(advertiser.run(), crate::system_services::run(&registry, api_port));
         std::future::pending().await
     };
     tokio::select! {

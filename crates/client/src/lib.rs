@@ -17,6 +17,7 @@ mod foreign;
 pub mod informer;
 mod join;
 pub mod kubeconfig;
+pub mod network_view;
 mod object;
 pub mod output;
 pub mod peers;

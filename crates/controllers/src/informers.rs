@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use api::kind::{self, Kind, KindInfo};
 use api::proto::batch_v1::{CronJob, Job};
 use api::proto::coordination_v1::Lease;
-use api::proto::core_v1::{Event, Namespace, Node, Pod};
+use api::proto::core_v1::{Endpoints, Service, Event, Namespace, Node, Pod};
+use api::proto::discovery_v1::EndpointSlice;
 use client::Client;
 use client::informer::{Builder, Informer, Progress, Turn};
 use client::watch::{Metadata, Watched};
@@ -31,6 +32,10 @@ pub const NODE: &str = "node";
 pub const UNFINISHED_DELETIONS: &str = "unfinished deletions";
 /// Index: the CronJobs whose runs depend on those of the CronJob with this key.
 pub const AWAITING: &str = "awaiting";
+/// Index: the Pods of this namespace that can be backends of a Service.
+pub const ADDRESSED: &str = "addressed";
+/// Index: the EndpointSlices of the Service with this key.
+pub const SERVICE: &str = "service";
 
 /// Where the Leases of nodes lie.
 pub const NODE_LEASES: &str = "kube-node-lease";
@@ -43,6 +48,9 @@ pub struct Informers {
     pub nodes: Informer<Node>,
     pub namespaces: Informer<Namespace>,
     pub leases: Informer<Lease>,
+    pub services: Informer<Service>,
+    pub endpoints: Informer<Endpoints>,
+    pub endpoint_slices: Informer<EndpointSlice>,
     /// All informers, those above included.
     pub all: Vec<(&'static KindInfo, Box<dyn AnyInformer>)>,
     pub cluster_version: ClusterVersion,
@@ -55,6 +63,7 @@ impl Informers {
         let pods = Builder::<Pod, PodView>::of(PodView::of).index(NODE, |pod| vec![pod.node.clone()]);
         let pods = pods
             .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
+        let pods = pods.index(ADDRESSED, |pod| pod.address.iter().map(|_| pod.namespace.clone()).collect());
         let pods = start.informer(job::indexed_pods(pods));
         let jobs = start.informer(job::indexed_jobs(Builder::<Job, Job>::whole()));
         let cron_jobs = Builder::of_kind(CronJob::INFO, PackedCronJob::new);
@@ -62,6 +71,11 @@ impl Informers {
         let nodes = start.informer(Builder::<Node, Node>::whole());
         let namespaces = start.informer(Builder::<Namespace, Namespace>::whole());
         let leases = start.informer(Builder::<Lease, Lease>::whole());
+        let services = start.informer(Builder::<Service, Service>::whole());
+        let endpoints = start.informer(Builder::<Endpoints, Endpoints>::whole());
+        let slices = Builder::<EndpointSlice, EndpointSlice>::whole();
+        let endpoint_slices =
+            start.informer(slices.index(SERVICE, |slice| Vec::from_iter(api::kinds::endpoint_slice::service_key(slice))));
         let mut all: Vec<(&'static KindInfo, Box<dyn AnyInformer>)> = vec![
             (Pod::INFO, Box::new(pods.clone())),
             (Job::INFO, Box::new(jobs.clone())),
@@ -69,6 +83,9 @@ impl Informers {
             (Node::INFO, Box::new(nodes.clone())),
             (Namespace::INFO, Box::new(namespaces.clone())),
             (Lease::INFO, Box::new(leases.clone())),
+            (Service::INFO, Box::new(services.clone())),
+            (Endpoints::INFO, Box::new(endpoints.clone())),
+            (EndpointSlice::INFO, Box::new(endpoint_slices.clone())),
         ];
         // Events own nothing, are owned by nothing, and go by themselves after an hour.
         for kind in kind::ALL.iter().filter(|kind| **kind != Event::INFO) {
@@ -84,6 +101,9 @@ impl Informers {
             nodes,
             namespaces,
             leases,
+            services,
+            endpoints,
+            endpoint_slices,
             all,
             cluster_version: ClusterVersion::follow(client, shutdown),
         }

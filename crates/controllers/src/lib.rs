@@ -13,6 +13,7 @@
 pub mod cluster_version;
 pub mod cronjob;
 pub mod driver;
+pub mod endpoints;
 pub mod footing;
 pub mod garbage;
 pub mod informers;
@@ -23,6 +24,7 @@ pub mod node;
 pub mod object_view;
 pub mod packed;
 pub mod plan;
+pub mod pod_address;
 pub mod pod_view;
 pub mod rejected;
 pub mod rush;
@@ -113,6 +115,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     drive("job-controller", &|informers, queue| Arc::new(job::JobController::start(informers, queue)));
     drive("cronjob-controller", &|informers, queue| Arc::new(cronjob::CronJobs::start(informers, queue)));
     drive("ttl-after-finished-controller", &|informers, queue| Arc::new(ttl::Ttl::start(informers, queue)));
+    drive("endpoint-controller", &|informers, queue| Arc::new(endpoints::EndpointsController::start(informers, queue)));
     drive("garbage-collector", &|informers, queue| Arc::new(garbage::Garbage::start(informers, queue)));
     drive("node-controller", &|informers, queue| Arc::new(node::Nodes::start(informers, queue, config.node_grace)));
     drive("namespace-controller", &|informers, queue| {

@@ -16,6 +16,7 @@ use api::{condition, indexes, meta};
 use parking_lot::Mutex;
 
 use crate::object_view::{ObjectView, View};
+use crate::pod_address::PodAddress;
 
 pub use api::job_state::JOB_TRACKING;
 
@@ -70,6 +71,8 @@ pub struct PodView {
     pub index: Option<i32>,
     /// How many Pods of its index failed before it, and how many of these the Job's podFailurePolicy ignored.
     pub index_failures: Failures,
+    /// Set while it can be a backend of a Service.
+    pub address: Option<Box<PodAddress>>,
     pub phase: Phase,
     pub ready: bool,
     /// Since when it is ready, or not ready.
@@ -147,6 +150,7 @@ impl PodView {
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         PodView {
+            address: PodAddress::of(&meta.labels, &spec, &status),
             created: time::opt(&meta.creation_timestamp),
             in_grace: meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0),
             node: spec.node_name,

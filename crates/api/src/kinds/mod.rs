@@ -3,6 +3,8 @@
 
 mod config_map;
 pub(crate) mod cron_job;
+pub mod endpoint_slice;
+pub mod endpoints;
 pub mod event;
 pub(crate) mod job;
 mod lease;
@@ -13,7 +15,7 @@ pub(crate) mod pod;
 mod pod_template;
 pub mod rbac;
 mod secret;
-mod service;
+pub mod service;
 mod service_account;
 mod storage;
 
@@ -27,6 +29,7 @@ macro_rules! each_kind {
     ($with:ident) => {
         $with! {
             core_v1::ConfigMap,
+            core_v1::Endpoints,
             core_v1::Event,
             core_v1::Namespace,
             core_v1::Node,
@@ -40,6 +43,7 @@ macro_rules! each_kind {
             batch_v1::CronJob,
             batch_v1::Job,
             coordination_v1::Lease,
+            discovery_v1::EndpointSlice,
             networking_v1::NetworkPolicy,
             rbac_v1::ClusterRoleBinding,
             rbac_v1::ClusterRole,

@@ -1,6 +1,7 @@
 //! What is wrong with an object, field by field, in Kubernetes' words: the rules that several kinds share. Those of one kind
 //! lie in its folder of [`crate::kinds`], and [`crate::kind::validate_create`] and its neighbours ask for all.
 
+pub(crate) mod address;
 mod affinity;
 mod container;
 pub(crate) mod data;

@@ -42,7 +42,7 @@ pub(super) fn may(agent: Agent<'_>, deed: &Deed<'_>) -> Option<Reach> {
     if deed.group == OWN_GROUP {
         return match (deed.resource, deed.subresource) {
             ("commits", "") => Some(Reach::All),
-            ("agents", "") => agent.reach(deed.name),
+            ("agents" | "networkviews", "") => agent.reach(deed.name),
             _ => None,
         };
     }

@@ -104,6 +104,11 @@ impl Caches {
         *self.revision.borrow()
     }
 
+    /// Signals each new value of [`Caches::revision`].
+    pub(crate) fn subscribe(&self) -> watch::Receiver<i64> {
+        self.revision.subscribe()
+    }
+
     /// Whether the caches were filled once.
     pub fn ready(&self) -> bool {
         self.revision() > 0

@@ -244,7 +244,10 @@ fn check_caps(
         let message = || format!("this caller already has {most} {what} open on this server; close some and try again");
         usage.add_within(1, most).map(Some).ok_or_else(|| level.reject(reason, message()))
     };
-    if request.is_watch() {
+    // A node at its cap of watches must still get its network view. Agents open one.
+    if request.resource == "networkviews" && !class.is_metered {
+        Ok(None)
+    } else if request.is_watch() {
         open(&account.watches, class.max_watches, Reason::Watches, "watches")
     } else if head.headers.contains_key(UPGRADE) {
         open(&account.sessions, SESSIONS, Reason::Sessions, "exec, attach, port-forward and WebSocket log sessions")

@@ -32,6 +32,7 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("JoinToken", "Revoke", "delete", "jointokens"),
     ("Member", "List", "list", "members"),
     ("Member", "Remove", "delete", "members"),
+    ("NetworkView", "Watch", "watch", "networkviews"),
     ("Status", "Get", "get", "clusterstatus"),
     ("User", "CreateToken", "create", "usertokens"),
     ("User", "ListTokens", "list", "usertokens"),
@@ -90,7 +91,7 @@ fn own(service: &str, method: &str) -> Option<Deed<'static>> {
     let (_, _, verb, resource) = OWN.iter().find(|row| (row.0, row.1) == (service, method))?;
     let deed = Deed::cluster_wide(verb, OWN_GROUP, resource);
     // An agent names its nodes in its first message.
-    Some(if service == "Agent" { Deed { name: None, ..deed } } else { deed })
+    Some(if matches!(service, "Agent" | "NetworkView") { Deed { name: None, ..deed } } else { deed })
 }
 
 fn review(method: &str) -> Option<Deed<'static>> {

@@ -45,6 +45,7 @@ mod write_rate;
 
 use std::sync::Arc;
 
+pub(crate) use admission::cluster_ip;
 pub use api::status::StatusError;
 use api::time::Instant;
 pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Part, Refused};
@@ -55,7 +56,7 @@ pub(crate) use follow::Followed;
 pub(crate) use manifest::{Action, Applied, ApplyOptions};
 pub use options::*;
 pub use resource::{Decoded, Resource};
-pub(crate) use resource::{checked, services, undecodable};
+pub(crate) use resource::{checked, resource_of, services, undecodable};
 pub(crate) use running::Ports;
 pub(crate) use write_rate::WriteRate;
 
@@ -86,6 +87,7 @@ pub struct Registry {
     /// The agents whose streams end here.
     pub agents: Arc<Agents>,
     pub(crate) subdomains: Subdomains,
+    pub(crate) network_views: crate::network_view::NetworkViews,
     /// `gitVersion` of `/version`.
     pub version: String,
 }

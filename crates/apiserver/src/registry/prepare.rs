@@ -100,7 +100,7 @@ impl Registry {
         ask: &Ask<'_>,
         event_lease: i64,
     ) -> Result<Prepared, StatusError> {
-        let prepared = match ask {
+        let mut prepared = match ask {
             Ask::Create { permit, object, begun } => self.prepare_create(ctx, permit, object, *begun)?,
             Ask::Update { permit, part, modify, whole } => {
                 let mut old = Before::read(self.current(ctx, permit)?, *whole);
@@ -114,6 +114,10 @@ impl Registry {
             }
             Ask::Delete { permit, options } => self.prepare_delete(ctx, permit, options)?,
         };
+        if prepared.effect != Effect::Unchanged {
+            let stored = (prepared.effect == Effect::Stored).then_some(&*prepared.object);
+            prepared.changes.extend(super::cluster_ip::guard_changes(&self.caches, ask.target(), stored));
+        }
         Ok(leased(prepared, ask.target().resource, event_lease))
     }
 

@@ -104,6 +104,11 @@ pub(crate) fn services() -> &'static Resource {
     find("", "v1", "services").expect("Services are served")
 }
 
+/// The resource of a stored kind.
+pub(crate) fn resource_of<K: api::kind::Kind>() -> &'static Resource {
+    of(K::INFO).expect("every stored kind is served")
+}
+
 /// The kind whose object this is.
 pub(crate) fn of(info: &'static KindInfo) -> Option<&'static Resource> {
     find(info.group, info.version, info.resource)

@@ -17,7 +17,9 @@ pub const CERTIFICATES: [&str; 4] = ["api", "store", "peer", "store-client"];
 pub const LOCAL_API: &str = "https://127.0.0.1:6443";
 
 /// Names under which a certificate of the API is valid beside the member's own hosts.
-const API_NAMES: [&str; 7] = [
+const API_NAMES: [&str; 8] = [
+    // The cluster IP of the Service `kubernetes` in the default range. Pods are given a name, which works in any range.
+    "10.47.0.1",
     "localhost",
     "127.0.0.1",
     "::1",

@@ -38,6 +38,10 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         "Service" => json!({"spec": {"clusterIP": "None", "selector": {"content": content}}}),
         "Event" if api_version != "v1" => json!({"regarding": {"namespace": namespace, "name": NAME}, "note": content}),
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": namespace, "name": NAME}, "message": content}),
+        "Endpoints" => json!({"subsets": [{"addresses": [{"ip": "192.0.2.1", "targetRef": {"name": content}}]}]}),
+        "EndpointSlice" => {
+            json!({"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"], "targetRef": {"name": content}}]})
+        }
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
         "RoleBinding" => {

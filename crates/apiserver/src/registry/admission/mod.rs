@@ -9,8 +9,10 @@
 //! Plugins read the watch cache and have no side effects. The chain runs again after a conflict, and a rejection is final only
 //! on a cache that is as new as the store. To add a plugin, implement [`Plugin`] in a file here and list it in [`CHAIN`].
 
+pub(crate) mod cluster_ip;
 mod ephemeral_containers;
 mod escalation;
+mod loopback_endpoints;
 mod namespace_lifecycle;
 mod network_policy;
 mod node_restriction;
@@ -35,6 +37,8 @@ const CHAIN: &[&dyn Plugin] = &[
     &ephemeral_containers::EphemeralContainers,
     &network_policy::NetworkPolicyWarnings,
     &escalation::Escalation,
+    &cluster_ip::ClusterIp,
+    &loopback_endpoints::LoopbackEndpoints,
 ];
 
 /// One write that is being admitted.
