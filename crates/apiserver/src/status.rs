@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use api::kind::Kind;
+use api::network::{self, SETTINGS_KEY, Settings};
 use api::status::StatusError;
 use bytes::Bytes;
 use prost::Message;
@@ -52,8 +53,13 @@ async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
     let responding = members.iter().filter(|member| member.server.is_some());
     let newest = responding.max_by_key(|member| (member.has_quorum(), member.health.revision));
     let store = Reader(newest.and_then(|member| member.server.as_ref()));
-    let (nodes, encryption, recovery_key, snapshots) =
-        tokio::join!(store.nodes(), store.encryption(), store.recovery_key(), store.under(SNAPSHOT_RECORDS));
+    let (nodes, encryption, recovery_key, snapshots, network) = tokio::join!(
+        store.nodes(),
+        store.encryption(),
+        store.recovery_key(),
+        store.under(SNAPSHOT_RECORDS),
+        store.network_settings()
+    );
 
     let mut status = ClusterStatus {
         quorum: members.iter().any(members::Member::has_quorum),
@@ -64,6 +70,7 @@ async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
         ("nodes", nodes.map(|nodes| status.nodes = nodes)),
         ("encryption", encryption.map(|state| status.encryption = Some(state))),
         ("recoveryKey", recovery_key.map(|state| status.recovery_key = state)),
+        ("network", network.map(|settings| status.network_settings = settings)),
         ("backup", snapshots.map(|kvs| status.snapshot_records = kvs.iter().map(|kv| kv.value.to_vec()).collect())),
     ];
     for (section, error) in errors {
@@ -80,6 +87,11 @@ impl Reader<'_> {
         let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Node::INFO, "");
         let decode = |kv: &KeyValue| Node::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok();
         Ok(self.under(&prefix).await?.iter().filter_map(decode).map(node_health).collect())
+    }
+
+    async fn network_settings(&self) -> Result<Vec<u8>, StatusError> {
+        let settings = self.record::<Settings>(SETTINGS_KEY).await?.unwrap_or_default();
+        Ok(serde_json::to_vec(&settings).expect("the settings have no maps"))
     }
 
     async fn encryption(&self) -> Result<EncryptionState, StatusError> {
@@ -119,7 +131,10 @@ impl Reader<'_> {
 }
 
 fn node_health(node: Node) -> NodeHealth {
+    let pod_network = network::has_pod_network(&node);
     let status = node.status.unwrap_or_default();
+    let failure = status.conditions.iter().find(|one| one.r#type == network::UNAVAILABLE && one.status == "True");
+    let network_problem = failure.map(|failure| failure.message.clone()).unwrap_or_default();
     let (ready, others): (Vec<_>, Vec<_>) = status.conditions.into_iter().partition(|one| one.r#type == "Ready");
     NodeHealth {
         name: node.metadata.unwrap_or_default().name,
@@ -127,5 +142,7 @@ fn node_health(node: Node) -> NodeHealth {
         unschedulable: node.spec.is_some_and(|spec| spec.unschedulable),
         conditions: others.into_iter().filter(|one| one.status == "True").map(|one| one.r#type).collect(),
         version: status.node_info.unwrap_or_default().kubelet_version,
+        pod_network,
+        network_problem,
     }
 }

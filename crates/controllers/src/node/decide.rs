@@ -24,8 +24,9 @@ pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// The conditions that only the agent can know: they are Unknown while it is silent.
 const VOUCHED: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 
-/// What a node says that it is short of, and the taint that keeps further Pods away.
-const PRESSURES: [(&str, &str); 3] = [
+/// What a node says that it lacks, and the taint that keeps further Pods away.
+const PRESSURES: [(&str, &str); 4] = [
+    (api::network::UNAVAILABLE, api::network::UNAVAILABLE_TAINT),
     ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
     ("DiskPressure", "node.kubernetes.io/disk-pressure"),
     ("PIDPressure", "node.kubernetes.io/pid-pressure"),

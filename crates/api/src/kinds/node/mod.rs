@@ -39,7 +39,15 @@ impl Kind for Node {
 
     /// What it can give is what it has, unless it says less. An agent registers its Node with the status, so a new one keeps it.
     fn set_defaults(&mut self) {
-        self.spec.get_or_insert_default();
+        let spec = self.spec.get_or_insert_default();
+        // As in Kubernetes, podCIDR is the first of podCIDRs, and wins if they disagree.
+        match spec.pod_cidrs.first() {
+            Some(first) if spec.pod_cidr.is_empty() => spec.pod_cidr = first.clone(),
+            first if !spec.pod_cidr.is_empty() && first != Some(&spec.pod_cidr) => {
+                spec.pod_cidrs = vec![spec.pod_cidr.clone()];
+            }
+            _ => {}
+        }
         let status = self.status.get_or_insert_default();
         if status.allocatable.is_empty() {
             status.allocatable = status.capacity.clone();
@@ -50,7 +58,8 @@ impl Kind for Node {
         self.status = old.status.clone();
     }
 
-    fn validate(&self, _old: Option<&Self>, errors: &mut Errors) {
+    fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
+        validate_pod_cidrs(self, old, errors);
         let taints = self.spec.as_ref().map_or(&[][..], |spec| &spec.taints);
         let at = Path::new("spec.taints");
         let mut seen = BTreeSet::new();
@@ -78,5 +87,18 @@ impl Kind for Node {
 
     fn cells(&self, now: Instant) -> Vec<Value> {
         columns::cells(self, now)
+    }
+}
+
+/// Earlier releases stored any text here, so an unchanged podCIDR is accepted.
+fn validate_pod_cidrs(node: &Node, old: Option<&Node>, errors: &mut Errors) {
+    let Some(spec) = &node.spec else { return };
+    if old.and_then(|old| old.spec.as_ref()).is_some_and(|old| old.pod_cidr == spec.pod_cidr) {
+        return;
+    }
+    let at = Path::new("spec.podCIDRs");
+    for (i, cidr) in spec.pod_cidrs.iter().enumerate().filter(|(_, cidr)| cidr.parse::<ipnet::IpNet>().is_err()) {
+        let detail = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
+        errors.push(Error::invalid(&at.index(i), cidr.as_str(), detail));
     }
 }

@@ -10,6 +10,7 @@ mod containers;
 mod disk;
 mod join;
 mod kernel;
+mod pod_network;
 mod ports;
 mod report;
 mod scratch;
@@ -121,6 +122,9 @@ fn examine(targets: &[Target], is_root: bool) -> Vec<Check> {
         checks.extend(disk::judge(needs, &disk::gather(needs, place)));
         if let Some((node, runtime)) = needs.node.as_ref().zip(runtime.as_ref()) {
             checks.push(runtime.try_overlay(node, place.ok()).judge(&needs.data_dir));
+        }
+        if let Some(network) = needs.node.as_ref().and_then(|node| node.pod_network) {
+            checks.push(pod_network::judge(pod_network::gather(&needs.data_dir, &network), network.pod_network));
         }
     }
     checks.extend(ports::judge(&ports::gather(targets)));

@@ -3,6 +3,7 @@
 mod cordon;
 mod drain;
 mod list;
+mod reset_network;
 
 use clap::Subcommand;
 use proto::core_v1::Node;
@@ -30,6 +31,9 @@ pub enum NodeCommand {
         so kubectl's --force, --ignore-daemonsets and --delete-emptydir-data are accepted but not needed. The nodes \
         stay unschedulable until `raftsman node uncordon`.\n\nExample:\n  raftsman node drain worker-3 --timeout 30m")]
     Drain(drain::DrainArgs),
+    /// Remove the Pod network from this machine
+    #[command(after_help = reset_network::HELP)]
+    ResetNetwork(reset_network::ResetNetworkArgs),
 }
 
 pub async fn run(command: NodeCommand) -> Result<(), Failure> {
@@ -39,5 +43,6 @@ pub async fn run(command: NodeCommand) -> Result<(), Failure> {
         NodeCommand::Cordon(args) => cordon::run(args, true).await,
         NodeCommand::Uncordon(args) => cordon::run(args, false).await,
         NodeCommand::Drain(args) => drain::run(args).await,
+        NodeCommand::ResetNetwork(args) => reset_network::run(&args),
     }
 }

@@ -4,6 +4,7 @@
 //! prints it.
 
 mod gather;
+mod network;
 mod render;
 mod report;
 

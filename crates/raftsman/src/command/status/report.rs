@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use proto::raftsman_v1::{CaRotation, ClusterStatus, MemberHealth, NodeHealth, RecoveryKeyState};
 use serde::Serialize;
 
+use super::network::Network;
 use crate::backup::status as backup;
 use crate::command::encryption;
 use crate::daemon::known_members::KnownMember;
@@ -54,6 +55,7 @@ pub struct Report {
     pub quorum: Option<bool>,
     pub members: Option<Vec<Member>>,
     pub nodes: Option<Vec<Node>>,
+    pub network: Option<Network>,
     pub alarms: Option<Vec<Alarm>>,
     /// Sorted by expiry.
     pub certificates: Vec<Certificate>,
@@ -193,6 +195,7 @@ impl Report {
         let has = |section: &str| !cluster.unavailable.contains_key(section);
         self.add_members(cluster.members, cluster.quorum);
         if has("nodes") {
+            self.add_network(Network::new(&cluster.network_settings, &cluster.nodes));
             self.add_nodes(cluster.nodes);
         }
         if let Some(state) = cluster.encryption {
@@ -251,7 +254,7 @@ impl Report {
     }
 
     fn add_nodes(&mut self, nodes: Vec<NodeHealth>) {
-        let nodes = nodes.into_iter().map(|NodeHealth { name, ready, unschedulable, conditions, version }| Node {
+        let nodes = nodes.into_iter().map(|NodeHealth { name, ready, unschedulable, conditions, version, .. }| Node {
             name,
             ready: ready == "True",
             unschedulable,
@@ -263,13 +266,30 @@ impl Report {
         if !down.is_empty() {
             self.warning("NodeNotReady", format!("nodes that are not ready: {}", names(down)));
         }
-        let pressed = nodes.iter().filter(|node| node.ready && !node.conditions.is_empty());
+        let is_pressure = |condition: &String| condition != api::network::UNAVAILABLE;
+        let pressed = nodes.iter().filter(|node| node.ready && node.conditions.iter().any(is_pressure));
         let pressed: Vec<String> =
             pressed.map(|node| format!("{} ({})", node.name, node.conditions.join(", "))).collect();
         if !pressed.is_empty() {
             self.warning("NodePressure", format!("nodes that are short of resources: {}", names(pressed)));
         }
         self.nodes = Some(nodes);
+    }
+
+    fn add_network(&mut self, network: Option<Network>) {
+        let Some(network) = network else { return };
+        for (node, problem) in network.problems.iter().take(NAMES_MAX) {
+            self.warning("NetworkUnavailable", format!("the Pod network of node {node} does not work: {problem}"));
+        }
+        if network.is_mixed() {
+            let message = format!(
+                "nodes without the Pod network: {}; NetworkPolicy does not apply to their Pods, which cannot reach Pod \
+                 addresses or cluster IPs",
+                names(network.on_host_network.clone())
+            );
+            self.warning("MixedNetworkModes", message);
+        }
+        self.network = Some(network);
     }
 
     fn add_encryption(&mut self, summary: encryption::Summary) {
