@@ -5,12 +5,13 @@
 #
 # It is written for the classic builder too, which Debian's docker.io has.
 
-# The base of both. Image pulls need the CA roots. Pods of deploy/docker-compose.yml run in a copy of this stage, so it also has
+# The base of both. Image pulls need the CA roots, and the Pod network needs nftables.
+# Pods of deploy/docker-compose.yml run in a copy of this stage, so it also has
 # perl and its big numbers, for deploy/examples/pi.yaml.
 FROM debian:bookworm-slim AS base
-RUN { [ -s /etc/ssl/certs/ca-certificates.crt ] && perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null; } || { \
+RUN { [ -s /etc/ssl/certs/ca-certificates.crt ] && [ -x /usr/sbin/nft ] && perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null; } || { \
       apt-get update && \
-      apt-get install --yes --no-install-recommends ca-certificates perl libmath-bigint-gmp-perl && \
+      apt-get install --yes --no-install-recommends ca-certificates nftables perl libmath-bigint-gmp-perl && \
       rm -rf /var/lib/apt/lists/*; \
     }
 ENTRYPOINT ["raftsman"]

@@ -28,7 +28,9 @@ x-agent: &agent
   restart: unless-stopped
   # The agent creates mounts and cgroups for its own containers. With cgroup v2 (/sys/fs/cgroup/cgroup.controllers exists),
   # Docker exposes the host's cgroups only with "default-cgroupns-mode": "host" in its daemon.json.
-  cap_add: [SYS_ADMIN]
+  # NET_ADMIN and forwarding are for the Pod network, which stays inside the container's network namespace.
+  cap_add: [SYS_ADMIN, NET_ADMIN]
+  sysctls: {net.ipv4.ip_forward: 1}
   security_opt: ["seccomp:unconfined", "apparmor:unconfined"]
   # Reaps orphaned processes.
   init: true
