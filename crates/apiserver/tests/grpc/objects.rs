@@ -19,6 +19,7 @@ pub fn valid(kind: &str, name: &str) -> Value {
         "Job" => json!({"spec": job}),
         "CronJob" => json!({"spec": {"schedule": "0 0 * * *", "jobTemplate": {"spec": job}}}),
         "Service" => json!({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}}),
+        "EndpointSlice" => json!({"addressType": "IPv4"}),
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": "default", "name": "p"}}),
         "Role" | "ClusterRole" => json!({"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}),
         "RoleBinding" | "ClusterRoleBinding" => json!({"roleRef": {"kind": "ClusterRole", "name": "view"}}),

@@ -3,7 +3,8 @@
 //!
 //! Of the texts one is compared, for people read it and kubectl prints it: which fields are unknown. Not compared are uids and
 //! times that a server gives, the order of causes, and a Pod's ServiceAccount: the recorded server ran without that plugin.
-//! `record.py` draws and records. `left_out.py` names what is meant to differ. `RAFTSMAN_RECORDED=FILE` compares other lines.
+//! `record.py` draws and records, and `services.py` records Services and their backends.
+//! `left_out.py` names what is meant to differ. `RAFTSMAN_RECORDED=FILE` compares other lines.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -63,7 +64,8 @@ fn mask(value: &mut Value, sent: &str) {
     match value {
         Value::String(text) => {
             let given = uuid::Uuid::parse_str(text).is_ok() || chrono::DateTime::parse_from_rfc3339(text).is_ok();
-            if given && !sent.contains(text.as_str()) {
+            let is_cluster_ip = text.starts_with("10.47.");
+            if (given || is_cluster_ip) && !sent.contains(text.as_str()) {
                 *value = "given".into();
             }
         }

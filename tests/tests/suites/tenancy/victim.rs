@@ -35,7 +35,7 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         "PodTemplate" => json!({"template": {"spec": pod}}),
         "ConfigMap" => json!({"data": {"key": content}}),
         "Secret" => json!({"stringData": {"key": content}}),
-        "Service" => json!({"spec": {"clusterIP": "None", "selector": {"content": content}}}),
+        "Service" => json!({"spec": {"clusterIP": "None", "selector": {"no-pod-has": content}}}),
         "Event" if api_version != "v1" => json!({"regarding": {"namespace": namespace, "name": NAME}, "note": content}),
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": namespace, "name": NAME}, "message": content}),
         "Endpoints" => json!({"subsets": [{"addresses": [{"ip": "192.0.2.1", "targetRef": {"name": content}}]}]}),
