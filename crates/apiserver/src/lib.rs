@@ -29,6 +29,7 @@ mod keys;
 mod lasting;
 mod managed;
 mod metrics;
+pub mod network;
 mod network_policy;
 mod network_view;
 pub mod object;

@@ -42,6 +42,8 @@ pub struct Config {
     pub cluster_key: Option<Arc<ClusterKey>>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
+    /// The network settings to store at the start.
+    pub network: crate::network::Requested,
     /// Where the audit log goes.
     pub audit: audit::Config,
     /// Per-caller limits.
@@ -125,6 +127,9 @@ pub enum Error {
     /// The cluster is newer than this server.
     #[error(transparent)]
     Version(#[from] Outdated),
+    /// The network flags do not fit the cluster.
+    #[error(transparent)]
+    Network(#[from] crate::network::Error),
     /// A fault of ours.
     #[error("an API server task exited unexpectedly: {0}")]
     Task(JoinError),
@@ -177,7 +182,7 @@ pub async fn run(
     };
     let outcome = tokio::select! {
         () = connection::serve(port, stop, DRAIN) => Ok(()),
-        outdated = announce(registry.clone(), config, ready) => Err(outdated.into()),
+        error = announce(registry.clone(), config, ready) => Err(error),
         error = encryption::run(registry.clone()) => Err(error.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
     };
@@ -242,6 +247,7 @@ fn spawn_tasks(registry: &Arc<Registry>, discover_store: bool) -> JoinSet<()> {
     tasks.spawn(compactor::run(storage.clone(), compactor::INTERVAL));
     tasks.spawn(auth::rbac::run(registry.clone()));
     tasks.spawn(certificates::run(registry.clone()));
+    tasks.spawn(crate::network::run(registry.clone()));
     tasks.spawn(token_controller::run(registry.clone()));
     tasks.spawn(users::share_tokens_file(registry.clone(), registry.authenticator.clone()));
     tasks
@@ -259,16 +265,19 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
 }
 
 /// Publishes this server's version, makes the first objects, then tells that the server is ready. Returns only if the
-/// cluster is newer than this server.
-async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Outdated {
+/// cluster is newer than this server, or its network flags are rejected.
+async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Error {
     let mut registration =
         Registration::new(registry.caches.clone(), registry.committer.clone(), config.max_cluster_version);
     if let Err(outdated) = registration.begin().await {
-        return outdated;
+        return outdated.into();
     }
     let advertiser = Advertiser::new(&registry, config.advertise, registration.id());
     let start = async {
         encryption::initialize(&registry, config.encrypt_new_cluster).await;
+        if let Err(error) = crate::network::initialize(&registry, config.network).await {
+            return error.into();
+        }
         bootstrap::run(registry.clone(), ready.address.port()).await;
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
         advertiser.advertise().await.ok();
@@ -281,7 +290,7 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Outd
         std::future::pending().await
     };
     tokio::select! {
-        outdated = registration.run() => outdated,
-        never = start => never,
+        outdated = registration.run() => outdated.into(),
+        error = start => error,
     }
 }

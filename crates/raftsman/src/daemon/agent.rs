@@ -46,7 +46,7 @@ pub struct NodeArgs {
     /// Name of the node [default: the hostname]
     #[arg(long, value_name = "NAME", env = "RAFTSMAN_NODE_NAME")]
     pub node_name: Option<String>,
-    /// IP address of the node and its Pods [default: the source address toward the API servers, or else the address of the default route]
+    /// IP address of the node, and of Pods on its network [default: the source address toward the API servers, or else the address of the default route]
     #[arg(long, value_name = "IP", env = "RAFTSMAN_NODE_IP", value_parser = node_ip)]
     pub node_ip: Option<IpAddr>,
     /// Container runtime
@@ -81,6 +81,8 @@ pub struct NodeArgs {
     pub cdi_spec_dir: Vec<PathBuf>,
     #[command(flatten)]
     pub dns: super::dns::DnsArgs,
+    #[command(flatten)]
+    pub network: super::network::NodeNetworkFlags,
     #[command(flatten)]
     pub containers: ContainerArgs,
     #[command(flatten)]
@@ -147,16 +149,20 @@ impl NodeArgs {
     /// `thresholds` are the daemon's default. Simulated nodes need nothing.
     pub fn needs(&self, thresholds: &str) -> Result<Option<NodeNeeds>, Failure> {
         self.check()?;
+        let enabled = self.network.options(self.is_simulated())?.enabled;
+        let network = api::network::Settings { pod_network: enabled.is_some(), ..Default::default() };
         Ok((!self.is_simulated()).then(|| NodeNeeds {
             thresholds: self.clone().or_evict(thresholds).eviction_hard,
             mounts_overlays: self.mounts_overlays(),
             pulls_images: !self.image_root.iter().any(|(name, _)| name == "*"),
             has_registry_ca: self.registries.has_ca(),
+            pod_network: (enabled != Some(false)).then_some(network),
         }))
     }
 
-    /// What `--nodes` may be depends on the runtime.
+    /// Rejects flags that do not fit the runtime or the user.
     pub fn check(&self) -> Result<(), Failure> {
+        self.network.options(self.is_simulated())?;
         match self.nodes > 1 && !self.is_simulated() {
             true => Err(Failure::Usage(format!(
                 "--nodes {} requires --runtime simulated: an agent that runs containers is exactly one node",
@@ -321,6 +327,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
     if let Some(inside) = &node.inside {
         client = remote::within(&client, inside)?;
     }
+    let network = node.args.network.options(node.args.is_simulated())?;
     // Shims don't run where the agent was started.
     let data_dir = std::path::absolute(node.data_dir).map_err(Failure::failed)?;
     // Containers run as any user, and must be able to read the files and directories that the agent creates for them. Everything
@@ -338,6 +345,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
             Runtime::Simulated => agent::RuntimeKind::Simulated,
         },
         node_ip: node.args.node_ip,
+        network,
         dns: node.args.dns.settings(),
         containers: node.args.containers.settings(),
         needs_overlay: node.args.mounts_overlays(),

@@ -58,6 +58,8 @@ pub struct ApiserverArgs {
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
+    network: super::network::ClusterNetworkFlags,
+    #[command(flatten)]
     version: VersionFlags,
     #[command(flatten)]
     requests: RequestFlags,
@@ -95,6 +97,7 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,
+        network: args.network.requested(false),
         max_cluster_version: args.version.max_cluster_version,
         metrics: metrics.plane,
     };
@@ -146,6 +149,7 @@ pub struct Apiserver {
     pub encrypt_new_cluster: bool,
     pub allow_simulated_nodes: bool,
     pub pod_defaults: PodDefaults,
+    pub network: apiserver::network::Requested,
     pub max_cluster_version: Option<u32>,
     /// Where its metrics are kept.
     pub metrics: apiserver::SharedRegistry,
@@ -173,6 +177,7 @@ impl Apiserver {
             certificates: self.certificates,
             cluster_key: cluster_key.transpose().map_err(Failure::failed)?.flatten().map(Arc::new),
             encrypt_new_cluster: self.encrypt_new_cluster && self.max_cluster_version != Some(1),
+            network: self.network,
             audit: self.requests.audit,
             fairness: self.requests.fairness,
             advertise: self.advertise,

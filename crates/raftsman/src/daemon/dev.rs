@@ -38,6 +38,8 @@ pub struct DevArgs {
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
+    ranges: super::network::RangeFlags,
+    #[command(flatten)]
     requests: RequestFlags,
     #[command(flatten)]
     certificates: CertificateFlags,
@@ -53,7 +55,13 @@ impl DevArgs {
         self.data_dir.clone().map_or_else(default_data_dir, Ok)
     }
 
+    /// The Pod network is off unless this start asks for it.
+    fn network(&self) -> apiserver::network::Requested {
+        self.ranges.requested(Some(self.node.network.pod_network == Some(true)))
+    }
+
     pub fn needs(&self) -> Result<Needs, Failure> {
+        let pod_network = Some(self.network().over(None)).filter(|settings| settings.pod_network);
         let listeners = Listener::all([
             ("--listen-api", Some(self.listen_api.clone())),
             ("--listen-client", Some(self.listen_client.clone())),
@@ -63,13 +71,15 @@ impl DevArgs {
             data_dir: self.data_dir()?,
             listeners,
             store_quota: Some(0),
-            node: self.node.needs(EVICTION_HARD)?,
+            node: self.node.needs(EVICTION_HARD)?.map(|node| super::needs::NodeNeeds { pod_network, ..node }),
             join: None,
         })
     }
 }
 
-pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Failure> {
+pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready, Failure> {
+    let network = args.network();
+    args.node.network.pod_network = network.pod_network;
     args.node.check()?;
     let data = args.data_dir()?;
     components.hold(data_dir::lock(&data)?);
@@ -103,6 +113,7 @@ pub async fn run(args: DevArgs, components: &mut Components) -> Result<Ready, Fa
         encrypt_new_cluster: false,
         allow_simulated_nodes: args.node.is_simulated(),
         pod_defaults: args.pod_defaults,
+        network,
         max_cluster_version: None,
         node_grace: controllers::node::GRACE,
         metrics: metrics.clone(),

@@ -40,6 +40,7 @@ pub struct Member {
     pub encrypt_new_cluster: bool,
     pub allow_simulated_nodes: bool,
     pub pod_defaults: PodDefaults,
+    pub network: apiserver::network::Requested,
     pub max_cluster_version: Option<u32>,
     /// How long a node may be silent before it counts as unreachable.
     pub node_grace: Duration,
@@ -90,6 +91,7 @@ impl Member {
             encrypt_new_cluster: self.encrypt_new_cluster,
             allow_simulated_nodes: self.allow_simulated_nodes,
             pod_defaults: self.pod_defaults,
+            network: self.network,
             max_cluster_version: self.max_cluster_version,
             metrics: metrics.plane.clone(),
         };

@@ -30,6 +30,7 @@ mod listen;
 mod member;
 mod metrics;
 pub mod needs;
+mod network;
 mod pod_defaults;
 mod process;
 mod ready;

@@ -44,4 +44,6 @@ pub struct NodeNeeds {
     /// False when `--image-root '*=DIR'` stands in for every image.
     pub pulls_images: bool,
     pub has_registry_ca: bool,
+    /// The cluster's settings as far as the flags give them. `None`: the Pod network is off.
+    pub pod_network: Option<api::network::Settings>,
 }

@@ -47,6 +47,8 @@ pub struct ServerArgs {
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
+    network: super::network::ClusterNetworkFlags,
+    #[command(flatten)]
     certificates: CertificateFlags,
     #[command(flatten)]
     snapshots: SnapshotFlags,
@@ -149,6 +151,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,
+        network: args.network.requested(managed.as_ref().is_some_and(Managed::is_initializing)),
         max_cluster_version: args.group.version.max_cluster_version,
         node_grace: args.controllers.node_grace(),
         metrics,

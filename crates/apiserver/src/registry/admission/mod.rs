@@ -16,6 +16,7 @@ mod loopback_endpoints;
 mod namespace_lifecycle;
 mod network_policy;
 mod node_restriction;
+mod pod_cidr;
 mod pod_security;
 mod run_names;
 mod service_account;
@@ -33,6 +34,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &toleration::DefaultToleration,
     &run_names::RunNames,
     &service_account::ServiceAccount,
+    &pod_cidr::PodCidr,
     &pod_security::PodSecurity,
     &ephemeral_containers::EphemeralContainers,
     &network_policy::NetworkPolicyWarnings,

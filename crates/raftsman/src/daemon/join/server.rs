@@ -208,10 +208,15 @@ impl Managed {
         Ok(Ports { api, advertise_api: Some(api_url), store: MemberStore::Own(Box::new(store)) })
     }
 
+    /// Whether this start creates the cluster, or completes its creation.
+    pub fn is_initializing(&self) -> bool {
+        self.record.origin == Origin::Init && !self.record.complete
+    }
+
     /// Records that the server is ready. After `--init`, it first prints how to join.
     pub async fn complete(mut self, server: &Inside, api_url: &str) -> Result<(), Failure> {
         store::failpoint("server-started");
-        if self.record.origin == Origin::Init && !self.record.complete {
+        if self.is_initializing() {
             let config = remote::config(Some(&self.data_dir.join("admin.kubeconfig")), Vec::new())?;
             let client = remote::connect(&remote::within(&config, server)?)?;
             self.flags.init.finish(&client, &self.data_dir, &managed::open(&self.files)?.key, api_url).await?;
