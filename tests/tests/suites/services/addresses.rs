@@ -1,0 +1,72 @@
+//! The allocation of cluster IPs, and the system Services.
+
+use serde_json::json;
+use tests::cluster::Cluster;
+
+use super::{apply, cluster_ip, list, service, wait_for};
+
+#[test]
+fn a_cluster_ip_is_unique_immutable_and_released() {
+    let client = Cluster::shared("cluster-ips");
+    apply(&client, &service("web", json!({}))).ok();
+    let address = cluster_ip(&client, "web");
+    assert!(address.starts_with("10.47."), "{address}");
+    assert!(client.kubectl(&["get", "service", "web"]).ok().contains(&address));
+    client.kubectl_with(&["replace", "-f", "-"], &service("web", json!({})).to_string()).ok();
+    assert_eq!(cluster_ip(&client, "web"), address);
+
+    let requesting = |name, address: &str| apply(&client, &service(name, json!({"clusterIP": address})));
+    for (name, address, problem) in [
+        ("web", "None", "may not change once set"),
+        ("other", address.as_str(), "provided IP is already allocated"),
+        ("other", "10.47.0.10", "provided IP is already allocated"),
+        ("other", "192.0.2.1", "The range of valid IPs is 10.47.0.0/16"),
+    ] {
+        let error = requesting(name, address).fails(1);
+        assert!(error.contains(problem), "{error}");
+    }
+
+    client.kubectl(&["patch", "service", "web", "-p", r#"{"spec":{"type":"ExternalName","externalName":"a.example"}}"#]).ok();
+    assert_eq!(cluster_ip(&client, "web"), "");
+    let dry = service("dry", json!({"clusterIP": address})).to_string();
+    client.kubectl_with(&["create", "--dry-run=server", "-f", "-"], &dry).ok();
+    requesting("other", &address).ok();
+    client.kubectl(&["delete", "service", "other"]).ok();
+    requesting("third", &address).ok();
+
+    let rejected = apply(&client, &service("x", json!({"externalIPs": ["192.0.2.1"]}))).fails(1);
+    assert!(rejected.contains("spec.externalIPs: Forbidden"), "{rejected}");
+    let balancer = apply(&client, &service("balancer", json!({"type": "LoadBalancer"})));
+    assert!(balancer.stderr.contains("Warning: spec.type: LoadBalancer acts as ClusterIP"), "{balancer}");
+    assert!(cluster_ip(&client, "balancer").starts_with("10.47."));
+}
+
+#[test]
+fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
+    let mut cluster = Cluster::start(&["--max-cluster-version", "1"]);
+    let client = cluster.client();
+    let foreign = service("foreign", json!({"clusterIP": "192.0.2.1"}));
+    let requested = service("requested", json!({"clusterIP": "10.47.0.50"}));
+    apply(&client, &list([service("web", json!({"selector": {"a": "b"}})), foreign.clone(), requested])).ok();
+    assert_eq!([cluster_ip(&client, "web"), cluster_ip(&client, "kubernetes")], ["", "None"]);
+
+    cluster.kill_and_restart(&[]);
+    wait_for(true, || cluster_ip(&client, "web").starts_with("10.47."));
+    wait_for("10.47.0.1", || cluster_ip(&client, "kubernetes"));
+    wait_for(1, || client.list("endpointslices", "kubernetes.io/service-name=web").len());
+    let taken = apply(&client, &service("other", json!({"clusterIP": "10.47.0.50"}))).fails(1);
+    assert!(taken.contains("already allocated"), "{taken}");
+    let kept = client.kubectl(&["label", "service", "foreign", "a=b"]);
+    assert!(kept.code == Some(0) && kept.stderr.contains("spec.clusterIP is not routed"), "{kept}");
+
+    client.kubectl(&["delete", "service", "kubernetes"]).ok();
+    let addresses = ["get", "services", "-A", "-l", "provider=kubernetes", "-o", "jsonpath={..clusterIP}"];
+    wait_for("10.47.0.1", || client.kubectl_anywhere(&addresses).ok());
+    let dns = ["get", "service", "kube-dns", "-n", "kube-system", "-o", "jsonpath={.spec.clusterIP}"];
+    assert_eq!(client.kubectl_anywhere(&dns).ok(), "10.47.0.10");
+    let server = client.api().replace("https://", "");
+    wait_for(true, || client.kubectl(&["get", "endpoints", "kubernetes"]).stdout.contains(&server));
+    for name in ["kubernetes.default.svc", "10.47.0.1"] {
+        client.kubectl(&["--tls-server-name", name, "get", "service", "web"]).ok();
+    }
+}
