@@ -34,5 +34,6 @@ pub use error::Error;
 pub use hosts::HOSTS;
 pub use node::Dns;
 pub use pod::{Attachment, Files, PodDns};
+pub use resolv_conf::check as check_resolv_conf;
 pub use state::PodNetwork;
 pub use supervisor::Settings;

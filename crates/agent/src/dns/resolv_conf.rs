@@ -1,8 +1,8 @@
 //! `resolv.conf`: the node's, and a Pod's as the kubelet forms it.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
+use std::{fmt, io};
 
 use api::cluster_dns::DOMAIN;
 use proto::core_v1::{PodDnsConfig, PodSpec};
@@ -158,6 +158,14 @@ impl fmt::Display for ResolvConf {
         }
         Ok(())
     }
+}
+
+/// Checks a file that the operator has named. The C library's leniency would hide a wrong path or a typing error.
+pub fn check(path: &Path) -> io::Result<()> {
+    if ResolvConf::parse(&shim::disk::read_text(path)?).nameservers.is_empty() {
+        return Err(io::Error::other("the file has no nameserver; add a line such as `nameserver 192.0.2.1`"));
+    }
+    Ok(())
 }
 
 fn address(nameserver: &str) -> Option<IpAddr> {
