@@ -15,17 +15,14 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
 
-ALL=(python in_cluster grpc_python grpc_node helm fabric8 ansible dagster airflow spark)
-SECONDS_PER_TOOL=900
+ALL=(python in_cluster grpc_python grpc_node helm fabric8 ansible dagster airflow spark helm3 spark_cluster)
+# These get a second cluster, with the Pod network, in a network namespace of its own. That needs root.
+ON_POD_NETWORK=(helm3 spark_cluster)
 tools=("${@:-${ALL[@]}}")
 
 fail() {
   echo "run.sh: $*" >&2
   exit 1
-}
-
-installed_as() {
-  if [ "$1" = in_cluster ]; then echo python; else echo "$1"; fi
 }
 
 for tool in "${tools[@]}"; do
@@ -36,55 +33,13 @@ python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "Python 3.
 scripts/needs.sh ecosystem
 scripts/peers.sh kubectl
 for tool in "${tools[@]}"; do
-  tests/ecosystem/install.sh "$(installed_as "$tool")"
+  tests/ecosystem/install.sh "$tool" >/dev/null
 done
 
-work=$(mktemp -d)
-export DATA=$work/data KUBECONFIG=$work/data/admin.kubeconfig KUBECACHEDIR=$work/kube-cache PROTO=$PWD/proto
-export PATH=$RAFTSMAN_PEERS:$PATH
-"$binaries/raftsman" dev --data-dir "$DATA" --listen-api 127.0.0.1:0 --listen-client 127.0.0.1:0 --image-root '*=/' \
-  --eviction-hard 'memory.available<10Mi' >"$work/ready" 2>"$work/dev.log" &
-dev=$!
-finish() {
-  local code=$?
-  kill "$dev" 2>/dev/null || true
-  wait "$dev" || true
-  if [ "$code" = 0 ]; then rm -rf "$work"; else echo "the logs are in $work" >&2; fi
-}
-trap finish EXIT
-
-waited=0
-until grep -q '^ready ' "$work/ready"; do
-  kill -0 "$dev" 2>/dev/null || fail "raftsman dev has exited: $(tail -n 5 "$work/dev.log")"
-  [ $((++waited)) -lt 600 ] || fail "raftsman dev is not ready after 2 minutes"
-  sleep 0.2
-done
-API=$(sed -n 's|.* api=https://\([^ ]*\).*|\1|p' "$work/ready")
-export API
-
-check() (
-  export NAMESPACE=${1//_/-} SOURCE=$PWD/tests/ecosystem/$1
-  PREFIX=$RAFTSMAN_CACHE/ecosystem/$(installed_as "$1")
-  export PREFIX PATH=$PREFIX/bin:$PATH
-  local command=(python "$SOURCE/check.py")
-  [ ! -f "$SOURCE/check.sh" ] || command=("$SOURCE/check.sh")
-  kubectl create namespace "$NAMESPACE" && mkdir "$work/$1" && cd "$work/$1" || exit
-  if [ -f "$SOURCE/rbac.yaml" ]; then
-    "$SOURCE/../account.sh" "$SOURCE/rbac.yaml" "$NAMESPACE" "$PWD/kubeconfig" || exit
-    KUBECONFIG=$PWD/kubeconfig
-  fi
-  HOME=$PWD timeout --kill-after=10 "$SECONDS_PER_TOOL" "${command[@]}"
-)
-
-failed=()
+on_host=() isolated=() code=0
 for tool in "${tools[@]}"; do
-  started=$SECONDS
-  if check "$tool" >"$work/$tool.log" 2>&1 </dev/null; then
-    echo "ok      $tool ($((SECONDS - started)) s)"
-  else
-    echo "FAILED  $tool ($((SECONDS - started)) s)"
-    tail -n 30 "$work/$tool.log"
-    failed+=("$tool")
-  fi
+  if [[ " ${ON_POD_NETWORK[*]} " == *" $tool "* ]]; then isolated+=("$tool"); else on_host+=("$tool"); fi
 done
-[ ${#failed[@]} = 0 ] || fail "failed: ${failed[*]}"
+[ ${#on_host[@]} = 0 ] || tests/ecosystem/cluster.sh "$binaries" false "${on_host[@]}" || code=1
+[ ${#isolated[@]} = 0 ] || scripts/netns.sh tests/ecosystem/cluster.sh "$binaries" true "${isolated[@]}" || code=1
+exit "$code"
