@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tests::cluster::Cluster;
+use tests::members::{Members, Program, Setup};
 
 use super::{apply, cluster_ip, list, service, wait_for};
 
@@ -43,14 +44,22 @@ fn a_cluster_ip_is_unique_immutable_and_released() {
 
 #[test]
 fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
-    let mut cluster = Cluster::start(&["--max-cluster-version", "1"]);
-    let client = cluster.client();
+    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
+    // As in the `versions` suite.
+    let released = std::env::var_os("RAFTSMAN_RELEASED").map(|dir| std::path::PathBuf::from(dir).join("raftsman"));
+    let flags: &[&str] = if released.is_some() { &[] } else { &["--max-cluster-version", "1"] };
+    members.set_binary(0, released);
+    members.launch_as(0, "new", flags, &[]);
+    members.wait_ready(0);
+    let client = members.admin(0, "default");
     let foreign = service("foreign", json!({"clusterIP": "192.0.2.1"}));
     let requested = service("requested", json!({"clusterIP": "10.47.0.50"}));
-    apply(&client, &list([service("web", json!({"selector": {"a": "b"}})), foreign.clone(), requested])).ok();
+    apply(&client, &list([service("web", json!({"selector": {"a": "b"}})), foreign, requested])).ok();
     assert_eq!([cluster_ip(&client, "web"), cluster_ip(&client, "kubernetes")], ["", "None"]);
 
-    cluster.kill_and_restart(&[]);
+    members.stop(0);
+    members.set_binary(0, None);
+    members.restart(0);
     wait_for(true, || cluster_ip(&client, "web").starts_with("10.47."));
     wait_for("10.47.0.1", || cluster_ip(&client, "kubernetes"));
     wait_for(1, || client.list("endpointslices", "kubernetes.io/service-name=web").len());
@@ -64,7 +73,7 @@ fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
     wait_for("10.47.0.1", || client.kubectl_anywhere(&addresses).ok());
     let dns = ["get", "service", "kube-dns", "-n", "kube-system", "-o", "jsonpath={.spec.clusterIP}"];
     assert_eq!(client.kubectl_anywhere(&dns).ok(), "10.47.0.10");
-    let server = client.api().replace("https://", "");
+    let server = members.api_url(0).replace("https://", "");
     wait_for(true, || client.kubectl(&["get", "endpoints", "kubernetes"]).stdout.contains(&server));
     for name in ["kubernetes.default.svc", "10.47.0.1"] {
         client.kubectl(&["--tls-server-name", name, "get", "service", "web"]).ok();
