@@ -13,6 +13,7 @@
 # make test-chaos test-network      inject random faults for 30 minutes
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
+# make test-dns-outage  test DNS and connections with the agent stopped for two minutes
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
 # make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
 # make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
@@ -38,7 +39,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-nfs test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -97,6 +98,11 @@ test-nfs: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/vm/nfs.sh "$(TARGET)/debug"
 
+test-dns-outage: rocksdb peers
+	scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_DNS_OUTAGE_SECONDS=120 cargo test --locked --workspace --test suites -- dns::lifecycle::no_query
+
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/ecosystem/run.sh "$(TARGET)/debug"
@@ -137,6 +143,7 @@ fix: rocksdb
 bench: build peers
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
+	scripts/bench_dns.sh "$(TARGET)/release/raftsman"
 	"$(TARGET)/release/raftsman" bench authorization
 	cargo bench --locked --workspace --bench store --bench containers --bench cron
 

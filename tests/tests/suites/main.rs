@@ -24,6 +24,7 @@ mod cron_once;
 mod crontab;
 mod debug;
 mod disks;
+mod dns;
 mod docker;
 mod doctor;
 mod encryption;
