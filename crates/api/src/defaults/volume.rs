@@ -3,6 +3,7 @@
 use proto::core_v1::{DownwardApiVolumeFile, ProjectedVolumeSource, Volume, VolumeSource};
 
 use super::text;
+use crate::volumes::FILESYSTEM;
 
 /// Owner may write, all may read: 0644.
 const MODE: i32 = 0o644;
@@ -26,6 +27,9 @@ pub(super) fn volume(volume: &mut Volume) {
         downward.items.iter_mut().for_each(file);
     }
     source.projected.iter_mut().for_each(projected);
+    if let Some(template) = source.ephemeral.as_mut().and_then(|source| source.volume_claim_template.as_mut()) {
+        template.spec.get_or_insert_default().volume_mode.get_or_insert_with(|| FILESYSTEM.to_owned());
+    }
 }
 
 fn projected(projected: &mut ProjectedVolumeSource) {

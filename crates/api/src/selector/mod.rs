@@ -2,6 +2,7 @@
 
 mod field;
 mod label;
+pub mod node;
 mod parse;
 
 pub use field::{FieldSelector, FieldTerm, InvalidField};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use proto::core_v1::{
-    Affinity, NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, WeightedPodAffinityTerm,
+    Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm,
+    WeightedPodAffinityTerm,
 };
 use proto::meta_v1::LabelSelector;
 
@@ -37,16 +38,19 @@ fn weight(weight: i32, at: &Path<'_>, errors: &mut Errors) {
     }
 }
 
+pub(crate) fn node_selector(selector: &NodeSelector, at: &Path<'_>, errors: &mut Errors) {
+    let terms = at.child("nodeSelectorTerms");
+    if selector.node_selector_terms.is_empty() {
+        errors.push(Error::required(&terms, "must have at least one node selector term"));
+    }
+    for (i, term) in selector.node_selector_terms.iter().enumerate() {
+        node_term(term, &terms.index(i), errors);
+    }
+}
+
 fn node_affinity(node: &NodeAffinity, at: &Path<'_>, errors: &mut Errors) {
     if let Some(selector) = &node.required_during_scheduling_ignored_during_execution {
-        let required = at.child(REQUIRED);
-        let terms = required.child("nodeSelectorTerms");
-        if selector.node_selector_terms.is_empty() {
-            errors.push(Error::required(&terms, "must have at least one node selector term"));
-        }
-        for (i, term) in selector.node_selector_terms.iter().enumerate() {
-            node_term(term, &terms.index(i), errors);
-        }
+        node_selector(selector, &at.child(REQUIRED), errors);
     }
     let preferred = at.child(PREFERRED);
     for (i, term) in node.preferred_during_scheduling_ignored_during_execution.iter().enumerate() {

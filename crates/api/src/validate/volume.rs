@@ -1,16 +1,16 @@
 //! Volumes of a Pod, and where containers find them.
 //!
-//! Looked into are the sources whose files come from the node or the API server. Those of clouds and of storage networks are
-//! taken as they are: no agent mounts them, and a Warning says so.
+//! Only the sources that agents can mount are validated. The others are stored as they are, with a warning.
 
 use std::collections::BTreeSet;
 
-use proto::core_v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, Volume, VolumeSource};
+use proto::core_v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, NfsVolumeSource, Pod, Volume, VolumeSource};
 
-use super::{complain, path, projection};
-use crate::field::{Error, Errors, Path};
-use crate::names;
+use super::{complain, path, projection, volume_claim};
+use crate::field::{Error, Errors, Path, quote};
+use crate::meta::Object;
 use crate::quantity::Quantity;
+use crate::{names, volumes};
 
 const HOST_PATH_TYPES: [&str; 8] =
     ["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
@@ -45,9 +45,12 @@ fn source(source: &VolumeSource, at: &Path<'_>, errors: &mut Errors) {
         (source.empty_dir.is_some(), "emptyDir"),
         (source.host_path.is_some(), "hostPath"),
         (source.secret.is_some(), "secret"),
+        (source.nfs.is_some(), "nfs"),
+        (source.persistent_volume_claim.is_some(), "persistentVolumeClaim"),
         (source.downward_api.is_some(), "downwardAPI"),
         (source.config_map.is_some(), "configMap"),
         (source.projected.is_some(), "projected"),
+        (source.ephemeral.is_some(), "ephemeral"),
     ];
     for (_, name) in given.into_iter().filter(|(given, _)| *given).skip(1) {
         errors.push(Error::forbidden(&at.child(name), "may not specify more than 1 volume type"));
@@ -58,12 +61,57 @@ fn source(source: &VolumeSource, at: &Path<'_>, errors: &mut Errors) {
         host_path(host, &at.child("hostPath"), errors);
     } else if let Some(secret) = &source.secret {
         projection::secret(secret, &at.child("secret"), errors);
+    } else if let Some(export) = &source.nfs {
+        nfs(export, &at.child("nfs"), errors);
+    } else if let Some(claim) = &source.persistent_volume_claim {
+        if claim.claim_name.is_empty() {
+            errors.push(Error::required(&at.child("persistentVolumeClaim.claimName"), ""));
+        }
     } else if let Some(downward) = &source.downward_api {
         projection::downward_api(downward, &at.child("downwardAPI"), errors);
     } else if let Some(map) = &source.config_map {
         projection::config_map(map, &at.child("configMap"), errors);
     } else if let Some(projected) = &source.projected {
         projection::projected(projected, &at.child("projected"), errors);
+    } else if let Some(ephemeral) = &source.ephemeral {
+        let at = at.child("ephemeral.volumeClaimTemplate");
+        match &ephemeral.volume_claim_template {
+            Some(template) => volume_claim::template(template, &at, errors),
+            None => errors.push(Error::required(&at, "")),
+        }
+    }
+}
+
+/// The rules for ephemeral volumes that depend on the Pod's name, which a template does not have.
+pub(crate) fn ephemeral_claim_names(pod: &Pod, errors: &mut Errors) {
+    let Some(spec) = pod.spec.as_ref().filter(|_| !pod.name().is_empty()) else { return };
+    let list = Path::new("spec.volumes");
+    let claims = || {
+        let all = spec.volumes.iter().enumerate();
+        all.filter_map(|(i, volume)| Some((i, volume, volumes::claim_name(pod.name(), volume)?)))
+    };
+    let mut created = BTreeSet::new();
+    for (i, volume, name) in claims().filter(|(_, volume, _)| volumes::is_ephemeral(volume)) {
+        for problem in names::dns_subdomain(&name).into_iter().filter(|_| !volume.name.is_empty()) {
+            let detail = format!("PVC name {}: {problem}", quote(&name));
+            errors.push(Error::invalid(&list.index(i).child("name"), &volume.name, &detail));
+        }
+        created.insert(name);
+    }
+    for (i, _, name) in claims().filter(|(_, volume, name)| !volumes::is_ephemeral(volume) && created.contains(name)) {
+        let detail = "must not reference a PVC that gets created for an ephemeral volume";
+        errors.push(Error::invalid(&list.index(i).child("persistentVolumeClaim.claimName"), &*name, detail));
+    }
+}
+
+pub(crate) fn nfs(source: &NfsVolumeSource, at: &Path<'_>, errors: &mut Errors) {
+    for (name, value) in [("server", &source.server), ("path", &source.path)] {
+        if value.is_empty() {
+            errors.push(Error::required(&at.child(name), ""));
+        }
+    }
+    if !source.path.starts_with('/') {
+        errors.push(Error::invalid(&at.child("path"), &source.path, "must be an absolute path"));
     }
 }
 
@@ -74,7 +122,7 @@ fn empty_dir(source: &EmptyDirVolumeSource, at: &Path<'_>, errors: &mut Errors) 
     }
 }
 
-fn host_path(source: &HostPathVolumeSource, at: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn host_path(source: &HostPathVolumeSource, at: &Path<'_>, errors: &mut Errors) {
     if source.path.is_empty() {
         return errors.push(Error::required(&at.child("path"), ""));
     }

@@ -17,7 +17,7 @@ spec:
     spec:
       restartPolicy: Never
       schedulerName: none
-      volumes: [{name: host, hostPath: {path: /tmp}}, {name: files, nfs: {server: files, path: /p}}]
+      volumes: [{name: host, hostPath: {path: /tmp}}, {name: files, csi: {driver: files}}]
       containers:
       - name: main
         image: busybox

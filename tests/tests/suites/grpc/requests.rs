@@ -44,8 +44,8 @@ fn values_that_rest_rejects_are_rejected_with_their_path() {
 #[test]
 fn warnings_and_long_errors_fit_the_metadata() {
     let client = Cluster::shared("grpc-metadata");
-    let nfs = json!([{"name": "v", "volumeSource": {"nfs": {"server": "files", "path": "/p"}}}]);
-    let created = verbose(&client, "JobService/Create", &job(&client, "nfs", "/spec", "volumes", nfs)).ok();
+    let csi = json!([{"name": "v", "volumeSource": {"csi": {"driver": "files"}}}]);
+    let created = verbose(&client, "JobService/Create", &job(&client, "csi", "/spec", "volumes", csi)).ok();
     assert!(created.lines().any(|line| line.starts_with("warning: ") && line.contains("will not start")), "{created}");
 
     let reference = json!({"secretKeyRef": {"localObjectReference": {"name": "My_Secret"}, "key": "k"}});

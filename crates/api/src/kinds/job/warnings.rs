@@ -75,7 +75,7 @@ mod tests {
     fn what_no_node_honours_is_told_in_one_line_and_what_keeps_a_pod_from_starting_in_another() {
         let odd = job_of(
             r#"{"metadata":{"name":"pi"},"spec":{"template":{"spec":{"restartPolicy":"Never","hostUsers":false,
-            "volumes":[{"name":"v","emptyDir":{}},{"name":"w","nfs":{}}],
+            "volumes":[{"name":"v","emptyDir":{}},{"name":"w","csi":{}}],
             "containers":[{"name":"c","resizePolicy":[{}],"resources":{"limits":{"memory":"100m"}}}]}}}}"#,
         );
         assert_eq!(

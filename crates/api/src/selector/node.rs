@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::proto::core_v1::{NodeSelectorRequirement, NodeSelectorTerm, PreferredSchedulingTerm};
+use proto::core_v1::{NodeSelectorRequirement, NodeSelectorTerm, PreferredSchedulingTerm};
 
 type Labels = BTreeMap<String, String>;
 
