@@ -1,13 +1,15 @@
 //! Carries a pass out: binds in groups, many groups in one Commit, then the events.
 //!
 //! Binds share a group only because that is cheaper. When one Pod of a group was deleted meanwhile the store refuses the whole
-//! group, so the binds of a refused group are sent again, each in a group of its own.
+//! group, so the binds of a refused group are sent again, each in a group of its own. A Pod that binds claims always has its
+//! own group, which also holds those claims and their volumes.
 
 use std::panic::AssertUnwindSafe;
 
 use api::condition;
 use api::meta::{Object, object_reference};
 use api::proto::core_v1::{Pod, PodCondition};
+use api::volumes::Binding;
 use chrono::{DateTime, Utc};
 use client::{Client, EventDraft, Fence, Group, GroupResult, Recorder, Write};
 use futures::FutureExt;
@@ -43,12 +45,17 @@ async fn unbroken(pass: &Pass, attempt: impl Future<Output = Outcome>) -> Outcom
 }
 
 async fn attempt(client: &Client, fence: &Fence, recorder: &Recorder, pass: &Pass, now: DateTime<Utc>) -> Outcome {
-    let groups = pass.placements.chunks(GROUP_BINDS).map(<[Placement]>::to_vec).collect();
-    let (bound, refused) = commit(client, fence, groups, |group| group.iter().map(bind).collect()).await;
-    let alone = refused.into_iter().flat_map(|(group, _)| group).collect();
-    let (bound_alone, failed) = commit(client, fence, alone, |placement| vec![bind(placement)]).await;
-    for placement in bound.into_iter().flatten().chain(bound_alone) {
-        recorder.record(scheduled(&placement));
+    let (plain, with_claims): (Vec<_>, Vec<_>) = pass.placements.iter().partition(|it| it.bindings.is_empty());
+    let groups = plain.chunks(GROUP_BINDS).collect();
+    let (bound, refused) = commit(client, fence, groups, |group| group.iter().map(|it| bind(it)).collect()).await;
+    let alone = refused.into_iter().flat_map(|(group, _)| group).copied().chain(with_claims).collect();
+    let (bound_alone, failed) = commit(client, fence, alone, |placement| bind_with_claims(placement)).await;
+    for placement in bound.into_iter().flatten().copied().chain(bound_alone) {
+        for binding in &placement.bindings {
+            let event = |message| EventDraft::normal(object_reference(&binding.claim), "ProvisioningSucceeded", message);
+            binding.provisioned_message().map(event).into_iter().for_each(|event| recorder.record(event));
+        }
+        recorder.record(scheduled(placement));
     }
     // Each of these Pods is written by others too, so each has a group of its own.
     let tell = |refusal: &&Refusal| vec![Write::update_status(unschedulable(refusal, now))];
@@ -60,13 +67,13 @@ async fn attempt(client: &Client, fence: &Fence, recorder: &Recorder, pass: &Pas
     let mut outcome = Outcome::default();
     for (placement, rejection) in failed {
         let Some(error) = rejection else {
-            outcome.failed.push(placement);
+            outcome.failed.push(placement.clone());
             continue;
         };
         tracing::warn!(pod = placement.pod.pod.key(), error, "a bind was rejected and will be retried");
         let pod = object_reference(&*placement.pod.pod);
         recorder.record(EventDraft::warning(pod, "FailedScheduling", format!("Binding rejected: {error}")));
-        outcome.rejected.push(placement);
+        outcome.rejected.push(placement.clone());
     }
     for (refusal, rejection) in untold {
         if let Some(error) = rejection {
@@ -115,6 +122,15 @@ fn bind(placement: &Placement) -> Write {
     Write::bind(&seen, &placement.node)
 }
 
+/// Creates or takes the Pod's volumes, binds its claims and binds the Pod.
+fn bind_with_claims(placement: &Placement) -> Vec<Write> {
+    let mut writes = vec![bind(placement)];
+    for Binding { claim, volume, is_new } in placement.bindings.iter().cloned() {
+        writes.extend([if is_new { Write::create(volume) } else { Write::update(volume) }, Write::update(claim)]);
+    }
+    writes
+}
+
 fn scheduled(placement: &Placement) -> EventDraft {
     let pod = &*placement.pod.pod;
     let message = format!("Successfully assigned {}/{} to {}", pod.namespace(), pod.name(), placement.node);
@@ -156,7 +172,7 @@ mod tests {
     #[tokio::test]
     async fn no_pod_of_a_pass_that_breaks_is_lost() {
         let pass = Pass {
-            placements: vec![Placement { pod: waiting("placed"), node: "n1".into() }],
+            placements: vec![Placement { pod: waiting("placed"), node: "n1".into(), bindings: Vec::new() }],
             refusals: vec![Refusal { pod: waiting("refused"), message: "no room".into() }],
             report_at: None,
         };

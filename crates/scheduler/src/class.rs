@@ -12,6 +12,7 @@ use api::proto::core_v1::{
     Affinity, Container, ContainerPort, NodeSelectorTerm, Pod, PodSpec, PreferredSchedulingTerm, Toleration,
 };
 use api::proto::meta_v1::ObjectMeta;
+use api::volumes;
 use prost::Message;
 
 use crate::pool::Pool;
@@ -37,6 +38,15 @@ impl HostPort {
     }
 }
 
+/// A PersistentVolumeClaim that a Pod mounts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClaimUse {
+    /// `namespace/name`.
+    pub key: String,
+    /// For an ephemeral volume: the Pod that must own the claim.
+    pub owner_uid: Option<String>,
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct Class {
     pub requested: Resources,
@@ -50,11 +60,13 @@ pub struct Class {
     /// What the node's agent must support.
     pub node_features: Vec<String>,
     pub host_ports: Vec<HostPort>,
-    /// Where its containers listen, by protocol and port. They are on their node's network.
+    /// Where its containers listen, by protocol and port. It matters only on nodes without the Pod network.
     pub declared: DeclaredPorts,
     /// What it asks about other Pods.
     pub rules: Vec<Arc<Rule>>,
-    /// The class that asks the same of its node, but has no rules. `None`: this one has none itself.
+    /// The claims that it mounts.
+    pub claims: Vec<ClaimUse>,
+    /// The class that asks the same of its node, but has no rules and no claims. `None`: this one has none itself.
     plain: Option<Arc<Class>>,
 }
 
@@ -66,27 +78,31 @@ impl Class {
         let plain = pool.get(form.encode_to_vec(), || Self::new(spec));
         let affinity = spec.affinity.as_ref();
         let has_affinity = affinity.is_some_and(|all| all.pod_affinity.is_some() || all.pod_anti_affinity.is_some());
-        if !has_affinity && spec.topology_spread_constraints.is_empty() {
+        let claims = claims(pod, spec);
+        if !has_affinity && spec.topology_spread_constraints.is_empty() && claims.is_empty() {
             return plain;
         }
-        // Only rules about other Pods depend on the namespace.
-        form.metadata = Some(ObjectMeta { namespace: pod.namespace().to_owned(), ..Default::default() });
+        // Only rules about other Pods and claims depend on the namespace.
+        let annotations = claims.iter().map(|claim| (claim.key.clone(), claim.owner_uid.clone().unwrap_or_default()));
+        let (namespace, annotations) = (pod.namespace().to_owned(), annotations.collect());
+        form.metadata = Some(ObjectMeta { namespace, annotations, ..Default::default() });
         let asked = form.spec.get_or_insert_default();
         asked.affinity = spec.affinity.clone();
         asked.topology_spread_constraints = spec.topology_spread_constraints.clone();
         pool.get(form.encode_to_vec(), || Self {
             rules: rule::rules(pod.namespace(), spec),
+            claims,
             plain: Some(Arc::clone(&plain)),
             ..Self::clone(&plain)
         })
     }
 
-    /// Says what the class asks of its node. Classes that differ only in their rules have the same id.
+    /// Says what the class asks of its node. Classes that differ only in their rules or claims have the same id.
     pub fn needs_id(self: &Arc<Self>) -> usize {
         Arc::as_ptr(self.plain.as_ref().unwrap_or(self)) as usize
     }
 
-    /// Without rules about other Pods.
+    /// Without rules about other Pods, and without claims.
     pub fn new(spec: &PodSpec) -> Self {
         let affinity = spec.affinity.as_ref();
         let node_affinity = affinity.and_then(|affinity| affinity.node_affinity.clone()).unwrap_or_default();
@@ -98,14 +114,44 @@ impl Class {
                 .required_during_scheduling_ignored_during_execution
                 .map(|selector| selector.node_selector_terms),
             preferred_terms: node_affinity.preferred_during_scheduling_ignored_during_execution,
-            tolerations: spec.tolerations.clone(),
-            node_features: api::node_features::required(spec).to_vec(),
+            tolerations: tolerations(spec),
+            node_features: node_features(spec),
             host_ports: host_ports(spec),
             declared: DeclaredPorts::of(spec),
             rules: Vec::new(),
+            claims: Vec::new(),
             plain: None,
         }
     }
+}
+
+fn claims(pod: &Pod, spec: &PodSpec) -> Vec<ClaimUse> {
+    let claim = |volume| {
+        let key = api::meta::key_of(pod.namespace(), &volumes::claim_name(pod.name(), volume)?);
+        Some(ClaimUse { key, owner_uid: volumes::is_ephemeral(volume).then(|| pod.uid().to_owned()) })
+    };
+    let mut claims: Vec<ClaimUse> = spec.volumes.iter().filter_map(claim).collect();
+    claims.sort();
+    claims.dedup_by(|a, b| a.key == b.key);
+    claims
+}
+
+fn node_features(spec: &PodSpec) -> Vec<String> {
+    let mut features = api::node_features::required(spec).to_vec();
+    if spec.volumes.iter().any(volumes::is_persistent) {
+        features.push(api::node_features::PERSISTENT_VOLUMES.to_owned());
+    }
+    features
+}
+
+/// A Pod on the host's network does not need the Pod network to work.
+fn tolerations(spec: &PodSpec) -> Vec<Toleration> {
+    let implied = spec.host_network.then(|| Toleration {
+        key: api::network::UNAVAILABLE_TAINT.to_owned(),
+        operator: "Exists".to_owned(),
+        ..Default::default()
+    });
+    spec.tolerations.iter().cloned().chain(implied).collect()
 }
 
 /// The ports of all containers that run at the same time.
@@ -147,8 +193,8 @@ fn needs(spec: &PodSpec) -> PodSpec {
         overhead: spec.overhead.clone(),
         node_selector: spec.node_selector.clone(),
         affinity: node_affinity.map(|asked| Affinity { node_affinity: Some(asked), ..Default::default() }),
-        tolerations: spec.tolerations.clone(),
-        required_node_features: api::node_features::required(spec).to_vec(),
+        tolerations: tolerations(spec),
+        required_node_features: node_features(spec),
         ..Default::default()
     }
 }

@@ -14,6 +14,7 @@ use crate::census::Census;
 use crate::class::Class;
 use crate::marks::{Labels, Marks};
 use crate::node::{NodeState, Offer};
+use crate::storage::Storage;
 
 /// A node's number in the table. It stays the same as long as the node or a Pod on it is known.
 pub type NodeIndex = usize;
@@ -25,6 +26,7 @@ pub struct Cluster {
     vacant: Vec<NodeIndex>,
     placed: HashMap<String, Placed>,
     census: Census,
+    storage: Storage,
 }
 
 #[derive(Debug)]
@@ -64,6 +66,7 @@ impl Cluster {
         self.learn(class);
         let node = self.index(node_name);
         self.census.count(class, marks, node, 1);
+        self.storage.add_user(&class.claims, node);
         let state = &mut self.nodes[node];
         state.load.take(class);
         state.version += 1;
@@ -74,6 +77,7 @@ impl Cluster {
     pub fn forget(&mut self, uid: &str) {
         let Some(Placed { node, class, marks }) = self.placed.remove(uid) else { return };
         self.census.count(&class, &marks, node, -1);
+        self.storage.remove_user(uid, &class.claims, node);
         let state = &mut self.nodes[node];
         state.load.give_back(&class);
         state.version += 1;
@@ -92,6 +96,19 @@ impl Cluster {
 
     pub fn census(&self) -> &Census {
         &self.census
+    }
+
+    pub fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    pub fn storage_mut(&mut self) -> &mut Storage {
+        &mut self.storage
+    }
+
+    /// Whether a Node of this name exists.
+    pub fn is_registered(&self, name: &str) -> bool {
+        self.index_of.get(name).is_some_and(|index| self.nodes[*index].offer.is_some())
     }
 
     pub fn is_placed(&self, uid: &str) -> bool {

@@ -16,13 +16,16 @@
 //! Cost: nodes x classes once, then logarithmic for each Pod placed.
 //!
 //! Where a Pod has rules about other Pods, or others have rules about it, each placement may open nodes, close them, and make them
-//! better or worse. Such a Pod looks at all nodes that had room (see [`Surroundings`]).
+//! better or worse. Such a Pod looks at all nodes that had room (see [`Surroundings`]). So does a Pod whose claims
+//! restrict its nodes (see [`VolumeNeeds`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::sync::Arc;
 
-use chrono::{DateTime, Utc};
+use api::meta::Object;
+use api::volumes::Binding;
+use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::class::Class;
 use crate::cluster::{Cluster, NodeIndex};
@@ -32,12 +35,15 @@ use crate::filter;
 use crate::pending::{LineId, Pending, Rank, WaitingPod};
 use crate::score::{self, Leaning, Scale, Score};
 use crate::surroundings::Surroundings;
+use crate::volume_needs::{Blocked, VolumeNeeds};
 
 /// A Pod that got a node.
 #[derive(Debug, Clone)]
 pub struct Placement {
     pub pod: WaitingPod,
     pub node: String,
+    /// Its claims that are bound in the same atomic group.
+    pub bindings: Vec<Binding>,
 }
 
 /// A Pod that is to be told why it got none.
@@ -60,6 +66,9 @@ pub struct Pass {
 /// Binds go out while others still wait.
 pub const PASS_LIMIT: usize = 256;
 
+/// A claim is often created together with its Pod, so a problem with it is reported only for Pods older than this.
+const CLAIM_GRACE: TimeDelta = TimeDelta::seconds(2);
+
 /// Places waiting Pods: each placement is taken out of `pending` and counted in `cluster` at once.
 pub fn pass(cluster: &mut Cluster, pending: &mut Pending, now: DateTime<Utc>) -> Pass {
     pending.heads().for_each(|(_, _, pod)| cluster.learn(&pod.class));
@@ -75,25 +84,19 @@ pub fn pass(cluster: &mut Cluster, pending: &mut Pending, now: DateTime<Utc>) ->
         let Some((_, pod)) = pending.head(&line) else { continue };
         let (uid, class) = (pod.uid.clone(), Arc::clone(&pod.class));
         let nodes = candidates.entry(class.needs_id()).or_insert_with(|| Candidates::of(&class, cluster));
-        // Where no node has room, other Pods don't matter.
-        let is_ruled = pod.is_ruled() && !nodes.heap.is_empty();
-        let around = is_ruled.then(|| Surroundings::of(&class, &pod.concerns, cluster, &mut topology));
-        let best = match &around {
-            None => nodes.best(&class, cluster),
-            Some(around) => nodes.best_within(around, &class, cluster),
-        };
-        let Some(node) = best else {
-            let message = match &around {
-                None => nodes.why_none(&class, cluster),
-                Some(around) => diagnosis::explain(&class, around, cluster).into(),
-            };
-            refuse(pending.line_mut(&line), message, now, &mut pass);
-            continue;
+        let (node, bindings) = match choose(pod, nodes, cluster, &mut topology) {
+            Verdict::Place(node, bindings) => (node, bindings),
+            Verdict::Refuse(message, after) => {
+                refuse(pending.line_mut(&line), message, after, now, &mut pass);
+                continue;
+            }
+            Verdict::Wait => continue,
         };
         if let Some(pod) = pending.remove(&uid) {
             let node = cluster.node(node).name.clone();
             cluster.place(&pod.uid, &node, &class, &pod.marks);
-            pass.placements.push(Placement { pod, node });
+            cluster.storage_mut().begin_binding(&pod.uid, &bindings);
+            pass.placements.push(Placement { pod, node, bindings });
         }
         if let Some((rank, _)) = pending.head(&line) {
             heads.insert(rank, line);
@@ -102,10 +105,54 @@ pub fn pass(cluster: &mut Cluster, pending: &mut Pending, now: DateTime<Utc>) ->
     pass
 }
 
-/// Tells everyone in a line why they get no node, unless they have been told.
-fn refuse<'l>(line: impl Iterator<Item = &'l mut WaitingPod>, message: Arc<str>, now: DateTime<Utc>, pass: &mut Pass) {
+/// What becomes of the head of a line.
+enum Verdict {
+    Place(NodeIndex, Vec<Binding>),
+    /// Why no node takes the Pod, and from what age a Pod is told so.
+    Refuse(Arc<str>, Option<TimeDelta>),
+    Wait,
+}
+
+fn choose(pod: &WaitingPod, nodes: &mut Candidates, cluster: &Cluster, topology: &mut Topology) -> Verdict {
+    let class = &*pod.class;
+    let needs = match VolumeNeeds::of(&class.claims, cluster) {
+        Ok(needs) => needs,
+        Err(Blocked::Briefly) => return Verdict::Wait,
+        Err(Blocked::Because(problem)) => {
+            return Verdict::Refuse(diagnosis::everywhere(&problem, cluster).into(), Some(CLAIM_GRACE));
+        }
+    };
+    // Where no node has room, other Pods and volumes don't matter.
+    if nodes.heap.is_empty() || (!pod.is_ruled() && needs.is_empty()) {
+        return match nodes.best(class, cluster) {
+            Some(node) => Verdict::Place(node, Vec::new()),
+            None => Verdict::Refuse(nodes.why_none(class, cluster), None),
+        };
+    }
+    let around =
+        if pod.is_ruled() { Surroundings::of(class, &pod.concerns, cluster, topology) } else { Surroundings::default() };
+    let objection = |index| {
+        let node = cluster.node(index);
+        needs.objection(index, &node.name, node.offer.as_ref()?).or_else(|| around.objection(index))
+    };
+    let Some(index) = nodes.best_within(&around, |index| objection(index).is_none(), class, cluster) else {
+        return Verdict::Refuse(diagnosis::explain(class, cluster, objection).into(), None);
+    };
+    let node = cluster.node(index);
+    Verdict::Place(index, node.offer.as_ref().map(|offer| needs.bindings(&node.name, offer)).unwrap_or_default())
+}
+
+/// Tells everyone in a line why they get no node, unless they have been told or are younger than `after`.
+fn refuse<'l>(
+    line: impl Iterator<Item = &'l mut WaitingPod>,
+    message: Arc<str>,
+    after: Option<TimeDelta>,
+    now: DateTime<Utc>,
+    pass: &mut Pass,
+) {
     for pod in line {
-        match pod.report_due(&message) {
+        let earliest = after.and_then(|after| pod.pod.created_at()?.checked_add_signed(after));
+        match pod.report_due(&message).map(|due| earliest.map_or(due, |earliest| due.max(earliest))) {
             Some(due) if due <= now => {
                 if pass.refusals.len() >= PASS_LIMIT {
                     return;
@@ -179,13 +226,19 @@ impl Candidates {
 
     /// Why no node has room. This is worked out once: a full cluster may have very many lines.
     fn why_none(&mut self, class: &Class, cluster: &Cluster) -> Arc<str> {
-        let explain = || diagnosis::explain(class, &Surroundings::default(), cluster).into();
+        let explain = || diagnosis::explain(class, cluster, |_| None).into();
         Arc::clone(self.why_none.get_or_insert_with(explain))
     }
 
-    /// The best node for a Pod with these surroundings.
-    fn best_within(&self, around: &Surroundings, class: &Class, cluster: &Cluster) -> Option<NodeIndex> {
-        let open = self.heap.iter().filter(|candidate| around.objection(candidate.node.0).is_none());
+    /// The best of the open nodes for a Pod with these surroundings.
+    fn best_within(
+        &self,
+        around: &Surroundings,
+        is_open: impl Fn(NodeIndex) -> bool,
+        class: &Class,
+        cluster: &Cluster,
+    ) -> Option<NodeIndex> {
+        let open = self.heap.iter().filter(|candidate| is_open(candidate.node.0));
         let (nodes, scores): (Vec<NodeIndex>, Vec<Score>) =
             open.filter_map(|candidate| Some((candidate.node.0, self.score_now(candidate, class, cluster)?))).unzip();
         let points = around.points(&nodes);

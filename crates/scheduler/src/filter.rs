@@ -5,10 +5,10 @@
 
 use std::borrow::Cow;
 
-use crate::affinity;
 use crate::class::Class;
 use crate::node::{Load, NodeState, Offer};
 use crate::resources;
+use api::selector::node as affinity;
 use api::{node_features, taint};
 
 /// Why a node was refused; sorted and counted over all nodes it becomes the FailedScheduling message.
@@ -18,6 +18,7 @@ const UNSCHEDULABLE: Reason = Cow::Borrowed("node(s) were unschedulable");
 const UNTOLERATED: Reason = Cow::Borrowed("node(s) had untolerated taint(s)");
 const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match Pod's node affinity/selector");
 const FEATURES: Reason = Cow::Borrowed("node(s) didn't match Pod's required features");
+const NO_STORAGE: Reason = Cow::Borrowed("node(s) need an agent upgrade to mount persistent volumes");
 const PORTS: Reason = Cow::Borrowed("node(s) didn't have free ports for the requested pod ports");
 const PODS: Reason = Cow::Borrowed("Too many pods");
 
@@ -26,8 +27,11 @@ pub fn admits(class: &Class, name: &str, offer: &Offer) -> Result<(), Reason> {
     match repels(class, offer) {
         Some(reason) => Err(reason),
         None if !is_wanted(class, name, offer) => Err(AFFINITY),
-        None if node_features::missing(&class.node_features, &offer.features).is_some() => Err(FEATURES),
-        None => Ok(()),
+        None => match node_features::missing(&class.node_features, &offer.features) {
+            Some(feature) if feature == node_features::PERSISTENT_VOLUMES => Err(NO_STORAGE),
+            Some(_) => Err(FEATURES),
+            None => Ok(()),
+        },
     }
 }
 
@@ -54,7 +58,7 @@ pub fn is_wanted(class: &Class, name: &str, offer: &Offer) -> bool {
 /// Whether there is room now: ports, number of Pods, resources.
 pub fn fits(class: &Class, offer: &Offer, load: &Load) -> bool {
     ports_free(class, load)
-        && load.port_conflict(&class.declared).is_none()
+        && declared_port_conflict(class, offer, load).is_none()
         && i128::from(load.pods) < offer.allocatable.get(resources::PODS)
         && shortages(class, offer, load).is_empty()
 }
@@ -67,7 +71,7 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
     if !ports_free(class, &node.load) {
         return vec![PORTS];
     }
-    if let Some((protocol, port)) = node.load.port_conflict(&class.declared) {
+    if let Some((protocol, port)) = declared_port_conflict(class, offer, &node.load) {
         let rule = "a Pod with more than one container cannot share a declared port";
         return vec![Cow::Owned(format!("{PORTS} ({port}/{protocol} is in use, and {rule})"))];
     }
@@ -78,6 +82,11 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
     reasons
         .extend(shortages(class, offer, &node.load).into_iter().map(|name| Cow::Owned(format!("Insufficient {name}"))));
     reasons
+}
+
+/// With the Pod network, only host ports conflict. Those include all ports that a `hostNetwork` Pod declares.
+fn declared_port_conflict<'c>(class: &'c Class, offer: &Offer, load: &Load) -> Option<&'c api::ports::Port> {
+    if offer.has_pod_network { None } else { load.port_conflict(&class.declared) }
 }
 
 fn ports_free(class: &Class, load: &Load) -> bool {

@@ -11,10 +11,10 @@
 //! needn't wait until the one before is committed. Of several schedulers only the one that has the claim `scheduler` decides;
 //! its writes carry that claim, and the store refuses them once another scheduler has it. `filter` says which nodes take a Pod,
 //! `score` which of them takes it best. What Pods ask about each other is a `rule`. The `census` counts whom each rule is about, and
-//! `surroundings` is what comes of it for one Pod.
+//! `surroundings` is what comes of it for one Pod. `storage` follows claims and volumes, and `volume_needs` restricts the
+//! nodes of a Pod that has claims.
 
 pub mod act;
-pub mod affinity;
 pub mod census;
 pub mod class;
 pub mod cluster;
@@ -33,7 +33,9 @@ pub mod rule;
 pub mod score;
 mod service;
 pub mod spread;
+pub mod storage;
 pub mod surroundings;
+pub mod volume_needs;
 
 use client::{Client, SharedRegistry};
 use tokio::sync::{oneshot, watch};
@@ -70,3 +72,5 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
 mod pass_tests;
 #[cfg(test)]
 mod rules_tests;
+#[cfg(test)]
+mod volume_tests;

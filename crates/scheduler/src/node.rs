@@ -17,6 +17,8 @@ pub struct Offer {
     pub allocatable: Resources,
     /// What its agent supports.
     pub features: Vec<String>,
+    /// Each Pod has its own ports, unless it asks for the host's.
+    pub has_pod_network: bool,
 }
 
 impl Offer {
@@ -28,12 +30,14 @@ impl Offer {
             true => Resources::from_list(&status.capacity),
             false => Resources::from_list(&status.allocatable),
         });
+        let features = status.map(|status| status.declared_features.clone()).unwrap_or_default();
         Self {
             labels: node.metadata.as_ref().map(|metadata| metadata.labels.clone()).unwrap_or_default(),
             taints: spec.taints,
             unschedulable: spec.unschedulable,
             allocatable: amounts.unwrap_or_default(),
-            features: status.map(|status| status.declared_features.clone()).unwrap_or_default(),
+            has_pod_network: features.iter().any(|feature| feature == api::network::POD_NETWORK),
+            features,
         }
     }
 }

@@ -5,10 +5,10 @@
 
 use std::cmp::Reverse;
 
-use crate::affinity;
 use crate::class::Class;
 use crate::node::{Load, Offer};
 use crate::resources::{CPU, MEMORY};
+use api::selector::node as affinity;
 use api::taint;
 
 /// Ordered by what counts first. Larger is better.
@@ -73,7 +73,7 @@ pub fn score(class: &Class, offer: &Offer, load: &Load, leaning: Leaning, scale:
     let encouraged = MOST - share(leaning.discouraging, scale.discouraging);
     let free = |name| free_share(offer.allocatable.get(name), load.expected.get(name), class.expected.get(name));
     Score {
-        has_ports: !class.declared.ports.iter().any(|port| load.listeners.contains_key(port)),
+        has_ports: offer.has_pod_network || !class.declared.ports.iter().any(|port| load.listeners.contains_key(port)),
         points: WEIGHT_AFFINITY * preferred + WEIGHT_TAINTS * encouraged + WEIGHT_FREE * (free(CPU) + free(MEMORY)) / 2,
         fewest_pods: Reverse(load.pods),
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::meta::Object;
-use api::proto::core_v1::{Namespace, Node, Pod};
+use api::proto::core_v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::proto::storage_v1::StorageClass;
 use chrono::Utc;
 use client::election::{self, Candidacy};
 use client::informer::{Builder, Delta, Informer};
@@ -39,6 +40,9 @@ enum Heard {
     Node(Delta<Node>),
     /// The labels of a namespace: rules may be about Pods in such ones.
     Namespace(Delta<Labels>),
+    Claim(Delta<PersistentVolumeClaim>),
+    Volume(Delta<PersistentVolume>),
+    StorageClass(Delta<StorageClass>),
     /// The bind of this Pod failed: look at it again.
     Unbound(Arc<Pod>),
     /// The back-off of a Pod whose bind was rejected has ended.
@@ -53,6 +57,9 @@ pub(crate) struct Service {
     pods: Informer<SeenPod>,
     nodes: Informer<Node>,
     namespaces: Informer<Labels>,
+    claims: Informer<PersistentVolumeClaim>,
+    volumes: Informer<PersistentVolume>,
+    storage_classes: Informer<StorageClass>,
     heard: mpsc::UnboundedReceiver<Heard>,
     speak: mpsc::UnboundedSender<Heard>,
     ready: Option<oneshot::Sender<()>>,
@@ -87,6 +94,9 @@ impl Service {
         nodes.on_change(move |delta| tell.send(Heard::Node(delta.clone())).unwrap_or_default());
         let tell = speak.clone();
         namespaces.on_change(move |delta| tell.send(Heard::Namespace(delta.clone())).unwrap_or_default());
+        let claims = follow(&client, &shutdown, &speak, Heard::Claim);
+        let volumes = follow(&client, &shutdown, &speak, Heard::Volume);
+        let storage_classes = follow(&client, &shutdown, &speak, Heard::StorageClass);
         Self {
             client,
             recorder,
@@ -95,6 +105,9 @@ impl Service {
             pods,
             nodes,
             namespaces,
+            claims,
+            volumes,
+            storage_classes,
             heard,
             speak,
             ready,
@@ -108,7 +121,7 @@ impl Service {
     }
 
     pub(crate) async fn run(mut self) {
-        let synced = async { tokio::join!(self.pods.synced(), self.nodes.synced(), self.namespaces.synced()) };
+        let synced = async { tokio::join!(self.pods.synced(), self.nodes.synced(), self.namespaces.synced(), self.storage_reached(1)) };
         if self.shutdown.run_until_cancelled(synced).await.is_some()
             && let Some(ready) = self.ready.take()
         {
@@ -162,7 +175,7 @@ impl Service {
             self.nodes.reached(fence.epoch).await;
             self.namespaces.reached(fence.epoch).await;
         };
-        self.shutdown.run_until_cancelled(reached).await?;
+        self.shutdown.run_until_cancelled(async { tokio::join!(reached, self.storage_reached(fence.epoch)) }).await?;
         // A restore may have undone binds of an earlier epoch. Those that are still in flight are settled as usual.
         self.hear_all();
         for pod in self.pods.list() {
@@ -172,6 +185,11 @@ impl Service {
             }
         }
         Some(fence)
+    }
+
+    async fn storage_reached(&self, revision: i64) {
+        let all = [self.claims.progress(), self.volumes.progress(), self.storage_classes.progress()];
+        futures::future::join_all(all.map(|progress| progress.reached(revision))).await;
     }
 
     fn hear_all(&mut self) {
@@ -203,6 +221,9 @@ impl Service {
                 let labels = new.map(|labels| Labels::clone(&labels)).unwrap_or_default();
                 self.cluster.namespace_changed(&key, labels);
             }
+            Heard::Claim(Delta { key, new, .. }) => self.cluster.storage_mut().claim_changed(&key, new),
+            Heard::Volume(Delta { key, new, .. }) => self.cluster.storage_mut().volume_changed(&key, new),
+            Heard::StorageClass(Delta { key, new, .. }) => self.cluster.storage_mut().class_changed(&key, new),
             Heard::Unbound(pod) => {
                 // Its room stayed taken until now: perhaps it was bound, and only the answer was lost.
                 self.cluster.forget(pod.uid());
@@ -273,6 +294,19 @@ impl Service {
             self.pending.untold(&uid, now);
         }
     }
+}
+
+/// Starts an informer of whole objects that sends its changes to the loop.
+fn follow<K: client::Resource>(
+    client: &Client,
+    shutdown: &CancellationToken,
+    speak: &mpsc::UnboundedSender<Heard>,
+    heard: fn(Delta<K>) -> Heard,
+) -> Informer<K> {
+    let informer = Builder::<K, K>::whole().start(client, shutdown.clone());
+    let speak = speak.clone();
+    informer.on_change(move |delta| speak.send(heard(delta.clone())).unwrap_or_default());
+    informer
 }
 
 fn without_images(mut node: Node) -> Node {
