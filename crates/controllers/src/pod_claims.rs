@@ -1,0 +1,22 @@
+//! What controllers keep of a Pod's claims.
+
+use api::proto::core_v1::{PersistentVolumeClaimTemplate, PodSpec};
+use api::volumes;
+
+/// A claim that a Pod mounts.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PodClaim {
+    pub name: String,
+    /// Set for an ephemeral volume.
+    pub template: Option<Box<PersistentVolumeClaimTemplate>>,
+}
+
+/// Allocates nothing for a Pod without claims.
+pub fn of(pod_name: &str, spec: &PodSpec) -> Box<[PodClaim]> {
+    let claims = spec.volumes.iter().filter_map(|volume| {
+        let name = volumes::claim_name(pod_name, volume)?.into_owned();
+        let ephemeral = volume.volume_source.as_ref()?.ephemeral.as_ref().filter(|_| volumes::is_ephemeral(volume));
+        Some(PodClaim { name, template: ephemeral.and_then(|it| it.volume_claim_template.clone()).map(Box::new) })
+    });
+    claims.collect()
+}
