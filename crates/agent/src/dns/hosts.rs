@@ -117,7 +117,8 @@ mod tests {
     #[test]
     fn a_pod_knows_itself_its_aliases_and_its_peers() {
         let alias = HostAlias { ip: "1.2.3.4".into(), hostnames: vec!["x".into(), "y".into()] };
-        let spec = PodSpec { hostname: "h".into(), subdomain: "s".into(), host_aliases: vec![alias], ..PodSpec::default() };
+        let spec =
+            PodSpec { hostname: "h".into(), subdomain: "s".into(), host_aliases: vec![alias], ..PodSpec::default() };
         let metadata = ObjectMeta { namespace: "n".into(), ..Default::default() };
         let pod = Pod { metadata: Some(metadata), spec: Some(spec), ..Pod::default() };
         let peer = |name: &str, ip: &str| PodPeer { hostname: name.into(), ip: ip.into() };

@@ -80,7 +80,8 @@ fn flatten(zone: &Zone, api_host: Option<&str>) -> (Vec<Entry>, BTreeMap<usize, 
     let scope = Scope::Host { nameserver: None, api_host: &api_host };
     let (mut table, mut targets) = (Vec::new(), BTreeMap::new());
     for (namespace, name, service) in zone.all() {
-        let entry = |hostname, addresses| Entry { namespace: namespace.into(), service: name.into(), hostname, addresses };
+        let entry =
+            |hostname, addresses| Entry { namespace: namespace.into(), service: name.into(), hostname, addresses };
         match lookup::follow(zone, scope, &[name, namespace, "svc", "cluster", "local"]) {
             Some((_, Node::Addresses(addresses) | Node::Service(addresses, _))) => table.push(entry(None, addresses)),
             Some((mut aliases, Node::Outside)) => {

@@ -98,7 +98,8 @@ impl PodDns {
         }
         let (hosts, is_complete) = self.render_hosts(dns, attachment).await;
 
-        let node = if policy == Policy::None { ResolvConf::default() } else { ResolvConf::read(&dns.settings.resolv_conf) };
+        let node =
+            if policy == Policy::None { ResolvConf::default() } else { ResolvConf::read(&dns.settings.resolv_conf) };
         let mut resolv_conf = match (policy, nameserver) {
             (Policy::Cluster, Some(nameserver)) => node.with_cluster_dns(nameserver, namespace(pod)),
             (Policy::Node, Some(nameserver)) if attachment.own_namespace => node.reachable_from_pod(nameserver),
@@ -144,7 +145,8 @@ impl PodDns {
                 return hosts;
             }
             let services_change = async {
-                let differs = |view: &Option<Arc<View>>| view.as_ref().map(|view| Arc::as_ptr(&view.services).addr()) != services;
+                let differs =
+                    |view: &Option<Arc<View>>| view.as_ref().map(|view| Arc::as_ptr(&view.services).addr()) != services;
                 // The timeout also refreshes the addresses of ExternalName targets.
                 timeout(REFRESH, async { views.wait_for(differs).await.is_ok() }).await.ok();
                 sleep(HOSTS_PAUSE).await;

@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn dns_config_is_merged_into_the_policy() {
-        let option = |name: &str, value: Option<&str>| PodDnsConfigOption { name: name.into(), value: value.map(Into::into) };
+        let option =
+            |name: &str, value: Option<&str>| PodDnsConfigOption { name: name.into(), value: value.map(Into::into) };
         let config = PodDnsConfig {
             nameservers: vec!["192.0.2.2".into()],
             searches: vec!["example.org".into(), "a.org".into()],

@@ -194,7 +194,8 @@ impl<'a> Supervisor<'a> {
         let (loopback, gateway) = (self.config.loopback, self.config.pod_network.map(|network| network.gateway));
         self.sockets.retain(|socket| [loopback, gateway].contains(&Some(*socket.address.ip())));
         if let Some(ip) = loopback
-            && let Err(error) = self.bind_all(ip, &[(LOOPBACK_DNS_PORT, Transport::Udp), (LOOPBACK_DNS_PORT, Transport::Tcp)])
+            && let Err(error) =
+                self.bind_all(ip, &[(LOOPBACK_DNS_PORT, Transport::Udp), (LOOPBACK_DNS_PORT, Transport::Tcp)])
         {
             if let (Error::Bind { address, source }, None) = (error, self.bind_retry_at) {
                 tracing::info!(%address, error = %source, "cannot listen for DNS; Pods get Service names through /etc/hosts");

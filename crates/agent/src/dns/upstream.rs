@@ -83,7 +83,8 @@ impl Upstream {
         let hosts = self.files().hosts.clone();
         let listed = hosts::addresses(&hosts, target);
         if !listed.is_empty() {
-            let records = listed.into_iter().map(|address| Record::from_rdata(name.clone(), HOSTS_TTL_S, address.into()));
+            let records =
+                listed.into_iter().map(|address| Record::from_rdata(name.clone(), HOSTS_TTL_S, address.into()));
             return Some(records.filter(|record: &Record| record.record_type() == record_type).collect());
         }
         let mut query = Message::query();

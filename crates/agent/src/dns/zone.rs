@@ -83,7 +83,12 @@ impl Service {
             Address::ExternalName(name) => Some(name.clone()),
             _ => None,
         };
-        Service { cluster_ip: service.cluster_ip(), external_name, ports: ports(&service.ports), groups: groups.collect() }
+        Service {
+            cluster_ip: service.cluster_ip(),
+            external_name,
+            ports: ports(&service.ports),
+            groups: groups.collect(),
+        }
     }
 
     pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {

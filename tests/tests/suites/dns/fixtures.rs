@@ -52,7 +52,9 @@ pub fn exec(client: &Client, pod: &str, script: &str) -> Ran {
 
 /// A shell command that prints a line for each name: its IPv4 addresses by glibc, or `-`.
 pub fn glibc(names: &str) -> String {
-    format!("for name in {names}; do found=$(getent ahostsv4 $name | cut -d' ' -f1 | sort -u); echo ${{found:--}}; done")
+    format!(
+        "for name in {names}; do found=$(getent ahostsv4 $name | cut -d' ' -f1 | sort -u); echo ${{found:--}}; done"
+    )
 }
 
 #[track_caller]
@@ -67,6 +69,7 @@ pub fn wait_for_output(client: &Client, pod: &str, script: &str, expected: &str)
 pub fn dns_processes(data_dir: &Path) -> Vec<i32> {
     let expected = format!("raftsman-dns\0{}\0", data_dir.join("agent").display());
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
-    let found = processes.filter(|entry| std::fs::read(entry.path().join("cmdline")).is_ok_and(|line| line == expected.as_bytes()));
+    let found = processes
+        .filter(|entry| std::fs::read(entry.path().join("cmdline")).is_ok_and(|line| line == expected.as_bytes()));
     found.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }

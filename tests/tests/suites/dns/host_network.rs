@@ -34,7 +34,9 @@ fn without_port_53_the_hosts_file_has_the_services() {
     command.arg(binary("raftsman")).args(["dev", "--listen-api", "127.0.0.1:0", "--listen-client", "127.0.0.1:0"]);
     command.args(["--node-name", "n", "--data-dir"]).arg(&data).arg("--resolv-conf").arg(&resolv_conf);
     // As in Docker, where any user may bind any port.
-    if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap().trim().parse::<u16>().unwrap() <= 53 {
+    if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap().trim().parse::<u16>().unwrap()
+        <= 53
+    {
         command.arg("--loopback-dns=false");
     }
     let mut daemon = Daemon::launch(directory.path(), "dev", command);

@@ -43,7 +43,8 @@ fn wait_for_exit(data_dir: &Path) {
 fn start_steady_traffic(cluster: &PodCluster) -> PathBuf {
     let progress = cluster.team.folder().join("progress");
     std::fs::create_dir(&progress).unwrap();
-    let mut steady = pod("steady", "n1", &probe(&format!("steady echo.default.svc.cluster.local '{}'", progress.display())));
+    let mut steady =
+        pod("steady", "n1", &probe(&format!("steady echo.default.svc.cluster.local '{}'", progress.display())));
     steady["spec"]["volumes"] = json!([{"name": "progress", "hostPath": {"path": progress}}]);
     steady["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "progress", "mountPath": progress}]);
     let echo = service("echo", &json!({"selector": {"app": "echo"}, "ports": [{"port": 7000}]}));
@@ -119,7 +120,9 @@ fn the_kubernetes_service_fails_over_without_the_agent() {
     });
     let request = || {
         std::fs::write(orders.join("request"), "").unwrap();
-        let response = eventually(seconds(60), || std::fs::read_to_string(orders.join("response")).map_err(|error| error.to_string()));
+        let response = eventually(seconds(60), || {
+            std::fs::read_to_string(orders.join("response")).map_err(|error| error.to_string())
+        });
         std::fs::remove_file(orders.join("response")).unwrap();
         assert!(response.contains("gitVersion"), "{response}");
     };

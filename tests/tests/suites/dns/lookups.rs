@@ -78,7 +78,9 @@ fn real_resolvers_get_every_kind_of_record(cluster: &PodCluster, db: &str) {
     let (ip, client) = (cluster.ip("own"), cluster.admin());
     let dashed = format!("{}.default.pod.cluster.local", ip.replace('.', "-"));
     wait_for_output(&client, "own", &glibc("job"), &format!("{ip}\n"));
-    let names = format!("db DB.Default db.default.svc.cluster.local. inside {dashed} outside db.example.org none loop.default.svc.cluster.local.");
+    let names = format!(
+        "db DB.Default db.default.svc.cluster.local. inside {dashed} outside db.example.org none loop.default.svc.cluster.local."
+    );
     let expected = format!("{db}\n{db}\n{db}\n{db}\n{ip}\n192.0.2.53\n192.0.2.53\n-\n-\n");
     assert_eq!(cluster.exec("own", &glibc(&names)).ok(), expected);
     // These need TCP: to the Pod, or to the node's resolver.
@@ -115,13 +117,25 @@ fn a_node_without_the_pod_network_returns_endpoints(cluster: &PodCluster) {
 }
 
 fn each_dns_policy_has_its_resolv_conf(cluster: &PodCluster, db: &str) {
-    let dns = cluster.admin().kubectl_anywhere(&["-n", "kube-system", "get", "service", "kube-dns", "-o=jsonpath={.spec.clusterIP}"]).ok();
-    let config = json!({"nameservers": ["192.0.2.1"], "searches": ["a.example"], "options": [{"name": "ndots", "value": "2"}]});
+    let dns = cluster
+        .admin()
+        .kubectl_anywhere(&["-n", "kube-system", "get", "service", "kube-dns", "-o=jsonpath={.spec.clusterIP}"])
+        .ok();
+    let config =
+        json!({"nameservers": ["192.0.2.1"], "searches": ["a.example"], "options": [{"name": "ndots", "value": "2"}]});
     let cases: [(&str, Value, String); 5] = [
-        ("merged", json!({"dnsConfig": config}), format!("nameserver {dns}\nnameserver 192.0.2.1\n{SEARCH} a.example\noptions ndots:2\n{db}\n")),
+        (
+            "merged",
+            json!({"dnsConfig": config}),
+            format!("nameserver {dns}\nnameserver 192.0.2.1\n{SEARCH} a.example\noptions ndots:2\n{db}\n"),
+        ),
         // The node's 127.0.0.53 is out of the Pod's reach.
         ("default", json!({"dnsPolicy": "Default"}), format!("nameserver {dns}\nsearch example.org\n192.0.2.53\n")),
-        ("none", json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.1"]}}), "nameserver 127.0.0.1\n-\n".into()),
+        (
+            "none",
+            json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.1"]}}),
+            "nameserver 127.0.0.1\n-\n".into(),
+        ),
         ("node", json!({"hostNetwork": true}), "nameserver 127.0.0.53\nsearch example.org\n192.0.2.53\n".into()),
         (
             "both",
@@ -144,7 +158,9 @@ fn bad_clients_harm_nobody(cluster: &PodCluster, db: &str) {
     let (client, process) = (cluster.admin(), dns_processes(&cluster.team.data_dir("n1")));
     assert_eq!(cluster.exec("own", &probe("malformed db.default.svc.cluster.local")).ok(), "1\n", "FORMERR");
     cluster.run(&pod("flood", "n1", &probe("flood large.default.svc.cluster.local")));
-    eventually(seconds(60), || Some(client.kubectl(&["logs", "flood"]).ok()).filter(|log| !log.is_empty()).ok_or(String::new()));
+    eventually(seconds(60), || {
+        Some(client.kubectl(&["logs", "flood"]).ok()).filter(|log| !log.is_empty()).ok_or(String::new())
+    });
     let script = format!("{}; getent hosts large | wc -l", glibc("db db.example.org"));
     wait_for_output(&client, "own", &script, &format!("{db}\n192.0.2.53\n200\n"));
     assert_eq!(client.get("pod", "flood")["status"]["phase"], "Running");
@@ -155,7 +171,9 @@ fn bad_clients_harm_nobody(cluster: &PodCluster, db: &str) {
     let subnet = cluster.wait_for_network("n1");
     let gateway = subnet.replace(".0/24", ".1");
     let ask = probe(&format!("is_served {gateway} 20053"));
-    eventually(seconds(60), || Some(cluster.on("n1", &ask).ok()).filter(|served| served == "True True\n").ok_or(subnet.clone()));
+    eventually(seconds(60), || {
+        Some(cluster.on("n1", &ask).ok()).filter(|served| served == "True True\n").ok_or(subnet.clone())
+    });
     cluster.on("outside", &format!("ip route add {subnet} via {}", cluster.team.host("n1"))).ok();
     assert_eq!(cluster.on("outside", &ask).ok(), "False False\n");
 }

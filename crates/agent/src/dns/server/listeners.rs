@@ -29,7 +29,9 @@ pub fn start(shared: &Arc<Shared>, socket: Socket) -> io::Result<()> {
         return Ok(());
     }
     let limit = Limit::new(CONNECTIONS_EACH, CONNECTIONS_TOTAL);
-    accept::start(shared, socket, limit, move |shared, stream, client| serve_tcp(shared, stream, client, resolver.clone()))
+    accept::start(shared, socket, limit, move |shared, stream, client| {
+        serve_tcp(shared, stream, client, resolver.clone())
+    })
 }
 
 async fn serve_udp(shared: Arc<Shared>, socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
@@ -64,7 +66,12 @@ fn send(socket: &UdpSocket, response: Option<Vec<u8>>, client: SocketAddr) {
     }
 }
 
-async fn serve_tcp(shared: Arc<Shared>, mut stream: TcpStream, client: SocketAddr, resolver: Arc<Resolver>) -> Option<()> {
+async fn serve_tcp(
+    shared: Arc<Shared>,
+    mut stream: TcpStream,
+    client: SocketAddr,
+    resolver: Arc<Resolver>,
+) -> Option<()> {
     // A draining server's zone is no longer updated, but a connection that it has accepted gets its first response.
     let mut is_first = true;
     loop {

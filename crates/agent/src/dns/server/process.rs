@@ -27,7 +27,8 @@ const UNUSED_TICKS_MAX: u32 = 8;
 /// Runs the server for the data directory in the first argument. Standard input is the connection to the agent.
 pub fn main() -> ExitCode {
     let run = || {
-        let data_dir = std::env::args_os().nth(1).ok_or_else(|| io::Error::other("only the agent starts this process"))?;
+        let data_dir =
+            std::env::args_os().nth(1).ok_or_else(|| io::Error::other("only the agent starts this process"))?;
         // Otherwise `ps` shows the last component of /proc/self/exe.
         nix::sys::prctl::set_name(c"raftsman-dns").ok();
         let (_, open_files) = getrlimit(Resource::RLIMIT_NOFILE)?;

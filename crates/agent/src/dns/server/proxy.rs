@@ -75,7 +75,8 @@ async fn serve(shared: Arc<Shared>, mut client: TcpStream, preferred: Arc<Prefer
         servers.sort_by_key(|server| server != first);
     }
     let attempts: Vec<_> = servers.into_iter().map(|server| connect(server, &hello)).collect();
-    let (server, mut upstream) = timeout(CONNECT_WITHIN, hedge::first_success(attempts, NEXT_SERVER_AFTER)).await.ok()??;
+    let (server, mut upstream) =
+        timeout(CONNECT_WITHIN, hedge::first_success(attempts, NEXT_SERVER_AFTER)).await.ok()??;
     *preferred.lock() = Some((server, listed));
     keep_alive(&client).and_then(|()| keep_alive(&upstream)).ok()?;
     tokio::io::copy_bidirectional(&mut client, &mut upstream).await.ok().map(drop)

@@ -35,7 +35,8 @@ pub fn respond(request: &Request, zone: Option<&Zone>, scope: Scope<'_>) -> Outc
     if query.query_class != DNSClass::IN || matches!(query.query_type, RecordType::AXFR | RecordType::IXFR) {
         return error(ResponseCode::Refused);
     }
-    let labels: Vec<String> = query.name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
+    let labels: Vec<String> =
+        query.name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
     let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
     let Some(zone) = zone else {
         return if lookup::is_in_domain(&labels) { error(ResponseCode::ServFail) } else { Outcome::Forward };

@@ -59,7 +59,8 @@ impl Shared {
 
 /// The route to an address of this node has that address as its source. No packet is sent.
 fn is_own(address: SocketAddr) -> bool {
-    let source = UdpSocket::bind("0.0.0.0:0").and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    let source =
+        UdpSocket::bind("0.0.0.0:0").and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
     source.is_ok_and(|source| source.ip() == address.ip())
 }
 
