@@ -73,6 +73,7 @@ mod reference;
 mod rejected_writes;
 mod restore;
 mod sandbox;
+mod services;
 mod snapshot;
 mod status;
 mod store_kills;
