@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use api::kind::Kind;
 use api::meta::Object;
-use api::proto::core_v1::{ConfigMap, Namespace, ServiceAccount};
+use api::proto::core_v1::{ConfigMap, Namespace, Pod, ServiceAccount};
 use api::proto::meta_v1::ObjectMeta;
+use api::proto::networking_v1::NetworkPolicy;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
@@ -55,10 +56,16 @@ impl Controller for Namespaces {
         let Some(namespace) = self.informers.namespaces.get("", key) else { return Plan::nothing("it is gone") };
         if namespace.is_deleting() {
             // Objects that are terminating must not fill the batch. If nothing can be deleted, any object holds the namespace.
-            let deletable = |object: &ObjectView| is_deletable(object, rejected);
+            // Policies go last, or Pods would lose their isolation during their grace period.
+            let has_pods = !self.informers.views_where(NAMESPACE, key, 1, |object| object.kind == Pod::INFO).is_empty();
+            let is_needed = |object: &ObjectView| has_pods && object.kind == NetworkPolicy::INFO;
+            let deletable = |object: &ObjectView| is_deletable(object, rejected) && !is_needed(object);
             let mut content = self.informers.views_where(NAMESPACE, key, DELETES_MAX, deletable);
             if content.is_empty() {
-                content = self.informers.views_by(NAMESPACE, key, 1);
+                content = self.informers.views_where(NAMESPACE, key, 1, |object| !is_needed(object));
+                if content.is_empty() && has_pods {
+                    return Plan { requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("its last Pod has gone") };
+                }
             }
             return empty(&namespace, &content, rejected);
         }
