@@ -66,6 +66,7 @@ mod persistent_volumes;
 mod placement;
 mod pod_faults;
 mod pod_fields;
+mod pod_network;
 mod pod_security;
 mod rbac;
 mod reboot;

@@ -277,6 +277,11 @@ pub async fn run(mut args: AgentArgs, components: &mut Components) -> Result<Rea
     if let Some(membership) = membership {
         let (name, servers) = membership.establish().await?;
         (args.node.node_name, args.server, args.kubeconfig) = (Some(name), servers, Some(membership.kubeconfig()));
+        // It may have joined the server on its own machine, and other nodes must still reach its Pods.
+        let servers = remote::config(args.kubeconfig.as_deref(), args.server.clone())?.servers;
+        if args.node.node_ip.is_none() && agent::node::address::detect(&servers).is_loopback() {
+            args.node.node_ip = agent::node::address::of_this_machine();
+        }
         membership.supervise(components, lease_failed.clone()).await?;
     }
     let ready = remote::ready(args.kubeconfig.as_deref());
