@@ -62,7 +62,7 @@ venv() {
 case "${1:-}" in
   build) build ;;
   demo) build; demo ;;
-  test) build; demo; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
+  test) build; demo; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
   ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;

@@ -34,6 +34,7 @@ mod failover;
 mod failpoints;
 mod fairness;
 mod fence;
+mod firewall;
 mod foreign_store;
 mod garbage;
 mod grpc;
