@@ -8,8 +8,11 @@ pub const GRACEFUL_FENCING: &str = "GracefulFencing";
 /// The agent runs `spec.ephemeralContainers`.
 pub const EPHEMERAL_CONTAINERS: &str = "EphemeralContainers";
 
+/// The agent mounts `persistentVolumeClaim`, `ephemeral` and `nfs` volumes, and deletes released volumes.
+pub const PERSISTENT_VOLUMES: &str = "PersistentVolumes";
+
 /// The features of this release's agent, sorted.
-pub const DECLARED: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING];
+pub const DECLARED: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING, PERSISTENT_VOLUMES];
 
 /// The entry of a Node's `status.images` for `--image-root NAME=/`, with which containers run on the node's own files.
 pub fn host_root(name: &str) -> ContainerImage {

@@ -7,6 +7,7 @@
 //!  /registry/raftsman.io/service-ips/IP      one writer of a cluster IP at a time; value: the Service
 //!  /registry/raftsman.io/version             the cluster version of the API
 //!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports
+//!  /registry/raftsman.io/default-storage-class   the class `local` has been created
 //!  compact_rev_key                           which API server compacts next
 //! ```
 

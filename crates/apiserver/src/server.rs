@@ -58,6 +58,8 @@ pub struct Config {
     pub insecure_admin: bool,
     /// How long a new Pod tolerates an unreachable node unless it says otherwise; `None` is Kubernetes' 300 seconds.
     pub unreachable_toleration: Option<api::silence::Stay>,
+    /// Whether the default StorageClass, when it is created, also serves the claims of unknown classes.
+    pub fallback_storage_class: bool,
     /// Keeps the cluster version at or below this; `None` is the highest that this release supports.
     pub max_cluster_version: Option<u32>,
     /// `gitVersion` of `/version`, e.g. `v1.36.0+raftsman.0.1.0`.
@@ -279,6 +281,8 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
             return error.into();
         }
         bootstrap::run(registry.clone(), ready.address.port()).await;
+        // An existing cluster must be served even if it takes no writes now. `ensure` keeps trying.
+        crate::default_storage_class::create_once(&registry, config.fallback_storage_class).await.ok();
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
         advertiser.advertise().await.ok();
         let api_port = ready.address.port();
@@ -286,7 +290,8 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
             // Whoever asked may have gone away.
             told.send(ready).ok();
         }
-        tokio::join!(advertiser.run(), crate::system_services::run(&registry, api_port));
+        let default_class = crate::default_storage_class::ensure(&registry, config.fallback_storage_class);
+        tokio::join!(advertiser.run(), default_class, crate::system_services::run(&registry, api_port));
         std::future::pending().await
     };
     tokio::select! {

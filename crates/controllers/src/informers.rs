@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use api::kind::{self, Kind, KindInfo};
 use api::proto::batch_v1::{CronJob, Job};
 use api::proto::coordination_v1::Lease;
-use api::proto::core_v1::{Endpoints, Service, Event, Namespace, Node, Pod};
+use api::proto::core_v1::{Endpoints, Service, Event, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::proto::discovery_v1::EndpointSlice;
+use api::proto::storage_v1::StorageClass;
 use client::Client;
 use client::informer::{Builder, Informer, Progress, Turn};
 use client::watch::{Metadata, Watched};
@@ -21,6 +22,7 @@ use crate::job;
 use crate::object_view::{ObjectView, View};
 use crate::packed::PackedCronJob;
 use crate::pod_view::PodView;
+use crate::storage_informers;
 
 /// Index: the objects that name this uid as an owner.
 pub const OWNER: &str = "owner";
@@ -48,6 +50,9 @@ pub struct Informers {
     pub nodes: Informer<Node>,
     pub namespaces: Informer<Namespace>,
     pub leases: Informer<Lease>,
+    pub claims: Informer<PersistentVolumeClaim>,
+    pub volumes: Informer<PersistentVolume>,
+    pub storage_classes: Informer<StorageClass>,
     pub services: Informer<Service>,
     pub endpoints: Informer<Endpoints>,
     pub endpoint_slices: Informer<EndpointSlice>,
@@ -64,7 +69,7 @@ impl Informers {
         let pods = pods
             .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
         let pods = pods.index(ADDRESSED, |pod| pod.address.iter().map(|_| pod.namespace.clone()).collect());
-        let pods = start.informer(job::indexed_pods(pods));
+        let pods = start.informer(job::indexed_pods(storage_informers::pods(pods)));
         let jobs = start.informer(job::indexed_jobs(Builder::<Job, Job>::whole()));
         let cron_jobs = Builder::of_kind(CronJob::INFO, PackedCronJob::new);
         let cron_jobs = start.informer(cron_jobs.index(AWAITING, |cron_job| cron_job.awaits.to_vec()));
@@ -76,6 +81,9 @@ impl Informers {
         let slices = Builder::<EndpointSlice, EndpointSlice>::whole();
         let endpoint_slices =
             start.informer(slices.index(SERVICE, |slice| Vec::from_iter(api::kinds::endpoint_slice::service_key(slice))));
+        let claims = start.informer(storage_informers::claims());
+        let volumes = start.informer(storage_informers::volumes());
+        let storage_classes = start.informer(Builder::<StorageClass, StorageClass>::whole());
         let mut all: Vec<(&'static KindInfo, Box<dyn AnyInformer>)> = vec![
             (Pod::INFO, Box::new(pods.clone())),
             (Job::INFO, Box::new(jobs.clone())),
@@ -83,6 +91,9 @@ impl Informers {
             (Node::INFO, Box::new(nodes.clone())),
             (Namespace::INFO, Box::new(namespaces.clone())),
             (Lease::INFO, Box::new(leases.clone())),
+            (PersistentVolumeClaim::INFO, Box::new(claims.clone())),
+            (PersistentVolume::INFO, Box::new(volumes.clone())),
+            (StorageClass::INFO, Box::new(storage_classes.clone())),
             (Service::INFO, Box::new(services.clone())),
             (Endpoints::INFO, Box::new(endpoints.clone())),
             (EndpointSlice::INFO, Box::new(endpoint_slices.clone())),
@@ -101,6 +112,9 @@ impl Informers {
             nodes,
             namespaces,
             leases,
+            claims,
+            volumes,
+            storage_classes,
             services,
             endpoints,
             endpoint_slices,

@@ -25,10 +25,13 @@ pub mod object_view;
 pub mod packed;
 pub mod plan;
 pub mod pod_address;
+pub mod pod_claims;
 pub mod pod_view;
 pub mod rejected;
 pub mod rush;
 mod standby;
+mod storage;
+mod storage_informers;
 pub mod ttl;
 
 use std::sync::Arc;
@@ -118,6 +121,9 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     drive("endpoint-controller", &|informers, queue| Arc::new(endpoints::EndpointsController::start(informers, queue)));
     drive("garbage-collector", &|informers, queue| Arc::new(garbage::Garbage::start(informers, queue)));
     drive("node-controller", &|informers, queue| Arc::new(node::Nodes::start(informers, queue, config.node_grace)));
+    drive("persistentvolume-binder", &|informers, queue| Arc::new(storage::Claims::start(informers, queue)));
+    drive("persistentvolume-controller", &|informers, queue| Arc::new(storage::Volumes::start(informers, queue)));
+    drive("ephemeral-volume-controller", &|informers, queue| Arc::new(storage::EphemeralClaims::start(informers, queue)));
     drive("namespace-controller", &|informers, queue| {
         Arc::new(namespace::Namespaces::start(informers, queue, config.root_ca.clone()))
     });

@@ -16,6 +16,7 @@ use api::{condition, indexes, meta};
 use parking_lot::Mutex;
 
 use crate::object_view::{ObjectView, View};
+use crate::pod_claims::{self, PodClaim};
 use crate::pod_address::PodAddress;
 
 pub use api::job_state::JOB_TRACKING;
@@ -65,6 +66,8 @@ pub struct PodView {
     pub node: String,
     /// How long it stays on a node that wants its Pods gone.
     pub tolerations: Arc<Vec<Toleration>>,
+    /// The PersistentVolumeClaims that it mounts.
+    pub claims: Box<[PodClaim]>,
     /// Without that of its index, for in all others the Pods of a Job are alike.
     pub labels: Arc<BTreeMap<String, String>>,
     /// What it is in an Indexed Job.
@@ -150,6 +153,7 @@ impl PodView {
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         PodView {
+            claims: pod_claims::of(&meta.name, &spec),
             address: PodAddress::of(&meta.labels, &spec, &status),
             created: time::opt(&meta.creation_timestamp),
             in_grace: meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0),

@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use crate::command::connection::Connection;
 use crate::command::{
     bench, certificate, completion, cron, doctor, encryption, generate, image, job, join_token, member, node, pki,
-    recovery_key, snapshot, status, token, user, version,
+    recovery_key, snapshot, status, storage_class, token, user, version,
 };
 use crate::daemon::needs::Needs;
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
@@ -72,6 +72,9 @@ pub enum Command {
     /// Give people access to the cluster, and revoke it
     #[command(subcommand, visible_alias = "users")]
     User(user::UserCommand),
+    /// Map storage class names to local or shared directories
+    #[command(subcommand, alias = "storageclass")]
+    StorageClass(storage_class::StorageClassCommand),
     /// Create, list and revoke the tokens with which machines join
     #[command(subcommand, alias = "join-tokens")]
     JoinToken(join_token::JoinTokenCommand),
@@ -193,6 +196,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Version(args) => person(version::run(args)),
         Command::Status(args) => person(status::run(args)),
         Command::User(command) => person(user::run(command)),
+        Command::StorageClass(command) => person(storage_class::run(command)),
         Command::JoinToken(command) => person(join_token::run(command)),
         Command::Certificate(command) => person(certificate::run(command)),
         Command::Encryption(command) => person(encryption::run(command)),

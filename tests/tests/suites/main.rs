@@ -78,6 +78,7 @@ mod sandbox;
 mod services;
 mod snapshot;
 mod status;
+mod storage;
 mod store_kills;
 mod tenancy;
 mod users;

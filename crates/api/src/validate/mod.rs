@@ -18,13 +18,16 @@ mod resources;
 mod scheduling;
 mod security;
 mod volume;
+pub(crate) mod volume_claim;
 
 pub use meta::{Name, field_manager, metadata};
 pub use options::{delete_options, dry_run};
 
+pub(crate) use affinity::node_selector;
 pub(crate) use container::{port_number, trimmed_images};
 pub(crate) use health::port;
 pub(crate) use meta::standard_finalizer;
+pub(crate) use volume::{ephemeral_claim_names, host_path, nfs};
 
 use crate::field::{Error, Errors, Path, Value};
 

@@ -70,6 +70,10 @@ pub(super) fn owns(caches: &Caches, agent: Agent<'_>, target: Target<'_>, stored
             referenced(caches, node, info.resource, target.namespace, target.name)
         }
         ("configmaps", Agent::Simulated) => true,
+        ("persistentvolumeclaims", Agent::Of(node)) => {
+            crate::node_volumes::needs_claim(caches, node, target.namespace, target.name)
+        }
+        ("persistentvolumes", Agent::Of(node)) => crate::node_volumes::needs_volume(caches, node, stored),
         ("serviceaccounts", Agent::Of(node)) => caches.kind(crate::registry::pods()).any(target.namespace, |pod| {
             pod.field("spec.nodeName") == node && pod.field("spec.serviceAccountName") == target.name
         }),
@@ -86,6 +90,7 @@ pub(super) fn owns_all<'a>(
     let Agent::Of(node) = agent else { return matches!(target.resource.info.resource, "pods" | "nodes" | "leases") };
     match target.resource.info.resource {
         "pods" => exact("spec.nodeName") == Some(node),
+        "persistentvolumes" => exact(api::volumes::DELETION_NODE_FIELD) == Some(node),
         "nodes" | "leases" => exact("metadata.name") == Some(node),
         _ => false,
     }

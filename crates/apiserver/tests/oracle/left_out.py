@@ -18,7 +18,7 @@ UNHONOURED = {
 }
 
 # Volumes of clouds and storage networks are taken as they are, too. These are looked into.
-VOLUMES = {'name', 'configMap', 'downwardAPI', 'emptyDir', 'hostPath', 'projected', 'secret'}
+VOLUMES = {'name', 'configMap', 'downwardAPI', 'emptyDir', 'hostPath', 'projected', 'secret', 'nfs', 'persistentVolumeClaim', 'ephemeral'}
 
 # Places that are never drawn.
 PLACES = {

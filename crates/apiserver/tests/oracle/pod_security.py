@@ -159,7 +159,10 @@ def template():
 
 
 def is_deliberate(labels, spec):
-    """Whether Kubernetes may exempt the Pod from a check of `restricted` because of a field that agents ignore."""
+    """Whether Kubernetes may exempt the Pod from a check of `restricted` because of a field that agents ignore, or
+    allows an `nfs` volume that needs the namespace's allow-list here."""
+    if "baseline" in labels.values() and any("nfs" in volume for volume in spec.get("volumes") or []):
+        return True
     contexts = [one.get("securityContext", {}) for one in (spec, *spec.get("initContainers", []), *spec["containers"])]
     is_non_root = contexts[0].get("runAsNonRoot") or all(context.get("runAsNonRoot") for context in contexts[1:])
     is_root = not is_non_root or any(it.get("runAsNonRoot") is False or it.get("runAsUser") == 0 for it in contexts)

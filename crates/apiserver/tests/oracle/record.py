@@ -168,4 +168,5 @@ def main(address, token, count=300, seed=1):
         left -= 1
 
 
-main(*sys.argv[1:])
+if __name__ == '__main__':
+    main(*sys.argv[1:])

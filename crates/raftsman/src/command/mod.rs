@@ -26,6 +26,7 @@ pub mod restored;
 pub mod select;
 pub mod snapshot;
 pub mod status;
+pub mod storage_class;
 pub mod store;
 pub mod token;
 pub mod user;

@@ -184,6 +184,7 @@ impl Apiserver {
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,
             insecure_admin: files.is_none(),
+            fallback_storage_class: self.pod_defaults.fallback_storage_class,
             unreachable_toleration: Some(self.pod_defaults.default_unreachable_toleration),
             max_cluster_version: self.max_cluster_version,
             version: git_version(),

@@ -112,7 +112,7 @@ pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready
         snapshots: None,
         encrypt_new_cluster: false,
         allow_simulated_nodes: args.node.is_simulated(),
-        pod_defaults: args.pod_defaults,
+        pod_defaults: PodDefaults { fallback_storage_class: true, ..args.pod_defaults },
         network,
         max_cluster_version: None,
         node_grace: controllers::node::GRACE,

@@ -15,6 +15,9 @@ pub struct PodDefaults {
     /// bare number is seconds; nodes wait at least 20 seconds. A Pod's own toleration of node.kubernetes.io/unreachable overrides it
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_DEFAULT_UNREACHABLE_TOLERATION", default_value = "300s", value_parser = toleration)]
     pub default_unreachable_toleration: Stay,
+    /// Claims of an unknown storage class get a local volume. Only `dev` sets it.
+    #[arg(skip)]
+    pub fallback_storage_class: bool,
 }
 
 fn toleration(text: &str) -> Result<Stay, String> {

@@ -20,6 +20,7 @@ mod pod_cidr;
 mod pod_security;
 mod run_names;
 mod service_account;
+mod storage;
 mod toleration;
 
 use super::{Part, Registry, StatusError, Target};
@@ -36,6 +37,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &service_account::ServiceAccount,
     &pod_cidr::PodCidr,
     &pod_security::PodSecurity,
+    &storage::Storage,
     &ephemeral_containers::EphemeralContainers,
     &network_policy::NetworkPolicyWarnings,
     &escalation::Escalation,
