@@ -1,8 +1,7 @@
-//! What a worker needs to start a container: the runtime, its image, its Pod's volumes, and the ConfigMaps and Secrets of its
+//! What a worker needs to start a container: the runtime, its image, its Pod's sandbox, and the ConfigMaps and Secrets of its
 //! variables.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 
 use client::{Client, Error};
@@ -13,18 +12,18 @@ use proto::core_v1::{Container, Pod, Secret};
 
 use crate::launch::downward::Facts;
 use crate::launch::env;
-use crate::launch::{CannotLaunch, Launch, launch, names};
-use crate::peers::Peers;
-use crate::runtime::{Runtime, RuntimeError, StartId};
+use crate::launch::{CannotLaunch, Launch, launch};
+use crate::runtime::Runtime;
+use crate::sandbox::{self, Sandbox, Sandboxes};
 use crate::sources;
-use crate::volumes::{Volumes, implied};
-use crate::types::{members, spec};
+use crate::types::{StartId, members, spec};
+use crate::volumes::implied;
 
 pub struct Containers {
     pub runtime: Arc<dyn Runtime>,
     pub client: Client,
     pub images: Arc<Images>,
-    pub volumes: Arc<Volumes>,
+    pub sandboxes: Arc<Sandboxes>,
 }
 
 impl Containers {
@@ -84,7 +83,7 @@ impl Containers {
         facts: &Facts<'_>,
         container: &Container,
         image: &Image,
-        peers: &Peers,
+        sandbox: &Sandbox,
     ) -> Result<Launch, CannotLaunch> {
         if self.runtime.is_simulated() {
             return Ok(Launch::default());
@@ -93,11 +92,9 @@ impl Containers {
         let config_error =
             |error: Error| CannotLaunch { reason: "CreateContainerConfigError", message: error.to_string() };
         let mut sources = sources.map_err(config_error)?;
-        sources.files = self.volumes.read(facts.pod, container);
+        sandbox.add_sources(facts, container, &mut sources);
         let mut launch = launch(container, &sources, image, facts)?;
-        let resolver = shim::disk::read_text(Path::new("/etc/resolv.conf")).unwrap_or_default();
-        launch.files = names::files(facts.pod, &launch.hostname, hosts(facts, peers), &resolver);
-        launch.mounts = self.volumes.mounts(facts.pod, container, &launch.env)?;
+        sandbox.enter(facts.pod, container, &mut launch).await?;
         Ok(launch)
     }
 
@@ -118,42 +115,16 @@ impl Containers {
         tokio::task::spawn_blocking(work).await.expect("looking at files does not panic")
     }
 
-    /// Keeps the names that a Pod's running containers know as new as its peers. Never ends. Cancel-safe.
-    pub async fn keep_names(&self, facts: &Facts<'_>, peers: &mut Peers) {
-        loop {
-            peers.change(&self.client, facts.pod).await;
-            // From here on nothing waits, so nobody can drop this half-way.
-            let hosts = hosts(facts, peers);
-            let uid = facts.pod.metadata.as_ref().map_or("", |metadata| &metadata.uid);
-            if let Err(error) = self.runtime.rewrite(uid, names::HOSTS, &hosts) {
-                tracing::warn!(%error, "cannot update /etc/hosts of a Pod's containers");
-            }
-        }
-    }
-
     /// The uids of all Pods that have left something on this node.
-    pub async fn recorded(&self) -> Result<BTreeSet<String>, RuntimeError> {
-        let mut recorded: BTreeSet<String> = self.runtime.recorded().await?.into_iter().collect();
-        recorded.extend(self.volumes.recorded()?);
+    pub async fn recorded(&self) -> Result<BTreeSet<String>, sandbox::Error> {
+        let mut recorded = self.sandboxes.recorded()?;
+        recorded.extend(self.runtime.recorded().await?);
         Ok(recorded)
     }
 
-    /// Removes what a Pod needs no more when none of its containers will run again. Their records and output stay.
-    pub async fn release(&self, pod_uid: &str) -> Result<(), RuntimeError> {
-        self.runtime.release(pod_uid).await?;
-        self.volumes.remove(pod_uid).await
+    /// Removes all that a Pod has left, including its records and logs. None of its containers may run.
+    pub async fn forget(&self, pod_uid: &str) -> Result<(), sandbox::Error> {
+        self.sandboxes.tear_down(pod_uid).await?;
+        Ok(self.runtime.remove(pod_uid).await?)
     }
-
-    /// Removes all that a Pod has left. None of its containers may run.
-    pub async fn forget(&self, pod_uid: &str) -> Result<(), RuntimeError> {
-        self.release(pod_uid).await?;
-        self.runtime.remove(pod_uid).await
-    }
-}
-
-/// The Pod's `/etc/hosts`. With `hostNetwork` it starts with the node's.
-fn hosts(facts: &Facts<'_>, peers: &Peers) -> String {
-    let of_node = spec(facts.pod).host_network.then(|| std::fs::read(names::HOSTS).ok()).flatten();
-    let of_node = of_node.as_deref().map(String::from_utf8_lossy);
-    names::hosts(facts.pod, &facts.node.ip, peers.known(), of_node.as_deref())
 }

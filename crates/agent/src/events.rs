@@ -3,7 +3,7 @@
 use client::{EventDraft, Recorder};
 use proto::core_v1::{Container, ObjectReference, Pod};
 
-use crate::types::{CANNOT_RUN, Cause, Condemned, Member, Restart, Run};
+use crate::types::{CANNOT_RUN, Cause, Condemned, Member, Restart, Role, Run, members, spec};
 
 /// Tells events; simulated containers have none, since their number would be that of the Pods under test.
 pub struct Teller {
@@ -67,10 +67,6 @@ impl Teller {
         self.warning(pod, container, "BackOff", message);
     }
 
-    pub fn not_mounted(&self, pod: &Pod, message: &str) {
-        self.of_pod(pod, "FailedMount", message);
-    }
-
     pub fn evicted(&self, pod: &Pod, message: &str) {
         self.of_pod(pod, "Evicted", message);
     }
@@ -87,7 +83,7 @@ impl Teller {
     }
 
     /// A warning about the Pod as a whole.
-    fn of_pod(&self, pod: &Pod, reason: &str, message: &str) {
+    pub fn of_pod(&self, pod: &Pod, reason: &str, message: &str) {
         if let Some(recorder) = &self.recorder {
             recorder.record(EventDraft::warning(reference(pod, None), reason, message));
         }
@@ -125,8 +121,11 @@ impl Teller {
 fn reference(pod: &Pod, container: Option<&Container>) -> ObjectReference {
     let metadata = pod.metadata.clone().unwrap_or_default();
     let field_path = container.map_or_else(String::new, |container| {
-        let is_main = pod.spec.iter().flat_map(|spec| &spec.containers).any(|main| main.name == container.name);
-        let list = if is_main { "containers" } else { "initContainers" };
+        let list = match members(spec(pod)).find(|member| member.container.name == container.name).map(|it| it.role) {
+            Some(Role::Main) => "containers",
+            Some(Role::Ephemeral) => "ephemeralContainers",
+            _ => "initContainers",
+        };
         format!("spec.{list}{{{}}}", container.name)
     });
     ObjectReference {

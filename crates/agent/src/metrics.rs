@@ -166,7 +166,11 @@ impl Metrics {
 }
 
 fn container_type(role: Role) -> &'static str {
-    if role == Role::Main { "container" } else { "init_container" }
+    match role {
+        Role::Main => "container",
+        Role::Init | Role::Sidecar => "init_container",
+        Role::Ephemeral => "ephemeral_container",
+    }
 }
 
 fn result(is_success: bool) -> [Label; 1] {

@@ -153,13 +153,14 @@ impl Pods {
                 Event::Added(pod) | Event::Modified(pod) => self.changed(*pod),
                 Event::Deleted(pod) => {
                     self.finish_unselected(&pod);
-                    self.gone(&uid(&pod)).await;
+                    self.gone(&uid(&pod));
                 }
                 Event::Bookmark { initial_end } => {
                     if initial_end && let Some(listed) = self.listed.take() {
                         self.drop_unlisted(&listed).await;
                         self.shared.renewals.listed(self.tenure);
                         self.ports.listed();
+                        self.shared.containers.sandboxes.all_observed();
                     }
                 }
             }
@@ -177,6 +178,7 @@ impl Pods {
             // Nobody here reads them, and they are a third of a Pod.
             metadata.managed_fields = Vec::new();
         }
+        self.shared.containers.sandboxes.observe(&pod);
         let is_listed = self.listed.is_some();
         match self.entries.get(&uid) {
             Some(Entry::Working(mailbox)) if is_listed => {
@@ -205,7 +207,7 @@ impl Pods {
                 // At once, and not when the worker begins: when the list has been read, all Pods in it have their seats.
                 let seat = shared.seat(&uid, &pod);
                 if !is_new(&pod) && !has_ended(&pod) {
-                    ports.hold(&pod);
+                    ports.hold(&pod, shared.containers.sandboxes.is_attached(&uid));
                 }
                 (name(&pod), Some((pod, seat)))
             }
@@ -251,16 +253,12 @@ impl Pods {
         }
     }
 
-    async fn gone(&mut self, uid: &str) {
+    fn gone(&mut self, uid: &str) {
         self.relisted.remove(uid);
         match self.entries.get(uid) {
             Some(Entry::Working(mailbox)) => mailbox.put(News::Gone),
-            Some(Entry::Finished) => {
-                self.entries.remove(uid);
-                if self.shared.containers.forget(uid).await.is_err() {
-                    self.remove_later(uid.to_owned());
-                }
-            }
+            // In a task of its own, because a volume may hang.
+            Some(Entry::Finished) => self.remove_later(uid.to_owned()),
             None => {}
         }
     }
@@ -298,7 +296,7 @@ impl Pods {
             {
                 tracing::warn!(%uid, "stopping a Pod that no longer exists: it was deleted, or is newer than a restored backup");
             }
-            self.gone(&uid).await;
+            self.gone(&uid);
         }
         let recorded = match self.shared.containers.recorded().await {
             Ok(recorded) => recorded,
@@ -333,10 +331,13 @@ async fn admit(mut pod: Box<Pod>, ports: &Ports, mailbox: &Mailbox, shared: &Sha
     let mut event_at = Some(tokio::time::Instant::now() + PORT_EVENT_AFTER);
     while is_new(&pod) && pod.metadata.as_ref().is_some_and(|metadata| metadata.deletion_timestamp.is_none()) {
         let changed = ports.changed();
-        let Err(why) = ports.claim(&pod) else { break };
+        let mut network = shared.containers.sandboxes.network_state();
+        network.mark_unchanged();
+        let Err(why) = ports.claim(&pod, shared.containers.sandboxes.will_attach(&pod)) else { break };
         let event_due = tokio::time::sleep_until(event_at.unwrap_or_else(tokio::time::Instant::now));
         tokio::select! {
             () = changed => {}
+            _ = network.changed() => {}
             news = mailbox.take() => match news {
                 News::Changed(newer) => pod = newer,
                 News::Gone => return None,
@@ -420,7 +421,7 @@ async fn clear_away(shared: &Shared, uid: &str) {
     loop {
         let cleared = match runtime::end(&*containers.runtime, uid, ORPHAN_GRACE).await {
             Ok(()) => containers.forget(uid).await,
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         };
         let Err(error) = cleared else { return };
         if complaint.is_new(&error) {

@@ -1,6 +1,7 @@
 //! A container's variables, from literals, ConfigMaps, Secrets and the Pod itself.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use proto::core_v1::{ConfigMap, Container, EnvVarSource, Secret};
@@ -18,6 +19,10 @@ pub struct Sources {
     pub files: BTreeMap<(String, String), Option<String>>,
     /// The API server's host and port.
     pub server: Option<(String, String)>,
+    /// The variables that describe Services.
+    pub services: Vec<(String, String)>,
+    /// The Pod's address, if it has its own network namespace.
+    pub pod_ip: Option<Ipv4Addr>,
 }
 
 /// Which of them a container names.
@@ -47,6 +52,9 @@ pub fn wanted(container: &Container) -> Wanted {
 /// The variables that the Pod defines. Errors are the message of `CreateContainerConfigError`.
 pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Result<Variables, String> {
     let mut variables = Variables::default();
+    for (name, value) in &sources.services {
+        variables.set(name, value.clone())?;
+    }
     for source in &container.env_from {
         if let Some(from) = &source.config_map_ref {
             let name = reference(from.local_object_reference.as_ref());
@@ -88,7 +96,10 @@ fn from_source(
     facts: &Facts,
 ) -> Result<Option<String>, String> {
     if let Some(field) = &source.field_ref {
-        return downward::field(&field.field_path, facts).map(Some);
+        return match (field.field_path.as_str(), sources.pod_ip) {
+            ("status.podIP" | "status.podIPs", Some(own)) => Ok(Some(own.to_string())),
+            (path, _) => downward::field(path, facts).map(Some),
+        };
     }
     if let Some(resource) = &source.resource_field_ref {
         return downward::resource(resource, container, facts).map(Some);

@@ -9,7 +9,7 @@ pub mod names;
 pub mod security;
 pub mod sharing;
 mod stop_signal;
-mod sysctl;
+pub mod sysctl;
 mod user;
 
 use std::collections::BTreeMap;
@@ -18,13 +18,13 @@ use std::path::PathBuf;
 use images::Image;
 use proto::core_v1::Container;
 
-use crate::types::{Role, members, spec};
+use crate::types::{Role, ephemeral, members, spec};
 use downward::Facts;
 use env::{BYTES_MAX, Sources, Variables};
 use expand::{TEXT_BYTES_MAX, expand};
 use limits::{Limits, limits};
 use security::{Security, security};
-use sharing::{Sharing, sharing};
+use sharing::{Circle, Pinned, Sharing, sharing};
 pub use user::User;
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -56,6 +56,9 @@ pub struct Launch {
     pub termination_message_path: String,
     pub security: Security,
     pub sharing: Sharing,
+    /// The container whose PID namespace it joins, instead of the pause container's.
+    pub pid_target: Option<String>,
+    pub namespaces: Pinned,
     /// Parameters of the kernel that hold for the container alone.
     pub sysctls: BTreeMap<String, String>,
     pub limits: Limits,
@@ -134,6 +137,16 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         env.set("HOME", user.home.clone()).map_err(config_error)?;
     }
     let cwd = [&container.working_dir, &image.config.working_dir].into_iter().find(|dir| !dir.is_empty());
+    let mut sharing = sharing(spec);
+    let target = ephemeral(spec, &container.name).map(|own| own.target_container_name.clone());
+    let pid_target = target.filter(|target| !target.is_empty() && sharing.processes == Circle::Alone);
+    if pid_target.is_some() {
+        sharing.processes = Circle::Pod;
+    }
+    let mut security = security(spec, container, &facts.node.profiles).map_err(error)?;
+    if sources.pod_ip.is_some() {
+        security.allow_raw_sockets(container);
+    }
     Ok(Launch {
         args,
         env: env.into_list(),
@@ -147,9 +160,11 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         sync: Vec::new(),
         image_volumes: image.config.volumes.clone(),
         termination_message_path: container.termination_message_path.clone(),
-        security: security(spec, container, &facts.node.profiles).map_err(error)?,
-        sharing: sharing(spec),
-        sysctls: sysctl::sysctls(spec),
+        security,
+        sharing,
+        pid_target,
+        namespaces: Pinned::default(),
+        sysctls: sysctl::of_ipc(spec),
         limits: limits(container),
         stop_signal: stop_signal::number(&image.config.stop_signal),
         stdin: container.stdin,

@@ -7,7 +7,7 @@ use proto::core_v1::{Container, PodSpec};
 use serde_json::Value;
 
 /// Docker's set without two. MKNOD: where the kernel has one tree of control groups, nothing else would keep a container from the
-/// node's disks. NET_RAW: containers are on the node's network, so it would show them the traffic of all others.
+/// node's disks. NET_RAW: on the node's network it would show a container the traffic of all others.
 const DEFAULT: [&str; 12] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -102,6 +102,14 @@ impl Default for Security {
 }
 
 impl Security {
+    /// Adds NET_RAW, as container engines do, unless the container drops it. For a Pod with its own network namespace only.
+    pub fn allow_raw_sockets(&mut self, container: &Container) {
+        let asked = container.security_context.as_ref().and_then(|own| own.capabilities.as_ref());
+        if !asked.iter().flat_map(|asked| &asked.drop).any(|text| matches!(&*name(text), "ALL" | "NET_RAW")) {
+            self.capabilities.insert("NET_RAW".to_owned());
+        }
+    }
+
     /// Nobody can give what he has not. So a privileged container of an agent that lacks some rights, in a container itself say, gets
     /// the others. `status` is the agent's own `/proc/self/status`.
     pub fn keep_to(&mut self, status: &str) {
@@ -120,8 +128,7 @@ pub fn security(spec: &PodSpec, container: &Container, profiles: &Path) -> Resul
     if privileged {
         capabilities = ALL.map(ToOwned::to_owned).into();
     } else if let Some(asked) = &own.capabilities {
-        let name = |text: &String| text.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
-        let named = |list: &[String]| list.iter().map(name).collect::<BTreeSet<String>>();
+        let named = |list: &[String]| list.iter().map(|text| name(text)).collect::<BTreeSet<String>>();
         let (add, drop) = (named(&asked.add), named(&asked.drop));
         if drop.contains("ALL") {
             capabilities.clear();
@@ -141,6 +148,11 @@ pub fn security(spec: &PodSpec, container: &Container, profiles: &Path) -> Resul
         read_only_root: own.read_only_root_filesystem == Some(true),
         filter: if privileged { Filter::None } else { filter(spec, container, profiles)? },
     })
+}
+
+/// A capability as [`Security::capabilities`] names it.
+fn name(text: &str) -> String {
+    text.to_ascii_uppercase().trim_start_matches("CAP_").to_owned()
 }
 
 /// A profile of the node's own lies in the folder `profiles`.

@@ -1,5 +1,7 @@
 //! What a container has in common with others: the processes that it sees, and its shared memory and messages (the kernel's IPC).
 
+use std::path::PathBuf;
+
 use proto::core_v1::PodSpec;
 
 /// Who is in one namespace of the kernel with a container.
@@ -18,6 +20,15 @@ pub enum Circle {
 pub struct Sharing {
     pub processes: Circle,
     pub ipc: Circle,
+}
+
+/// The namespaces that a Pod's sandbox keeps alive, as the paths of their bind mounts.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Pinned {
+    /// `None`: the Pod uses the node's network.
+    pub network: Option<PathBuf>,
+    /// `None`: the IPC namespace lasts only as long as a container is in it.
+    pub ipc: Option<PathBuf>,
 }
 
 pub fn sharing(spec: &PodSpec) -> Sharing {

@@ -41,7 +41,7 @@ async fn used(uid: &str, pod: &Pod, shared: &Shared) -> (BTreeMap<String, Quanti
         let size = containers.on_disk(&id).await;
         used.insert(id.container, bytes(size));
     }
-    (used, bytes(containers.volumes.size(uid).await))
+    (used, bytes(containers.sandboxes.volume_size(uid).await))
 }
 
 fn limits(pod: &Pod) -> BTreeMap<&str, Quantity> {

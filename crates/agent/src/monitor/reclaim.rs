@@ -13,7 +13,7 @@ use images::tree::{self, Size};
 use shim::{output, record};
 
 use crate::node::shortage::Shortage;
-use crate::runtime::process::names;
+use crate::runtime::listing::names;
 
 /// A tenth of the threshold is freed beyond it, so that the next log does not start another round.
 const HEADROOM_PART: u64 = 10;

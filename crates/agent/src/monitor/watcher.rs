@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::reclaim;
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
+use crate::network;
 use crate::node::eviction::{Candidate, first_to_go, message};
 use crate::node::residents::Notice;
 use crate::node::shortage::{Shortage, Signal, Threshold, observe, shortages};
@@ -46,6 +47,7 @@ pub struct Machine {
 
 pub struct Watcher {
     machine: Machine,
+    network: watch::Receiver<network::State>,
     state: watch::Sender<State>,
     /// When the node was last short of what a condition tells of.
     short_at: BTreeMap<&'static str, Instant>,
@@ -59,16 +61,27 @@ pub struct Watcher {
 
 impl Watcher {
     /// Has looked once already.
-    pub fn new(machine: Machine) -> Watcher {
-        let state = watch::Sender::new(State::new(Utc::now()));
+    pub fn new(machine: Machine, network: watch::Receiver<network::State>) -> Watcher {
+        let state = watch::Sender::new(State { network: network.borrow().clone(), ..State::new(Utc::now()) });
         let (short_at, problems, complaint) = (BTreeMap::new(), Vec::new(), Complaint::default());
-        let mut watcher = Watcher { machine, state, short_at, problems, complaint, leaving: None };
+        let mut watcher = Watcher { machine, network, state, short_at, problems, complaint, leaving: None };
         watcher.note(&watcher.shortages());
         watcher
     }
 
     pub fn state(&self) -> watch::Receiver<State> {
         self.state.subscribe()
+    }
+
+    /// Copies each change of the Pod network's state into the node's.
+    pub fn follow_network(&self) -> impl Future<Output = ()> + use<> {
+        let (mut network, state) = (self.network.clone(), self.state.clone());
+        async move {
+            while network.changed().await.is_ok() {
+                let now = network.borrow_and_update().clone();
+                state.send_modify(|state| state.network = now);
+            }
+        }
     }
 
     /// Never ends.
@@ -208,7 +221,7 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
         }
         let volumes = match signal {
             Signal::Memory | Signal::Pids => 0,
-            _ => number(of_files(containers.volumes.size(&uid).await)),
+            _ => number(of_files(containers.sandboxes.volume_size(&uid).await)),
         };
         if !used.is_empty() {
             candidates.push(Candidate { pod, containers: used, volumes });

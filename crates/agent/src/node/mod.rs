@@ -10,7 +10,7 @@ pub mod residents;
 pub mod shortage;
 pub mod state;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use api::time::to_time;
@@ -68,6 +68,8 @@ impl Identity {
                 state.devices.iter().map(|(kind, count)| (kind.clone(), Quantity { string: count.to_string() }));
             amounts.quantities().into_iter().chain(devices).collect()
         };
+        let features = api::node_features::DECLARED.iter().copied();
+        let features: BTreeSet<&str> = features.chain(state.network.feature()).collect();
         NodeStatus {
             capacity: with_devices(self.capacity),
             allocatable: with_devices(self.allocatable),
@@ -75,7 +77,7 @@ impl Identity {
             conditions: conditions(&state, now),
             node_info: Some(self.info()),
             images: self.host_roots.iter().map(|name| api::node_features::host_root(name)).collect(),
-            declared_features: api::node_features::DECLARED.iter().map(ToString::to_string).collect(),
+            declared_features: features.into_iter().map(str::to_owned).collect(),
             ..NodeStatus::default()
         }
     }
@@ -108,7 +110,8 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
     };
     let pressures = state.pressures.iter();
     let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
-    pressures.chain([condition("Ready", true, ("Ready", "is posting ready status"), now)]).collect()
+    let ready = condition("Ready", true, ("Ready", "is posting ready status"), now);
+    state.network.condition(now).into_iter().chain(pressures).chain([ready]).collect()
 }
 
 fn os_image(os_release: &str) -> String {

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 
+use crate::network;
+
 /// What changes of a node while it runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct State {
     /// How many it has of each kind.
     pub devices: BTreeMap<String, usize>,
     pub pressures: [Pressure; 3],
+    pub network: network::State,
 }
 
 /// One of the conditions by which a node says that it is short of something.
@@ -37,6 +40,7 @@ impl Pressure {
 impl State {
     pub fn new(now: DateTime<Utc>) -> State {
         let pressure = |condition| Pressure { condition, holds: false, since: now };
-        State { devices: BTreeMap::new(), pressures: ["MemoryPressure", "DiskPressure", "PIDPressure"].map(pressure) }
+        let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure"].map(pressure);
+        State { devices: BTreeMap::new(), pressures, network: network::State::default() }
     }
 }

@@ -1,11 +1,13 @@
-//! Keeps Pods with conflicting ports ([`api::ports`]) from running at the same time. The scheduler does so too, but it has no say
-//! over Pods that set `nodeName`, and it takes a force-deleted Pod for gone while its containers still run.
+//! Keeps Pods with conflicting ports from running at the same time. The scheduler does so too, but it has no say over Pods that set
+//! `nodeName`, and it takes a force-deleted Pod for gone while its containers still run.
+//!
+//! Pods on the node's network conflict by their `containerPort`s ([`api::ports`]). A Pod with its own network has only `hostPort`s.
 
 use std::collections::HashMap;
 
 use api::meta::Object;
 use api::ports::DeclaredPorts;
-use proto::core_v1::Pod;
+use proto::core_v1::{ContainerPort, Pod};
 use tokio::sync::watch;
 
 use crate::types::spec;
@@ -26,14 +28,37 @@ struct Holder {
     namespace: String,
     name: String,
     node: String,
+    has_own_network: bool,
     declared: DeclaredPorts,
+    host_ports: Vec<ContainerPort>,
 }
 
 impl Holder {
-    fn of(pod: &Pod) -> Option<Holder> {
-        let declared = Some(DeclaredPorts::of(spec(pod))).filter(|declared| !declared.ports.is_empty())?;
+    fn of(pod: &Pod, has_own_network: bool) -> Option<Holder> {
+        let spec = spec(pod);
+        let declared = Some(DeclaredPorts::of(spec)).filter(|declared| !declared.ports.is_empty())?;
+        let all = spec.init_containers.iter().chain(&spec.containers).flat_map(|container| &container.ports);
+        let host_ports: Vec<ContainerPort> = all.filter(|port| port.host_port != 0).cloned().collect();
+        if has_own_network && host_ports.is_empty() {
+            return None;
+        }
         let (namespace, name) = (pod.namespace().to_owned(), pod.name().to_owned());
-        Some(Holder { namespace, name, node: spec(pod).node_name.clone(), declared })
+        Some(Holder { namespace, name, node: spec.node_name.clone(), has_own_network, declared, host_ports })
+    }
+
+    /// Why this Pod cannot run beside `other`.
+    fn conflict(&self, other: &Holder) -> Option<Unavailable> {
+        let holder = other.described_in(&self.namespace);
+        if !self.has_own_network && !other.has_own_network {
+            let (protocol, port) = self.declared.conflict(&other.declared)?.clone();
+            return Some(Unavailable::InUse { port, protocol, holder });
+        }
+        let is_any = |port: &ContainerPort| matches!(port.host_ip.as_str(), "" | "0.0.0.0");
+        let overlap = |a: &ContainerPort, b: &ContainerPort| {
+            (a.host_port, &a.protocol) == (b.host_port, &b.protocol) && (is_any(a) || is_any(b) || a.host_ip == b.host_ip)
+        };
+        let taken = self.host_ports.iter().find(|own| other.host_ports.iter().any(|theirs| overlap(own, theirs)))?;
+        Some(Unavailable::HostPortInUse { port: taken.host_port, protocol: taken.protocol.clone(), holder })
     }
 
     /// How an event in `namespace` refers to this Pod. Its readers must not learn of Pods in other namespaces.
@@ -56,6 +81,10 @@ pub enum Unavailable {
          a declared port"
     )]
     InUse { port: i32, protocol: String, holder: String },
+    #[error("Waiting for host port {port}/{protocol}, which {holder} uses")]
+    HostPortInUse { port: i32, protocol: String, holder: String },
+    #[error("Waiting for the cluster's network settings")]
+    NoSettings,
 }
 
 impl Ports {
@@ -64,15 +93,16 @@ impl Ports {
     }
 
     /// Records the ports of a Pod that has started already.
-    pub fn hold(&self, pod: &Pod) {
-        if let Some(holder) = Holder::of(pod) {
+    pub fn hold(&self, pod: &Pod, has_own_network: bool) {
+        if let Some(holder) = Holder::of(pod, has_own_network) {
             self.0.send_modify(|state| drop(state.holders.insert(pod.uid().to_owned(), holder)));
         }
     }
 
-    /// Takes the ports of a Pod that is about to start.
-    pub fn claim(&self, pod: &Pod) -> Result<(), Unavailable> {
-        let Some(wanted) = Holder::of(pod) else { return Ok(()) };
+    /// Takes the ports of a Pod that is about to start. `gets_own_network` is `None` while the node does not know.
+    pub fn claim(&self, pod: &Pod, gets_own_network: Option<bool>) -> Result<(), Unavailable> {
+        let Some(wanted) = Holder::of(pod, gets_own_network == Some(true)) else { return Ok(()) };
+        gets_own_network.ok_or(Unavailable::NoSettings)?;
         let mut outcome = Ok(());
         self.0.send_if_modified(|state| {
             outcome = state.check(pod.uid(), &wanted);
@@ -101,12 +131,7 @@ impl State {
         if !self.is_listed {
             return Err(Unavailable::NotListed);
         }
-        for (_, holder) in self.holders.iter().filter(|(other, holder)| *other != uid && holder.node == wanted.node) {
-            if let Some((protocol, port)) = wanted.declared.conflict(&holder.declared) {
-                let holder = holder.described_in(&wanted.namespace);
-                return Err(Unavailable::InUse { port: *port, protocol: protocol.clone(), holder });
-            }
-        }
-        Ok(())
+        let mut others = self.holders.iter().filter(|(other, holder)| *other != uid && holder.node == wanted.node);
+        others.find_map(|(_, holder)| wanted.conflict(holder)).map_or(Ok(()), Err)
     }
 }

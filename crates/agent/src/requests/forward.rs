@@ -1,5 +1,6 @@
-//! `kubectl port-forward`: a TCP connection to a port on which a process of the Pod listens.
+//! `kubectl port-forward`: a TCP connection to the Pod's `localhost`. On the node's network, a process of the Pod must listen there.
 
+use std::io;
 use std::net::SocketAddr;
 
 use proto::meta_v1::Status;
@@ -12,18 +13,24 @@ use super::errors::internal;
 use super::listeners;
 use super::session::{Inlet, Outlet};
 use crate::runtime::Runtime;
+use crate::sandbox::Sandboxes;
 
 const PIECE_BYTES: usize = 32 << 10;
 
 pub async fn answer(
     request: ForwardRequest,
     runtime: &dyn Runtime,
+    sandboxes: &Sandboxes,
     outlet: &Outlet,
     mut inlet: Inlet,
 ) -> Result<(), Status> {
     let port = u16::try_from(request.port).map_err(|_| internal(format!("invalid port {}", request.port)))?;
-    let stream = connect(port, runtime.processes(&request.pod_uid)).await;
-    let (mut read, mut write) = stream.map_err(internal)?.into_split();
+    let stream = match sandboxes.connect(&request.pod_uid, port).await {
+        Some(stream) => stream,
+        None => connect_on_host(port, runtime.processes(&request.pod_uid)).await,
+    };
+    let failed = |error| internal(format!("failed to connect to localhost:{port} inside the Pod: {error}"));
+    let (mut read, mut write) = stream.map_err(failed)?.into_split();
     inlet.begin().await;
     let from_pod = async {
         loop {
@@ -50,14 +57,12 @@ pub async fn answer(
     }
 }
 
-/// Errors are in the words of container runtimes.
-async fn connect(port: u16, members: Vec<i32>) -> Result<TcpStream, String> {
-    let failed = |why: String| format!("failed to connect to localhost:{port} inside the Pod: {why}");
+async fn connect_on_host(port: u16, members: Vec<i32>) -> io::Result<TcpStream> {
     let looked = tokio::task::spawn_blocking(move || listeners::addresses(port, &members)).await;
-    let addresses = looked.expect("reading tables does not panic").map_err(|error| failed(error.to_string()))?;
+    let addresses = looked.expect("reading tables does not panic")?;
     if addresses.is_empty() {
-        return Err(failed("connection refused: no process of the Pod listens on that port".to_owned()));
+        return Err(io::Error::other("connection refused: no process of the Pod listens on that port"));
     }
     let addresses: Vec<SocketAddr> = addresses.into_iter().map(|address| (address, port).into()).collect();
-    TcpStream::connect(&addresses[..]).await.map_err(|error| failed(error.to_string()))
+    TcpStream::connect(&addresses[..]).await
 }

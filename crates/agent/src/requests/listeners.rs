@@ -1,5 +1,5 @@
-//! Who listens on a port. Pods share the node's network, so a connection could reach the node's own services and those of other
-//! Pods. Only ports are forwarded on which a process of the Pod listens, and only to where it does.
+//! Who listens on a port. For a Pod on the node's network, a connection could reach the node's own services and those of
+//! other Pods. Only ports are forwarded on which a process of the Pod listens, and only to where it does.
 
 use std::collections::HashMap;
 use std::ffi::OsString;

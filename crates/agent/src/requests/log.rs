@@ -16,7 +16,7 @@ use crate::output::bookmark::Bookmark;
 use crate::output::lines::Selection;
 use crate::output::read::{Chunk, Loss, Reader, Request};
 use crate::runtime::Runtime;
-use crate::types::StartId;
+use crate::types::{StartId, container_statuses};
 
 pub async fn answer(
     request: AgentOutputRequest,
@@ -119,7 +119,7 @@ async fn reported(client: &Client, asked: &OutputRequest) -> Result<Option<u32>,
         Err(client::Error::Api { status }) => return Err(*status),
         Err(error) => return Err(failure(503, "ServiceUnavailable", format!("the agent cannot get the Pod: {error}"))),
     };
-    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses);
+    let mut containers = container_statuses(&status);
     let container = containers.find(|status| status.name == asked.container && !status.container_id.is_empty());
     Ok(container.and_then(|container| u32::try_from(container.restart_count).ok()))
 }

@@ -35,6 +35,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::runtime::Runtime;
+use crate::sandbox::Sandboxes;
 use session::{Feed, Inlet, Outlet, input};
 
 const RETRY_FIRST: Duration = Duration::from_millis(250);
@@ -42,14 +43,22 @@ const RETRY_LONGEST: Duration = Duration::from_secs(5);
 /// Messages on their way to one server.
 const MESSAGES: usize = 16;
 
+/// What requests act on.
+#[derive(Clone)]
+struct Backends {
+    runtime: Arc<dyn Runtime>,
+    sandboxes: Arc<Sandboxes>,
+}
+
 /// Serves every API server, including those that the client learns of later, until it is cancelled.
-pub async fn serve(client: &Client, nodes: &[String], runtime: Arc<dyn Runtime>) {
+pub async fn serve(client: &Client, nodes: &[String], runtime: Arc<dyn Runtime>, sandboxes: Arc<Sandboxes>) {
+    let pods = Backends { runtime, sandboxes };
     let mut changes = client.server_changes();
     let (mut served, mut streams) = (Vec::<Server>::new(), FuturesUnordered::new());
     loop {
         let servers = client.each_server();
         for server in servers.iter().filter(|server| !served.iter().any(|known| known.is(server))) {
-            streams.push(stay_connected(client, server.clone(), nodes, &runtime));
+            streams.push(stay_connected(client, server.clone(), nodes, &pods));
         }
         served = servers;
         tokio::select! {
@@ -60,11 +69,11 @@ pub async fn serve(client: &Client, nodes: &[String], runtime: Arc<dyn Runtime>)
 }
 
 /// A stream on a superseded connection is not reopened, but it stays for the sessions that run on it.
-async fn stay_connected(client: &Client, server: Server, nodes: &[String], runtime: &Arc<dyn Runtime>) {
+async fn stay_connected(client: &Client, server: Server, nodes: &[String], pods: &Backends) {
     let mut delay = RETRY_FIRST;
     while !server.is_superseded() {
         let begun = tokio::time::Instant::now();
-        match connect(client, &server, nodes, runtime).await {
+        match connect(client, &server, nodes, pods).await {
             Ok(()) => tracing::debug!(server = %server.url, "the API server closed the agent's stream"),
             Err(status) => tracing::debug!(server = %server.url, %status, "no stream to the API server"),
         }
@@ -77,7 +86,7 @@ async fn connect(
     client: &Client,
     server: &Server,
     nodes: &[String],
-    runtime: &Arc<dyn Runtime>,
+    pods: &Backends,
 ) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
     let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true });
@@ -85,7 +94,7 @@ async fn connect(
     let mut request = tonic::Request::new(ReceiverStream::new(receiver));
     server.authorize(&mut request);
     let mut asked = AgentServiceClient::new(server.line.clone()).connect(request).await?.into_inner();
-    let mut requests = Requests { client: client.clone(), runtime: runtime.clone(), sender, running: HashMap::new() };
+    let mut requests = Requests { client: client.clone(), pods: pods.clone(), sender, running: HashMap::new() };
     while let Some(message) = asked.message().await? {
         if let Some(asked) = message.message {
             requests.take(message.id, asked);
@@ -97,7 +106,7 @@ async fn connect(
 /// The requests in progress on one stream; they end with it.
 struct Requests {
     client: Client,
-    runtime: Arc<dyn Runtime>,
+    pods: Backends,
     sender: mpsc::Sender<AgentMessage>,
     running: HashMap<u64, Running>,
 }
@@ -110,7 +119,7 @@ struct Running {
 
 impl Requests {
     fn take(&mut self, id: u64, asked: Asked) {
-        let runtime = self.runtime.clone();
+        let Backends { runtime, sandboxes } = self.pods.clone();
         match asked {
             Asked::ReadOutput(request) => {
                 let client = self.client.clone();
@@ -125,7 +134,7 @@ impl Requests {
                 command::attach(request, &*runtime, &outlet, inlet).await
             }),
             Asked::Forward(request) => self.session(id, request.window, |outlet, inlet| async move {
-                forward::answer(request, &*runtime, &outlet, inlet).await
+                forward::answer(request, &*runtime, &sandboxes, &outlet, inlet).await
             }),
             Asked::Usage(_) => self.begin(id, 1, |outlet| async move { usage::answer(&*runtime, &outlet).await }),
             Asked::Input(piece) => {

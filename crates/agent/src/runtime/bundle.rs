@@ -113,12 +113,17 @@ fn image_volumes(launch: &Launch) -> Vec<&String> {
 fn namespaces(launch: &Launch, machine: &Machine, joined: &Joined) -> Vec<Value> {
     // The runtime has made the mount namespace already, and mounted the root in it.
     let mut namespaces = vec![json!({ "type": "mount", "path": "/proc/self/ns/mnt" }), json!({ "type": "uts" })];
-    for (kind, circle) in [("pid", launch.sharing.processes), ("ipc", launch.sharing.ipc)] {
-        match joined.path(kind) {
+    let pinned_ipc = launch.namespaces.ipc.as_ref().map(|path| path.display().to_string());
+    for (kind, circle, pinned) in [("pid", launch.sharing.processes, None), ("ipc", launch.sharing.ipc, pinned_ipc)] {
+        // A running container comes first: an older agent may have started it outside the pinned namespace.
+        match joined.path(kind).or(pinned) {
             _ if circle == Circle::Node => {}
             Some(path) => namespaces.push(json!({ "type": kind, "path": path })),
             None => namespaces.push(json!({ "type": kind })),
         }
+    }
+    if let Some(path) = &launch.namespaces.network {
+        namespaces.push(json!({ "type": "network", "path": path }));
     }
     if machine.has_unified_cgroups && machine.is_root && !launch.security.privileged {
         // So programs find their own limits where they look for them.

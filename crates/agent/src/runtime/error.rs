@@ -14,6 +14,8 @@ pub enum RuntimeError {
     Name(String),
     #[error("{0}")]
     Devices(String),
+    #[error("the target container {0:?} is not running")]
+    Target(String),
     /// The node cannot run containers as it is set up.
     #[error("{0}")]
     Unfit(String),

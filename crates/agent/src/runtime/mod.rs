@@ -11,6 +11,7 @@ mod folder;
 mod interface;
 pub mod last_words;
 mod leftovers;
+pub(crate) mod listing;
 mod mount_points;
 mod namespaces;
 mod own_files;

@@ -1,7 +1,7 @@
 //! The namespaces of the kernel that containers of one Pod share.
 //!
 //! A namespace lives as long as a process in it. So a container that starts joins one of its Pod that runs, and needs no mount for it.
-//! Where there is none, it begins a new one.
+//! Where there is none, it joins the namespace that its sandbox has pinned, or begins a new one.
 //!
 //! A namespace of processes ends with its first process, which must outlive all others. So a Pod whose containers see each other's
 //! processes has one that only waits: the holder, a container without a program.

@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 use super::beginning::Beginning;
 use super::folder::SIDECAR;
 use super::leftovers::{self, Trash};
+use super::listing::names;
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined};
 use super::programs::{Helpers, Programs};
@@ -33,7 +34,7 @@ use crate::folders;
 use crate::launch::Launch;
 use crate::launch::limits::Limits;
 use crate::launch::security::Security;
-use crate::launch::sharing::{Circle, Sharing};
+use crate::launch::sharing::{Circle, Pinned, Sharing};
 use crate::memory::Memory;
 use crate::types::{Exit, Run, StartId};
 
@@ -132,7 +133,7 @@ impl ProcessRuntime {
     }
 
     /// Gives a Pod its holder, if it has none that runs.
-    async fn hold(&self, pod_uid: &str) -> Result<(), RuntimeError> {
+    async fn hold(&self, pod_uid: &str, namespaces: Pinned) -> Result<(), RuntimeError> {
         let starts = self.starts_of(pod_uid, HOLDER).await?;
         if starts.iter().any(|(_, run)| matches!(run, Run::Running { .. })) {
             return Ok(());
@@ -143,19 +144,22 @@ impl ProcessRuntime {
         // When memory is short, all others go before it.
         let limits = Limits { oom_score: 0, ..Limits::default() };
         let env = vec![("HOME".to_owned(), "/".to_owned())];
-        let launch = Launch { cwd: "/".to_owned(), env, security, limits, ..Launch::default() };
+        let launch = Launch { cwd: "/".to_owned(), env, security, limits, namespaces, ..Launch::default() };
         self.make(&id, launch, None).await.map(drop)
     }
 
     /// What a container joins of its Pod.
-    fn join(&self, id: &StartId, sharing: Sharing) -> Result<Joined, RuntimeError> {
+    fn join(&self, id: &StartId, launch: &Launch) -> Result<Joined, RuntimeError> {
         let dir = self.pod_dir(&id.pod_uid)?;
-        let others = match sharing {
-            Sharing { processes: Circle::Pod, .. } => vec![HOLDER.to_owned()],
+        let others = match launch.sharing {
+            Sharing { processes: Circle::Pod, .. } => vec![launch.pid_target.as_deref().unwrap_or(HOLDER).to_owned()],
             Sharing { ipc: Circle::Pod, .. } => names(&dir)?,
             _ => return Ok(Joined::default()),
         };
-        Joined::open(sharing, &self.records(&id.pod_uid, &others)).map_err(RuntimeError::at(&dir))
+        Joined::open(launch.sharing, &self.records(&id.pod_uid, &others)).map_err(|error| match &launch.pid_target {
+            Some(target) => RuntimeError::Target(target.clone()),
+            None => RuntimeError::at(&dir)(error),
+        })
     }
 
     async fn make(&self, id: &StartId, mut launch: Launch, deadline: Option<Deadline>) -> Result<Run, RuntimeError> {
@@ -184,7 +188,7 @@ impl ProcessRuntime {
             id: id.clone(),
             programs: self.programs.clone(),
             spec,
-            joined: self.join(id, launch.sharing)?,
+            joined: self.join(id, &launch)?,
             devices: self.devices.clone(),
             memory: self.memory.clone(),
             trash: self.trash.clone(),
@@ -223,8 +227,8 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn start(&self, start: Start<'_>) -> Result<Run, RuntimeError> {
-        if start.launch.sharing.processes == Circle::Pod {
-            self.hold(&start.id.pod_uid).await?;
+        if start.launch.sharing.processes == Circle::Pod && start.launch.pid_target.is_none() {
+            self.hold(&start.id.pod_uid, start.launch.namespaces.clone()).await?;
         }
         self.make(start.id, start.launch.clone(), start.deadline).await
     }
@@ -373,24 +377,6 @@ impl Runtime for ProcessRuntime {
 /// Uids and names become paths: whoever can write a Pod must not choose one.
 fn is_plain(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-}
-
-/// The folders in a folder; none where it does not exist.
-pub(crate) fn names(dir: &Path) -> Result<Vec<String>, RuntimeError> {
-    let failed = RuntimeError::at(dir);
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(failed(error)),
-    };
-    let mut names = Vec::new();
-    for entry in entries {
-        let entry = entry.map_err(&failed)?;
-        if entry.file_type().map_err(&failed)?.is_dir() {
-            names.extend(entry.file_name().into_string().ok());
-        }
-    }
-    Ok(names)
 }
 
 /// What became of a start that a former agent made; `None`: it was never made.

@@ -11,7 +11,7 @@ use proto::core_v1::Pod;
 use tokio::sync::Notify;
 
 use super::{Runtime, RuntimeError, Start};
-use crate::types::{Exit, Run, StartId};
+use crate::types::{Exit, Run, StartId, container_statuses};
 
 pub const ANNOTATION: &str = "raftsman.io/simulate";
 
@@ -90,7 +90,7 @@ impl Runtime for SimulatedRuntime {
     async fn recover(&self, pod: &Pod) -> Result<Vec<(StartId, Run)>, RuntimeError> {
         let uid = pod.metadata.as_ref().map(|metadata| metadata.uid.clone()).unwrap_or_default();
         let status = pod.status.as_ref();
-        let statuses = status.map(|status| status.init_container_statuses.iter().chain(&status.container_statuses));
+        let statuses = status.map(container_statuses);
         let mut found = Vec::new();
         for container in statuses.into_iter().flatten() {
             let number = u32::try_from(container.restart_count).unwrap_or(0);

@@ -1,6 +1,9 @@
 //! A Pod's spec as the agent reads it: its containers in order, with their roles and restart rules.
 
-use proto::core_v1::{Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, Pod, PodSpec};
+use proto::core_v1::{
+    Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, ContainerStatus, EphemeralContainer, Pod, PodSpec,
+    PodStatus,
+};
 
 use super::run::Exit;
 
@@ -15,6 +18,8 @@ pub enum Role {
     /// An init container that restarts always: runs beside the main ones, and ends after them.
     Sidecar,
     Main,
+    /// Added for debugging: never restarted, and without effect on the Pod's phase.
+    Ephemeral,
 }
 
 /// When a container starts again after its end.
@@ -72,7 +77,7 @@ impl Member<'_> {
     }
 }
 
-/// The Pod's containers in order.
+/// The Pod's containers in order. A worker appends its Pod's ephemeral containers to `containers`, so they come last.
 pub fn members(spec: &PodSpec) -> impl Iterator<Item = Member<'_>> {
     let own = |container: &Container| container.restart_policy.as_deref().map(Restart::parse);
     let pod = Restart::parse(&spec.restart_policy);
@@ -84,8 +89,24 @@ pub fn members(spec: &PodSpec) -> impl Iterator<Item = Member<'_>> {
             _ => (Role::Init, Restart::OnFailure, container),
         },
     });
-    let main = spec.containers.iter().map(move |container| (Role::Main, own(container).unwrap_or(pod), container));
+    let main = spec.containers.iter().map(move |container| {
+        if ephemeral(spec, &container.name).is_some() {
+            (Role::Ephemeral, Restart::Never, container)
+        } else {
+            (Role::Main, own(container).unwrap_or(pod), container)
+        }
+    });
     init.chain(main).enumerate().map(|(index, (role, restart, container))| Member { index, role, restart, container })
+}
+
+/// The ephemeral container with this name.
+pub fn ephemeral<'a>(spec: &'a PodSpec, name: &str) -> Option<&'a EphemeralContainer> {
+    spec.ephemeral_containers.iter().find(|container| api::ephemeral_containers::name(container) == name)
+}
+
+/// The statuses of all of a Pod's containers.
+pub fn container_statuses(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
+    status.init_container_statuses.iter().chain(&status.container_statuses).chain(&status.ephemeral_container_statuses)
 }
 
 /// The Pod's spec; an absent one is empty.

@@ -25,11 +25,18 @@ impl Verdict {
 }
 
 /// All conditions; those that did not change keep their transition time.
-pub fn conditions(pod: &Pod, status: &PodStatus, lives: &[Life], over: bool, now: DateTime<Utc>) -> Vec<PodCondition> {
+pub fn conditions(
+    pod: &Pod,
+    status: &PodStatus,
+    lives: &[Life],
+    over: bool,
+    has_sandbox: bool,
+    now: DateTime<Utc>,
+) -> Vec<PodCondition> {
     let before = pod.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let containers_ready = containers_ready(pod, status, lives);
     let own = [
-        ("PodReadyToStartContainers", sandbox(lives, over)),
+        ("PodReadyToStartContainers", Verdict { holds: has_sandbox, reason: "", message: String::new() }),
         ("Initialized", initialized(pod, status, lives)),
         ("Ready", ready(pod, &containers_ready, before)),
         ("ContainersReady", containers_ready),
@@ -53,7 +60,7 @@ fn disruption(pod: &Pod, lives: &[Life]) -> Option<&'static str> {
     if lives.iter().any(Life::is_fenced) {
         return Some(CUT_OFF);
     }
-    let mut working = members(spec(pod)).filter(|member| member.role != Role::Sidecar);
+    let mut working = members(spec(pod)).filter(|member| matches!(member.role, Role::Init | Role::Main));
     working.any(|member| lives[member.index].exit().is_some_and(Exit::is_shut_down)).then_some(SHUT_DOWN)
 }
 
@@ -82,22 +89,16 @@ fn condition(
     }
 }
 
-/// True from the first start until the Pod is over.
-fn sandbox(lives: &[Life], over: bool) -> Verdict {
-    let holds = !over && lives.iter().any(|life| life.current.is_some());
-    Verdict { holds, reason: "", message: String::new() }
-}
-
 fn initialized(pod: &Pod, status: &PodStatus, lives: &[Life]) -> Verdict {
     if status.phase == "Succeeded" {
         return Verdict { holds: true, reason: "PodCompleted", message: String::new() };
     }
-    let main_started = lives.iter().skip(spec(pod).init_containers.len()).any(|life| life.current.is_some());
+    let main_started = members(spec(pod)).any(|member| member.role == Role::Main && lives[member.index].current.is_some());
     let open: Vec<&str> = members(spec(pod))
         .filter(|member| match member.role {
             Role::Init => !lives[member.index].succeeded(),
             Role::Sidecar => lives[member.index].current.is_none(),
-            Role::Main => false,
+            Role::Main | Role::Ephemeral => false,
         })
         .map(|member| member.container.name.as_str())
         .collect();
@@ -135,7 +136,7 @@ fn containers_ready(pod: &Pod, status: &PodStatus, lives: &[Life]) -> Verdict {
         _ => {}
     }
     let unready: Vec<&str> = members(spec(pod))
-        .filter(|member| member.role != Role::Init && !lives[member.index].is_ready())
+        .filter(|member| matches!(member.role, Role::Sidecar | Role::Main) && !lives[member.index].is_ready())
         .map(|member| member.container.name.as_str())
         .collect();
     if unready.is_empty() {

@@ -69,6 +69,8 @@ impl Silence {
 const GRACE_S: i64 = 30;
 /// A Pod that uses more than it may has no time to use still more. As with a kubelet.
 const EVICTION_GRACE: TimeDelta = TimeDelta::seconds(1);
+/// An interactive shell ignores SIGTERM, and must not delay the Pod's result by a whole grace period.
+const EPHEMERAL_GRACE: TimeDelta = TimeDelta::seconds(1);
 /// After the end of a container's grace, before the agent does itself what the shim has not done.
 const AFTER_GRACE: Duration = Duration::from_secs(5);
 
@@ -106,7 +108,7 @@ fn without_deadline(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> 
                 ready = life.health.is_started || main_has_started(pod, lives);
             }
             Role::Main if ready => keep_going(member, life, circumstances, &mut plan),
-            Role::Sidecar | Role::Main => {}
+            Role::Sidecar | Role::Main | Role::Ephemeral => {}
         }
     }
     for member in members(spec(pod)) {
@@ -118,6 +120,11 @@ fn without_deadline(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> 
     }
     if all_main_are_done(pod, lives) {
         end(pod, lives, grace_of(pod), circumstances, &mut plan);
+        return plan;
+    }
+    // Last, so that pulling a debug image holds up nothing else.
+    for member in members(spec(pod)).filter(|member| member.role == Role::Ephemeral) {
+        keep_going(member, &lives[member.index], circumstances, &mut plan);
     }
     plan
 }
@@ -173,7 +180,7 @@ pub fn overdue(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Optio
 }
 
 fn deadlines(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> impl Iterator<Item = (DateTime<Utc>, Overdue)> {
-    let has_begun = lives.iter().any(|life| life.starts > 0);
+    let has_begun = members(spec(pod)).any(|member| member.role != Role::Ephemeral && lives[member.index].starts > 0);
     let to_start = spec(pod).start_deadline_seconds.filter(|_| !has_begun);
     let limits = [(spec(pod).active_deadline_seconds, Overdue::End), (to_start, Overdue::Start)];
     let after = move |seconds: i64| since.checked_add_signed(TimeDelta::try_seconds(seconds)?);
@@ -193,15 +200,19 @@ fn seconds(grace: i64) -> TimeDelta {
 fn end(pod: &Pod, lives: &[Life], grace: TimeDelta, circumstances: Circumstances, plan: &mut Plan) {
     *plan = Plan::default();
     let running = |member: &Member| lives[member.index].is_running();
-    let (sidecars, others): (Vec<_>, Vec<_>) =
-        members(spec(pod)).filter(running).partition(|member| member.role == Role::Sidecar);
+    let (ephemeral, regular): (Vec<_>, Vec<_>) =
+        members(spec(pod)).filter(running).partition(|member| member.role == Role::Ephemeral);
+    let (sidecars, others): (Vec<_>, Vec<_>) = regular.into_iter().partition(|member| member.role == Role::Sidecar);
+    for member in &ephemeral {
+        stop(*member, &lives[member.index], grace.min(EPHEMERAL_GRACE), circumstances, plan);
+    }
     for member in &others {
         stop(*member, &lives[member.index], grace, circumstances, plan);
     }
     if others.is_empty() {
         stop_sidecars(&sidecars, lives, grace, circumstances, plan);
     }
-    plan.over = sidecars.is_empty() && others.is_empty();
+    plan.over = sidecars.is_empty() && others.is_empty() && ephemeral.is_empty();
 }
 
 /// Stops the last of the running sidecars with what is left of the grace period. When nothing is left, stops all of them.
@@ -291,7 +302,7 @@ pub fn after_reboot(pod: &Pod, lives: &mut [Life], is_older: impl Fn(usize) -> b
     if spec(pod).restart_policy == "Never" || all_main_are_done(pod, lives) || lives.iter().any(Life::is_fenced) {
         return;
     }
-    for member in members(spec(pod)).filter(|member| is_older(member.index)) {
+    for member in members(spec(pod)).filter(|member| member.role != Role::Ephemeral && is_older(member.index)) {
         let life = &mut lives[member.index];
         if member.role != Role::Main || !is_done(member, life) {
             life.lay_aside();

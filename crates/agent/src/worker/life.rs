@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use proto::core_v1::{Pod, PodCondition, PodStatus};
 
 use super::backoff;
-use crate::types::{Exit, Health, Run, UNHEALTHY, is_terminal, members, spec};
+use crate::types::{Exit, Health, Run, UNHEALTHY, container_statuses, is_terminal, members, spec};
 
 /// Why a container that should run is not even tried: told as its waiting state.
 #[derive(Clone, Debug, PartialEq)]
@@ -100,11 +100,10 @@ pub struct Reported {
 
 pub fn reported(pod: &Pod, runtime: &str, now: DateTime<Utc>) -> Vec<Reported> {
     let Some(status) = &pod.status else { return Vec::new() };
-    let statuses = || status.init_container_statuses.iter().chain(&status.container_statuses);
     let ours = format!("{runtime}://");
     members(spec(pod))
         .filter_map(|member| {
-            let status = statuses().find(|status| status.name == member.container.name)?;
+            let status = container_statuses(status).find(|status| status.name == member.container.name)?;
             let terminated = status.state.as_ref().and_then(|state| state.terminated.as_ref());
             let exit = terminated.map_or_else(|| Exit::unknown(now), |terminated| Exit::reported(terminated, now));
             let starts = u32::try_from(status.restart_count).unwrap_or(0) + 1;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use api::meta::Object;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
 use tokio::sync::Notify;
@@ -51,6 +52,17 @@ impl Mailbox {
 
     pub fn try_take(&self) -> Option<News> {
         self.slot.news.lock().take()
+    }
+
+    /// Completes when the news are that the Pod is deleted, and leaves them in the mailbox. Cancel-safe.
+    pub async fn deletion(&self) {
+        let is_deletion = |news: &News| match news {
+            News::Changed(pod) => pod.is_deleting(),
+            News::Gone => true,
+        };
+        while !self.slot.news.lock().as_ref().is_some_and(is_deletion) {
+            self.slot.wake.notified().await;
+        }
     }
 
     /// Cancel-safe: news that were not taken stay.

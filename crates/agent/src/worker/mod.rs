@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   mailbox (newest Pod) ──┐
-//!   ends of containers  ───┼──▶ decide ──▶ start, stop ──▶ status, when it changed ──▶ sleep
+//!   ends of containers  ───┼──▶ decide ──▶ sandbox, start, stop ──▶ status, when it changed ──▶ sleep
 //!   time                ───┘
 //!                                  over: last status stored ──▶ deleted? remove the object ──▶ the worker ends
 //! ```
@@ -13,6 +13,7 @@
 pub mod backoff;
 pub mod conditions;
 pub mod decide;
+mod ephemeral;
 pub mod life;
 pub mod mailbox;
 mod recovery;
@@ -33,6 +34,7 @@ use futures::stream::FuturesUnordered;
 use proto::core_v1::{Pod, PodCondition};
 use shim::clock::boot_ns;
 
+use crate::dns;
 use crate::health::{self, Check, Checks};
 use crate::launch::downward::Facts;
 use crate::metrics::{EMPTY_DIR_LIMIT, PodMetrics};
@@ -40,6 +42,7 @@ use crate::node::eviction;
 use crate::node::residents::{Notice, Seat};
 use crate::report::PodName;
 use crate::runtime::last_words;
+use crate::sandbox::{Sandbox, Upkeep};
 use crate::shared::Shared;
 use crate::silence::{Short, Standing, start_window};
 use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Run, StartId, is_terminal, members, spec};
@@ -69,8 +72,7 @@ struct Worker {
     /// As last heard of, but with the status as last reported: that is what the next one builds on.
     pod: Pod,
     lives: Vec<Life>,
-    volumes: Upkeep,
-    peers: Peers,
+    sandbox: Sandbox,
     checks: Checks,
     metrics: PodMetrics,
     ends: FuturesUnordered<End>,
@@ -104,6 +106,7 @@ pub async fn run(
     // An agent that was paused and replaced still receives Pods. It must neither start them nor report them as lost.
     shared.renewals.exclusive().await;
     shared.containers.take_in(&mut pod);
+    ephemeral::append(pod.spec.get_or_insert_default(), &[]);
     let metadata = pod.metadata.clone().unwrap_or_default();
     let name = PodName { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid };
     let lives = vec![Life::default(); members(spec(&pod)).count()];
@@ -113,14 +116,13 @@ pub async fn run(
     let _short = shared.renewals.take_in(ends_after.map(|after| after.saturating_sub(fence_grace)));
     let mut worker = Worker {
         metrics: PodMetrics::new(shared.metrics.clone()),
+        sandbox: Sandbox::new(shared.containers.sandboxes.clone()),
         shared,
         node,
         mailbox,
         name,
         pod,
         lives,
-        volumes: Upkeep::default(),
-        peers: Peers::default(),
         checks: Checks::default(),
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
@@ -223,7 +225,6 @@ impl Worker {
             }
         };
         let window = self.start_window();
-        let containers = &self.shared.containers;
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
         tokio::select! {
@@ -232,12 +233,18 @@ impl Worker {
             () = alarm => {}
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}
-            why = containers.volumes.keep(&facts, &mut self.volumes), if !is_evicted => {
-                self.shared.metrics.evicted(EMPTY_DIR_LIMIT);
-                self.evict(why);
-            }
+            upkeep = self.sandbox.keep(&facts), if !is_evicted => match upkeep {
+                Upkeep::Evict(why) => {
+                    self.shared.metrics.evicted(EMPTY_DIR_LIMIT);
+                    self.evict(why);
+                }
+                Upkeep::Hosts(text) => {
+                    if let Err(error) = self.shared.containers.runtime.rewrite(&self.name.uid, dns::HOSTS, &text) {
+                        tracing::warn!(%error, "cannot update /etc/hosts of a Pod's containers");
+                    }
+                }
+            },
             notice = notice(&mut self.seat), if !is_evicted => self.leave(notice),
-            () = containers.keep_names(&facts, &mut self.peers) => {}
         }
     }
 
@@ -281,20 +288,14 @@ impl Worker {
     /// `false`: something has happened meanwhile, and the rest of the plan may be wrong.
     async fn carry_out(&mut self, step: &Step, plan: &Plan, tenure: u64) -> bool {
         match step {
-            Step::Start { index } => {
-                let Some(image) = self.image(*index, plan).await else { return false };
-                match image {
-                    Ok(image) => self.start(*index, &image, tenure).await,
-                    Err(refused) => self.refuse(*index, refused),
-                }
-            }
+            Step::Start { index } => return self.start(*index, plan, tenure).await,
             Step::Stop { index, grace } => self.stop(*index, grace.to_std().unwrap_or_default()).await,
         }
         true
     }
 
     fn member(&self, index: usize) -> Member<'_> {
-        members(spec(&self.pod)).nth(index).expect("a Pod's containers never change")
+        members(spec(&self.pod)).nth(index).expect("a Pod's containers keep their positions")
     }
 
     fn start_id(&self, index: usize, number: u32) -> StartId {
@@ -320,7 +321,8 @@ impl Worker {
             _ => Utc::now(),
         };
         let (shared, pod, container) = (self.shared.clone(), self.pod.clone(), self.member(index).container.clone());
-        Check { shared, pod, container, id, ip: self.node.ip.clone(), started_at }
+        let ip = self.sandbox.ip(&Facts { pod: &self.pod, node: &self.node });
+        Check { shared, pod, container, id, ip, started_at }
     }
 
     fn found_out(&mut self, id: &StartId, health: Health) {

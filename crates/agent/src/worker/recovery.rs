@@ -28,6 +28,7 @@ impl Worker {
         let is_inherited = self.await_fencing().await;
         let found = self.read_records().await;
         let has_records = !found.is_empty();
+        Box::pin(self.sandbox.recover(&self.pod, has_records)).await;
         self.adopt(found).await;
         let mut is_unrecorded = vec![false; self.lives.len()];
         for reported in life::reported(&self.pod, self.shared.containers.runtime.name(), Utc::now()) {

@@ -1,20 +1,79 @@
-//! The way to a running container: its image, its Pod's volumes, its command line. Whatever is missing is told, and tried again.
+//! The way to a running container: its Pod's sandbox, its image, its command line. Whatever is missing is told, and tried again.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::time::{Duration, Instant};
 
 use chrono::{TimeDelta, Utc};
 use images::{Image, Refused};
 
 use super::Worker;
 use super::decide::Plan;
-use super::life::{Blocked, CANNOT_RUN, Exit, Role, Run, members, spec};
+use super::life::Blocked;
+use crate::launch::Launch;
 use crate::launch::downward::Facts;
-use crate::runtime::{Deadline, Start, StartId};
+use crate::runtime::{Deadline, Start};
+use crate::sandbox;
+use crate::types::{CANNOT_RUN, Exit, Role, Run, StartId, members, spec};
 
+/// After an image pull that takes longer, the sandbox is checked again: a volume may have been unmounted meanwhile.
+const SANDBOX_FRESH_FOR: Duration = Duration::from_secs(1);
 /// Before a container that could not even be tried is tried again.
 const BLOCKED: TimeDelta = TimeDelta::seconds(10);
 
+/// The files that a sandbox gives to a container, by their paths in it.
+type Files = Vec<(&'static str, String)>;
+
 impl Worker {
+    /// `false`: something has happened meanwhile, and the rest of the plan may be wrong.
+    pub(super) async fn start(&mut self, index: usize, plan: &Plan, tenure: u64) -> bool {
+        if self.lives[index].blocked.as_ref().is_some_and(|blocked| Utc::now() < blocked.until) {
+            // It was to start together with another one, which has found something missing for both.
+            return true;
+        }
+        // Boxed: a worker's memory is that of its largest moment otherwise.
+        Box::pin(self.try_start(index, plan, tenure)).await.is_continue()
+    }
+
+    async fn try_start(&mut self, index: usize, plan: &Plan, tenure: u64) -> ControlFlow<()> {
+        let mut files = self.set_up_sandbox().await?;
+        let checked = Instant::now();
+        match self.image(index, plan).await {
+            None => return Break(()),
+            Some(Err(refused)) => self.refuse(index, refused),
+            Some(Ok(image)) => {
+                if checked.elapsed() > SANDBOX_FRESH_FOR {
+                    files = self.set_up_sandbox().await?;
+                }
+                self.run_container(index, &image, files, tenure).await;
+            }
+        }
+        Continue(())
+    }
+
+    async fn set_up_sandbox(&mut self) -> ControlFlow<(), Files> {
+        match self.sandbox.create(&Facts { pod: &self.pod, node: &self.node }).await {
+            // The policies on other nodes need the address before the Pod's first packet.
+            Ok(true) => drop(self.report(false)),
+            Ok(false) => {}
+            Err(error) => return self.wait_for_sandbox(&error),
+        }
+        let facts = Facts { pod: &self.pod, node: &self.node };
+        let connected = tokio::select! {
+            biased;
+            () = self.mailbox.deletion() => return Break(()),
+            connected = self.sandbox.connect(&facts) => connected,
+        };
+        match connected {
+            Ok(given) => {
+                given.warnings.iter().for_each(|(reason, message)| self.shared.teller.of_pod(&self.pod, reason, message));
+                Continue(given.files)
+            }
+            Err(error) => self.wait_for_sandbox(&error),
+        }
+    }
+
     /// The image of a container, which may have to be pulled. `None`: something came that decides anew; the pull goes on.
-    pub(super) async fn image(&mut self, index: usize, plan: &Plan) -> Option<Result<Image, Refused>> {
+    async fn image(&mut self, index: usize, plan: &Plan) -> Option<Result<Image, Refused>> {
         if self.shared.containers.runtime.is_simulated() {
             return Some(Ok(Image::default()));
         }
@@ -38,29 +97,20 @@ impl Worker {
         }
     }
 
-    pub(super) fn refuse(&mut self, index: usize, refused: Refused) {
+    fn refuse(&mut self, index: usize, refused: Refused) {
         let Refused { reason, message, again } = refused;
         self.shared.teller.failed(&self.pod, self.member(index).container, reason);
         let until = Utc::now() + again;
         self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), message, until });
     }
 
-    pub(super) async fn start(&mut self, index: usize, image: &Image, tenure: u64) {
-        if self.lives[index].blocked.as_ref().is_some_and(|blocked| Utc::now() < blocked.until) {
-            // It was to start together with another one, which has found something missing for both.
-            return;
-        }
-        let containers = &self.shared.containers;
+    async fn run_container(&mut self, index: usize, image: &Image, files: Files, tenure: u64) {
         let facts = Facts { pod: &self.pod, node: &self.node };
-        if let Err(why) = containers.volumes.prepare(&facts, &mut self.volumes).await {
-            return self.wait_for_volumes(&why);
-        }
-        self.peers.meet(&containers.client, &self.pod).await;
         let id = self.start_id(index, self.lives[index].starts);
         let container = self.member(index).container;
-        let launch = containers.launch(&facts, container, image, &self.peers).await;
+        let launch = self.shared.containers.launch(&facts, container, image, &self.sandbox).await;
         let launch = match launch {
-            Ok(launch) => launch,
+            Ok(launch) => Launch { files, ..launch },
             // As with an engine, which finds this out when it runs the container.
             Err(cannot) if cannot.reason == CANNOT_RUN => {
                 return self.started(index, id, image, Run::Exited(Exit::never_began(cannot.message, Utc::now())));
@@ -93,13 +143,15 @@ impl Worker {
         }
     }
 
-    /// Nothing of the Pod can start without its volumes. To the outside it is still being created.
-    fn wait_for_volumes(&mut self, why: &str) {
-        self.shared.teller.not_mounted(&self.pod, why);
-        let until = Utc::now() + self.volumes.failed();
+    /// Nothing of the Pod can start without its sandbox. To the outside it is still being created.
+    fn wait_for_sandbox(&mut self, error: &sandbox::Error) -> ControlFlow<(), Files> {
+        let (reason, message) = error.event();
+        self.shared.teller.of_pod(&self.pod, reason, &message);
+        let until = Utc::now() + self.sandbox.back_off(error);
         for life in self.lives.iter_mut().filter(|life| !life.is_running()) {
             life.blocked = Some(Blocked { reason: String::new(), message: String::new(), until });
         }
+        Break(())
     }
 
     fn block(&mut self, index: usize, reason: &str, message: String) {

@@ -1,5 +1,6 @@
 //! A Pod's status as a kubelet writes it, from its containers' lives.
 
+use api::meta::Object;
 use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
 use chrono::{DateTime, Utc};
@@ -7,20 +8,31 @@ use proto::core_v1::{
     ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, HostIp,
     Pod, PodIp, PodStatus,
 };
+use shim::record::SYNC_FAILED;
 
 use super::backoff;
 use super::conditions::{CUT_OFF, conditions};
 use super::decide::{Circumstances, Overdue, overdue};
 use super::life::Life;
-use crate::types::{DEADLINE_EXCEEDED, EVICTED, Exit, Member, NodeFacts, Role, Run, is_terminal, members, spec};
+use crate::sandbox::SandboxStatus;
+use crate::types::{
+    DEADLINE_EXCEEDED, EVICTED, Exit, Member, NodeFacts, Role, Run, container_statuses, is_terminal, members, spec,
+};
 
 /// The status to report. `over` says that nothing runs and nothing will: only then is the phase terminal.
-pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: bool, node: &NodeFacts) -> PodStatus {
+pub fn status(
+    pod: &Pod,
+    lives: &[Life],
+    sandbox: SandboxStatus,
+    circumstances: Circumstances,
+    over: bool,
+    node: &NodeFacts,
+) -> PodStatus {
     let before = pod.status.clone().unwrap_or_default();
     let context = Context { pod, lives, now: circumstances.now, over, node };
-    let statuses = |main: bool| {
+    let statuses = |roles: &[Role]| {
         members(spec(pod))
-            .filter(|member| (member.role == Role::Main) == main)
+            .filter(|member| roles.contains(&member.role))
             .map(|member| context.container_status(member))
             .collect::<Vec<_>>()
     };
@@ -31,15 +43,22 @@ pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: boo
         _ if over && (overdue.is_some() || is_fenced || before.reason == EVICTED) => "Failed".to_owned(),
         _ => context.phase().to_owned(),
     };
-    let has_address = !over && lives.iter().any(|life| life.current.is_some());
-    let ip = if has_address || !before.pod_ip.is_empty() { node.ip.clone() } else { String::new() };
+    let ip = match sandbox.address {
+        Some(address) => address.to_string(),
+        None if sandbox.is_on_host => node.ip.clone(),
+        // A Pod that has ended keeps showing the address that it had.
+        None => before.pod_ip.clone(),
+    };
     let (reason, message) = match overdue {
         Some(Overdue::End) => {
             (DEADLINE_EXCEEDED.to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
         }
         Some(Overdue::Start) => ("StartDeadlineExceeded".to_owned(), never_started(lives)),
         None if is_fenced && before.reason.is_empty() => (NODE_UNREACHABLE.to_owned(), CUT_OFF.to_owned()),
-        None => (before.reason.clone(), before.message.clone()),
+        None => match unsynced(pod, lives).filter(|_| over && before.reason.is_empty()) {
+            Some(exit) => (SYNC_FAILED.to_owned(), exit.message.clone()),
+            None => (before.reason.clone(), before.message.clone()),
+        },
     };
     let mut status = PodStatus {
         observed_generation: pod.metadata.as_ref().map_or(0, |metadata| metadata.generation),
@@ -51,12 +70,19 @@ pub fn status(pod: &Pod, lives: &[Life], circumstances: Circumstances, over: boo
         pod_ips: if ip.is_empty() { Vec::new() } else { vec![PodIp { ip: ip.clone() }] },
         pod_ip: ip,
         start_time: before.start_time.or_else(|| Some(to_time(circumstances.since))),
-        init_container_statuses: statuses(false),
-        container_statuses: statuses(true),
+        init_container_statuses: statuses(&[Role::Init, Role::Sidecar]),
+        container_statuses: statuses(&[Role::Main]),
+        ephemeral_container_statuses: statuses(&[Role::Ephemeral]),
         ..before
     };
-    status.conditions = conditions(pod, &status, lives, over, circumstances.now);
+    status.conditions = conditions(pod, &status, lives, over, sandbox.is_ready && !over, circumstances.now);
     status
+}
+
+/// The exit of a container whose writes to a persistent volume may be lost. Even a sidecar's fails the Pod.
+fn unsynced<'a>(pod: &Pod, lives: &'a [Life]) -> Option<&'a Exit> {
+    let regular = members(spec(pod)).filter(|member| member.role != Role::Ephemeral);
+    regular.filter_map(|member| lives[member.index].exit()).find(|exit| exit.reason == SYNC_FAILED)
 }
 
 /// Says what kept the containers from starting, where that is known.
@@ -82,8 +108,9 @@ impl Context<'_> {
         let init_failed =
             all().any(|(member, life)| member.role == Role::Init && !member.will_restart(life) && life.has_failed());
         if self.over {
-            let succeeded =
-                !init_failed && main().all(|(member, life)| life.exit().is_some_and(|exit| member.is_complete(exit)));
+            let succeeded = !init_failed
+                && unsynced(self.pod, self.lives).is_none()
+                && main().all(|(member, life)| life.exit().is_some_and(|exit| member.is_complete(exit)));
             return if succeeded { "Succeeded" } else { "Failed" };
         }
         let started = main().all(|(_, life)| life.current.is_some() || life.previous.is_some());
@@ -100,6 +127,7 @@ impl Context<'_> {
         let ready = match member.role {
             Role::Init => life.succeeded(),
             Role::Sidecar | Role::Main => life.is_ready(),
+            Role::Ephemeral => false,
         };
         ContainerStatus {
             name: member.container.name.clone(),
@@ -113,7 +141,7 @@ impl Context<'_> {
             } else {
                 String::new()
             },
-            started: Some(running && life.health.is_started),
+            started: (member.role != Role::Ephemeral).then_some(running && life.health.is_started),
             last_state: last.map(|exit| ContainerState {
                 terminated: Some(self.terminated(member, exit, number.saturating_sub(1))),
                 ..ContainerState::default()
@@ -128,8 +156,7 @@ impl Context<'_> {
         if life.starts == 0 || !life.image_id.is_empty() {
             return life.image_id.clone();
         }
-        let before = self.pod.status.iter().flat_map(|status| &status.init_container_statuses);
-        let mut before = before.chain(self.pod.status.iter().flat_map(|status| &status.container_statuses));
+        let mut before = self.pod.status.iter().flat_map(container_statuses);
         let known = before.find(|status| status.name == member.container.name && !status.image_id.is_empty());
         known.map_or_else(|| member.container.image.clone(), |status| status.image_id.clone())
     }
@@ -165,9 +192,8 @@ impl Context<'_> {
                 terminated: Some(self.terminated(member, exit, life.starts - 1)),
                 ..ContainerState::default()
             },
-            None if self.over
-                && self.pod.metadata.as_ref().is_some_and(|metadata| metadata.deletion_timestamp.is_some()) =>
-            {
+            // kubectl debug waits for its container to run or to terminate.
+            None if self.over && (self.pod.is_deleting() || member.role == Role::Ephemeral) => {
                 ContainerState {
                     terminated: Some(ContainerStateTerminated {
                         exit_code: 137,
@@ -180,6 +206,7 @@ impl Context<'_> {
             }
             None => match &life.blocked {
                 Some(blocked) if !blocked.reason.is_empty() => waiting(&blocked.reason, blocked.message.clone()),
+                _ if member.role == Role::Ephemeral => waiting("ContainerCreating", String::new()),
                 _ if self.has_init() && member.role == Role::Main => waiting("PodInitializing", String::new()),
                 _ if self.has_init() && member.index > 0 => waiting("PodInitializing", String::new()),
                 _ => waiting("ContainerCreating", String::new()),

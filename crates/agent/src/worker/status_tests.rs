@@ -82,7 +82,9 @@ fn circumstances(now: i64) -> Circumstances {
 
 fn of(pod: &Pod, lives: &[Life], over: bool) -> PodStatus {
     let node = NodeFacts { ip: "10.0.0.1".into(), runtime: "process", ..NodeFacts::default() };
-    status(pod, lives, circumstances(9), over, &node)
+    let is_ready = lives.iter().any(|life| life.current.is_some());
+    let sandbox = SandboxStatus { is_ready, is_on_host: is_ready, address: None };
+    status(pod, lives, sandbox, circumstances(9), over, &node)
 }
 
 fn verdict<'a>(status: &'a PodStatus, name: &str) -> (&'a str, &'a str, &'a str) {
@@ -171,7 +173,7 @@ fn a_condition_that_holds_on_keeps_its_time() {
     let mut pod = pod("Never", &[], &["a"]);
     pod.status = Some(of(&pod, &[running()], false));
     let node = NodeFacts::default();
-    let later = status(&pod, &[running()], circumstances(99), false, &node);
+    let later = status(&pod, &[running()], ON_HOST, circumstances(99), false, &node);
     assert!(later.conditions.iter().all(|condition| condition.last_transition_time != Some(to_time(at(99)))));
 }
 
@@ -217,4 +219,27 @@ fn a_pod_is_ready_when_its_gates_are_open() {
     let closed = r#"the status of pod readiness gate "example.com/warm" is not "True", but False"#;
     assert_eq!(with("False"), ("False".into(), closed.into()));
     assert_eq!(with("True"), ("True".into(), String::new()));
+}
+
+const ON_HOST: SandboxStatus = SandboxStatus { is_ready: true, is_on_host: true, address: None };
+
+#[test]
+fn a_pod_shows_its_own_address_at_once_and_after_its_end() {
+    let (mut pod, node) = (pod("Never", &[], &["a"]), NodeFacts { ip: "10.0.0.1".into(), ..NodeFacts::default() });
+    let attached = SandboxStatus { address: Some([10, 48, 0, 2].into()), ..SandboxStatus::default() };
+    let first = status(&pod, &[Life::default()], attached, circumstances(1), false, &node);
+    assert_eq!((first.pod_ip.as_str(), first.host_ip.as_str()), ("10.48.0.2", "10.0.0.1"));
+    pod.status = Some(first);
+    let last = status(&pod, &[exited(0)], SandboxStatus::default(), circumstances(9), true, &node);
+    assert_eq!((last.phase.as_str(), last.pod_ip.as_str(), last.pod_ips.len()), ("Succeeded", "10.48.0.2", 1));
+}
+
+#[test]
+fn a_sidecar_whose_files_were_not_synced_fails_the_pod() {
+    let mut pod = pod("Never", &["sidecar"], &["a"]);
+    pod.spec.as_mut().unwrap().init_containers[0].restart_policy = Some("Always".into());
+    assert_eq!(of(&pod, &[exited(143), exited(0)], true).phase, "Succeeded");
+    let lost = Life { current: Some(Run::Exited(Exit { reason: SYNC_FAILED.into(), ..exit(128) })), ..exited(128) };
+    let last = of(&pod, &[lost, exited(0)], true);
+    assert_eq!((last.phase.as_str(), last.reason.as_str()), ("Failed", SYNC_FAILED));
 }

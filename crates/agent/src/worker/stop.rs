@@ -40,7 +40,7 @@ impl Worker {
     /// The node's own reason to stop a container. The API server already knows of a deletion, but not yet of these, and the agent
     /// may be killed before it has reported them.
     fn interruption(&self, index: usize) -> Option<Interruption> {
-        if self.member(index).role == Role::Sidecar {
+        if matches!(self.member(index).role, Role::Sidecar | Role::Ephemeral) {
             return None;
         }
         if let Some(status) = self.pod.status.as_ref().filter(|status| status.reason == EVICTED) {

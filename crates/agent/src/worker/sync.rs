@@ -1,6 +1,8 @@
 //! Keeps a worker and its Pod's API object in step: takes in changes, and reports the status.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use api::silence::NODE_LOST;
 use chrono::Utc;
@@ -8,13 +10,17 @@ use prost::Message;
 use proto::core_v1::Pod;
 use tokio::sync::oneshot::Receiver;
 
+use super::life::{self, Life};
 use super::mailbox::News;
-use super::{Finished, Worker, life, status};
+use super::{Finished, Worker, ephemeral, status};
 use crate::node::residents::Notice;
 use crate::report::Answer;
+use crate::sandbox::Sandboxes;
+use crate::types::{members, spec};
 
 /// The grace period of a running Pod that was force-deleted. It is the kubelet's minimum.
 const REMOVED_GRACE_S: i64 = 2;
+const TEAR_DOWN_AGAIN: Duration = Duration::from_secs(10);
 
 impl Worker {
     pub(super) fn hear(&mut self, news: News) {
@@ -36,6 +42,8 @@ impl Worker {
 
     fn update(&mut self, mut pod: Pod) {
         self.shared.containers.take_in(&mut pod);
+        ephemeral::append(pod.spec.get_or_insert_default(), &spec(&self.pod).ephemeral_containers);
+        self.lives.resize(members(spec(&pod)).count(), Life::default());
         // Another start time would be that of an agent that has taken the node over.
         let started = pod.status.as_ref().and_then(|status| api::time::opt(&status.start_time));
         self.is_accepted |= started.is_some_and(|at| at.timestamp() == self.since.timestamp());
@@ -65,7 +73,7 @@ impl Worker {
     pub(super) fn report(&mut self, over: bool) -> Option<Receiver<Answer>> {
         self.metrics.set_running(self.lives.iter().filter(|life| life.is_running()).count());
         let circumstances = self.circumstances(self.shared.renewals.standing());
-        let status = status::status(&self.pod, &self.lives, circumstances, over, &self.node);
+        let status = status::status(&self.pod, &self.lives, self.sandbox.status(), circumstances, over, &self.node);
         let mut hasher = DefaultHasher::new();
         status.encode_to_vec().hash(&mut hasher);
         let hash = hasher.finish();
@@ -93,8 +101,11 @@ impl Worker {
             self.gone = true;
             return None;
         }
-        if let Err(error) = self.shared.containers.release(&self.name.uid).await {
-            tracing::warn!(pod = %self.name.name, %error, "cannot remove the volumes of a finished Pod");
+        // Only now, so that no other Pod gets the address while the API shows this one as running.
+        let sandboxes = &self.shared.containers.sandboxes;
+        if let Err(error) = Box::pin(sandboxes.tear_down(&self.name.uid)).await {
+            tracing::warn!(pod = %self.name.name, %error, "cannot tear down the sandbox of a finished Pod; retrying");
+            tokio::spawn(keep_tearing_down(Arc::downgrade(sandboxes), self.name.uid.clone()));
         }
         while let Some(news) = self.mailbox.try_take() {
             self.hear(news);
@@ -111,6 +122,17 @@ impl Worker {
             }
         }
         Some(Finished::Reported)
+    }
+}
+
+/// The Pod's object may stay for long, and must not hold an address or a claim until it is deleted.
+async fn keep_tearing_down(sandboxes: Weak<Sandboxes>, pod_uid: String) {
+    loop {
+        tokio::time::sleep(TEAR_DOWN_AGAIN).await;
+        let Some(sandboxes) = sandboxes.upgrade() else { return };
+        if sandboxes.tear_down(&pod_uid).await.is_ok() {
+            return;
+        }
     }
 }
 

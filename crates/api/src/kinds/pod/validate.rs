@@ -9,6 +9,7 @@ use crate::validate::{pod_spec, trimmed_images};
 pub(super) fn create(pod: &Pod, errors: &mut Errors) {
     let (spec, at) = (pod.spec.clone().unwrap_or_default(), Path::new("spec"));
     whole(&spec, errors);
+    crate::validate::ephemeral_claim_names(pod, errors);
     if !spec.ephemeral_containers.is_empty() {
         errors.push(Error::forbidden(&at.child("ephemeralContainers"), "cannot be set on create"));
     }

@@ -1,0 +1,88 @@
+//! The tasks of a registered node, and the end of its containers when they do not outlive the agent.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{Client, Recorder};
+use tokio_util::sync::CancellationToken;
+
+use crate::containers::Containers;
+use crate::events::Teller;
+use crate::monitor::quota;
+use crate::monitor::watcher::Watcher;
+use crate::node::Identity;
+use crate::node::heartbeat::Heartbeat;
+use crate::node::holder::NameInUse;
+use crate::node::residents::Residents;
+use crate::pods::Pods;
+use crate::report::Reporter;
+use crate::runtime::{self, Runtime};
+use crate::shared::Shared;
+use crate::silence::Renewals;
+use crate::types::NodeFacts;
+use crate::requests;
+
+/// How long containers have when they end with the process.
+const END_GRACE: Duration = Duration::from_secs(5);
+
+/// Runs everything that a registered node does, until another agent takes it over.
+pub async fn run(
+    client: &Client,
+    identity: &Identity,
+    facts: NodeFacts,
+    containers: Containers,
+    watcher: Watcher,
+    (heartbeat, lease_file): (Heartbeat<'_>, &Path),
+    token: &CancellationToken,
+) -> NameInUse {
+    let (runtime, images, sandboxes) =
+        (containers.runtime.clone(), containers.images.clone(), containers.sandboxes.clone());
+    let host = identity.names.first().cloned().unwrap_or_default();
+    let recorder =
+        (!runtime.is_simulated()).then(|| Recorder::start(client.clone(), "agent", &host, None, token.clone()));
+    let reporter = Arc::new(Reporter::default());
+    let facts = Arc::new(facts);
+    let nodes: HashMap<_, _> = identity.names.iter().map(|name| (name.clone(), facts.clone())).collect();
+    let renewals = Arc::new(Renewals::resume(lease_file));
+    let shared = Arc::new(Shared {
+        containers,
+        reporter: reporter.clone(),
+        teller: Teller { recorder: recorder.clone() },
+        renewals: renewals.clone(),
+        residents: Arc::new(Residents::default()),
+        node: identity.state.clone(),
+        took_over_at: heartbeat.took_over_at(),
+        metrics: heartbeat.metrics().clone(),
+    });
+    let (events, node) = (shared.clone(), host.clone());
+    let warn = move |reason: &'static str, message: &str| events.teller.node(&node, true, reason, message.to_owned());
+    let follow_network = watcher.follow_network();
+    let duties = async {
+        tokio::join!(
+            reporter.run(client.clone()),
+            Pods::new(client.clone(), shared.clone(), nodes).run(),
+            requests::serve(client, &identity.names, runtime, sandboxes.clone()),
+            sandboxes.run(recorder, warn),
+            follow_network,
+            images.keep_clean(),
+            watcher.run(&host, &shared),
+            quota::run(&shared),
+        );
+        std::future::pending().await
+    };
+    tokio::select! {
+        replaced = heartbeat.keep(lease_file, &renewals) => replaced,
+        never = duties => never,
+    }
+}
+
+/// Stops the containers of all Pods, so that the next agent reports them as disrupted.
+pub async fn end_containers(runtime: &dyn Runtime) {
+    let uids = runtime.recorded().await.unwrap_or_default();
+    let ends = uids.iter().map(|uid| runtime::shut_down(runtime, uid, END_GRACE));
+    for error in futures::future::join_all(ends).await.into_iter().filter_map(Result::err) {
+        tracing::warn!(%error, "cannot stop the containers of a Pod");
+    }
+}

@@ -1,0 +1,36 @@
+//! Why a sandbox cannot be set up or torn down.
+
+use std::io;
+
+use crate::runtime::RuntimeError;
+use crate::{dns, firewall, network};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{0}")]
+    Mount(String),
+    #[error("the node has not received the cluster's network settings; check the agent's connection to the API servers")]
+    NoSettings,
+    #[error(transparent)]
+    Network(#[from] network::Error),
+    #[error(transparent)]
+    Firewall(#[from] firewall::Error),
+    #[error(transparent)]
+    Dns(#[from] dns::Error),
+    #[error("cannot set the sysctl {path} in the Pod's network namespace: {source}")]
+    Sysctl { path: String, source: io::Error },
+    #[error("cannot {action} the Pod's {kind} namespace: {source}")]
+    Namespace { action: &'static str, kind: &'static str, source: io::Error },
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+}
+
+impl Error {
+    /// The reason and message of the event for a failed set-up, as the kubelet has them.
+    pub fn event(&self) -> (&'static str, String) {
+        match self {
+            Error::Mount(message) => ("FailedMount", message.clone()),
+            other => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {other}")),
+        }
+    }
+}

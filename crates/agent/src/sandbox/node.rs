@@ -1,0 +1,91 @@
+//! The node-wide part of the providers: their background work, and their removal when `raftsman dev` ends.
+
+use std::future::pending;
+
+use client::Recorder;
+
+use super::error::Error;
+use super::providers::Sandboxes;
+use crate::firewall;
+use crate::types::NodeNetwork;
+
+impl Sandboxes {
+    /// Keeps the DNS process running, which needs no API server. Never returns.
+    pub async fn serve_dns(&self) {
+        if !self.runtime.is_simulated() {
+            self.dns.run().await;
+        }
+        pending().await
+    }
+
+    /// The background work of a registered node. `warn` records a Warning event on the Node. Never returns.
+    pub async fn run(&self, recorder: Option<Recorder>, warn: impl Fn(&'static str, &str) + Clone + Send + Sync + 'static) {
+        let subscriber = self.subscriber.lock().take();
+        let Some(subscriber) = subscriber else { return pending().await };
+        tokio::join!(
+            subscriber.run(),
+            self.network.clone().run(self.view.clone()),
+            self.run_firewall(warn),
+            self.report_firewall(),
+            self.volumes.run(&self.node_name, recorder),
+        );
+    }
+
+    /// The table exists exactly while the node's network does. An agent that never had one leaves nftables alone.
+    async fn run_firewall(&self, warn: impl Fn(&'static str, &str) + Clone + Send + Sync + 'static) {
+        let (mut state, mut had_network) = (self.network.state(), false);
+        loop {
+            let current = state.borrow_and_update().node;
+            let keep = async {
+                let Some(NodeNetwork { subnet, gateway, .. }) = current else { return pending().await };
+                self.is_listed.subscribe().wait_for(|is_listed| *is_listed).await.expect("the sender is in self");
+                let settings = firewall::Settings { node: self.node_name.clone(), pod_cidr: subnet, gateway };
+                self.firewall.run(settings, Box::new(warn.clone())).await;
+            };
+            if std::mem::replace(&mut had_network, current.is_some()) && current.is_none() {
+                self.network.report(None);
+                if let Err(error) = remove_table().await {
+                    tracing::warn!(%error, "cannot remove the nftables table of the Pod network");
+                }
+            }
+            let changed = async { state.wait_for(|state| state.node != current).await.is_ok() };
+            tokio::select! {
+                () = keep => {}
+                _ = changed => {}
+            }
+        }
+    }
+
+    async fn report_firewall(&self) {
+        let mut problem = self.firewall.problem();
+        while problem.changed().await.is_ok() {
+            let now = problem.borrow_and_update().clone();
+            self.network.report(now);
+        }
+    }
+
+    /// Removes all namespaces, mounts, links and rules, and ends the DNS process. No container may run, and [`Sandboxes::run`] and
+    /// [`Sandboxes::serve_dns`] must have been dropped. Volumes on disk stay for the Pods that restart.
+    pub async fn shut_down(&self) -> Result<(), Error> {
+        if self.runtime.is_simulated() {
+            return Ok(());
+        }
+        self.dns.stop().await;
+        self.volumes.unmount_all().await;
+        let mut outcome = self.volumes.empty_memory().map_err(Error::from);
+        let had_network = self.network.state().borrow().node.is_some();
+        let uids: Vec<String> = self.network.pods().into_iter().chain(self.ipc.recorded()).collect();
+        for uid in uids {
+            outcome = outcome.and(self.remove_namespaces(&uid).await);
+        }
+        outcome = outcome.and(self.network.remove().await.map_err(Error::from));
+        if had_network {
+            outcome = outcome.and(remove_table().await);
+        }
+        outcome
+    }
+}
+
+async fn remove_table() -> Result<(), Error> {
+    Ok(tokio::task::spawn_blocking(firewall::remove_table).await.expect("running nft does not panic")?)
+}
