@@ -10,7 +10,8 @@
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
-# make test-chaos test-network      inject random faults for 30 minutes
+# make test-chaos      inject random faults for 30 minutes
+# make test-network    kill an agent at random under 1,000 Pods
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
 # make test-dns-outage  test DNS and connections with the agent stopped for two minutes
@@ -39,7 +40,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-

@@ -5,44 +5,54 @@
 //!      ▲           │ watch            ▲ batches of statuses        ▲ output, commands, ports
 //!      │ lease     ▼                  │                            │
 //!  node::lease   pods ── Pod ──▶ worker (one a Pod) ──▶ report   requests
-//!                                  │        ▲
-//!                                  ▼        │ exit
+//!                                  │
+//!                                sandbox: volumes, network, firewall, dns
+//!                                  │
 //!                                runtime: process (one raftsman-shim a container) | simulated
 //! ```
 //!
-//! `node::watcher` looks after the machine as a whole: its devices, and what it runs short of.
+//! Imports point one way, from the top of this diagram to `types`; docs/internals/agent.md lists the layers.
 //!
 //! It dials out only. Whatever must survive it lies in its runtime's records, so it may be killed and started anew at any time.
 
 pub mod cdi;
+pub mod cluster_view;
 mod complaint;
+mod conntrack;
 mod containers;
 pub mod directory;
+pub mod dns;
+mod duties;
+mod events;
+pub mod firewall;
 mod folders;
 mod health;
 pub mod launch;
 mod memory;
 mod metrics;
+mod monitor;
+mod netlink;
+pub mod network;
 pub mod node;
 mod output;
-mod peers;
 mod pods;
 mod report;
 mod requests;
 pub mod runtime;
+mod sandbox;
+mod shared;
 mod silence;
 mod sources;
+pub mod types;
 mod volumes;
-pub mod worker;
+mod worker;
 
-use std::collections::HashMap;
 use std::future::Future;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use client::{Client, Recorder};
+use client::Client;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -50,21 +60,17 @@ use cdi::Devices;
 use containers::Containers;
 use images::Images;
 use metrics::Metrics;
-use node::capacity::Capacity;
+use monitor::watcher::{Machine, Watcher};
+use node::Identity;
 use node::heartbeat::Heartbeat;
 use node::holder::{Claimant, NameInUse};
-use node::residents::Residents;
 use node::shortage::Threshold;
-use node::watcher::{Machine, Watcher};
-use node::{Identity, NodeFacts};
-use report::Reporter;
 use runtime::process::ProcessRuntime;
 use runtime::simulated::SimulatedRuntime;
 use runtime::{Runtime, RuntimeError};
-use silence::Renewals;
-use volumes::Volumes;
+use sandbox::Sandboxes;
+use types::{Capacity, NodeFacts};
 pub use volumes::{HELPER_COMMAND as VOLUME_HELPER_COMMAND, run_helper as run_volume_helper};
-use worker::Shared;
 
 /// Which runtime runs the containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +87,8 @@ pub struct Config {
     pub runtime: RuntimeKind,
     /// `None`: it is detected.
     pub node_ip: Option<IpAddr>,
+    pub network: network::Options,
+    pub dns: dns::Settings,
     pub containers: runtime::Settings,
     /// Whether containers run in images, rather than all on the node's own root.
     pub needs_overlay: bool,
@@ -117,6 +125,8 @@ pub enum Error {
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
     #[error(transparent)]
+    Sandbox(#[from] sandbox::Error),
+    #[error(transparent)]
     Directory(#[from] directory::Error),
     #[error(transparent)]
     NameInUse(#[from] NameInUse),
@@ -140,14 +150,15 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         ),
         RuntimeKind::Simulated => (Arc::new(SimulatedRuntime::default()), Capacity::simulated(config.max_pods)),
     };
-    let ip = node_ip(&config).to_string();
+    let ip = node_ip(&config);
+    let sandboxes = Arc::new(sandboxes(&config, ip, runtime.clone(), &client).map_err(failed)?);
     let host_roots = config.images.host_roots();
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
-    let watcher = Watcher::new(machine);
+    let watcher = Watcher::new(machine, sandboxes.network_state());
     let identity = Identity {
         names: config.nodes.clone(),
-        ip,
+        ip: ip.to_string(),
         capacity,
         allocatable,
         state: watcher.state(),
@@ -155,15 +166,10 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         version: config.version.clone(),
         host_roots,
     };
-    let facts = NodeFacts {
-        ip: identity.ip.clone(),
-        runtime: runtime.name(),
-        allocatable,
-        profiles: config.data_dir.join("seccomp"),
-    };
-    let volumes = Arc::new(Volumes::open(&config.data_dir, client.clone()).map_err(failed)?);
+    let profiles = config.data_dir.join("seccomp");
+    let facts = NodeFacts { ip: identity.ip.clone(), runtime: runtime.name(), allocatable, profiles };
     let token = CancellationToken::new();
-    let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, volumes: volumes.clone() };
+    let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
     let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
@@ -173,12 +179,13 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         shim::renewal::drop_stale(&lease_file).map_err(failed)?;
         // The receiver may have been dropped.
         let _ = config.ready.map(|ready| ready.send(()));
-        let replaced = work(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
+        let replaced = duties::run(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
         directory::disown(&config.data_dir);
         Err(Error::from(replaced))
     };
     let served = tokio::select! {
         served = serve => served,
+        () = sandboxes.serve_dns() => Ok(()),
         () = shutdown => Ok(()),
     };
     token.cancel();
@@ -188,10 +195,22 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     }
     served?;
     if config.end_containers {
-        end_all(&*runtime).await;
-        volumes.empty_memory()?;
+        duties::end_containers(&*runtime).await;
+        sandboxes.shut_down().await?;
     }
     Ok(())
+}
+
+fn sandboxes(config: &Config, node_ip: IpAddr, runtime: Arc<dyn Runtime>, client: &Client) -> std::io::Result<Sandboxes> {
+    let config = sandbox::Config {
+        data_dir: &config.data_dir,
+        node_name: config.nodes.first().cloned().unwrap_or_default(),
+        node_ip,
+        max_pods: config.max_pods,
+        network: config.network,
+        dns: config.dns.clone(),
+    };
+    Sandboxes::open(config, runtime, client)
 }
 
 fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
@@ -218,60 +237,4 @@ fn machine(config: &Config) -> Machine {
     };
     let devices = Arc::new(Devices::new(descriptions, &config.data_dir));
     Machine { devices, thresholds, data: config.data_dir.clone(), images: config.images.folder.clone() }
-}
-
-/// Everything that goes on side by side in a registered node, until another agent takes it over.
-async fn work(
-    client: &Client,
-    identity: &Identity,
-    facts: NodeFacts,
-    containers: Containers,
-    watcher: Watcher,
-    (heartbeat, lease_file): (Heartbeat<'_>, &Path),
-    token: &CancellationToken,
-) -> NameInUse {
-    let (runtime, images) = (containers.runtime.clone(), containers.images.clone());
-    let host = identity.names.first().cloned().unwrap_or_default();
-    let recorder =
-        (!runtime.is_simulated()).then(|| Recorder::start(client.clone(), "agent", &host, None, token.clone()));
-    let reporter = Arc::new(Reporter::default());
-    let facts = Arc::new(facts);
-    let nodes: HashMap<_, _> = identity.names.iter().map(|name| (name.clone(), facts.clone())).collect();
-    let renewals = Arc::new(Renewals::resume(lease_file));
-    let shared = Arc::new(Shared {
-        containers,
-        reporter: reporter.clone(),
-        teller: worker::Teller { recorder },
-        renewals: renewals.clone(),
-        residents: Arc::new(Residents::default()),
-        node: identity.state.clone(),
-        took_over_at: heartbeat.took_over_at(),
-        metrics: heartbeat.metrics().clone(),
-    });
-    let duties = async {
-        tokio::join!(
-            reporter.run(client.clone()),
-            pods::Pods::new(client.clone(), shared.clone(), nodes).run(),
-            requests::serve(client, &identity.names, runtime),
-            images.keep_clean(),
-            watcher.run(&host, &shared),
-            node::quota::run(&shared),
-        );
-        std::future::pending().await
-    };
-    tokio::select! {
-        replaced = heartbeat.keep(lease_file, &renewals) => replaced,
-        never = duties => never,
-    }
-}
-
-/// How long containers have when they end with the process.
-const END_GRACE: Duration = Duration::from_secs(5);
-
-async fn end_all(runtime: &dyn Runtime) {
-    let uids = runtime.recorded().await.unwrap_or_default();
-    let ends = uids.iter().map(|uid| runtime::shut_down(runtime, uid, END_GRACE));
-    for error in futures::future::join_all(ends).await.into_iter().filter_map(Result::err) {
-        tracing::warn!(%error, "cannot stop the containers of a Pod");
-    }
 }

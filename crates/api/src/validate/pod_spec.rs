@@ -71,11 +71,11 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
 }
 
 fn required_features(features: &[String], at: &Path<'_>, errors: &mut Errors) {
-    if features.len() > node_features::DECLARED.len() {
-        return errors.push(Error::too_many(at, features.len(), node_features::DECLARED.len()));
+    if features.len() > node_features::KNOWN.len() {
+        return errors.push(Error::too_many(at, features.len(), node_features::KNOWN.len()));
     }
     for (i, feature) in features.iter().enumerate() {
-        one_of(feature, node_features::DECLARED, &at.index(i), errors);
+        one_of(feature, node_features::KNOWN, &at.index(i), errors);
     }
 }
 
