@@ -5,7 +5,8 @@
 The lines are replayed in order, because the first ones create the objects that later ones update.
 
 Intended differences, which are not recorded: `externalIPs` is rejected, node ports are neither allocated nor checked against
-a range, and an invalid object may get more or fewer errors if it has several faults.
+a range, a dry run also rejects an address that is in use, and an invalid
+object may get more or fewer errors if it has several faults.
 """
 import json
 
@@ -33,8 +34,8 @@ def affinity(seconds):
 # Each is merged into WEB.
 NEW_SERVICES = [
     {}, {'ports': []}, {'selector': {'a': 'b c'}}, {'type': 'Other'}, {'type': 'NodePort'}, BALANCER,
-    *({'clusterIP': ip} for ip in ['None', '10.47.0.30', '10.47.0.20', '10.47.0.1', '10.46.0.1', '10.47.0.0', '10.47.255.255',
-                                   'x', '10.47.0.030', 'fd00::1']),
+    *({'clusterIP': ip} for ip in ['None', '10.47.0.30', '10.46.0.1', '10.47.0.0', '10.47.255.255', 'x', '10.47.0.030',
+                                   'fd00::1']),
     {'clusterIPs': ['10.47.0.30']}, {'clusterIP': '10.47.0.30', 'clusterIPs': ['10.47.0.31']},
     {'clusterIP': 'None', 'clusterIPs': ['None', '10.47.0.31']}, {'clusterIP': 'None', 'ports': [], 'selector': {}},
     {'clusterIP': 'None', 'type': 'NodePort'}, {'clusterIP': 'None', 'selector': {}, 'ipFamilies': ['IPv6']},
@@ -56,7 +57,7 @@ PATCHES = [
     *(('web', patch) for patch in [{'clusterIP': '10.47.0.40'}, {'clusterIP': 'None'}, {'clusterIP': None, 'clusterIPs': None},
                                    ALIAS, {'type': 'NodePort'}, {'ipFamilyPolicy': 'PreferDualStack'}]),
     ('peers', {'clusterIP': '10.47.0.40'}), ('peers', {'selector': None}), ('peers', ALIAS),
-    ('alias', {'type': 'ClusterIP', **WEB}), ('alias', {'type': 'ClusterIP', 'clusterIP': '10.47.0.20', **WEB}),
+    ('alias', {'type': 'ClusterIP', **WEB}),
     ('balancer', {'type': 'ClusterIP'}), ('balancer', {'loadBalancerClass': 'b'}),
 ]
 
@@ -95,6 +96,8 @@ def requests():
     yield from (new(SERVICES, name, {'spec': spec}) for name, spec in STORED.items())
     yield from (new(SERVICES, 'x', {'spec': {**WEB, **spec}}) for spec in NEW_SERVICES)
     yield from (('PATCH', f'{SERVICES}/{name}?dryRun=All', MERGE, {'spec': spec}) for name, spec in PATCHES)
+    yield new(SERVICES, 'taken', {'spec': STORED['web']})
+    yield 'PATCH', f'{SERVICES}/alias', MERGE, {'spec': {**STORED['web'], 'type': 'ClusterIP'}}
     yield from (new(ENDPOINTS, 'x', {'subsets': [{**SUBSET, **subset}]}) for subset in SUBSETS)
     yield new(SLICES, 'db', SLICE)
     yield from (new(SLICES, 'x', {**SLICE, **fields}) for fields in NEW_SLICES)
