@@ -32,6 +32,7 @@ pub mod status;
 pub mod storage;
 pub mod taint;
 pub mod time;
+pub mod unsupported_kinds;
 pub mod validate;
 pub mod version;
 pub mod volumes;

@@ -14,3 +14,4 @@ mod oracle;
 mod plane;
 mod rest;
 mod retry;
+mod unsupported_kinds;

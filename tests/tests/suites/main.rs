@@ -60,6 +60,7 @@ mod logs;
 mod manual;
 mod members;
 mod metrics;
+mod missing_features;
 mod names;
 mod node;
 mod partitions;

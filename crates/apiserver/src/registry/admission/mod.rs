@@ -18,6 +18,7 @@ mod network_policy;
 mod node_restriction;
 mod pod_cidr;
 mod pod_security;
+mod requirements;
 mod run_names;
 mod service_account;
 mod storage;
@@ -43,6 +44,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &escalation::Escalation,
     &cluster_ip::ClusterIp,
     &loopback_endpoints::LoopbackEndpoints,
+    &requirements::Requirements,
 ];
 
 /// One write that is being admitted.
