@@ -101,6 +101,9 @@ impl Registry {
         {
             return Err(status::bad_request(FieldError::required(&Path::new(field), "").to_string()));
         }
+        if let Some(unsupported) = api::unsupported_kinds::of_manifest(api_version, kind) {
+            return Err(status::bad_request(unsupported.explanation()));
+        }
         Served::of_kind(self, api_version, kind).ok_or_else(|| {
             let (kind, api_version) = (quote(kind), quote(api_version));
             status::bad_request(format!(

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use api::kind::KindInfo;
 use api::status::StatusError;
 use api::time::Instant;
 use axum::body::Body;
@@ -188,6 +189,27 @@ pub fn list(wanted: &Wanted, served: Served, listed: &Listed) -> Response {
         }
     };
     text(wanted, 200, body)
+}
+
+/// A list of a kind that has no objects.
+pub fn empty_list(wanted: &Wanted, info: &KindInfo, revision: i64) -> Response {
+    let meta = ListMeta { resource_version: revision.to_string(), ..ListMeta::default() };
+    let kind = format!("{}List", info.kind);
+    let list = |kind: &str, api_version: String| json!({"kind": kind, "apiVersion": api_version, "metadata": list_meta(&meta), "items": []});
+    let body = match (&wanted.form.view, wanted.form.encoding) {
+        (View::Object, Encoding::Protobuf) => {
+            let mut message = Vec::new();
+            prost::encoding::message::encode(1, &meta, &mut message);
+            return bytes(200, Encoding::Protobuf.media_type(), envelope::wrap(&info.api_version(), &kind, message));
+        }
+        (View::Object, _) => list(&kind, info.api_version()),
+        (View::PartialMetadata(version), _) => list("PartialObjectMetadataList", format!("meta.k8s.io/{version}")),
+        (View::Table(version), _) => {
+            let meta = TableMeta { resource_version: revision.to_string(), ..TableMeta::default() };
+            table::table(info, std::iter::empty(), &meta, (wanted.include, version.as_str()), true, wanted.now)
+        }
+    };
+    text(wanted, 200, Bytes::from(body.to_string()))
 }
 
 fn list_meta(meta: &ListMeta) -> Value {

@@ -8,9 +8,12 @@ use serde_json::{Value, json};
 use super::review::Review;
 use super::{answer, usage};
 use api::kind::KindInfo;
+use api::unsupported_kinds;
 
 /// Verbs of every kind's collection and objects.
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
+/// Verbs of a kind that has no objects.
+const READ_VERBS: &[&str] = &["get", "list", "watch"];
 
 /// What is served under one name: `jobs`, or a subresource of them, `jobs/status`.
 #[derive(Default)]
@@ -49,12 +52,13 @@ fn entries(kinds: &[&'static KindInfo], group: &str, version: &str) -> Vec<Entry
         _ => Review::of_group(group).map(|review| Entry::question(review.kind(), review.is_namespaced())).collect(),
     };
     for info in kinds.iter().filter(|info| info.group == group && info.version == version) {
+        let is_unsupported = unsupported_kinds::find(group, version, info.resource).is_some();
         entries.push(Entry {
             name: info.resource.to_string(),
             singular: info.singular(),
             namespaced: info.namespaced,
             kind: info.kind,
-            verbs: VERBS.to_vec(),
+            verbs: if is_unsupported { READ_VERBS } else { VERBS }.to_vec(),
             short_names: info.short_names,
             categories: info.categories,
             ..Entry::default()
@@ -79,16 +83,10 @@ fn entries(kinds: &[&'static KindInfo], group: &str, version: &str) -> Vec<Entry
 }
 
 /// Groups with a version, the core group first; then those that only have reviews.
-/// `policy` has no resources of its own: its Eviction is a subresource of Pods.
 pub fn groups(kinds: &[&'static KindInfo]) -> Vec<(String, String)> {
     let mut groups: Vec<(String, String)> = Vec::new();
     let served = kinds.iter().map(|info| (info.group, info.version));
-    let others = [
-        ("authentication.k8s.io", "v1"),
-        ("authorization.k8s.io", "v1"),
-        ("policy", "v1"),
-        (usage::GROUP, usage::VERSION),
-    ];
+    let others = [("authentication.k8s.io", "v1"), ("authorization.k8s.io", "v1"), (usage::GROUP, usage::VERSION)];
     for (group, version) in served.chain(others) {
         if !groups.iter().any(|(known, _)| known == group) {
             groups.push((group.to_string(), version.to_string()));

@@ -5,7 +5,7 @@
 //!     discovery, openapi, health, version        documents made here
 //!     Resource(path) -> registry.resource(..)    unknown: NotFound, or a page that is not found
 //!        GET       read::{get, list}  watch::serve   pods/log   session::{exec, attach, forward}
-//!                  usage::serve
+//!                  usage::serve       unsupported::serve, for Deployments and the like
 //!        POST      write::create      subresource::{bind, evict, token, retry}, review
 //!        PUT       write::update      PATCH  write::patch -> patch::{json, merge, strategic}, apply
 //!        DELETE    delete::{one, collection}
@@ -34,6 +34,7 @@ mod review;
 mod session;
 mod subresource;
 mod table;
+mod unsupported;
 mod usage;
 mod watch;
 mod write;
@@ -290,6 +291,9 @@ async fn serve(call: Call, path: ResourcePath) -> Result<Response, StatusError> 
     }
     if path.group == usage::GROUP {
         return usage::serve(call, &path).await;
+    }
+    if let Some(kind) = api::unsupported_kinds::find(&path.group, &path.version, &path.resource) {
+        return unsupported::serve(call, kind, &path).await;
     }
     let registry = call.face.registry.clone();
     if (path.group.as_str(), path.version.as_str(), path.resource.as_str()) == ("", "v1", "bindings")

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use api::kind::KindInfo;
 use api::status::StatusError;
 use axum::body::Body;
 use axum::response::Response;
@@ -24,30 +25,47 @@ use super::session::Relay;
 use super::table::{self, TableMeta};
 use super::{Call, answer, envelope, query};
 use crate::auth::Permit;
+use crate::cache::WatchStream;
 use crate::lasting::Ending;
-use crate::registry::{WatchEvent, WatchItem};
+use crate::registry::{WatchEvent, WatchItem, WatchOptions};
 use crate::served::Served;
 
 /// A watch without a time limit ends after this long, and up to as long again.
 const DEFAULT_SECONDS: u64 = 1_800;
 
 pub async fn serve(mut call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
-    let wanted = call.wanted()?;
     let options = query::watch_options(&call.query, served.info)?;
-    let mark_end = options.mark_initial_end;
-    let bookmarks = options.bookmarks;
+    let writer = Writer::new(&call, served.info, Some(served), &options)?;
+    let limit = limit(&call)?;
+    let relay = Relay::requested(&mut call)?;
+    let stream = call.registry().watch(&call.ctx, permit, options).await?.into_stream();
+    Ok(respond(stream, limit, writer, relay))
+}
+
+/// A watch of a kind that has no objects, so that `stream` has only bookmarks.
+pub fn without_objects(
+    mut call: Call,
+    info: &'static KindInfo,
+    options: &WatchOptions,
+    stream: WatchStream,
+) -> Result<Response, StatusError> {
+    let writer = Writer::new(&call, info, None, options)?;
+    Ok(respond(stream, limit(&call)?, writer, Relay::requested(&mut call)?))
+}
+
+fn limit(call: &Call) -> Result<Duration, StatusError> {
     let asked = call.query.number("timeoutSeconds")?.and_then(|seconds| u64::try_from(seconds).ok());
     // Spread, so that a thousand watches of one restart do not end together.
     let spread = u64::from(call.ctx.now.timestamp_subsec_micros()) % DEFAULT_SECONDS;
-    let limit = asked.filter(|seconds| *seconds > 0).unwrap_or(DEFAULT_SECONDS + spread);
-    let relay = Relay::requested(&mut call)?;
-    let stream = call.registry().watch(&call.ctx, permit, options).await?.into_stream();
-    let stream = stream.take_until(tokio::time::sleep(Duration::from_secs(limit)));
-    let mut writer = Writer { served, wanted, mark_end, bookmarks, first: true };
+    Ok(Duration::from_secs(asked.filter(|seconds| *seconds > 0).unwrap_or(DEFAULT_SECONDS + spread)))
+}
+
+fn respond(stream: WatchStream, limit: Duration, mut writer: Writer, relay: Option<Relay>) -> Response {
+    let stream = stream.take_until(tokio::time::sleep(limit));
     if let Some(relay) = relay {
         let is_text = !writer.protobuf();
         let messages = stream.flat_map(move |item| futures::stream::iter(writer.messages(&item)));
-        return Ok(relay.send(is_text, messages.map(Ok)));
+        return relay.send(is_text, messages.map(Ok));
     }
     let content_type = match writer.protobuf() {
         true => "application/vnd.kubernetes.protobuf;stream=watch",
@@ -59,7 +77,7 @@ pub async fn serve(mut call: Call, served: Served, permit: Permit<'_>) -> Result
         .filter(|chunk| std::future::ready(chunk.as_ref().is_ok_and(|bytes| !bytes.is_empty())));
     let mut response = answer::bytes(200, content_type, Body::from_stream(lines));
     response.extensions_mut().insert(ending);
-    Ok(response)
+    response
 }
 
 fn json_error(status: &Status) -> Bytes {
@@ -74,7 +92,9 @@ fn protobuf_error(status: &Status) -> Bytes {
 
 /// Turns the items of one watch into bytes.
 struct Writer {
-    served: Served,
+    info: &'static KindInfo,
+    /// `None` for a kind that has no objects.
+    served: Option<Served>,
     wanted: Wanted,
     mark_end: bool,
     bookmarks: bool,
@@ -83,6 +103,16 @@ struct Writer {
 }
 
 impl Writer {
+    fn new(
+        call: &Call,
+        info: &'static KindInfo,
+        served: Option<Served>,
+        options: &WatchOptions,
+    ) -> Result<Self, StatusError> {
+        let (mark_end, bookmarks) = (options.mark_initial_end, options.bookmarks);
+        Ok(Writer { info, served, wanted: call.wanted()?, mark_end, bookmarks, first: true })
+    }
+
     fn protobuf(&self) -> bool {
         self.wanted.form.encoding == Encoding::Protobuf && self.wanted.form.view == View::Object
     }
@@ -124,13 +154,13 @@ impl Writer {
 
     fn event(&mut self, out: &mut BytesMut, event: &WatchEvent) {
         let word = event.event_type.as_str();
-        let info = self.served.info;
+        let Some(served @ Served { info, .. }) = self.served else { return };
         match &self.wanted.form.view {
             View::Object if self.protobuf() => {
-                let object = envelope::wrap(&info.api_version(), info.kind, self.served.cached_message(&event.object));
+                let object = envelope::wrap(&info.api_version(), info.kind, served.cached_message(&event.object));
                 out.put(envelope::watch_frame(word, &object));
             }
-            View::Object => line(out, word, &self.served.cached_json(&event.object)),
+            View::Object => line(out, word, &served.cached_json(&event.object)),
             View::PartialMetadata(version) => {
                 let shown = table::partial_metadata(&event.object.decode(), version);
                 line(out, word, shown.to_string().as_bytes());
@@ -148,7 +178,7 @@ impl Writer {
     }
 
     fn bookmark(&mut self, out: &mut BytesMut, revision: i64, initial_end: bool) {
-        let info = self.served.info;
+        let info = self.info;
         let mut metadata = proto::meta_v1::ObjectMeta { resource_version: revision.to_string(), ..Default::default() };
         if initial_end {
             metadata.annotations.insert("k8s.io/initial-events-end".to_string(), "true".to_string());

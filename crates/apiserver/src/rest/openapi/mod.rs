@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use api::kind::KindInfo;
+use api::unsupported_kinds;
 use serde_json::{Map, Value, json};
 
 use super::review::Review;
@@ -51,13 +52,9 @@ pub fn document(kinds: &[&'static KindInfo], name: &str) -> Option<Value> {
             false => format!("/{name}/{}", info.resource),
         };
         let gvk = json!({"group": info.group, "version": info.version, "kind": info.kind});
-        let message = managed::message(info);
-        let reference = message.map_or_else(|| json!({}), |message| reference(message.name));
+        let reference = add_schema(info, &gvk, &mut schemas);
         paths.insert(base.clone(), collection_path(&gvk, &reference));
         paths.insert(format!("{base}/{{name}}"), object_path(&gvk, &reference));
-        if let Some(message) = message {
-            collect(message, Some(&gvk), &mut schemas);
-        }
     }
     for review in Review::of_group(&group) {
         let scope = if review.is_namespaced() { "/namespaces/{namespace}" } else { "" };
@@ -75,6 +72,27 @@ pub fn document(kinds: &[&'static KindInfo], name: &str) -> Option<Value> {
         "paths": paths,
         "components": {"schemas": schemas},
     }))
+}
+
+/// Adds the schema of a kind, and returns a reference to it.
+///
+/// An unsupported kind accepts any fields, so that kubectl's validation passes and the server's explanation reaches the user.
+fn add_schema(info: &KindInfo, gvk: &Value, schemas: &mut BTreeMap<String, Value>) -> Value {
+    if let Some(kind) = unsupported_kinds::find(info.group, info.version, info.resource) {
+        let package = info.group.split('.').find(|part| !part.is_empty()).unwrap_or("core");
+        let name = format!("io.k8s.api.{package}.{}.{}", info.version, info.kind);
+        let schema = json!({
+            "description": kind.explanation(),
+            "type": "object",
+            "x-kubernetes-preserve-unknown-fields": true,
+            "x-kubernetes-group-version-kind": [gvk],
+        });
+        schemas.insert(name.clone(), schema);
+        return reference(&name);
+    }
+    let Some(message) = managed::message(info) else { return json!({}) };
+    collect(message, Some(gvk), schemas);
+    reference(message.name)
 }
 
 fn operation(action: &str, gvk: &Value, parameters: &[&str], body: Option<Value>, answer: &Value) -> Value {
