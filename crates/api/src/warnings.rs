@@ -1,5 +1,12 @@
-//! What the user should hear although an object is accepted (`Warning: 299`), as far as several kinds share it: what a Pod's spec,
-//! alone or in a template, asks for in vain, and what is odd about it without being wrong.
+//! Warnings (`Warning: 299`) about a Pod spec, alone or in a template: what has no effect, what is missing, and what to do about it.
+//!
+//! This file needs only the spec. Its submodules are called by the API server's admission, which knows the cluster and the caller.
+
+mod add_ons;
+mod hosts;
+mod missing;
+mod nodes;
+mod references;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +17,18 @@ use proto::resource;
 use crate::field::{Path, quote};
 use crate::names;
 use crate::quantity::Quantity;
+pub use add_ons::add_ons;
+pub use missing::{Defined, Found, Lookup, missing};
+pub use nodes::{AnyNode, unschedulable, without_pod_network};
+
+const LINUX_ONLY: &str = "all nodes run Linux";
+const DEVICES: &str = "request devices in a container's limits, such as `nvidia.com/gpu: 1`";
+const CONFINEMENT: &str = "restrict containers with seccompProfile and capabilities";
+const USER_NAMESPACE: &str = "Pods get no user namespace, so use runAsUser to avoid root";
+const MOUNT_ON_NODE: &str = "mount the storage on the nodes, and use hostPath or a PersistentVolumeClaim";
+
+/// A field that has no effect, and what to do instead.
+type Ignored = (String, &'static str);
 
 /// Tells of a name that is used where only DNS labels are.
 pub(crate) fn name(name: &str, used_in: &str, warnings: &mut Vec<String>) {
@@ -24,17 +43,25 @@ pub(crate) fn name(name: &str, used_in: &str, warnings: &mut Vec<String>) {
 
 /// `at` is the spec.
 pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, warnings: &mut Vec<String>) {
-    let ignored = ignored(spec);
-    if !ignored.is_empty() {
-        warnings.push(format!("{at}: unsupported fields are stored but ignored: {}", ignored.join(", ")));
+    for (advice, fields) in by_advice(ignored_with_advice(spec)) {
+        warnings.push(format!("{at}: unsupported fields are stored but ignored: {fields}; {advice}"));
     }
-    let foreign = spec.volumes.iter().filter(|volume| volume.volume_source.as_ref().is_some_and(is_foreign));
-    let foreign: Vec<String> = foreign.map(|volume| format!("volumes[{}]", volume.name)).collect();
-    if !foreign.is_empty() {
+    let unsupported = spec.volumes.iter().filter_map(|volume| {
+        Some((format!("volumes[{}]", volume.name), unsupported_volume(volume.volume_source.as_ref()?)?))
+    });
+    for (advice, volumes) in by_advice(unsupported) {
         warnings.push(format!(
-            "{at}: the Pod will not start because these volumes have unsupported types: {}",
-            foreign.join(", ")
+            "{at}: the Pod will not start because these volumes have unsupported types: {volumes}; {advice}"
         ));
+    }
+    if !matches!(spec.scheduler_name.as_str(), "" | "default-scheduler") {
+        warnings.push(format!(
+            "{at}.schedulerName: Pods stay Pending unless you run the scheduler {}; remove the field to use the built-in one",
+            quote(&spec.scheduler_name)
+        ));
+    }
+    if spec.resources.as_ref().is_some_and(|resources| !resources.limits.is_empty()) {
+        warnings.push(format!("{at}.resources.limits: Pod-level limits are not enforced; set limits on each container"));
     }
     for (name, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         for (i, container) in containers.iter().enumerate() {
@@ -82,19 +109,37 @@ fn without_selector(spec: &PodSpec, at: &Path<'_>, warnings: &mut Vec<String>) {
     }
 }
 
+/// Joins the fields that share their advice.
+fn by_advice(fields: impl IntoIterator<Item = Ignored>) -> impl Iterator<Item = (&'static str, String)> {
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (field, advice) in fields {
+        groups.entry(advice).or_default().push(field);
+    }
+    groups.into_iter().map(|(advice, fields)| (advice, fields.join(", ")))
+}
+
 /// The fields that neither the scheduler nor any agent reads. The Pod runs all the same.
 pub fn ignored(spec: &PodSpec) -> Vec<String> {
+    ignored_with_advice(spec).into_iter().map(|(field, _)| field).collect()
+}
+
+fn ignored_with_advice(spec: &PodSpec) -> Vec<Ignored> {
     let context = spec.security_context.clone().unwrap_or_default();
+    let has_node_sysctl = context.sysctls.iter().any(|sysctl| !is_of_pod(&sysctl.name) && !is_of_network(&sysctl.name));
     let asked = [
-        (spec.os.as_ref().is_some_and(|os| os.name != "linux"), "os"),
-        (spec.runtime_class_name.is_some(), "runtimeClassName"),
-        (!spec.priority_class_name.is_empty(), "priorityClassName"),
-        (spec.host_users == Some(false), "hostUsers"),
-        (!spec.resource_claims.is_empty(), "resourceClaims"),
-        (context.sysctls.iter().any(|sysctl| !is_of_pod(&sysctl.name) && !is_of_network(&sysctl.name)), "securityContext.sysctls"),
-        (context.app_armor_profile.is_some(), "securityContext.appArmorProfile"),
-        (context.se_linux_options.is_some(), "securityContext.seLinuxOptions"),
-        (context.windows_options.is_some(), "securityContext.windowsOptions"),
+        (spec.os.as_ref().is_some_and(|os| os.name != "linux"), "os", LINUX_ONLY),
+        (
+            spec.runtime_class_name.is_some(),
+            "runtimeClassName",
+            "containers share the node's kernel, so remove the field. GPUs need only a limit such as `nvidia.com/gpu: 1`",
+        ),
+        (!spec.priority_class_name.is_empty(), "priorityClassName", "set the number `priority` instead"),
+        (spec.host_users == Some(false), "hostUsers", USER_NAMESPACE),
+        (!spec.resource_claims.is_empty(), "resourceClaims", DEVICES),
+        (has_node_sysctl, "securityContext.sysctls", "set all but the IPC and net.* parameters on the nodes"),
+        (context.app_armor_profile.is_some(), "securityContext.appArmorProfile", CONFINEMENT),
+        (context.se_linux_options.is_some(), "securityContext.seLinuxOptions", CONFINEMENT),
+        (context.windows_options.is_some(), "securityContext.windowsOptions", LINUX_ONLY),
     ];
     let mut ignored = listed(&asked, "");
     for (name, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
@@ -105,20 +150,39 @@ pub fn ignored(spec: &PodSpec) -> Vec<String> {
     ignored
 }
 
-fn ignored_of(container: &Container, at: &str) -> Vec<String> {
+fn ignored_of(container: &Container, at: &str) -> Vec<Ignored> {
     let context = container.security_context.clone().unwrap_or_default();
     let propagates = |mount: &VolumeMount| mount.mount_propagation.as_deref() == Some("Bidirectional");
     let asked = [
-        (container.volume_mounts.iter().any(propagates), "volumeMounts.mountPropagation"),
-        (!container.volume_devices.is_empty(), "volumeDevices"),
-        (container.resources.as_ref().is_some_and(|asked| !asked.claims.is_empty()), "resources.claims"),
-        (!container.resize_policy.is_empty(), "resizePolicy"),
-        (context.proc_mount.as_deref() == Some("Unmasked"), "securityContext.procMount"),
-        (context.app_armor_profile.is_some(), "securityContext.appArmorProfile"),
-        (context.se_linux_options.is_some(), "securityContext.seLinuxOptions"),
-        (context.windows_options.is_some(), "securityContext.windowsOptions"),
+        (
+            container.volume_mounts.iter().any(propagates),
+            "volumeMounts.mountPropagation",
+            "Bidirectional acts as HostToContainer, so mount on the node what other containers must see",
+        ),
+        (!container.volume_devices.is_empty(), "volumeDevices", "use a Filesystem volume and volumeMounts"),
+        (container.resources.as_ref().is_some_and(|asked| !asked.claims.is_empty()), "resources.claims", DEVICES),
+        (!container.resize_policy.is_empty(), "resizePolicy", "create a new Pod to change its resources"),
+        (context.proc_mount.as_deref() == Some("Unmasked"), "securityContext.procMount", USER_NAMESPACE),
+        (context.app_armor_profile.is_some(), "securityContext.appArmorProfile", CONFINEMENT),
+        (context.se_linux_options.is_some(), "securityContext.seLinuxOptions", CONFINEMENT),
+        (context.windows_options.is_some(), "securityContext.windowsOptions", LINUX_ONLY),
     ];
     listed(&asked, at)
+}
+
+/// The fields that defaulting removes, as Kubernetes does while their feature gates are off. `spec` has no defaults yet.
+pub fn dropped(spec: &PodSpec, at: &Path<'_>) -> Vec<String> {
+    let projected = spec.volumes.iter().filter_map(|volume| volume.volume_source.as_ref()?.projected.as_ref());
+    let sources = || projected.clone().flat_map(|projected| &projected.sources);
+    let mut hooks = spec.init_containers.iter().chain(&spec.containers).flat_map(|container| &container.lifecycle);
+    let asked = [
+        (spec.scheduling_group.is_some(), "schedulingGroup", "make the Pods wait for each other when they start"),
+        (sources().any(|source| source.cluster_trust_bundle.is_some()), "clusterTrustBundle", "project a ConfigMap"),
+        (sources().any(|source| source.pod_certificate.is_some()), "podCertificate", "project a Secret"),
+        (hooks.any(|hooks| hooks.stop_signal.is_some()), "lifecycle.stopSignal", "set STOPSIGNAL in the image"),
+    ];
+    let warning = |(field, advice): Ignored| format!("{at}: the unsupported field {field} is dropped; {advice}");
+    listed(&asked, "").into_iter().map(warning).collect()
 }
 
 /// Parameters of the kernel that can differ from Pod to Pod: those of shared memory and messages.
@@ -144,18 +208,34 @@ pub fn is_of_pod(sysctl: &str) -> bool {
     SYSCTLS.contains(&name.as_str()) || name.starts_with("fs.mqueue.")
 }
 
-fn listed(asked: &[(bool, &str)], at: &str) -> Vec<String> {
-    asked.iter().filter(|(asked, _)| *asked).map(|(_, name)| format!("{at}{name}")).collect()
+fn listed(asked: &[(bool, &str, &'static str)], at: &str) -> Vec<Ignored> {
+    asked.iter().filter(|(asked, ..)| *asked).map(|(_, name, advice)| (format!("{at}{name}"), *advice)).collect()
 }
 
-/// A volume of a cloud or a storage network. Agents refuse to start a Pod that has one.
-fn is_foreign(source: &VolumeSource) -> bool {
-    source.empty_dir.is_none()
-        && source.host_path.is_none()
-        && source.secret.is_none()
-        && source.config_map.is_none()
-        && source.downward_api.is_none()
-        && source.projected.is_none()
+/// What to use instead of a volume that agents cannot mount; `None` if they can.
+fn unsupported_volume(source: &VolumeSource) -> Option<&'static str> {
+    let supported = [
+        source.empty_dir.is_some(),
+        source.host_path.is_some(),
+        source.secret.is_some(),
+        source.config_map.is_some(),
+        source.downward_api.is_some(),
+        source.projected.is_some(),
+        source.persistent_volume_claim.is_some(),
+        source.ephemeral.is_some(),
+        source.nfs.is_some(),
+    ];
+    if supported.contains(&true) {
+        None
+    } else if source.git_repo.is_some() {
+        Some("clone the repository into an emptyDir in an init container")
+    } else if source.image.is_some() {
+        Some("copy the image's files into an emptyDir in an init container")
+    } else if source.csi.as_ref().is_some_and(|csi| csi.driver.starts_with("secrets-store")) {
+        Some("use a secret volume")
+    } else {
+        Some(MOUNT_ON_NODE)
+    }
 }
 
 fn container(container: &Container, at: &Path<'_>, warnings: &mut Vec<String>) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::field::{Error as FieldError, Path};
 use api::status::{self, StatusError};
+use api::warnings::Defined;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use proto::raftsman_v1::manifest_service_server::ManifestService;
@@ -38,10 +39,12 @@ impl ManifestService for Service {
         let documents = read.map_err(status::internal_error).flatten().map_err(grpc)?;
         // Everything is applied before the response starts, so a client that reads slowly cannot leave the work half done.
         let mut results = Vec::with_capacity(documents.len());
+        let defined = defined(&documents, &options.namespace);
         for document in documents {
             let ctx = RequestContext::new(identity.clone(), self.0.now());
             let named = named(&document);
-            let applied = self.0.apply_manifest(&ctx, document, &options).await;
+            let mut applied = self.0.apply_manifest(&ctx, document, &options).await;
+            defined.filter(&mut applied.warnings);
             let was_created = matches!(applied.result, Ok((Action::Created, _)));
             crate::audit::end_batch_item(was_created, applied.result.as_ref().err());
             results.push(completed(named, applied));
@@ -83,6 +86,15 @@ fn read(text: &str) -> Result<Vec<manifest::Document>, StatusError> {
             "the manifest has {count} objects, and the limit is {OBJECTS_MAX}; split it"
         ))),
     }
+}
+
+fn defined(documents: &[manifest::Document], namespace: &str) -> Defined {
+    let mut defined = Defined::default();
+    for object in documents.iter().map(named) {
+        let namespace = [object.namespace.as_str(), namespace].into_iter().find(|name| !name.is_empty());
+        defined.insert(&object.kind, namespace.unwrap_or("default"), &object.name);
+    }
+    defined
 }
 
 /// The part of a result that says which object it is about.

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::PathBuf;
 
+use api::warnings::Defined;
 use clap::Args;
 use client::Client;
 
@@ -56,7 +57,7 @@ pub async fn run(args: SubmitArgs) -> Result<(), Failure> {
             checked.push(check(client, step).await.map_err(|failure| locate(failure, step, "; nothing was created"))?);
         }
     }
-    let mut report = Report { args: args.delivery, objects: Vec::new(), printed: Ok(()) };
+    let mut report = Report { args: args.delivery, defined: plan.defined(), objects: Vec::new(), printed: Ok(()) };
     if let Some(client) = client.filter(|_| !is_dry_run) {
         let created = create(client, &plan.steps, &mut report).await;
         return created.and(report.finish());
@@ -97,13 +98,15 @@ async fn create(client: &Client, steps: &[Step], report: &mut Report) -> Result<
 /// Prints a line for each object at once, and JSON or YAML at the end.
 struct Report {
     args: DeliveryArgs,
+    defined: Defined,
     objects: Vec<serde_json::Value>,
     /// A closed stdout must not leave half of the objects uncreated.
     printed: std::io::Result<()>,
 }
 
 impl Report {
-    fn add(&mut self, step: &Step, created: Created) {
+    fn add(&mut self, step: &Step, mut created: Created) {
+        self.defined.filter(&mut created.warnings);
         warn(&created.warnings);
         let name = created.object["metadata"]["name"].as_str();
         let reference = name.map_or_else(|| step.planned_reference(), |name| step.reference(name));

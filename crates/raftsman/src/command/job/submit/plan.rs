@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use api::kind::{Kind, KindInfo};
+use api::unsupported_kinds::{self, UnsupportedKind};
+use api::warnings::Defined;
 use proto::core_v1::{Namespace, ServiceAccount};
 
 use super::object::{self, Decoded, Submittable};
@@ -56,6 +58,8 @@ pub struct Error {
 enum Problem {
     #[error(transparent)]
     Decode(#[from] object::Error),
+    #[error("{}", .0.explanation())]
+    Unsupported(&'static UnsupportedKind),
     #[error("strict decoding error: {}", .0.join(", "))]
     Strict(Vec<String>),
     #[error("the object's namespace {object:?} does not match --namespace {flag:?}; remove one of them")]
@@ -72,6 +76,10 @@ impl Plan {
         let mut plan = Plan { steps: Vec::new(), warnings: manifests.warnings };
         for (origin, document) in manifests.documents {
             let fail = |problem| Error { origin: origin.clone(), problem };
+            let text = |field| document.value[field].as_str().unwrap_or_default();
+            if let Some(kind) = unsupported_kinds::of_manifest(text("apiVersion"), text("kind")) {
+                return Err(fail(Problem::Unsupported(kind)));
+            }
             let Decoded { info, object, problems } = object::decode(&document.value).map_err(|e| fail(e.into()))?;
             if validation == Validation::Strict && !problems.is_empty() {
                 return Err(fail(Problem::Strict(problems)));
@@ -85,6 +93,16 @@ impl Plan {
             plan.steps.push(Step { origin, info, object, needs_earlier_step: false });
         }
         Ok(plan)
+    }
+
+    /// The objects that will exist, once [`Plan::resolve`] has set their namespaces.
+    pub fn defined(&self) -> Defined {
+        let mut defined = Defined::default();
+        for step in &self.steps {
+            let meta = step.object.object_meta();
+            defined.insert(step.info.kind, &meta.namespace, &meta.name);
+        }
+        defined
     }
 
     /// Gives each object its namespace, then checks the objects against each other.

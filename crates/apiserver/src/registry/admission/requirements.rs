@@ -1,0 +1,159 @@
+//! Warns when a manifest needs something that the cluster does not have. The rules are in `api::warnings`.
+//!
+//! A warning reveals only objects that the caller may read. Controllers are skipped: their templates were checked, and nobody
+//! reads their warnings.
+
+use std::collections::BTreeMap;
+
+use api::field::Path;
+use api::kind::{Kind, KindInfo};
+use api::warnings::{self, Found};
+use proto::batch_v1::{CronJob, Job, JobSpec};
+use proto::core_v1::{ConfigMap, Namespace, Node, Pod, PodSpec, PodTemplate, Secret, ServiceAccount};
+use proto::meta_v1::ObjectMeta;
+
+use super::{Effects, Plugin, Request};
+use crate::auth::{Attributes, Deed};
+use crate::cache::CachedObject;
+use crate::object::Object;
+use crate::registry::{Part, StatusError, Target, is_component, resource};
+
+/// The keys of a larger ConfigMap or Secret are not checked, to bound the work of one request.
+const DATA_BYTES_MAX: usize = 64 << 10;
+/// The nodes of a larger cluster are not checked, for the same reason.
+const NODES_MAX: usize = 500;
+
+pub(super) struct Requirements;
+
+impl Plugin for Requirements {
+    fn admit(&self, request: &Request<'_>, object: &mut dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        if is_checked(request, &*object)
+            && let Some(workload) = Workload::of(&*object)
+        {
+            effects.warnings.extend(warnings::dropped(workload.spec, &Path::new(workload.at)));
+        }
+        Ok(())
+    }
+
+    fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        if !is_checked(request, object) {
+            return Ok(());
+        }
+        let known = request.old.map(add_ons).unwrap_or_default();
+        effects.warnings.extend(add_ons(object).into_iter().filter(|warning| !known.contains(warning)));
+        let old = request.old.and_then(Workload::of);
+        if let Some(new) = Workload::of(object).filter(|new| old.is_none_or(|old| old.spec != new.spec)) {
+            let lookup = |info: &'static KindInfo, namespace: &str, name: &str| lookup(request, info, namespace, name);
+            let mut found = warnings::missing(new.spec, &Path::new(new.at), request.target.namespace, &lookup);
+            found.extend(of_nodes(request, &new));
+            // The previous request may have created what the cache lacks.
+            effects.needs_fresh |= !found.is_empty();
+            effects.warnings.extend(found);
+        }
+        Ok(())
+    }
+}
+
+fn is_checked(request: &Request<'_>, object: &dyn Object) -> bool {
+    let is_pod = object.downcast_ref::<Pod>().is_some();
+    let is_managed = || request.old.is_some() || api::meta::controller_of(object.metadata()).is_some();
+    request.part == Part::Main && !is_component(&request.ctx.identity) && !(is_pod && is_managed())
+}
+
+/// The Pod spec of an object.
+#[derive(Clone, Copy)]
+struct Workload<'a> {
+    spec: &'a PodSpec,
+    /// The field path of `spec`.
+    at: &'static str,
+    /// The template's metadata; `None` for a Pod.
+    metadata: Option<&'a ObjectMeta>,
+    is_parallel: bool,
+}
+
+impl<'a> Workload<'a> {
+    fn of(object: &'a dyn Object) -> Option<Self> {
+        if let Some(pod) = object.downcast_ref::<Pod>() {
+            return Some(Workload { spec: pod.spec.as_ref()?, at: "spec", metadata: None, is_parallel: false });
+        }
+        if let Some(job) = object.downcast_ref::<Job>() {
+            return Workload::of_job(job.spec.as_ref()?, "spec.template.spec");
+        }
+        if let Some(cron_job) = object.downcast_ref::<CronJob>() {
+            let job = cron_job.spec.as_ref()?.job_template.as_ref()?.spec.as_ref()?;
+            return Workload::of_job(job, "spec.jobTemplate.spec.template.spec");
+        }
+        let template = object.downcast_ref::<PodTemplate>()?.template.as_ref()?;
+        let metadata = template.metadata.as_ref();
+        Some(Workload { spec: template.spec.as_ref()?, at: "template.spec", metadata, is_parallel: false })
+    }
+
+    fn of_job(job: &'a JobSpec, at: &'static str) -> Option<Self> {
+        let template = job.template.as_ref()?;
+        let is_parallel = job.parallelism > Some(1) && job.completions != Some(1);
+        Some(Workload { spec: template.spec.as_ref()?, at, metadata: template.metadata.as_ref(), is_parallel })
+    }
+}
+
+fn add_ons(object: &dyn Object) -> Vec<String> {
+    let workload = Workload::of(object);
+    let is_injection_target = [Namespace::INFO.kind, ServiceAccount::INFO.kind].contains(&object.kind().kind);
+    if workload.is_none() && !is_injection_target {
+        return Vec::new();
+    }
+    let mut found = warnings::add_ons(object.metadata(), "metadata");
+    let job = object.downcast_ref::<CronJob>().and_then(|cron_job| cron_job.spec.as_ref()?.job_template.as_ref());
+    if let Some(metadata) = job.and_then(|job| job.metadata.as_ref()) {
+        found.extend(warnings::add_ons(metadata, "spec.jobTemplate.metadata"));
+    }
+    if let Some(Workload { metadata: Some(metadata), at, .. }) = workload {
+        found.extend(warnings::add_ons(metadata, &format!("{}metadata", at.trim_end_matches("spec"))));
+    }
+    found
+}
+
+fn may(request: &Request<'_>, verb: &str, info: &KindInfo, namespace: &str, name: &str) -> bool {
+    let deed =
+        Deed { namespace: Some(namespace), name: Some(name), ..Deed::cluster_wide(verb, info.group, info.resource) };
+    request.registry.authorizer.authorize(&request.ctx.identity, &Attributes::Resource(deed)).is_ok()
+}
+
+fn lookup(request: &Request<'_>, info: &'static KindInfo, namespace: &str, name: &str) -> Found {
+    let Some(resource) = resource::of(info).filter(|_| may(request, "get", info, namespace, name)) else {
+        return Found::Unremarkable;
+    };
+    match request.registry.cached(Target { resource, namespace, name }) {
+        Some(stored) => data(&stored).map_or(Found::Unremarkable, Found::Data),
+        None => Found::Absent,
+    }
+}
+
+/// The values of a Secret stay here, so that no warning can quote them.
+fn data(stored: &CachedObject) -> Option<BTreeMap<String, String>> {
+    if stored.message_len() > DATA_BYTES_MAX || stored.is_unreadable() {
+        return None;
+    }
+    let object = stored.decode();
+    let without_value = |key: &String| (key.clone(), String::new());
+    if let Some(secret) = object.downcast_ref::<Secret>() {
+        return Some(secret.data.keys().map(without_value).collect());
+    }
+    let ConfigMap { mut data, binary_data, .. } = object.downcast::<ConfigMap>()?;
+    data.extend(binary_data.keys().map(without_value));
+    Some(data)
+}
+
+fn of_nodes(request: &Request<'_>, workload: &Workload<'_>) -> Vec<String> {
+    let Some(resource) = resource::of(Node::INFO) else { return Vec::new() };
+    // A cluster that has no nodes yet may still get any kind of node.
+    let any = |wanted: &dyn Fn(&Node) -> bool| {
+        let nodes = request.registry.caches.kind(resource).view("", 0).objects;
+        !(1..=NODES_MAX).contains(&nodes.len()) || nodes.iter().any(|node| node.decode().downcast_ref().is_some_and(wanted))
+    };
+    let readable = |wanted: &dyn Fn(&Node) -> bool| !may(request, "list", Node::INFO, "", "") || any(wanted);
+    let at = Path::new(workload.at);
+    let mut found = warnings::unschedulable(workload.spec, &at, &readable);
+    // This needs no permission, because any Pod can see whether it has a network of its own.
+    found.extend(warnings::without_pod_network(workload.spec, &at, workload.is_parallel, &any));
+    found
+}
