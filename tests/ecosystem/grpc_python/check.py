@@ -36,8 +36,8 @@ def create_and_watch() -> None:
 
 
 def warning() -> None:
-    volumes = [{"name": "shared", "volumeSource": {"nfs": {"server": "nfs.example", "path": "/"}}}]
-    _, call = jobs.Create.with_call(job_pb2.JobCreateRequest(job=job("nfs", "true", volumes=volumes), dry_run=["All"]))
+    volumes = [{"name": "shared", "volumeSource": {"csi": {"driver": "files.example"}}}]
+    _, call = jobs.Create.with_call(job_pb2.JobCreateRequest(job=job("csi", "true", volumes=volumes), dry_run=["All"]))
     assert any(key == "warning" and "volumes[shared]" in value for key, value in call.initial_metadata()), call.initial_metadata()
 
 

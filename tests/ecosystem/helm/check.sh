@@ -25,3 +25,7 @@ grep 'tested hello' tested
 helm uninstall report --wait
 left=$(k get jobs,configmaps,serviceaccounts,secrets,roles,rolebindings -o name)
 [[ $left != *report* ]]
+
+helm create web
+if helm install web ./web 2>error; then exit 1; fi
+grep 'Raftsman runs batch work only' error
