@@ -52,7 +52,8 @@ async fn attempt(client: &Client, fence: &Fence, recorder: &Recorder, pass: &Pas
     let (bound_alone, failed) = commit(client, fence, alone, |placement| bind_with_claims(placement)).await;
     for placement in bound.into_iter().flatten().copied().chain(bound_alone) {
         for binding in &placement.bindings {
-            let event = |message| EventDraft::normal(object_reference(&binding.claim), "ProvisioningSucceeded", message);
+            let event =
+                |message| EventDraft::normal(object_reference(&binding.claim), "ProvisioningSucceeded", message);
             binding.provisioned_message().map(event).into_iter().for_each(|event| recorder.record(event));
         }
         recorder.record(scheduled(placement));

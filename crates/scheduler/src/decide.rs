@@ -129,8 +129,11 @@ fn choose(pod: &WaitingPod, nodes: &mut Candidates, cluster: &Cluster, topology:
             None => Verdict::Refuse(nodes.why_none(class, cluster), None),
         };
     }
-    let around =
-        if pod.is_ruled() { Surroundings::of(class, &pod.concerns, cluster, topology) } else { Surroundings::default() };
+    let around = if pod.is_ruled() {
+        Surroundings::of(class, &pod.concerns, cluster, topology)
+    } else {
+        Surroundings::default()
+    };
     let objection = |index| {
         let node = cluster.node(index);
         needs.objection(index, &node.name, node.offer.as_ref()?).or_else(|| around.objection(index))

@@ -121,7 +121,9 @@ impl Service {
     }
 
     pub(crate) async fn run(mut self) {
-        let synced = async { tokio::join!(self.pods.synced(), self.nodes.synced(), self.namespaces.synced(), self.storage_reached(1)) };
+        let synced = async {
+            tokio::join!(self.pods.synced(), self.nodes.synced(), self.namespaces.synced(), self.storage_reached(1))
+        };
         if self.shutdown.run_until_cancelled(synced).await.is_some()
             && let Some(ready) = self.ready.take()
         {

@@ -118,10 +118,13 @@ impl<'a> VolumeNeeds<'a> {
         let mut choices: Vec<Choice<'a>> = Vec::new();
         for unbound in &self.unbound {
             let is_chosen = |volume: &PersistentVolume| {
-                choices.iter().any(|choice| matches!(choice, Choice::Existing(chosen) if chosen.name() == volume.name()))
+                choices
+                    .iter()
+                    .any(|choice| matches!(choice, Choice::Existing(chosen) if chosen.name() == volume.name()))
             };
             let reachable = unbound.matches.iter().copied();
-            let reachable = reachable.filter(|volume| volumes::admits_named(volume, name, &offer.labels) && !is_chosen(volume));
+            let reachable =
+                reachable.filter(|volume| volumes::admits_named(volume, name, &offer.labels) && !is_chosen(volume));
             let existing = volumes::best_match(unbound.claim, reachable).map(Choice::Existing);
             let new = unbound.provisioner.filter(|provisioner| provisioner.allows(&offer.labels)).map(Choice::New);
             choices.push(existing.or(new)?);
@@ -134,7 +137,9 @@ fn usable_claim<'a>(used: &ClaimUse, storage: &'a Storage) -> Result<&'a Persist
     let name = api::meta::split_key(&used.key).1;
     let problem = match (storage.claim(&used.key), &used.owner_uid) {
         (None, None) => format!("persistentvolumeclaim \"{name}\" not found; create it in the Pod's namespace"),
-        (None, Some(_)) => format!("waiting for ephemeral volume controller to create the persistentvolumeclaim \"{name}\""),
+        (None, Some(_)) => {
+            format!("waiting for ephemeral volume controller to create the persistentvolumeclaim \"{name}\"")
+        }
         (Some(claim), Some(uid)) if claim.controller().is_none_or(|owner| owner.uid != *uid) => format!(
             "persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner); delete the claim, or rename \
              the Pod or its ephemeral volume"
@@ -149,7 +154,8 @@ fn usable_claim<'a>(used: &ClaimUse, storage: &'a Storage) -> Result<&'a Persist
 }
 
 fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result<Unbound<'a>, Blocked> {
-    let matches: Vec<_> = storage.unbound_volumes().filter(|volume| volumes::check_match(volume, claim).is_ok()).collect();
+    let matches: Vec<_> =
+        storage.unbound_volumes().filter(|volume| volumes::check_match(volume, claim).is_ok()).collect();
     let policy = storage.policy(claim);
     // The volume controller binds a reserved volume at once, whatever the binding mode.
     let is_immediate = !policy.waits_for_consumer || !matches.iter().all(|volume| volumes::is_free(volume));
@@ -181,7 +187,9 @@ fn bound_volume<'a>(claim: &PersistentVolumeClaim, cluster: &'a Cluster) -> Resu
         });
     };
     match volumes::backend(volume) {
-        Err(problem) => Err(Blocked::Because(format!("persistentvolume \"{volume_name}\" cannot be mounted: {problem}"))),
+        Err(problem) => {
+            Err(Blocked::Because(format!("persistentvolume \"{volume_name}\" cannot be mounted: {problem}")))
+        }
         Ok(Backend::Local { node, .. }) if !cluster.is_registered(node) => Err(Blocked::Because(format!(
             "the data of persistentvolumeclaim \"{name}\" is on node {node}, which has been deleted; join that machine \
              again with the same name and disk, or recreate the claim to start empty"

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use proto::core_v1::{Container, EmptyDirVolumeSource, HostPathVolumeSource, NfsVolumeSource, Pod, Volume, VolumeSource};
+use proto::core_v1::{
+    Container, EmptyDirVolumeSource, HostPathVolumeSource, NfsVolumeSource, Pod, Volume, VolumeSource,
+};
 
 use super::{complain, path, projection, volume_claim};
 use crate::field::{Error, Errors, Path, quote};

@@ -86,7 +86,8 @@ pub(crate) fn access_modes(modes: &[String], if_empty: &str, at: &Path<'_>, erro
         errors.push(Error::required(at, if_empty));
     }
     let is_known = |mode: &&String| ACCESS_MODES.contains(&mode.as_str());
-    errors.extend(modes.iter().filter(|mode| !is_known(mode)).map(|mode| Error::not_supported(at, mode, &ACCESS_MODES)));
+    errors
+        .extend(modes.iter().filter(|mode| !is_known(mode)).map(|mode| Error::not_supported(at, mode, &ACCESS_MODES)));
     let is_single_pod = |mode: &String| mode == READ_WRITE_ONCE_POD;
     if modes.iter().any(is_single_pod) && !modes.iter().filter(is_known).all(is_single_pod) {
         errors.push(Error::forbidden(at, "may not use ReadWriteOncePod with other access modes"));

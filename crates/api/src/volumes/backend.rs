@@ -29,9 +29,16 @@ const ROOT_BYTES_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Backend<'a> {
     /// A provisioned directory on one node. Without `root`, it is in the agent's data directory.
-    Local { id: &'a str, node: &'a str, root: Option<&'a str> },
+    Local {
+        id: &'a str,
+        node: &'a str,
+        root: Option<&'a str>,
+    },
     /// A provisioned directory on a file system that the nodes share.
-    Shared { id: &'a str, root: &'a str },
+    Shared {
+        id: &'a str,
+        root: &'a str,
+    },
     HostPath(&'a HostPathVolumeSource),
     StaticLocal(&'a LocalVolumeSource),
     Nfs(&'a NfsVolumeSource),
@@ -44,7 +51,9 @@ pub enum Unsupported {
     Block,
     #[error("the volume type is not supported; use nfs, or mount the storage on the nodes and use hostPath or local")]
     Source,
-    #[error("the CSI driver {0} is not supported; use nfs, or mount the storage on the nodes and use hostPath or local")]
+    #[error(
+        "the CSI driver {0} is not supported; use nfs, or mount the storage on the nodes and use hostPath or local"
+    )]
     Driver(String),
     #[error("invalid spec.csi.{field}: {problem}")]
     Invalid { field: &'static str, problem: String },

@@ -70,7 +70,8 @@ pub fn check_match(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> 
     if volume_class(volume) != claim_class(claim).unwrap_or_default() {
         return Err(Mismatch::Class(volume_class(volume).to_owned()));
     }
-    let selector = claim.spec.as_ref().and_then(|spec| spec.selector.as_ref()).filter(|_| volume_name(claim).is_empty());
+    let selector =
+        claim.spec.as_ref().and_then(|spec| spec.selector.as_ref()).filter(|_| volume_name(claim).is_empty());
     let selects = |selector| LabelSelector::from_meta(Some(selector)).is_ok_and(|it| it.matches(&volume.meta().labels));
     require(selector.is_none_or(selects), Mismatch::Selector)
 }

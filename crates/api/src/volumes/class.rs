@@ -151,7 +151,9 @@ impl<'a> Provisioner<'a> {
         match class.provisioner.as_str() {
             _ if is_ours(class) => Ok(Provisioner { class }),
             NO_PROVISIONER => Err(Obstacle::StaticOnly(class.name().to_owned())),
-            other => Err(Obstacle::UnknownProvisioner { class: class.name().to_owned(), provisioner: other.to_owned() }),
+            other => {
+                Err(Obstacle::UnknownProvisioner { class: class.name().to_owned(), provisioner: other.to_owned() })
+            }
         }
     }
 
@@ -174,7 +176,8 @@ impl<'a> Provisioner<'a> {
         let (class, requested) = (self.class.name(), claim_class(claim).unwrap_or_default());
         let mut warnings = Vec::new();
         if class != requested {
-            let place = if self.is_local() { "a directory on one node, without replication" } else { "a shared directory" };
+            let place =
+                if self.is_local() { "a directory on one node, without replication" } else { "a shared directory" };
             warnings.push(format!("storage class {requested} is mapped to the fallback class {class}: {place}"));
         }
         if let Some(mode) = claim_modes(claim).iter().find(|mode| self.is_local() && mode.ends_with("Many")) {
@@ -193,7 +196,8 @@ impl<'a> Provisioner<'a> {
     pub fn provision(self, claim: &PersistentVolumeClaim, node: &str, labels: &Labels) -> Binding {
         let name = format!("pvc-{}", claim.uid());
         let mut attributes = Labels::new();
-        attributes.extend(self.class.parameters.get(PATH_PARAMETER).map(|path| (PATH_ATTRIBUTE.to_owned(), path.clone())));
+        attributes
+            .extend(self.class.parameters.get(PATH_PARAMETER).map(|path| (PATH_ATTRIBUTE.to_owned(), path.clone())));
         attributes.extend(self.is_local().then(|| (NODE_ATTRIBUTE.to_owned(), node.to_owned())));
         let csi = CsiPersistentVolumeSource {
             driver: (if self.is_local() { LOCAL_DRIVER } else { SHARED_DRIVER }).to_owned(),
@@ -219,14 +223,23 @@ impl<'a> Provisioner<'a> {
         let metadata = ObjectMeta { name, annotations, ..Default::default() };
         let mut binding = bind(claim, &PersistentVolume { metadata: Some(metadata), spec: Some(spec), status: None });
         if self.is_local() {
-            binding.claim.metadata.get_or_insert_default().annotations.insert(SELECTED_NODE.to_owned(), node.to_owned());
+            binding
+                .claim
+                .metadata
+                .get_or_insert_default()
+                .annotations
+                .insert(SELECTED_NODE.to_owned(), node.to_owned());
         }
         Binding { is_new: true, ..binding }
     }
 
     fn topology_terms(self) -> Vec<NodeSelectorTerm> {
         let term = |term: &TopologySelectorTerm| NodeSelectorTerm {
-            match_expressions: term.match_label_expressions.iter().map(|it| one_of(&it.key, it.values.clone())).collect(),
+            match_expressions: term
+                .match_label_expressions
+                .iter()
+                .map(|it| one_of(&it.key, it.values.clone()))
+                .collect(),
             match_fields: Vec::new(),
         };
         self.class.allowed_topologies.iter().map(term).collect()

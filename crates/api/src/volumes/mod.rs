@@ -16,8 +16,12 @@ mod fields;
 pub mod nfs;
 
 pub use access::{IN_USE_BY, InUse, Sharing, check_access, grant, is_single_pod, needs_grant, sharing};
-pub use backend::{Backend, SHARED_ROOT_MARKER, Unsupported, admits, admits_named, backend, check_root, is_provisioned};
-pub use binding::{BIND_COMPLETED, Binding, Mismatch, best_match, bind, check_match, is_bound, is_free, is_reserved_for};
+pub use backend::{
+    Backend, SHARED_ROOT_MARKER, Unsupported, admits, admits_named, backend, check_root, is_provisioned,
+};
+pub use binding::{
+    BIND_COMPLETED, Binding, Mismatch, best_match, bind, check_match, is_bound, is_free, is_reserved_for,
+};
 pub use class::{
     DEFAULT_CLASS, FALLBACK_CLASS, IMMEDIATE, LOCAL_PROVISIONER, NO_PROVISIONER, Obstacle, PATH_PARAMETER, Policy,
     Provisioner, SHARED_PROVISIONER, WAIT_FOR_FIRST_CONSUMER, default_class, effective_class, is_default, policy,

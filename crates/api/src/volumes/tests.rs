@@ -59,7 +59,10 @@ fn a_reserved_volume_is_preferred_and_then_the_smallest() {
     let sized = |name, size: &str| volume(name, &json!({"capacity": {"storage": size}}));
     let mut volumes = vec![sized("large", "9Gi"), sized("small", "1Gi"), sized("fitting", "3Gi")];
     assert_eq!(best_match(&claim(&json!({})), &volumes).unwrap().name(), "fitting");
-    volumes.push(volume("reserved", &json!({"capacity": {"storage": "1Ti"}, "claimRef": {"namespace": "n", "name": "c"}})));
+    volumes.push(volume(
+        "reserved",
+        &json!({"capacity": {"storage": "1Ti"}, "claimRef": {"namespace": "n", "name": "c"}}),
+    ));
     assert_eq!(best_match(&claim(&json!({})), &volumes).unwrap().name(), "reserved");
 }
 
@@ -109,7 +112,9 @@ fn provisioned_volumes_are_valid_and_name_their_backend() {
 
 #[test]
 fn a_handle_or_root_cannot_leave_its_directory() {
-    for (handle, path) in [("..", "/mnt"), ("a/b", "/mnt"), ("a", "mnt"), ("a", "/mnt/../etc"), ("a", "//."), ("a", "/a\n")] {
+    for (handle, path) in
+        [("..", "/mnt"), ("a/b", "/mnt"), ("a", "mnt"), ("a", "/mnt/../etc"), ("a", "//."), ("a", "/a\n")]
+    {
         let csi = json!({"driver": "shared.raftsman.io", "volumeHandle": handle, "volumeAttributes": {"path": path}});
         let volume = volume("v", &json!({"hostPath": null, "csi": csi}));
         assert!(matches!(backend(&volume), Err(Unsupported::Invalid { .. })), "{handle} {path}");
@@ -129,7 +134,11 @@ fn an_exclusive_volume_is_mounted_only_with_its_grant() {
     ] {
         let mut volume = volume("v", &json!({}));
         volume.metadata.as_mut().unwrap().annotations.extend(granted.map(|it| (IN_USE_BY.to_owned(), it.to_owned())));
-        assert_eq!(check_access(&volume, &claim(&json!({"accessModes": [mode]})), &pod), expected, "{mode} {granted:?}");
+        assert_eq!(
+            check_access(&volume, &claim(&json!({"accessModes": [mode]})), &pod),
+            expected,
+            "{mode} {granted:?}"
+        );
     }
 }
 
@@ -141,7 +150,9 @@ fn the_nfs_allow_list_matches_whole_exports() {
         nfs::disallowed(&spec, "files:/team-a/, 10.0.0.1:/").is_empty()
     };
     assert!(is_allowed("FILES", "/team-a") && is_allowed("10.0.0.1", "/"));
-    for (server, path) in [("files", "/team-ab"), ("files", "/team-a/../b"), ("files", "/team-a/link"), ("10.0.0.1", "/x")] {
+    for (server, path) in
+        [("files", "/team-ab"), ("files", "/team-a/../b"), ("files", "/team-a/link"), ("10.0.0.1", "/x")]
+    {
         assert!(!is_allowed(server, path), "{server}:{path}");
     }
     assert_eq!(nfs::invalid_entry("a:/x, ,files"), Some("files"));

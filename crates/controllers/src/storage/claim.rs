@@ -45,7 +45,11 @@ pub fn decide(claim: &PersistentVolumeClaim, world: &impl World) -> Plan {
             return wait(warning(claim, "FailedBinding", format!("volume \"{name}\" does not exist; create it")));
         }
         let message = "Bound claim has lost its PersistentVolume. Data on the volume is lost!";
-        return lose(claim, Precondition::absent(PersistentVolume::INFO, "", name), warning(claim, "ClaimLost", message));
+        return lose(
+            claim,
+            Precondition::absent(PersistentVolume::INFO, "", name),
+            warning(claim, "ClaimLost", message),
+        );
     };
     if volumes::is_bound(claim, &volume) {
         return if was_bound { bound(claim, &volume) } else { commit(volumes::bind(claim, &volume)) };
@@ -111,8 +115,12 @@ fn provision(
         Some(node) if provisioner.allows(&node.meta().labels) => {
             return commit(provisioner.provision(claim, node.name(), &node.meta().labels));
         }
-        Some(node) => format!("its Pod is on node {}, outside the allowedTopologies of storage class {class}", node.name()),
-        None => format!("no ready, schedulable node can hold a volume of storage class {class}; see `kubectl get nodes`"),
+        Some(node) => {
+            format!("its Pod is on node {}, outside the allowedTopologies of storage class {class}", node.name())
+        }
+        None => {
+            format!("no ready, schedulable node can hold a volume of storage class {class}; see `kubectl get nodes`")
+        }
     };
     wait(warning(claim, "ProvisioningFailed", problem))
 }
@@ -169,7 +177,11 @@ fn lose(claim: &PersistentVolumeClaim, evidence: Precondition, event: EventDraft
     }
     let mut lost = claim.clone();
     "Lost".clone_into(&mut lost.status.insert(Default::default()).phase);
-    Plan { preconditions: vec![evidence], events: vec![event], ..write(Write::update_status(lost), "it has lost its volume") }
+    Plan {
+        preconditions: vec![evidence],
+        events: vec![event],
+        ..write(Write::update_status(lost), "it has lost its volume")
+    }
 }
 
 fn wait(event: EventDraft) -> Plan {

@@ -129,7 +129,8 @@ impl EphemeralClaims {
             }
         });
         informers.pods.on_change(move |delta| {
-            if let Some(pod) = delta.new.as_ref().filter(|new| delta.old.as_ref().is_none_or(|old| old.uid != new.uid)) {
+            if let Some(pod) = delta.new.as_ref().filter(|new| delta.old.as_ref().is_none_or(|old| old.uid != new.uid))
+            {
                 add(pod);
             }
         });

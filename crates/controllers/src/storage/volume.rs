@@ -90,7 +90,8 @@ fn claimed(volume: &PersistentVolume, claim: &PersistentVolumeClaim, world: &imp
     let users = if volumes::needs_grant(volume, claim) { world.users(claim) } else { Vec::new() };
     // A Pod on a node that cannot reach the volume would hold it without ever starting.
     let can_mount = |node: &str| world.node(node).is_none_or(|node| volumes::admits(volume, &node));
-    let grants = || users.iter().filter(|pod| can_mount(&pod.node)).map(|pod| volumes::grant(claim, &pod.node, &pod.uid));
+    let grants =
+        || users.iter().filter(|pod| can_mount(&pod.node)).map(|pod| volumes::grant(claim, &pod.node, &pod.uid));
     let kept = volume.annotation(IN_USE_BY).filter(|current| grants().any(|grant| grant == *current));
     Target { grant: kept.map(str::to_owned).or_else(|| grants().next()), is_needed: true, ..Target::phase("Bound") }
 }
@@ -106,7 +107,8 @@ fn released(
     match volume.spec.as_ref().map_or("", |spec| &spec.persistent_volume_reclaim_policy) {
         DELETE if volumes::is_provisioned(volume) => {}
         DELETE => {
-            let message = "Raftsman deletes only the volumes that it provisioned; delete the data yourself, then this volume";
+            let message =
+                "Raftsman deletes only the volumes that it provisioned; delete the data yourself, then this volume";
             return Target::failed(FAILED_DELETE, message);
         }
         RECYCLE => return Target::failed("VolumeFailedRecycle", "Recycle is not supported; the data is still there"),
@@ -142,7 +144,8 @@ fn delete_data(volume: &PersistentVolume, world: &impl World, now: Instant) -> T
         };
         return Target { deletion: Some(current).filter(|it| it.started), ..Target::failed(FAILED_DELETE, message) };
     };
-    let deletion = if node == current.node { current } else { VolumeDeletion { node, error: String::new(), ..current } };
+    let deletion =
+        if node == current.node { current } else { VolumeDeletion { node, error: String::new(), ..current } };
     if deletion.error.is_empty() {
         return Target { deletion: Some(deletion), is_needed: true, ..Target::phase("Released") };
     }
@@ -182,7 +185,8 @@ fn reach(volume: &PersistentVolume, target: Target, now: Instant) -> Plan {
             return Plan::nothing("waiting for other finalizers");
         }
         let (uid, resource_version) = (Some(volume.uid().to_owned()), Some(volume.resource_version().to_owned()));
-        let options = DeleteOptions { preconditions: Some(Preconditions { uid, resource_version }), ..Default::default() };
+        let options =
+            DeleteOptions { preconditions: Some(Preconditions { uid, resource_version }), ..Default::default() };
         return write(Write::delete(PersistentVolume::INFO, "", volume.name(), options), "it has no data");
     }
     let (mut updated, old) = (volume.clone(), volume.status.clone().unwrap_or_default());

@@ -149,7 +149,11 @@ async fn make_default(session: &Session, name: &str, existing: &[StorageClass]) 
     };
     session.change(name, false, set).await?;
     let unset = |class: &mut StorageClass| {
-        class.metadata.get_or_insert_default().annotations.retain(|key, _| !key.ends_with("kubernetes.io/is-default-class"));
+        class
+            .metadata
+            .get_or_insert_default()
+            .annotations
+            .retain(|key, _| !key.ends_with("kubernetes.io/is-default-class"));
         true
     };
     for old in existing.iter().filter(|class| class.name() != name && volumes::is_default(class)) {

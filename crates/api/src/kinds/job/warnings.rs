@@ -81,8 +81,9 @@ mod tests {
         assert_eq!(
             job(&odd, None),
             [
-                "spec.template.spec: unsupported fields are stored but ignored: hostUsers, containers[c].resizePolicy",
-                "spec.template.spec: the Pod will not start because these volumes have unsupported types: volumes[w]",
+                "spec.template.spec: unsupported fields are stored but ignored: hostUsers; Pods get no user namespace, so use runAsUser to avoid root",
+                "spec.template.spec: unsupported fields are stored but ignored: containers[c].resizePolicy; create a new Pod to change its resources",
+                "spec.template.spec: the Pod will not start because these volumes have unsupported types: volumes[w]; mount the storage on the nodes, and use hostPath or a PersistentVolumeClaim",
                 r#"spec.template.spec.containers[0].resources.limits[memory]: fractional byte value "100m" is invalid, must be an integer"#,
             ]
         );

@@ -85,7 +85,9 @@ impl Kind for PersistentVolumeClaim {
         let size = volumes::request(self);
         if !size.is_whole() {
             let size = quote(&size.to_string());
-            warnings.push(format!("spec.resources.requests[storage]: fractional byte value {size} is invalid, must be an integer"));
+            warnings.push(format!(
+                "spec.resources.requests[storage]: fractional byte value {size} is invalid, must be an integer"
+            ));
         }
         let Some(spec) = self.spec.as_ref().filter(|_| old.is_none()) else { return warnings };
         if spec.resources.as_ref().is_some_and(|resources| resources.limits.contains_key(STORAGE)) {
@@ -154,7 +156,8 @@ fn validate_change(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, err
         let at = Path::new("metadata.annotations");
         immutable(&now, &before, &at.child(BETA_CLASS_ANNOTATION), |name| (*name).to_owned(), errors);
     }
-    let (size, old_size, is_bound) = (volumes::request(new), volumes::request(old), volumes::claim_phase(old) == "Bound");
+    let (size, old_size, is_bound) =
+        (volumes::request(new), volumes::request(old), volumes::claim_phase(old) == "Bound");
     if is_bound {
         allowed.volume_attributes_class_name.clone_from(&spec.volume_attributes_class_name);
     }

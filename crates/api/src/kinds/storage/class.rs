@@ -68,23 +68,17 @@ impl Kind for StorageClass {
     }
 
     fn warnings(&self, old: Option<&Self>) -> Vec<String> {
-        let provisioner = match Provisioner::of(self) {
-            _ if old.is_some() => return Vec::new(),
-            Ok(provisioner) => provisioner,
-            Err(Obstacle::StaticOnly(_)) => return Vec::new(),
-            Err(obstacle) => return vec![obstacle.to_string()],
-        };
-        let mut warnings = Vec::new();
-        if provisioner.is_local() && self.volume_binding_mode.as_deref() == Some(IMMEDIATE) {
-            warnings.push(format!(
-                "volumeBindingMode: with {IMMEDIATE}, a local volume may be put on a node where its Pods cannot run; use \
-                 {WAIT_FOR_FIRST_CONSUMER}"
-            ));
+        match Provisioner::of(self) {
+            _ if old.is_some() => Vec::new(),
+            Ok(provisioner) if provisioner.is_local() && self.volume_binding_mode.as_deref() == Some(IMMEDIATE) => {
+                vec![format!(
+                    "volumeBindingMode: with {IMMEDIATE}, a local volume may be put on a node where its Pods cannot run; use \
+                     {WAIT_FOR_FIRST_CONSUMER}"
+                )]
+            }
+            Ok(_) | Err(Obstacle::StaticOnly(_)) => Vec::new(),
+            Err(obstacle) => vec![obstacle.to_string()],
         }
-        if !self.mount_options.is_empty() {
-            warnings.push("mountOptions: has no effect, because the volumes of this class are directories".to_owned());
-        }
-        warnings
     }
 
     fn cells(&self, now: Instant) -> Vec<Value> {

@@ -11,7 +11,8 @@ const UNSET: &str = "<unset>";
 
 /// Such as `RWO,RWX`.
 fn modes_cell(modes: &[String]) -> String {
-    let all = [(READ_WRITE_ONCE, "RWO"), (READ_ONLY_MANY, "ROX"), (READ_WRITE_MANY, "RWX"), (READ_WRITE_ONCE_POD, "RWOP")];
+    let all =
+        [(READ_WRITE_ONCE, "RWO"), (READ_ONLY_MANY, "ROX"), (READ_WRITE_MANY, "RWX"), (READ_WRITE_ONCE_POD, "RWOP")];
     let present = all.into_iter().filter(|(mode, _)| modes.iter().any(|given| given == mode));
     present.map(|(_, short)| short).collect::<Vec<_>>().join(",")
 }

@@ -14,7 +14,7 @@ use crate::meta::{self, Object};
 use crate::names;
 use crate::time::Instant;
 use crate::validate::{self, complain, immutable, volume_claim};
-use crate::volumes::{self, Backend, DELETE, FILESYSTEM, RECYCLE, RETAIN, STORAGE, VOLUME_PROTECTION};
+use crate::volumes::{self, DELETE, FILESYSTEM, RECYCLE, RETAIN, STORAGE, VOLUME_PROTECTION};
 
 const DRIVER_NAME_MAX: usize = 63;
 
@@ -89,12 +89,8 @@ impl Kind for PersistentVolume {
     fn warnings(&self, old: Option<&Self>) -> Vec<String> {
         let Some(spec) = &self.spec else { return Vec::new() };
         let mut warnings = Vec::new();
-        match volumes::backend(self) {
-            _ if old.is_some() => {}
-            Err(problem) => warnings.push(format!("spec: Pods that use this volume will not start: {problem}")),
-            Ok(Backend::Nfs(_)) => {}
-            Ok(_) if spec.mount_options.is_empty() => {}
-            Ok(_) => warnings.push("spec.mountOptions: has no effect except on nfs volumes".to_owned()),
+        if let (Err(problem), None) = (volumes::backend(self), old) {
+            warnings.push(format!("spec: Pods that use this volume will not start: {problem}"));
         }
         let policy = spec.persistent_volume_reclaim_policy.as_str();
         if policy == RECYCLE || (policy == DELETE && !volumes::is_provisioned(self)) {
@@ -140,7 +136,8 @@ fn validate_spec(spec: &PersistentVolumeSpec, at: &Path<'_>, errors: &mut Errors
     for (resource, amount) in &spec.capacity {
         volume_claim::positive(amount, &capacity.key(resource), errors);
     }
-    let (policy, policy_at) = (spec.persistent_volume_reclaim_policy.as_str(), at.child("persistentVolumeReclaimPolicy"));
+    let (policy, policy_at) =
+        (spec.persistent_volume_reclaim_policy.as_str(), at.child("persistentVolumeReclaimPolicy"));
     if ![DELETE, RECYCLE, RETAIN].contains(&policy) {
         errors.push(Error::not_supported(&policy_at, policy, &[DELETE, RECYCLE, RETAIN]));
     }

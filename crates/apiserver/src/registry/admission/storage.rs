@@ -39,7 +39,9 @@ impl Plugin for Storage {
         if let (Some(new), Some(old)) = (object.downcast_ref::<PersistentVolume>(), stored(request)) {
             let node = request.ctx.identity.node().unwrap_or_default();
             let problem = restriction::is_agent(&request.ctx.identity).then(|| check_report(node, new, old).err());
-            return problem.flatten().map_or(Ok(()), |why| Err(status::forbidden(object.kind(), request.target.name, why)));
+            return problem
+                .flatten()
+                .map_or(Ok(()), |why| Err(status::forbidden(object.kind(), request.target.name, why)));
         }
         if request.part != Part::Main {
             return Ok(());
@@ -147,7 +149,11 @@ fn ephemeral_warnings(request: &Request<'_>, spec: &PodSpec) -> Vec<String> {
     warnings
 }
 
-fn check_resize(request: &Request<'_>, new: &PersistentVolumeClaim, old: &PersistentVolumeClaim) -> Result<(), StatusError> {
+fn check_resize(
+    request: &Request<'_>,
+    new: &PersistentVolumeClaim,
+    old: &PersistentVolumeClaim,
+) -> Result<(), StatusError> {
     if volumes::request(new) <= volumes::request(old) {
         return Ok(());
     }
