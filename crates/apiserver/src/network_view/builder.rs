@@ -65,7 +65,9 @@ impl Builder {
         let mut work = Work::default();
         let settings = Some(crate::network::settings(caches));
         let mut is_complete = std::mem::replace(&mut self.settings, settings) == settings;
-        let note = |keys: &mut BTreeSet<String>, object: &CachedObject| drop(keys.insert(object.key().to_owned()));
+        let note = |keys: &mut BTreeSet<String>, object: &CachedObject| {
+            keys.insert(object.key().to_owned());
+        };
         is_complete &= self.each::<Node>(caches, revision, |node| note(&mut work.nodes, node));
         is_complete &= self.each::<Service>(caches, revision, |service| note(&mut work.services, service));
         is_complete &= self.each::<Endpoints>(caches, revision, |endpoints| note(&mut work.endpoints, endpoints));
