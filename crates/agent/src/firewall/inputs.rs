@@ -28,6 +28,7 @@ pub(super) type LocalPods = BTreeMap<Ipv4Addr, Arc<LocalPod>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LocalPod {
     pub uid: String,
+    /// Empty for an orphan.
     pub namespace: String,
     pub labels: BTreeMap<String, String>,
     /// Its ports that have a name or a hostPort.

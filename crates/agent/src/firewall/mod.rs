@@ -113,6 +113,16 @@ impl Firewall {
         }
     }
 
+    /// Registers a recovered Pod whose object is gone, unless it is known. Nobody knows which policies selected it, so if
+    /// there are any, it is isolated until it is removed.
+    pub fn add_orphan(&self, uid: &str, address: Ipv4Addr) {
+        let is_known = self.0.wanted.lock().pods.contains_key(&address);
+        if !is_known {
+            self.insert(address, LocalPod { uid: uid.to_owned(), ..LocalPod::default() });
+            self.0.changed.notify_one();
+        }
+    }
+
     /// Forgets a Pod whose link is gone. Idempotent; does not wait.
     pub fn remove_pod(&self, uid: &str) {
         let mut wanted = self.0.wanted.lock();

@@ -55,6 +55,12 @@ fn a_local_address_is_a_peer_only_while_the_same_pod_has_it() {
 }
 
 #[test]
+fn an_orphan_is_isolated_if_there_is_any_policy() {
+    let is_isolated = |view| table(&view, &[(SERVER, "", "orphan")]).ruleset.script(None).contains("goto egress_group_0");
+    assert!(is_isolated(view(vec![("a", Vec::new())], Vec::new())) && !is_isolated(View::default()));
+}
+
+#[test]
 fn strings_from_the_view_do_not_reach_the_script() {
     let text = "marker }; flush ruleset";
     let port = |protocol: &str, name: &str| ResolvedPort { protocol: protocol.into(), first: 1, last: 1, name: name.into() };

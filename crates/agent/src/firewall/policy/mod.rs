@@ -45,12 +45,15 @@ pub(super) fn add(ruleset: &mut Ruleset, warnings: &mut BTreeSet<String>, settin
     // The chains of each isolated Pod, and the egress rules of those that are isolated for egress.
     let mut chains: BTreeMap<Direction, BTreeMap<Ipv4Addr, Vec<String>>> = BTreeMap::new();
     let mut egress: BTreeMap<Ipv4Addr, Vec<&ResolvedRule>> = BTreeMap::new();
-    let mut count = 0;
-    for (index, (namespace, pods)) in namespaces.into_iter().enumerate() {
-        let selections = selections(view, namespace, &pods);
-        if selections.is_empty() {
-            continue;
+    for (address, _) in namespaces.remove("").into_iter().flatten().filter(|_| !view.policies.is_empty()) {
+        egress.insert(address, Vec::new());
+        for direction in Direction::BOTH {
+            chains.entry(direction).or_default().insert(address, Vec::new());
         }
+    }
+    let mut count = 0;
+    let selected = namespaces.iter().map(|(namespace, pods)| (*namespace, selections(view, namespace, pods)));
+    for (index, (namespace, selections)) in selected.filter(|(_, selections)| !selections.is_empty()).enumerate() {
         let mut writer = Rules::new(&peers, index);
         for (selection, direction) in selections.iter().flat_map(|one| Direction::BOTH.map(|direction| (one, direction))) {
             let Some(rules) = rules_of(selection.policy, direction) else { continue };
