@@ -63,12 +63,12 @@ impl ApiServer {
     pub fn all(client: &client::Client) -> Vec<ApiServer> {
         let (current, mut servers) = (client.server(), client.each_server());
         servers.sort_by_key(|server| server.url != current.url);
-        let parse = |server: &client::Server| {
-            let url = reqwest::Url::parse(&server.url).ok().filter(|url| url.scheme() == "https")?;
+        let parse = |url: &str| {
+            let url = reqwest::Url::parse(url).ok().filter(|url| url.scheme() == "https")?;
             let host = url.host_str()?.trim_matches(['[', ']']).to_owned();
             Some(ApiServer { host, port: url.port_or_known_default()? })
         };
-        servers.iter().filter_map(parse).collect()
+        servers.iter().filter_map(|server| parse(&server.url)).collect()
     }
 }
 

@@ -87,7 +87,9 @@ fn data(node: Node<'_>, request: &Request, additionals: &mut Vec<Record>) -> Vec
         (Node::Alias(target), _) => name(&target).map(|target| RData::CNAME(CNAME(target))).into_iter().collect(),
         (Node::Apex, Type::SOA | Type::ANY) => vec![soa()],
         (Node::Apex, Type::NS) => vec![RData::NS(NS(constant(NAME_SERVER)))],
-        (Node::Version, Type::TXT | Type::ANY) => vec![RData::TXT(TXT::new(vec![SCHEMA_VERSION.to_owned()]))],
+        (Node::Version, Type::TXT | Type::ANY) => {
+            TXT::try_from(SCHEMA_VERSION.to_owned()).map(RData::TXT).into_iter().collect()
+        }
         _ => Vec::new(),
     }
 }
