@@ -182,7 +182,9 @@ impl Store {
     /// What a node does when a Pod first mounts the volume.
     pub fn initialize(&mut self, name: &str, node: &str) {
         let directory = VolumeDirectory { node: node.to_owned(), path: "/data".to_owned() };
-        self.edit_volume(name, |volume| drop(volume.status.as_mut().unwrap().directory.get_or_insert(directory)));
+        self.edit_volume(name, |volume| {
+            volume.status.as_mut().unwrap().directory.get_or_insert(directory);
+        });
     }
 
     /// A node's report on its order to delete the volume.
