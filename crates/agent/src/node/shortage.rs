@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn memory_is_helped_first() {
         let all = ["pid.available<9", "nodefs.available<9", "memory.available<9"].map(|text| text.parse().unwrap());
-        let observed = NAMES.map(|(_, signal)| (signal, Amount { available: 1, all: 10 })).into();
+        let observed = SIGNALS.map(|signal| (signal, Amount { available: 1, all: 10 })).into();
         let order: Vec<&str> = shortages(&all, &observed).iter().map(|shortage| shortage.signal.condition()).collect();
         assert_eq!(order, ["MemoryPressure", "DiskPressure", "PIDPressure"]);
     }
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn this_machine_can_be_observed() {
         let observed = observe(Path::new("/"), Path::new("/")).unwrap();
-        assert_eq!(observed.len(), NAMES.len());
+        assert_eq!(observed.len(), SIGNALS.len());
         assert!(observed.values().all(|amount| amount.available <= amount.all), "{observed:?}");
         assert!(observed[&Signal::Memory].available > 1 << 20 && observed[&Signal::Pids].available > 0);
     }

@@ -104,14 +104,28 @@ impl Sandboxes {
     pub fn observe(&self, pod: &Pod) {
         let Some(attachment) = self.network.attachment(uid(pod)) else { return };
         self.firewall.update_pod(pod, attachment.address);
-        // Its worker may have torn the sandbox down in between.
-        if !self.is_attached(uid(pod)) {
-            self.firewall.remove_pod(uid(pod));
+        self.forget_if_detached(uid(pod));
+    }
+
+    /// Another task may have torn the sandbox down just before the Pod was passed to the firewall.
+    fn forget_if_detached(&self, pod_uid: &str) {
+        if !self.is_attached(pod_uid) {
+            self.firewall.remove_pod(pod_uid);
         }
     }
 
     /// From now on the firewall may replace the table of an earlier agent, because it knows all Pods that the table protects.
     pub fn all_observed(&self) {
+        if *self.is_listed.borrow() {
+            return;
+        }
+        // A Pod that was deleted while no agent ran may still be running.
+        for uid in self.network.pods() {
+            if let Some(attachment) = self.network.attachment(&uid) {
+                self.firewall.add_orphan(&uid, attachment.address);
+                self.forget_if_detached(&uid);
+            }
+        }
         self.is_listed.send_replace(true);
     }
 
