@@ -176,8 +176,9 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
 
 /// A token that replaces another has its groups and its lifetime, unless flags set them.
 fn inherit(request: &mut CreateUserTokenRequest, old: UserToken) {
-    if let (0, Some(created), Some(expires)) = (request.lifetime_seconds, &old.created, &old.expires) {
-        request.lifetime_seconds = (expires.seconds - created.seconds).max(1);
+    let (created, expires) = (api::time::opt(&old.created), api::time::opt(&old.expires));
+    if let (0, Some(created), Some(expires)) = (request.lifetime_seconds, created, expires) {
+        request.lifetime_seconds = (expires - created).num_seconds().max(1);
     }
     if request.groups.is_empty() {
         request.groups = old.groups;
