@@ -25,7 +25,8 @@ pub(super) fn reconcile(settings: &Settings, has_other_nodes: bool) -> BTreeSet<
         warnings.extend(reconcile_iptables(&listing, settings, has_other_nodes));
     }
     let blocking = chains.iter().filter(|chain| {
-        let filters = matches!(chain.family, FAMILY_INET | FAMILY_IPV4) && matches!(chain.hook, Some(HOOK_INPUT | HOOK_FORWARD));
+        let filters =
+            matches!(chain.family, FAMILY_INET | FAMILY_IPV4) && matches!(chain.hook, Some(HOOK_INPUT | HOOK_FORWARD));
         filters && (chain.drops || chain.table == "firewalld") && !is_iptables(chain) && !chain.is_ours()
     });
     warnings.extend(blocking.filter_map(|chain| advise(chain, settings)));
@@ -63,7 +64,8 @@ fn rules(chain: &str, settings: &Settings) -> Vec<String> {
             format!("-o {pods} -m conntrack --ctstate RELATED,ESTABLISHED,DNAT"),
         ];
     }
-    let port = |(protocol, port): (&str, u16)| format!("-d {} -i {pods} -p {protocol} --dport {port}", settings.pod_cidr);
+    let port =
+        |(protocol, port): (&str, u16)| format!("-d {} -i {pods} -p {protocol} --dport {port}", settings.pod_cidr);
     [("udp", DNS_PORT), ("tcp", DNS_PORT), ("tcp", API_PROXY_PORT)].map(port).into()
 }
 
@@ -75,12 +77,14 @@ fn reconcile_iptables(listing: &str, settings: &Settings, has_other_nodes: bool)
         if !ends_early && !has_line(&format!("-P {chain} DROP")) {
             continue;
         }
-        let run = |verb: &str, rule: &str| output("iptables", &format!("-w 5 {verb} {chain} {rule} {ACCEPT}")).is_some();
+        let run =
+            |verb: &str, rule: &str| output("iptables", &format!("-w 5 {verb} {chain} {rule} {ACCEPT}")).is_some();
         let mut missing = rules(chain, settings);
         // A rule after an unconditional DROP or REJECT has no effect, and one before it would overrule the administrator.
         missing.retain(|rule| !run("-C", rule) && (ends_early || !run("-A", rule)));
         if !missing.is_empty() {
-            let commands: Vec<String> = missing.iter().map(|rule| format!("iptables -I {chain} {rule} {ACCEPT}")).collect();
+            let commands: Vec<String> =
+                missing.iter().map(|rule| format!("iptables -I {chain} {rule} {ACCEPT}")).collect();
             warnings.push(format!("the iptables chain {chain} drops Pod traffic; run `{}`", commands.join("; ")));
         }
         let port = settings.vxlan_port;
@@ -112,7 +116,11 @@ fn advise(chain: &Chain, settings: &Settings) -> Option<String> {
              firewall-cmd --permanent --add-port={vxlan_port}/udp; firewall-cmd --reload`"
         ));
     }
-    let other = if chain.hook == Some(HOOK_FORWARD) { format!("ip daddr {pod_cidr}") } else { format!("udp dport {vxlan_port}") };
+    let other = if chain.hook == Some(HOOK_FORWARD) {
+        format!("ip daddr {pod_cidr}")
+    } else {
+        format!("udp dport {vxlan_port}")
+    };
     Some(format!(
         "the nftables chain {family} {table} {name} drops Pod traffic; add the rules `ip saddr {pod_cidr} accept` and \
          `{other} accept` to it"

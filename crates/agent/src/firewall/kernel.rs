@@ -87,7 +87,12 @@ pub(super) fn installed() -> Option<Installed> {
 
 /// Returns the payload of each reply: four bytes that begin with the family, and then the attributes.
 fn request(message: u16, flags: u16, family: u8) -> io::Result<Vec<Vec<u8>>> {
-    let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, Some(netlink::NETFILTER))?;
+    let socket = rustix::net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::RAW,
+        SocketFlags::CLOEXEC,
+        Some(netlink::NETFILTER),
+    )?;
     let mut socket = File::from(socket);
     let (kind, all_flags) = ((SUBSYSTEM | message).to_ne_bytes(), (REQUEST | flags).to_ne_bytes());
     socket.write_all(&[&20u32.to_ne_bytes()[..], &kind, &all_flags, &[0; 8], &[family, 0, 0, 0]].concat())?;

@@ -18,7 +18,8 @@ const MESSAGE_MAX: usize = 300;
 /// Whether `nft` and the kernel's nf_tables are there.
 pub(super) fn check() -> Result<(), Error> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    if !std::env::split_paths(&path).any(|directory| rustix::fs::access(directory.join("nft"), Access::EXEC_OK).is_ok()) {
+    if !std::env::split_paths(&path).any(|directory| rustix::fs::access(directory.join("nft"), Access::EXEC_OK).is_ok())
+    {
         return Err(Error::NftMissing);
     }
     kernel::generation().map(drop).map_err(|error| Error::Load(error.to_string()))

@@ -33,7 +33,13 @@ impl Ruleset {
         self.collection("map", name, declaration, elements);
     }
 
-    fn collection(&mut self, kind: &str, name: &str, declaration: &str, elements: impl IntoIterator<Item = impl Display>) {
+    fn collection(
+        &mut self,
+        kind: &str,
+        name: &str,
+        declaration: &str,
+        elements: impl IntoIterator<Item = impl Display>,
+    ) {
         let elements = list(elements);
         let elements = if elements.is_empty() { elements } else { format!("    elements = {{ {elements} }}\n") };
         self.sets.insert(name.to_owned(), format!("  {kind} {name} {{\n    {declaration}\n{elements}  }}\n"));

@@ -89,14 +89,21 @@ fn ports(service: &Service, settings: &Settings) -> Ports {
     ports.map(|port| ((port.protocol, port.port), choose(service.backends(port, &settings.node)))).collect()
 }
 
-fn add_chain(ruleset: &mut Ruleset, chain: &str, protocol: Protocol, endpoints: &[SocketAddrV4], affinity: Option<u32>) {
+fn add_chain(
+    ruleset: &mut Ruleset,
+    chain: &str,
+    protocol: Protocol,
+    endpoints: &[SocketAddrV4],
+    affinity: Option<u32>,
+) {
     let dnat = |endpoint: &SocketAddrV4| format!("meta l4proto {} dnat ip to {endpoint}", protocol.as_str());
     let (mut remembered, mut chosen) = (Vec::new(), Vec::new());
     for (index, endpoint) in endpoints.iter().enumerate() {
         let mut action = dnat(endpoint);
         if let Some(seconds) = affinity.map(|seconds| seconds.clamp(1, 86_400)) {
             let set = format!("{chain}_{}_{}_{seconds}", endpoint.ip(), endpoint.port());
-            let declaration = format!("type ipv4_addr; flags dynamic, timeout; timeout {seconds}s; size {AFFINITY_CLIENTS_MAX};");
+            let declaration =
+                format!("type ipv4_addr; flags dynamic, timeout; timeout {seconds}s; size {AFFINITY_CLIENTS_MAX};");
             ruleset.dynamic_set(&set, &declaration);
             action = format!("update @{set} {{ ip saddr }} {action}");
             remembered.push(format!("ip saddr @{set} {action}"));

@@ -165,7 +165,8 @@ impl Syncer<'_> {
             return;
         }
         let (current, range, subnet) = (targets.clone(), view.settings.service_cidr, self.settings.pod_cidr);
-        let deleted = spawn_blocking(move || crate::conntrack::delete(|flow| current.is_stale(flow, range, subnet))).await;
+        let deleted =
+            spawn_blocking(move || crate::conntrack::delete(|flow| current.is_stale(flow, range, subnet))).await;
         if let Ok(Err(error)) = deleted {
             tracing::warn!(%error, "cannot delete stale conntrack entries; UDP clients may keep using an old endpoint");
         }

@@ -28,7 +28,11 @@ fn view(policies: Vec<(&str, Vec<ResolvedRule>)>, peers: Vec<PolicyPod>) -> View
         (format!("{namespace}/p"), Arc::new(ResolvedPolicy { isolates_ingress: true, ingress, ..Default::default() }))
     };
     let peers: BTreeMap<_, _> = peers.into_iter().map(|peer| (format!("a/{}", peer.uid), Arc::new(peer))).collect();
-    View { policies: Arc::new(policies.into_iter().map(policy).collect()), policy_pods: Arc::new(peers), ..View::default() }
+    View {
+        policies: Arc::new(policies.into_iter().map(policy).collect()),
+        policy_pods: Arc::new(peers),
+        ..View::default()
+    }
 }
 
 fn peer(uid: &str, address: u32, peer_sets: Vec<u64>) -> PolicyPod {
@@ -50,20 +54,23 @@ fn a_pod_that_nothing_refers_to_does_not_change_the_table() {
 #[test]
 fn a_local_address_is_a_peer_only_while_the_same_pod_has_it() {
     let view = view(vec![("b", vec![from_set(1)])], vec![peer("old", CLIENT.to_bits(), vec![1])]);
-    let allows = |uid| table(&view, &[(SERVER, "b", "server"), (CLIENT, "a", uid)]).ruleset.script(None).contains("10.48.0.3");
+    let allows =
+        |uid| table(&view, &[(SERVER, "b", "server"), (CLIENT, "a", uid)]).ruleset.script(None).contains("10.48.0.3");
     assert!(allows("old") && !allows("new"));
 }
 
 #[test]
 fn an_orphan_is_isolated_if_there_is_any_policy() {
-    let is_isolated = |view| table(&view, &[(SERVER, "", "orphan")]).ruleset.script(None).contains("goto egress_group_0");
+    let is_isolated =
+        |view| table(&view, &[(SERVER, "", "orphan")]).ruleset.script(None).contains("goto egress_group_0");
     assert!(is_isolated(view(vec![("a", Vec::new())], Vec::new())) && !is_isolated(View::default()));
 }
 
 #[test]
 fn strings_from_the_view_do_not_reach_the_script() {
     let text = "marker }; flush ruleset";
-    let port = |protocol: &str, name: &str| ResolvedPort { protocol: protocol.into(), first: 1, last: 1, name: name.into() };
+    let port =
+        |protocol: &str, name: &str| ResolvedPort { protocol: protocol.into(), first: 1, last: 1, name: name.into() };
     let blocks = vec![ResolvedRange { first: 0, last: 9 }];
     let rule = ResolvedRule { blocks, ports: vec![port(text, ""), port("TCP", text)], ..ResolvedRule::default() };
     let script = table(&view(vec![(text, vec![rule])], Vec::new()), &[(SERVER, text, text)]).ruleset.script(None);

@@ -64,7 +64,10 @@ impl Controller for Namespaces {
             if content.is_empty() {
                 content = self.informers.views_where(NAMESPACE, key, 1, |object| !is_needed(object));
                 if content.is_empty() && has_pods {
-                    return Plan { requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("its last Pod has gone") };
+                    return Plan {
+                        requeue_after: Some(std::time::Duration::ZERO),
+                        ..Plan::nothing("its last Pod has gone")
+                    };
                 }
             }
             return empty(&namespace, &content, rejected);

@@ -16,7 +16,10 @@ fn a_policy_is_validated_and_warns_where_it_has_no_effect() {
         assert!(created.stderr.contains(words), "{}", created.stderr);
     }
     let spec = &client.get("netpol", "db")["spec"];
-    assert_eq!((&spec["policyTypes"], &spec["ingress"][0]["ports"][0]["protocol"]), (&json!(["Ingress"]), &json!("TCP")));
+    assert_eq!(
+        (&spec["policyTypes"], &spec["ingress"][0]["ports"][0]["protocol"]),
+        (&json!(["Ingress"]), &json!("TCP"))
+    );
     let table = client.kubectl(&["get", "networkpolicies"]).ok();
     assert!(table.contains("POD-SELECTOR") && table.contains("app=db"), "{table}");
 
@@ -38,7 +41,10 @@ fn a_terminating_namespace_keeps_its_policies_until_its_pods_are_gone() {
     client.kubectl(&["create", "configmap", "other"]).ok();
     client.kubectl_anywhere(&["delete", "namespace", &client.namespace, "--wait=false"]).ok();
     let wait_until_gone = |kind: &str| {
-        eventually(seconds(60), || if client.list(kind, "").is_empty() { Ok(()) } else { Err(format!("{kind} remain")) });
+        eventually(
+            seconds(60),
+            || if client.list(kind, "").is_empty() { Ok(()) } else { Err(format!("{kind} remain")) },
+        );
     };
     wait_until_gone("configmaps");
     assert_eq!(client.list("networkpolicies", "").len(), 1);

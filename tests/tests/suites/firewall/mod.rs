@@ -46,7 +46,8 @@ impl Peer {
         let ran = if self.node.is_empty() {
             cluster.on(&self.name, &peer_command(&format!("probe {}", targets.join(" "))))
         } else {
-            cluster.on(&self.node, &format!("curl -sS --noproxy '*' -m 20 http://{}:7000/{}", self.ip, targets.join(",")))
+            cluster
+                .on(&self.node, &format!("curl -sS --noproxy '*' -m 20 http://{}:7000/{}", self.ip, targets.join(",")))
         };
         serde_json::from_str(&ran.stdout).map_err(|_| format!("{} does not probe: {}", self.name, ran.stderr))
     }
@@ -57,7 +58,11 @@ impl Peer {
         let (targets, answers): (Vec<&str>, Vec<&str>) = expected.iter().copied().unzip();
         eventually(seconds(60), || {
             let found = self.probe(cluster, &targets)?;
-            if found == answers { Ok(()) } else { Err(format!("from {}: {found:?} instead of {expected:?}", self.name)) }
+            if found == answers {
+                Ok(())
+            } else {
+                Err(format!("from {}: {found:?} instead of {expected:?}", self.name))
+            }
         });
     }
 }
@@ -78,7 +83,8 @@ fn peer_pod(name: &str, node: &str) -> Value {
 /// A Pod that runs some Python with the module `socket`, and ends.
 fn script_pod(name: &str, node: &str, script: &str) -> Value {
     let mut pod = pod_network::pod(name, node, "");
-    pod["spec"]["containers"][0]["command"] = json!(["/usr/bin/python3", "-S", "-c", format!("import socket\n{script}")]);
+    pod["spec"]["containers"][0]["command"] =
+        json!(["/usr/bin/python3", "-S", "-c", format!("import socket\n{script}")]);
     pod
 }
 

@@ -77,7 +77,8 @@ fn selector(dice: &mut Dice) -> Value {
 fn port(dice: &mut Dice) -> Value {
     let protocol = pick(dice, &["TCP", "TCP", "UDP", "SCTP"]);
     let range = json!({"port": 7990, "endPort": pick(dice, &[8000, 8001])});
-    let mut port = pick(dice, &[json!({}), json!({"port": 8000}), json!({"port": 8001}), json!({"port": "web"}), range]);
+    let mut port =
+        pick(dice, &[json!({}), json!({"port": 8000}), json!({"port": 8001}), json!({"port": "web"}), range]);
     port["protocol"] = json!(protocol);
     port
 }
@@ -100,7 +101,10 @@ fn contains(cidr: &Value, address: &str) -> bool {
 impl World {
     fn change(&mut self, cluster: &PodCluster, dice: &mut Dice) {
         let label = |namespace: &str, object: String, color: &str| {
-            cluster.admin().kubectl_anywhere(&["-n", namespace, "label", "--overwrite", &object, &format!("color={color}")]).ok();
+            cluster
+                .admin()
+                .kubectl_anywhere(&["-n", namespace, "label", "--overwrite", &object, &format!("color={color}")])
+                .ok();
         };
         for pod in &mut self.pods {
             let before = std::mem::replace(&mut pod.color, color(dice));
@@ -175,9 +179,11 @@ impl World {
             };
             port["protocol"] == protocol && is_number
         };
-        let any_or_all = |list: &Value, matches: &dyn Fn(&Value) -> bool| items(list).is_empty() || items(list).iter().any(matches);
+        let any_or_all =
+            |list: &Value, matches: &dyn Fn(&Value) -> bool| items(list).is_empty() || items(list).iter().any(matches);
         let is_match = |rule: &Value| {
-            any_or_all(&rule["ports"], &is_port) && any_or_all(&rule[peers], &|peer| self.is_peer(peer, own.namespace, other))
+            any_or_all(&rule["ports"], &is_port)
+                && any_or_all(&rule[peers], &|peer| self.is_peer(peer, own.namespace, other))
         };
         specs.is_empty() || specs.iter().flat_map(|spec| items(&spec[field])).any(is_match)
     }
@@ -187,7 +193,8 @@ impl World {
         let mut expected = Vec::new();
         for server in self.pods.iter().filter(|server| server.peer.ip != client.peer.ip) {
             for port in PORTS {
-                let is_allowed = ["Ingress", "Egress"].iter().all(|direction| self.allows(direction, client, server, port));
+                let is_allowed =
+                    ["Ingress", "Egress"].iter().all(|direction| self.allows(direction, client, server, port));
                 let answer = if is_allowed { server.peer.greets(&client.peer.ip) } else { DROPPED.to_owned() };
                 expected.push((format!("{}:{}:{}", port.0.to_lowercase(), server.peer.ip, port.1), answer));
             }
@@ -201,7 +208,8 @@ impl World {
         let Some(index) = (0..targets.len()).find(|index| found[*index] != answers[*index]) else { return Ok(()) };
         let pods: Vec<_> = self.pods.iter().map(|pod| (&pod.peer, pod.color)).collect();
         let (policies, namespaces) = (json!(self.policies), &self.namespace_colors);
-        let difference = format!("{} to {}: {} instead of {}", client.peer.name, targets[index], found[index], answers[index]);
+        let difference =
+            format!("{} to {}: {} instead of {}", client.peer.name, targets[index], found[index], answers[index]);
         Err(format!("{difference}\n{policies}\n{pods:?}\n{namespaces:?}"))
     }
 }

@@ -29,7 +29,8 @@ fn the_table_translates_and_guards() {
 }
 
 fn service(name: &str, address: &str, selector: Value) -> Value {
-    let port = |protocol: &str| json!({"name": protocol.to_lowercase(), "protocol": protocol, "port": 80, "targetPort": 8000});
+    let port =
+        |protocol: &str| json!({"name": protocol.to_lowercase(), "protocol": protocol, "port": 80, "targetPort": 8000});
     let spec = json!({"clusterIP": address, "selector": selector, "ports": [port("TCP"), port("UDP")]});
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
 }
@@ -90,7 +91,8 @@ fn outside_cannot_reach_pods(cluster: &PodCluster, targets: [&str; 3]) {
 
 fn session_affinity(cluster: &PodCluster, [one, two, client]: &[Peer; 3]) {
     let (random, sticky) = ("tcp:10.47.0.82:80", "tcp:10.47.0.83:80");
-    let mut objects = [("random", "10.47.0.82"), ("sticky", "10.47.0.83")].map(|(name, ip)| service(name, ip, json!({"pool": "a"})));
+    let mut objects =
+        [("random", "10.47.0.82"), ("sticky", "10.47.0.83")].map(|(name, ip)| service(name, ip, json!({"pool": "a"})));
     objects[1]["spec"]["sessionAffinity"] = json!("ClientIP");
     apply(cluster, &objects);
     cluster.admin().kubectl(&["label", "pod", "two", "pool=a"]).ok();
@@ -106,7 +108,10 @@ fn session_affinity(cluster: &PodCluster, [one, two, client]: &[Peer; 3]) {
 fn host_ports(cluster: &PodCluster, [one, two, client]: &[Peer; 3]) {
     let [n1, n2, outside] = ["n1", "n2", "outside"].map(|name| Peer::machine(cluster, name));
     let (tcp, udp, local) = (n1.tcp(9000), format!("{}:5001", n1.udp(9000)), one.greets(&gateway(one)));
-    outside.expect(cluster, &[(&tcp, &one.greets(&outside.ip)), (&udp, &one.greets(&outside.ip)), (&n1.tcp(9001), "refused")]);
+    outside.expect(
+        cluster,
+        &[(&tcp, &one.greets(&outside.ip)), (&udp, &one.greets(&outside.ip)), (&n1.tcp(9001), "refused")],
+    );
     n1.expect(cluster, &[(&tcp, &one.greets(&n1.ip)), ("tcp:127.0.0.1:9000", &local), ("tcp:127.0.0.1:9001", &local)]);
     client.expect(cluster, &[(&tcp, &one.greets(&client.ip))]);
     two.expect(cluster, &[(&tcp, &one.greets(&n2.ip))]);
@@ -186,11 +191,16 @@ fn other_firewalls(cluster: &PodCluster, [_, two, client]: &[Peer; 3]) {
     let ufw = "iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT && iptables -P INPUT DROP";
     cluster.on("n1", &format!("iptables -P FORWARD DROP && {ufw}")).ok();
     let outside = Peer::machine(cluster, "outside");
-    client.expect(cluster, &[(&outside.tcp(8000), &outside.greets(&cluster.team.host("n1"))), ("dns:10.47.0.10:53", "answered")]);
+    client.expect(
+        cluster,
+        &[(&outside.tcp(8000), &outside.greets(&cluster.team.host("n1"))), ("dns:10.47.0.10:53", "answered")],
+    );
     cluster.on("n1", &advice(cluster, "n1", "without ufw `")).ok();
     two.expect(cluster, &[(&client.tcp(8000), &client.greets(&two.ip))]);
 
-    cluster.on("n2", "nft 'table inet site { chain routed { type filter hook forward priority 0; policy drop; }; }'").ok();
+    cluster
+        .on("n2", "nft 'table inet site { chain routed { type filter hook forward priority 0; policy drop; }; }'")
+        .ok();
     for before in ["add the rules `", "accept` and `"] {
         cluster.on("n2", &format!("nft add rule inet site routed {}", advice(cluster, "n2", before))).ok();
     }

@@ -54,7 +54,10 @@ fn one_rule_opens_one_path(cluster: &PodCluster, [db, near, far]: &[Peer; 3]) {
     apply(cluster, &[open, allow_into_db(json!([{"podSelector": {"matchLabels": {"role": "client"}}}]))]);
     cluster.admin().kubectl(&["label", "pod", "far", "role=client"]).ok();
     let (web, hello) = (db.tcp(8000), db.greets(&far.ip));
-    far.expect(cluster, &[(&web, &hello), (&db.tcp(8001), DROPPED), (&db.udp(8000), DROPPED), (&near.tcp(8000), DROPPED)]);
+    far.expect(
+        cluster,
+        &[(&web, &hello), (&db.tcp(8001), DROPPED), (&db.udp(8000), DROPPED), (&near.tcp(8000), DROPPED)],
+    );
     near.expect(cluster, &[(&web, DROPPED), (DNS, "answered")]);
     db.expect(cluster, &[(&far.tcp(8000), DROPPED), (DNS, "answered")]);
 

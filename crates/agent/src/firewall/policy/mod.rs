@@ -36,7 +36,13 @@ pub(super) fn selects(view: &View, pod: &LocalPod) -> bool {
 }
 
 /// Adds `ingress_pods`, `egress_pods`, `dns_denied`, `api_denied`, and what they refer to.
-pub(super) fn add(ruleset: &mut Ruleset, warnings: &mut BTreeSet<String>, settings: &Settings, view: &View, pods: &LocalPods) {
+pub(super) fn add(
+    ruleset: &mut Ruleset,
+    warnings: &mut BTreeSet<String>,
+    settings: &Settings,
+    view: &View,
+    pods: &LocalPods,
+) {
     let mut namespaces: BTreeMap<&str, Vec<(Ipv4Addr, &LocalPod)>> = BTreeMap::new();
     for (address, pod) in pods {
         namespaces.entry(&pod.namespace).or_default().push((*address, pod));
@@ -55,7 +61,9 @@ pub(super) fn add(ruleset: &mut Ruleset, warnings: &mut BTreeSet<String>, settin
     let selected = namespaces.iter().map(|(namespace, pods)| (*namespace, selections(view, namespace, pods)));
     for (index, (namespace, selections)) in selected.filter(|(_, selections)| !selections.is_empty()).enumerate() {
         let mut writer = Rules::new(&peers, index);
-        for (selection, direction) in selections.iter().flat_map(|one| Direction::BOTH.map(|direction| (one, direction))) {
+        for (selection, direction) in
+            selections.iter().flat_map(|one| Direction::BOTH.map(|direction| (one, direction)))
+        {
             let Some(rules) = rules_of(selection.policy, direction) else { continue };
             let lines = writer.write(ruleset, direction, rules, &selection.pods);
             let chain = (!lines.is_empty()).then(|| format!("{}_policy_{count}", direction.field()));
@@ -79,7 +87,10 @@ pub(super) fn add(ruleset: &mut Ruleset, warnings: &mut BTreeSet<String>, settin
 }
 
 /// A selector that cannot be read selects every Pod, so that none is left unprotected.
-fn policies_in<'a>(view: &'a View, namespace: &str) -> impl Iterator<Item = (&'a ResolvedPolicy, LabelSelector)> + use<'a> {
+fn policies_in<'a>(
+    view: &'a View,
+    namespace: &str,
+) -> impl Iterator<Item = (&'a ResolvedPolicy, LabelSelector)> + use<'a> {
     // `0` follows `/`.
     view.policies.range(format!("{namespace}/")..format!("{namespace}0")).map(|(_, policy)| {
         let selector = policy.pod_selector.as_ref().and_then(|selector| LabelSelector::from_meta(Some(selector)).ok());

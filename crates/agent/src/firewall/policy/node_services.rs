@@ -15,7 +15,12 @@ use crate::firewall::inputs::Settings;
 use crate::firewall::ruleset::Ruleset;
 
 /// Adds `dns_denied` and `api_denied`. `egress` has the rules of each Pod that is isolated for egress.
-pub(super) fn add(ruleset: &mut Ruleset, settings: &Settings, view: &View, egress: &BTreeMap<Ipv4Addr, Vec<&ResolvedRule>>) {
+pub(super) fn add(
+    ruleset: &mut Ruleset,
+    settings: &Settings,
+    view: &View,
+    egress: &BTreeMap<Ipv4Addr, Vec<&ResolvedRule>>,
+) {
     let dns_sets = view.policy_pods.get(DNS_PEER).map_or(&[][..], |peer| &peer.peer_sets);
     // The gateway stands for an address of a DNS Pod, which an ipBlock with the Pod range would include.
     let dns_addresses = [view.settings.dns_address(), settings.gateway];

@@ -25,7 +25,8 @@ pub fn merge(mut ranges: Vec<Range>) -> Vec<Range> {
 
 /// The addresses of a valid `ipBlock`, without its exceptions. An IPv6 block has none.
 pub fn of_block(block: &IpBlock) -> Vec<Range> {
-    let parse = |cidr: &String| cidr.parse::<Ipv4Net>().ok().map(|net| (net.network().to_bits(), net.broadcast().to_bits()));
+    let parse =
+        |cidr: &String| cidr.parse::<Ipv4Net>().ok().map(|net| (net.network().to_bits(), net.broadcast().to_bits()));
     let Some((mut next, last)) = parse(&block.cidr) else { return Vec::new() };
     let mut ranges = Vec::new();
     for (hole_first, hole_last) in merge(block.except.iter().filter_map(parse).collect()) {

@@ -44,7 +44,9 @@ impl Direction {
     /// The policy's rules for this direction.
     pub fn rules(self, spec: &NetworkPolicySpec) -> Vec<Rule<'_>> {
         match self {
-            Direction::Ingress => spec.ingress.iter().map(|rule| Rule { peers: &rule.from, ports: &rule.ports }).collect(),
+            Direction::Ingress => {
+                spec.ingress.iter().map(|rule| Rule { peers: &rule.from, ports: &rule.ports }).collect()
+            }
             Direction::Egress => spec.egress.iter().map(|rule| Rule { peers: &rule.to, ports: &rule.ports }).collect(),
         }
     }

@@ -132,7 +132,8 @@ pub(super) fn warnings(spec: &NetworkPolicySpec) -> Vec<String> {
         }
         let is_ipv6 = |peer: &NetworkPolicyPeer| peer.ip_block.as_ref().is_some_and(|block| block.cidr.contains(':'));
         let mut rules = rules.iter().enumerate();
-        if let Some((rule, peer)) = rules.find_map(|(index, rule)| Some((index, rule.peers.iter().position(is_ipv6)?))) {
+        if let Some((rule, peer)) = rules.find_map(|(index, rule)| Some((index, rule.peers.iter().position(is_ipv6)?)))
+        {
             let at = format!("spec.{field}[{rule}].{}[{peer}].ipBlock.cidr", direction.peers_field());
             warnings.push(format!("{at}: IPv6 blocks match nothing, because the Pod network is IPv4 only"));
         }
