@@ -37,7 +37,10 @@ pub enum Request {
     /// Returns [`driver::Mounted`].
     Mount(MountRequest),
     Unmount(PathBuf),
-    CreateSubPath { volume: PathBuf, inside: String },
+    CreateSubPath {
+        volume: PathBuf,
+        inside: String,
+    },
     CheckDeletion(Directory),
     Delete(Directory),
     /// Returns the [`directory::Marker`] of every volume in a root.

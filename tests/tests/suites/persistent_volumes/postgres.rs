@@ -86,7 +86,8 @@ fn a_cron_job_dumps_postgresql_into_a_claim_and_a_dependent_job_reads_it() {
     let mut cluster = PodCluster::start(&["n1", "n2"]);
     let _database = start_database(&cluster, directory.path());
     let ports = json!([{"name": "postgres", "port": 5432}]);
-    cluster.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db"}, "spec": {"ports": ports}}));
+    cluster
+        .apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db"}, "spec": {"ports": ports}}));
     cluster.apply(&json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
         "metadata": {"name": "db-1", "labels": {"kubernetes.io/service-name": "db"}},

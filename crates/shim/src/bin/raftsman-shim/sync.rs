@@ -72,7 +72,12 @@ fn spawn(volume: &File) -> io::Result<(libc::pid_t, io::PipeReader)> {
     }
 }
 
-fn wait(pid: libc::pid_t, mut result: io::PipeReader, control: &mut File, deadline: &mut Option<u64>) -> io::Result<()> {
+fn wait(
+    pid: libc::pid_t,
+    mut result: io::PipeReader,
+    control: &mut File,
+    deadline: &mut Option<u64>,
+) -> io::Result<()> {
     let mut pending = Vec::new();
     loop {
         let left_ms = deadline.map(|at| at.saturating_sub(clock::boot_ns()).div_ceil(1_000_000));
