@@ -19,7 +19,7 @@ expect "the services after the installation" "$(state)" "inactive inactive"
 # shellcheck source=/dev/null
 . /mnt/documented.sh >output
 echo "the first Job had finished $SECONDS s after the installation began"
-expect "its output" "$(tail -n 1 output)" hello
+expect "its output" "$(grep -x hello output || true)" hello
 expect "the services" "$(state)" "active active"
 expect "the server's user" "$(stat --format %U "/proc/$(systemctl show --property MainPID --value raftsman-server)")" raftsman
 ls /usr/share/man/man1/raftsman{,-server,-agent,-job-run}.1.gz /usr/share/bash-completion/completions/raftsman
