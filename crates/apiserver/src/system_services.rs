@@ -85,12 +85,14 @@ pub(crate) fn definitions(settings: &Settings, api_port: u16) -> [Service; 2] {
         ..ServicePort::default()
     };
     let service = |metadata, address: Ipv4Addr, ports| {
-        let mut service = Service { metadata, spec: Some(ServiceSpec { ports, ..ServiceSpec::default() }), status: None };
+        let mut service =
+            Service { metadata, spec: Some(ServiceSpec { ports, ..ServiceSpec::default() }), status: None };
         set_address(&mut service, &address.to_string());
         service
     };
     let api = metadata("default", "kubernetes", &[("component", "apiserver"), ("provider", "kubernetes")]);
-    let dns = metadata("kube-system", "kube-dns", &[("k8s-app", "kube-dns"), ("kubernetes.io/cluster-service", "true")]);
+    let dns =
+        metadata("kube-system", "kube-dns", &[("k8s-app", "kube-dns"), ("kubernetes.io/cluster-service", "true")]);
     [
         service(api, settings.api_address(), vec![port("https", "TCP", 443, api_port)]),
         service(dns, settings.dns_address(), vec![port("dns", "UDP", 53, 53), port("dns-tcp", "TCP", 53, 53)]),
@@ -127,7 +129,12 @@ fn api_endpoints(servers: &[SocketAddrV4]) -> Endpoints {
     let subset = |(port, addresses): (u16, _)| EndpointSubset {
         addresses,
         not_ready_addresses: Vec::new(),
-        ports: vec![EndpointPort { name: "https".into(), port: port.into(), protocol: "TCP".into(), app_protocol: None }],
+        ports: vec![EndpointPort {
+            name: "https".into(),
+            port: port.into(),
+            protocol: "TCP".into(),
+            app_protocol: None,
+        }],
     };
     let metadata = metadata("default", "kubernetes", &[(endpoints::SKIP_MIRROR, "true")]);
     Endpoints { metadata, subsets: by_port.into_iter().map(subset).collect() }

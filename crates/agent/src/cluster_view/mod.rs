@@ -97,7 +97,9 @@ impl Subscriber {
             match ended {
                 Err(Error::Client(error)) if error.reason() == "MethodNotAllowed" => {
                     if !self.channels.unsupported.send_replace(true) {
-                        tracing::info!("the API server is too old to send the network view; Service names need an upgrade");
+                        tracing::info!(
+                            "the API server is too old to send the network view; Service names need an upgrade"
+                        );
                     }
                 }
                 Err(error) if delay == RETRY_MAX && !is_reported => {

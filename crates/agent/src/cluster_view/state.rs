@@ -45,7 +45,10 @@ impl State {
         Ok(Some(&self.view))
     }
 
-    fn apply_item(&mut self, NetworkViewItem { key, removed, value }: NetworkViewItem) -> Result<(), serde_json::Error> {
+    fn apply_item(
+        &mut self,
+        NetworkViewItem { key, removed, value }: NetworkViewItem,
+    ) -> Result<(), serde_json::Error> {
         let (view, exists) = (&mut self.view, !removed);
         match value {
             Some(Value::Settings(settings)) => view.settings = serde_json::from_slice(&settings.json)?,
@@ -168,7 +171,8 @@ mod tests {
     #[test]
     fn slices_join_and_leave_their_service_in_any_order() {
         let mut state = State::default();
-        let first = vec![slice("a/x", "web", &[(2, "n2", false), (3, "n1", true)]), slice("b/x", "web", &[(9, "n1", false)])];
+        let first =
+            vec![slice("a/x", "web", &[(2, "n2", false), (3, "n1", true)]), slice("b/x", "web", &[(9, "n1", false)])];
         let partial = NetworkViewUpdate { items: first, snapshot: true, partial: true, revision: 1 };
         assert!(state.apply(partial).unwrap().is_none());
         assert_eq!(after(&mut state, vec![web(false)]), ["10.48.0.2:8080"]);

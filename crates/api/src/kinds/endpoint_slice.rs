@@ -97,7 +97,8 @@ impl Kind for EndpointSlice {
             let count = entries.len();
             json!(if count == 0 { "<unset>".to_owned() } else { abridged(entries, count) })
         };
-        let port = |port: &EndpointPort| port.port.map_or_else(|| port.name.clone().unwrap_or_default(), |n| n.to_string());
+        let port =
+            |port: &EndpointPort| port.port.map_or_else(|| port.name.clone().unwrap_or_default(), |n| n.to_string());
         vec![
             columns::name(self.meta()),
             json!(self.address_type),

@@ -61,9 +61,11 @@ impl Kind for Endpoints {
                 backends.extend(ips().take(LISTED).cloned());
             }
             let pairs = subset.ports.iter().flat_map(|port| ips().map(move |ip| (ip, port.port)));
-            backends.extend(pairs.take(LISTED).map(|(ip, port)| {
-                if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
-            }));
+            backends.extend(
+                pairs
+                    .take(LISTED)
+                    .map(|(ip, port)| if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }),
+            );
         }
         let cell = if self.subsets.is_empty() { columns::NONE.to_owned() } else { abridged(backends, count) };
         vec![columns::name(self.meta()), json!(cell), columns::age(self.meta(), now)]
@@ -72,7 +74,8 @@ impl Kind for Endpoints {
 
 /// Whether the controller wrote these Endpoints, and no user has added a backend since.
 pub fn is_generated(endpoints: &Endpoints) -> bool {
-    let mut all = endpoints.subsets.iter().flat_map(|subset| subset.addresses.iter().chain(&subset.not_ready_addresses));
+    let mut all =
+        endpoints.subsets.iter().flat_map(|subset| subset.addresses.iter().chain(&subset.not_ready_addresses));
     endpoints.label(MANAGED_BY.0) == Some(MANAGED_BY.1) && all.all(|address| address.target_ref.is_some())
 }
 
@@ -108,7 +111,8 @@ pub(super) fn abridged(entries: impl IntoIterator<Item = String>, count: usize) 
 fn each_address(endpoints: &Endpoints, mut visit: impl FnMut(&EndpointAddress, &Path<'_>)) {
     let subsets = Path::new("subsets");
     for (i, subset) in endpoints.subsets.iter().enumerate() {
-        for (field, addresses) in [("addresses", &subset.addresses), ("notReadyAddresses", &subset.not_ready_addresses)] {
+        for (field, addresses) in [("addresses", &subset.addresses), ("notReadyAddresses", &subset.not_ready_addresses)]
+        {
             for (j, address) in addresses.iter().enumerate() {
                 visit(address, &subsets.index(i).child(field).index(j));
             }

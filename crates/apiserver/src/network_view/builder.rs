@@ -121,7 +121,11 @@ impl Builder {
         }
         for key in &services {
             let spec = get::<Service>(caches, key).and_then(|service| service.spec);
-            table.set(key, Value::Service, spec.map(|spec| items::service(&spec, &self.address(key, &spec.cluster_ip))));
+            table.set(
+                key,
+                Value::Service,
+                spec.map(|spec| items::service(&spec, &self.address(key, &spec.cluster_ip))),
+            );
         }
         for key in work.services.union(&work.endpoints).filter(|key| !is_system(key)) {
             set_subsets(caches, key, table);

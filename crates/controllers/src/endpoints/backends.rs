@@ -79,7 +79,12 @@ fn target(port: &ServicePort, pod: &PodAddress) -> Option<Port> {
         Some(target) if target.int_val != 0 => target.int_val,
         _ => port.port,
     };
-    Some(Port { name: port.name.clone(), protocol: port.protocol.clone(), number, app_protocol: port.app_protocol.clone() })
+    Some(Port {
+        name: port.name.clone(),
+        protocol: port.protocol.clone(),
+        number,
+        app_protocol: port.app_protocol.clone(),
+    })
 }
 
 /// The IPv4 backends of Endpoints that a user wrote.

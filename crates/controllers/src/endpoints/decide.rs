@@ -50,7 +50,11 @@ pub fn decide(observed: &Observed, is_taken: &dyn Fn(&str) -> bool, rejected: &R
     let is_ending = observed.is_namespace_deleting || observed.service.as_ref().is_some_and(|one| one.is_deleting());
     writes.retain(|write| {
         let (kind, (namespace, name)) = (write.kind(), write.target());
-        if write.is_create() { !is_ending && rejected.allows_create(kind) } else { rejected.allows_named(kind, namespace, name) }
+        if write.is_create() {
+            !is_ending && rejected.allows_create(kind)
+        } else {
+            rejected.allows_named(kind, namespace, name)
+        }
     });
     let mut bytes = 0;
     let fitting = writes.iter().take(GROUP_OPS_ETCD).take_while(|write| {

@@ -72,7 +72,8 @@ impl EndpointsController {
         let (informers, namespace) = (&self.informers, split_key(key).0);
         let service = informers.services.get_key(key);
         let mut pods = Vec::new();
-        if let Some(spec) = service.as_ref().and_then(|service| service.spec.as_ref()).filter(|spec| selects_pods(spec)) {
+        if let Some(spec) = service.as_ref().and_then(|service| service.spec.as_ref()).filter(|spec| selects_pods(spec))
+        {
             informers.pods.visit_index(ADDRESSED, namespace, |pod| {
                 pods.extend(backends::selects(&spec.selector, pod).then(|| pod.clone()));
             });

@@ -22,7 +22,8 @@ pub(super) fn distribute(groups: Groups, existing: &[&EndpointSlice]) -> Vec<Opt
     let mut new = Vec::new();
     for (ports, endpoints) in groups {
         let ports: Vec<EndpointPort> = ports.iter().map(|port| port.in_slice()).collect();
-        let mut unplaced: BTreeMap<_, _> = endpoints.into_iter().map(|endpoint| (identity(&endpoint), endpoint)).collect();
+        let mut unplaced: BTreeMap<_, _> =
+            endpoints.into_iter().map(|endpoint| (identity(&endpoint), endpoint)).collect();
         let mut own = Vec::new();
         for (index, slice) in existing.iter().enumerate().filter(|(_, slice)| slice.ports == ports) {
             let kept = slice.endpoints.iter().filter_map(|endpoint| unplaced.remove(&identity(endpoint)));

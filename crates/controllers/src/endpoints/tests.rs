@@ -5,7 +5,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::meta::Object;
-use api::proto::core_v1::{Container, ContainerPort, Pod, PodCondition, PodSpec, PodStatus, Service, ServicePort, ServiceSpec};
+use api::proto::core_v1::{
+    Container, ContainerPort, Pod, PodCondition, PodSpec, PodStatus, Service, ServicePort, ServiceSpec,
+};
 use api::proto::intstr::IntOrString;
 use api::proto::meta_v1::ObjectMeta;
 use api::proto::raftsman_v1::object::Object as Stored;
@@ -32,8 +34,10 @@ fn service() -> Service {
 }
 
 fn pod(number: u32, phase: &str, ready: bool, port: i32) -> PodView {
-    let port = ContainerPort { name: "http".into(), protocol: "TCP".into(), container_port: port, ..Default::default() };
-    let spec = PodSpec { containers: vec![Container { ports: vec![port], ..Default::default() }], ..Default::default() };
+    let port =
+        ContainerPort { name: "http".into(), protocol: "TCP".into(), container_port: port, ..Default::default() };
+    let spec =
+        PodSpec { containers: vec![Container { ports: vec![port], ..Default::default() }], ..Default::default() };
     let status = if ready { "True" } else { "False" }.to_owned();
     let status = PodStatus {
         phase: phase.into(),

@@ -27,7 +27,9 @@ fn a_cluster_ip_is_unique_immutable_and_released() {
         assert!(error.contains(problem), "{error}");
     }
 
-    client.kubectl(&["patch", "service", "web", "-p", r#"{"spec":{"type":"ExternalName","externalName":"a.example"}}"#]).ok();
+    client
+        .kubectl(&["patch", "service", "web", "-p", r#"{"spec":{"type":"ExternalName","externalName":"a.example"}}"#])
+        .ok();
     assert_eq!(cluster_ip(&client, "web"), "");
     let dry = service("dry", json!({"clusterIP": address})).to_string();
     client.kubectl_with(&["create", "--dry-run=server", "-f", "-"], &dry).ok();

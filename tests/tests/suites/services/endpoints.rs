@@ -27,7 +27,8 @@ fn the_backends_of_a_selector_follow_its_pods() {
     let mut job: Value = serde_json::from_str(&job("job", script, spec)).unwrap();
     let pod = &mut job["spec"]["template"]["spec"];
     pod["subdomain"] = json!("peers");
-    pod["containers"][0]["readinessProbe"] = json!({"exec": {"command": ["test", "-e", "/dev/shm/up"]}, "periodSeconds": 1});
+    pod["containers"][0]["readinessProbe"] =
+        json!({"exec": {"command": ["test", "-e", "/dev/shm/up"]}, "periodSeconds": 1});
     let peers = json!({"clusterIP": "None", "publishNotReadyAddresses": true, "selector": {"job-name": "job"}});
     let first = json!({"selector": {"job-name": "job", "batch.kubernetes.io/job-completion-index": "0"}});
     apply(&client, &list([service("peers", peers), service("first", first), job])).ok();

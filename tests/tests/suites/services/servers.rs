@@ -33,8 +33,12 @@ async fn until(stream: &mut NetworkViewStream, wanted: impl Fn(&NetworkViewUpdat
 
 /// All servers allocate at once until the range of 252 usable addresses is full.
 async fn exhaust(members: &Members) {
-    let clients = [0, 1, 2].map(|index| connect(members.admin(index, "default").kubeconfig(), vec![members.api_url(index)]));
-    let rivals = clients.iter().enumerate().map(|(n, client)| client.create(typed(&format!("r{n}"), json!({"clusterIP": "10.9.0.2"}))));
+    let clients =
+        [0, 1, 2].map(|index| connect(members.admin(index, "default").kubeconfig(), vec![members.api_url(index)]));
+    let rivals = clients
+        .iter()
+        .enumerate()
+        .map(|(n, client)| client.create(typed(&format!("r{n}"), json!({"clusterIP": "10.9.0.2"}))));
     let rivals = futures::future::join_all(rivals).await;
     assert_eq!(rivals.iter().filter(|created| created.is_ok()).count(), 1, "{rivals:?}");
     let fill = async |(index, client): (usize, &Client)| {
@@ -43,7 +47,9 @@ async fn exhaust(members: &Members) {
             match client.create(typed(&format!("s{index}-{number}"), json!({}))).await {
                 Ok(created) => addresses.push(created.spec.unwrap().cluster_ip),
                 Err(error) if error.to_string().contains("range is full") => return addresses,
-                Err(error) => assert!(error.is_conflict() || error.to_string().contains("already allocated"), "{error}"),
+                Err(error) => {
+                    assert!(error.is_conflict() || error.to_string().contains("already allocated"), "{error}")
+                }
             }
         }
         panic!("the range has no end");

@@ -66,7 +66,8 @@ fn a_pod_reaches_services_across_nodes_and_outside_the_cluster() {
         backend("far", "n2", 8002),
     ]));
     cluster.run(&pod("client", "n1", "exec sleep 3600"));
-    let replies = |from, service, protocol| cluster.exec(from, &format!("python3 -c '{CLIENT}' {service} {protocol}")).stdout;
+    let replies =
+        |from, service, protocol| cluster.exec(from, &format!("python3 -c '{CLIENT}' {service} {protocol}")).stdout;
 
     wait_for("far near", || replies("client", "web", "tcp"));
     wait_for("far near", || replies("client", "web", "udp"));

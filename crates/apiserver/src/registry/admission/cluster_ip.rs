@@ -93,7 +93,11 @@ impl Plugin for ClusterIp {
 }
 
 /// The guard keys that a write changes. `stored` is the object as it will be stored; `None` if it is removed.
-pub(in crate::registry) fn guard_changes(caches: &Caches, target: Target<'_>, stored: Option<&dyn Object>) -> Vec<Change> {
+pub(in crate::registry) fn guard_changes(
+    caches: &Caches,
+    target: Target<'_>,
+    stored: Option<&dyn Object>,
+) -> Vec<Change> {
     if target.resource.info.kind != Service::INFO.kind || crate::version::current(caches) < SINCE {
         return Vec::new();
     }
@@ -125,7 +129,9 @@ pub(crate) fn misplaced(settings: &Settings, key: &str, address: Ipv4Addr) -> Op
     } else if address <= range.network() || address >= range.broadcast() {
         Some(format!("the provided IP ({address}) is not in the valid range. The range of valid IPs is {range}"))
     } else {
-        [settings.api_address(), settings.dns_address()].contains(&address).then(|| "provided IP is already allocated".into())
+        [settings.api_address(), settings.dns_address()]
+            .contains(&address)
+            .then(|| "provided IP is already allocated".into())
     }
 }
 
