@@ -81,7 +81,10 @@ fn dev_ends_its_dns_process() {
 fn a_resolv_conf_without_a_nameserver_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("resolv.conf");
-    let start = || Ran::run(Command::new(binary("raftsman")).arg("agent").arg("--resolv-conf").arg(&path)).fails(2);
+    let start = || {
+        let mut command = Command::new(binary("raftsman"));
+        Ran::run(command.args(["agent", "--data-dir"]).arg(directory.path()).arg("--resolv-conf").arg(&path)).fails(2)
+    };
     assert!(start().contains("No such file"));
     std::fs::write(&path, "nameserver dns.example.org\n").unwrap();
     assert!(start().contains("the file has no nameserver"));

@@ -6,34 +6,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// UDP queries that are read before any is answered.
-pub const BATCH: usize = 256;
-/// What one client gets of a full batch.
-const SHARE: usize = 16;
-
 /// A Pod is known by its address. On the host's network all Pods have the same one, so there the port counts too.
-fn client(mut address: SocketAddr) -> SocketAddr {
+pub fn client(mut address: SocketAddr) -> SocketAddr {
     if !address.ip().is_loopback() {
         address.set_port(0);
     }
     address
-}
-
-/// Orders a batch round-robin by client. A full batch means that queries arrive faster than they are answered: then the excess of
-/// each client is dropped here, before the kernel drops everybody's.
-pub fn fair_order<T>(batch: Vec<(SocketAddr, T)>) -> Vec<(SocketAddr, T)> {
-    if batch.len() <= 1 {
-        return batch;
-    }
-    let (is_full, mut counts) = (batch.len() >= BATCH, HashMap::new());
-    let rank = |query: (SocketAddr, T)| {
-        let count: &mut usize = counts.entry(client(query.0)).or_default();
-        *count += 1;
-        (!is_full || *count <= SHARE).then_some((*count, query))
-    };
-    let mut ranked: Vec<_> = batch.into_iter().filter_map(rank).collect();
-    ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().map(|(_, query)| query).collect()
 }
 
 /// Bounds concurrent work, for each client and in total.
@@ -80,16 +58,8 @@ impl Drop for Permit {
 mod tests {
     use super::*;
 
-    fn pod(host: u8, port: usize) -> SocketAddr {
-        ([10, 0, 0, host], u16::try_from(port).unwrap()).into()
-    }
-
-    #[test]
-    fn a_flood_is_cut_and_does_not_delay_others() {
-        let batch = |size: usize| (1..size).map(|port| (pod(1, port), ())).chain([(pod(2, 1), ())]).collect();
-        let (full, partial) = (fair_order(batch(BATCH)), fair_order(batch(BATCH - 1)));
-        assert_eq!((full.len(), full[1].0), (SHARE + 1, pod(2, 1)));
-        assert_eq!((partial.len(), partial[1].0), (BATCH - 1, pod(2, 1)));
+    fn pod(host: u8, port: u16) -> SocketAddr {
+        ([10, 0, 0, host], port).into()
     }
 
     #[test]

@@ -3,18 +3,21 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 use super::accept;
-use super::limits::{self, BATCH, Limit};
+use super::limits::Limit;
+use super::queue::Queue;
 use super::resolver::{Resolver, Response};
 use super::shared::Shared;
 use crate::dns::message::{self, QUERY_BYTES_MAX};
 use crate::dns::sockets::{Socket, Transport};
 
+/// UDP queries that are read before the next round is answered.
+const READ_AT_ONCE: usize = 1024;
 const CONNECTIONS_EACH: usize = 64;
 const CONNECTIONS_TOTAL: usize = 1024;
 /// For a client to send a query, or to take the response.
@@ -35,17 +38,29 @@ pub fn start(shared: &Arc<Shared>, socket: Socket) -> io::Result<()> {
 }
 
 async fn serve_udp(shared: Arc<Shared>, socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
-    let mut buffer = [0; QUERY_BYTES_MAX as usize];
-    while let Some(Ok(())) = shared.draining.run_until_cancelled(socket.readable()).await {
-        let receive = || {
-            let (length, client) = socket.try_recv_from(&mut buffer).ok()?;
-            Some((client, buffer[..length].to_vec()))
-        };
-        let batch = std::iter::from_fn(receive).take(BATCH).collect();
-        for (client, query) in limits::fair_order(batch) {
-            if !shared.admits(client) {
-                continue;
+    let (mut buffer, mut queue) = ([0; QUERY_BYTES_MAX as usize], Queue::default());
+    // The previous server may have left a filter. Without one, the queue still drops a flood, only more slowly.
+    queue.attach_filter(&*socket).ok();
+    while !(shared.draining.is_cancelled() && queue.is_empty()) {
+        if queue.is_empty() {
+            let unblock_at = queue.next_unblock();
+            tokio::select! {
+                _ = socket.readable() => {}
+                () = async { sleep_until(unblock_at.unwrap_or_else(Instant::now).into()).await }, if unblock_at.is_some() => {}
+                () = shared.draining.cancelled() => {}
             }
+        }
+        let now = Instant::now();
+        if queue.unblock(now) {
+            queue.attach_filter(&*socket).ok();
+        }
+        for _ in 0..if shared.draining.is_cancelled() { 0 } else { READ_AT_ONCE } {
+            let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { break };
+            if shared.admits(client) && queue.push((client, buffer[..length].to_vec()), now) {
+                queue.attach_filter(&*socket).ok();
+            }
+        }
+        for (client, query) in queue.round() {
             match resolver.respond(query, client) {
                 Response::Ready(response) => send(&socket, response, client),
                 Response::Pending(response) => {
@@ -54,9 +69,10 @@ async fn serve_udp(shared: Arc<Shared>, socket: Arc<UdpSocket>, resolver: Arc<Re
                 }
             }
         }
-        // Under a flood the socket is always readable.
+        // Lets the runtime notice new packets, and run the other tasks.
         tokio::task::yield_now().await;
     }
+    Queue::default().attach_filter(&*socket).ok();
 }
 
 /// Never waits: a response that cannot be sent is lost, and the client retries.

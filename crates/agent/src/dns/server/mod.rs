@@ -5,6 +5,7 @@ mod limits;
 mod listeners;
 mod process;
 mod proxy;
+mod queue;
 mod records;
 #[cfg(test)]
 mod records_tests;
