@@ -162,6 +162,7 @@ impl NodeArgs {
 
     /// Rejects flags that do not fit the runtime or the user.
     pub fn check(&self) -> Result<(), Failure> {
+        self.dns.settings()?;
         self.network.options(self.is_simulated())?;
         match self.nodes > 1 && !self.is_simulated() {
             true => Err(Failure::Usage(format!(
@@ -351,7 +352,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         },
         node_ip: node.args.node_ip,
         network,
-        dns: node.args.dns.settings(),
+        dns: node.args.dns.settings()?,
         containers: node.args.containers.settings(),
         needs_overlay: node.args.mounts_overlays(),
         max_pods: node.args.max_pods,

@@ -25,18 +25,15 @@ pub struct DnsArgs {
 }
 
 impl DnsArgs {
-    pub fn settings(&self) -> agent::dns::Settings {
-        agent::dns::Settings {
-            // This stays the agent's own build when the file is replaced by an upgrade.
-            program: "/proc/self/exe".into(),
-            resolv_conf: self.resolv_conf.clone().unwrap_or_else(|| "/etc/resolv.conf".into()),
-            loopback: self.loopback_dns,
-        }
+    pub fn settings(&self) -> Result<agent::dns::Settings, Failure> {
+        let resolv_conf = match &self.resolv_conf {
+            // The DNS process has another working directory.
+            Some(path) => agent::dns::check_resolv_conf(path)
+                .and_then(|()| std::path::absolute(path))
+                .map_err(|error| Failure::Usage(format!("invalid --resolv-conf {}: {error}", path.display())))?,
+            None => "/etc/resolv.conf".into(),
+        };
+        // This stays the agent's own build when the file is replaced by an upgrade.
+        Ok(agent::dns::Settings { program: "/proc/self/exe".into(), resolv_conf, loopback: self.loopback_dns })
     }
-}
-
-fn resolv_conf(path: &str) -> Result<PathBuf, String> {
-    let path = std::path::absolute(path).map_err(|error| error.to_string())?;
-    agent::dns::check_resolv_conf(&path).map_err(|error| error.to_string())?;
-    Ok(path)
 }
