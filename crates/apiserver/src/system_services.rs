@@ -107,6 +107,8 @@ fn set_address(service: &mut Service, address: &str) {
     let spec = service.spec.get_or_insert_default();
     spec.cluster_ip = address.to_owned();
     spec.cluster_ips = vec![address.to_owned()];
+    // Otherwise an update would inherit RequireDualStack from the headless Service of release 0.1.
+    spec.ip_family_policy = Some("SingleStack".to_owned());
 }
 
 fn metadata(namespace: &str, name: &str, labels: &[(&str, &str)]) -> Option<ObjectMeta> {
