@@ -23,6 +23,13 @@ pub fn valid(kind: &str, name: &str) -> Value {
         "Event" => json!({"involvedObject": {"kind": "Pod", "namespace": "default", "name": "p"}}),
         "Role" | "ClusterRole" => json!({"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}),
         "RoleBinding" | "ClusterRoleBinding" => json!({"roleRef": {"kind": "ClusterRole", "name": "view"}}),
+        "PersistentVolumeClaim" => {
+            json!({"spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}})
+        }
+        "PersistentVolume" => {
+            json!({"spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "nfs": nfs["nfs"]}})
+        }
+        "StorageClass" => json!({"provisioner": "raftsman.io/local"}),
         _ => json!({}),
     };
     object["metadata"] = json!({"name": name});
