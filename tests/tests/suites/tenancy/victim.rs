@@ -42,6 +42,9 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         "EndpointSlice" => {
             json!({"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"], "targetRef": {"name": content}}]})
         }
+        "PersistentVolumeClaim" => {
+            json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}})
+        }
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
         "RoleBinding" => {
