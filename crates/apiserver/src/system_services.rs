@@ -4,7 +4,7 @@
 //! Nodes serve the two addresses themselves, so these objects only inform clients.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,17 +22,18 @@ use proto::meta_v1::ObjectMeta;
 use crate::context::{Identity, RequestContext};
 use crate::object::AnyObject;
 use crate::registry::{Part, Registry, Target, WriteOptions, cluster_ip, resource_of, services};
-use crate::{api_servers, version};
+use crate::{api_servers, keys, version};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After a Service could not get an address, the next attempt waits for this long.
 const ALLOCATION_RETRY: Duration = Duration::from_secs(30);
 
-/// Runs until it is dropped. `api_port` is the port of this server.
-pub(crate) async fn run(registry: &Registry, api_port: u16) {
+/// Runs until it is dropped. `listener` is the address of this server.
+pub(crate) async fn run(registry: &Registry, listener: SocketAddr) {
     let maintain = async {
         loop {
-            if let Err(error) = reconcile(registry, api_port).await {
+            let services = reconcile(registry, listener.port()).await;
+            if let Err(error) = services.and(reconcile_backends(registry, listener).await) {
                 tracing::debug!(%error, "cannot update the system Services; retrying");
             }
             tokio::time::sleep(INTERVAL).await;
@@ -47,7 +48,7 @@ pub(crate) async fn run(registry: &Registry, api_port: u16) {
     tokio::join!(maintain, allocate);
 }
 
-/// Creates or repairs the system Services and the backends of `kubernetes`.
+/// Creates or repairs the system Services.
 pub(crate) async fn reconcile(registry: &Registry, api_port: u16) -> Result<(), StatusError> {
     let wanted = definitions(&crate::network::settings(&registry.caches), api_port);
     if !has_addresses(registry) {
@@ -63,8 +64,20 @@ pub(crate) async fn reconcile(registry: &Registry, api_port: u16) -> Result<(), 
         })
         .await?;
     }
-    let mut servers: Vec<SocketAddrV4> =
-        api_servers::list(&registry.caches).iter().filter(|one| one.live).filter_map(|one| socket(&one.url)).collect();
+    Ok(())
+}
+
+/// Lists the running API servers as the backends of `kubernetes`.
+async fn reconcile_backends(registry: &Registry, listener: SocketAddr) -> Result<(), StatusError> {
+    if !has_addresses(registry) {
+        return Ok(());
+    }
+    let advertised = api_servers::list(&registry.caches);
+    let mut servers: Vec<_> = advertised.iter().filter(|one| one.live).filter_map(|one| socket(&one.url)).collect();
+    // `raftsman dev` advertises no address. Several such servers would overwrite each other's.
+    if advertised.is_empty() && registry.caches.side.values(keys::SERVERS).len() == 1 {
+        servers.extend(socket(&format!("https://{listener}")));
+    }
     servers.sort();
     servers.dedup();
     ensure(registry, api_endpoints(&servers), |stored, wanted| stored.subsets.clone_from(&wanted.subsets)).await?;

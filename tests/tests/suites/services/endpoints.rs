@@ -61,6 +61,8 @@ fn the_backends_of_a_selector_follow_its_pods() {
 #[test]
 fn only_an_admin_points_a_service_at_an_address() {
     let client = Cluster::shared("outside");
+    let (server, of_api) = (client.api().replace("https://", ""), ["get", "endpoints", "kubernetes", "-n", "default"]);
+    wait_for(true, || client.kubectl_anywhere(&of_api).stdout.contains(&server));
     apply(&client, &list([service("db", json!({})), endpoints("db", "192.0.2.1")])).ok();
     wait_for(["192.0.2.1:5432 true"], || backends(&client, "db"));
     apply(&client, &endpoints("db", "192.0.2.2")).ok();

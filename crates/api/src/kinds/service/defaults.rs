@@ -28,6 +28,8 @@ pub(super) fn fill(spec: &mut ServiceSpec) {
     }
     if matches!(spec.r#type.as_str(), "ClusterIP" | "NodePort" | "LoadBalancer") {
         spec.internal_traffic_policy.get_or_insert_with(|| "Cluster".to_string());
+    } else if is_external_name(spec) {
+        spec.internal_traffic_policy = None;
     }
     if is_load_balancer(spec) {
         spec.allocate_load_balancer_node_ports.get_or_insert(true);
