@@ -285,13 +285,13 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
         crate::default_storage_class::create_once(&registry, config.fallback_storage_class).await.ok();
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
         advertiser.advertise().await.ok();
-        let api_port = ready.address.port();
+        let listener = ready.address;
         if let Some(told) = config.ready {
             // Whoever asked may have gone away.
             told.send(ready).ok();
         }
         let default_class = crate::default_storage_class::ensure(&registry, config.fallback_storage_class);
-        tokio::join!(advertiser.run(), default_class, crate::system_services::run(&registry, api_port));
+        tokio::join!(advertiser.run(), default_class, crate::system_services::run(&registry, listener));
         std::future::pending().await
     };
     tokio::select! {
