@@ -39,7 +39,8 @@ pub struct Tuple {
 
 impl Flow {
     pub fn addresses(&self) -> [Ipv4Addr; 4] {
-        [self.original.source, self.original.destination, self.reply.source, self.reply.destination].map(|end| *end.ip())
+        [self.original.source, self.original.destination, self.reply.source, self.reply.destination]
+            .map(|end| *end.ip())
     }
 }
 
@@ -70,7 +71,13 @@ fn parse(entry: &[u8]) -> Option<Flow> {
 fn tuple(tuple: &[u8]) -> Option<Tuple> {
     let (addresses, ports) = (attribute(tuple, CTA_TUPLE_IP)?, attribute(tuple, CTA_TUPLE_PROTO)?);
     let end = |address, port| {
-        Some(SocketAddrV4::new(fixed::<4>(addresses, address)?.into(), fixed(ports, port).map_or(0, u16::from_be_bytes)))
+        Some(SocketAddrV4::new(
+            fixed::<4>(addresses, address)?.into(),
+            fixed(ports, port).map_or(0, u16::from_be_bytes),
+        ))
     };
-    Some(Tuple { source: end(CTA_IP_V4_SRC, CTA_PROTO_SRC_PORT)?, destination: end(CTA_IP_V4_DST, CTA_PROTO_DST_PORT)? })
+    Some(Tuple {
+        source: end(CTA_IP_V4_SRC, CTA_PROTO_SRC_PORT)?,
+        destination: end(CTA_IP_V4_DST, CTA_PROTO_DST_PORT)?,
+    })
 }

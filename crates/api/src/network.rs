@@ -136,7 +136,10 @@ fn parse_range(text: &str, prefix: RangeInclusive<u8>) -> Result<Ipv4Net, Invali
     if !prefix.contains(&length) {
         return Err(Invalid::PrefixLength(prefix));
     }
-    RESERVED.into_iter().find(|reserved| overlaps(*reserved, range)).map_or(Ok(range), |one| Err(Invalid::Reserved(one)))
+    RESERVED
+        .into_iter()
+        .find(|reserved| overlaps(*reserved, range))
+        .map_or(Ok(range), |one| Err(Invalid::Reserved(one)))
 }
 
 pub fn overlaps(one: Ipv4Net, other: Ipv4Net) -> bool {

@@ -23,9 +23,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::error::{Context, Error};
 use super::ipam::{self, Pool};
+use super::namespace;
 use super::rtnetlink::Rtnetlink;
 use super::veth::{self, Uplink};
-use super::namespace;
 use crate::conntrack;
 use crate::types::Attachment;
 
@@ -125,7 +125,11 @@ impl Attachments {
     }
 
     fn describe(&self, uid: &str, address: Ipv4Addr) -> Attachment {
-        Attachment { address, namespace: self.pods.join(format!("{uid}_{address}")), interface: veth::host_end(address) }
+        Attachment {
+            address,
+            namespace: self.pods.join(format!("{uid}_{address}")),
+            interface: veth::host_end(address),
+        }
     }
 
     fn lock(&self, uid: &str) -> MutexGuard<'_, ()> {
@@ -196,7 +200,8 @@ impl Attachments {
         veth::disconnect(&mut Rtnetlink::open()?, uid, address)?;
         namespace::unpin(&pin)?;
         // On a full disk, the address is merely reused sooner after a restart.
-        let _ = File::create(self.released.join(address.to_string())).and_then(|file| file.set_modified(SystemTime::now()));
+        let _ =
+            File::create(self.released.join(address.to_string())).and_then(|file| file.set_modified(SystemTime::now()));
         match fs::remove_file(&pin) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             removed => removed.context(format_args!("remove {}", pin.display()))?,

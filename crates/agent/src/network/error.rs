@@ -46,7 +46,9 @@ pub enum Error {
 
 fn hint(error: &io::Error) -> String {
     match error.raw_os_error() {
-        Some(libc::EOPNOTSUPP) => format!("; the Pod network needs the kernel modules veth and vxlan. Load them, {OR_OFF}"),
+        Some(libc::EOPNOTSUPP) => {
+            format!("; the Pod network needs the kernel modules veth and vxlan. Load them, {OR_OFF}")
+        }
         Some(libc::EPERM) => format!("; the Pod network needs CAP_NET_ADMIN and CAP_SYS_ADMIN. Grant them, {OR_OFF}"),
         Some(libc::EADDRINUSE) => "; free the UDP port, or restart a server with another --vxlan-port".to_owned(),
         _ => String::new(),

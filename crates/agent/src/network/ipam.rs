@@ -82,7 +82,8 @@ mod tests {
     fn addresses_are_reused_in_the_order_of_their_release_also_after_a_restart() {
         let (subnet, at) = ("10.0.0.0/29".parse().unwrap(), |last| Ipv4Addr::new(10, 0, 0, last));
         let time = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let mut pool = Pool::new([("kept".to_owned(), at(3)), ("foreign".to_owned(), Ipv4Addr::new(10, 9, 0, 2))].into());
+        let mut pool =
+            Pool::new([("kept".to_owned(), at(3)), ("foreign".to_owned(), Ipv4Addr::new(10, 9, 0, 2))].into());
         pool.set_subnet(subnet, &[(at(2), time(20)), (at(4), time(10))].into());
         pool.release("foreign");
         let leased = ["a", "b", "a", "c", "d", "e"].map(|uid| pool.lease(uid).map(|address| address.octets()[3]));

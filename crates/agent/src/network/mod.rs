@@ -66,8 +66,15 @@ impl Network {
         let options = config.options;
         let attachments = Arc::new(Attachments::open(&config.data_dir.join(owner::DIRECTORY))?);
         let reconciler = Reconciler::open(config, attachments.clone()).map_err(io::Error::other)?;
-        let state = watch::Sender::new(State { mode: options.enabled.map(Mode::of), node: reconciler.node, problem: None });
-        Ok(Arc::new(Network { options, attachments, reconciler: Mutex::new(reconciler), state, problems: Mutex::default() }))
+        let state =
+            watch::Sender::new(State { mode: options.enabled.map(Mode::of), node: reconciler.node, problem: None });
+        Ok(Arc::new(Network {
+            options,
+            attachments,
+            reconciler: Mutex::new(reconciler),
+            state,
+            problems: Mutex::default(),
+        }))
     }
 
     /// Decides the mode, and keeps the node's links and routes as the view says.
@@ -194,7 +201,11 @@ impl Network {
         .await
     }
 
-    async fn for_pod<T: Send + 'static>(&self, uid: &str, work: impl FnOnce(&Attachments, &str) -> T + Send + 'static) -> T {
+    async fn for_pod<T: Send + 'static>(
+        &self,
+        uid: &str,
+        work: impl FnOnce(&Attachments, &str) -> T + Send + 'static,
+    ) -> T {
         let (attachments, uid) = (self.attachments.clone(), uid.to_owned());
         blocking(move || tracing::debug_span!("network", pod = uid).in_scope(|| work(&attachments, &uid))).await
     }

@@ -26,9 +26,13 @@ pub fn check(host: &mut Rtnetlink, settings: &Settings) -> Result<(), Error> {
     let uses = Uses {
         addresses: addresses.map(|address| address.address).collect(),
         routes: host.foreign_routes()?,
-        connections: connections().filter(|remote| !own.iter().any(|route| route.destination.contains(remote))).collect(),
+        connections: connections()
+            .filter(|remote| !own.iter().any(|route| route.destination.contains(remote)))
+            .collect(),
     };
-    for (name, flag, range) in [("Pod", "--pod-cidr", settings.pod_cidr), ("Service", "--service-cidr", settings.service_cidr)] {
+    for (name, flag, range) in
+        [("Pod", "--pod-cidr", settings.pod_cidr), ("Service", "--service-cidr", settings.service_cidr)]
+    {
         if let Some(other) = conflict(range, &uses).filter(|_| !own.iter().any(|route| route.destination == range)) {
             return Err(Error::Overlap { name, flag, range, other });
         }

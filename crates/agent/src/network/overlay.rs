@@ -34,7 +34,9 @@ pub fn underlay(host: &mut Rtnetlink, node_ip: Ipv4Addr) -> Result<(Option<Ipv4A
     let own = host.addresses()?.into_iter().find(|own| own.address == node_ip && !node_ip.is_loopback());
     let index = match own.as_ref().filter(|own| own.link != LOOPBACK) {
         Some(own) => Some(own.link),
-        None => host.foreign_routes()?.iter().find(|route| route.destination.prefix_len() == 0).and_then(|route| route.link),
+        None => {
+            host.foreign_routes()?.iter().find(|route| route.destination.prefix_len() == 0).and_then(|route| route.link)
+        }
     };
     let mtu = host.links()?.iter().find(|link| Some(link.index) == index).map_or(DEFAULT_LINK_MTU, |link| link.mtu);
     Ok((own.map(|own| own.address), mtu.saturating_sub(OVERHEAD)))
@@ -139,7 +141,8 @@ mod tests {
 
     #[test]
     fn no_peer_takes_a_route_that_is_not_its_own() {
-        let node = |address: &str, cidr: &str| Node { address: address.parse().unwrap(), pod_cidr: cidr.parse().unwrap() };
+        let node =
+            |address: &str, cidr: &str| Node { address: address.parse().unwrap(), pod_cidr: cidr.parse().unwrap() };
         let subnet = "10.48.0.0/24".parse().unwrap();
         let own = NodeNetwork { settings: Default::default(), subnet, gateway: gateway(subnet) };
         let nodes = [

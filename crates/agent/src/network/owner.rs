@@ -45,7 +45,8 @@ impl Marker {
     }
 
     pub fn parse(alias: &str) -> Option<Marker> {
-        let [subnet, pod_cidr, service_cidr, port, local, data_dir] = alias.splitn(6, ' ').collect::<Vec<_>>()[..] else {
+        let [subnet, pod_cidr, service_cidr, port, local, data_dir] = alias.splitn(6, ' ').collect::<Vec<_>>()[..]
+        else {
             return None;
         };
         Some(Marker {

@@ -59,7 +59,17 @@ impl Reconciler {
         let lock = node.map(|_| owner::hold(&config.data_dir)).transpose()?;
         let (synced, checked, without_subnet_since) = (None, None, None);
         let is_shut_down = false;
-        Ok(Reconciler { config, attachments, node, synced, checked, without_subnet_since, lock, may_have_state, is_shut_down })
+        Ok(Reconciler {
+            config,
+            attachments,
+            node,
+            synced,
+            checked,
+            without_subnet_since,
+            lock,
+            may_have_state,
+            is_shut_down,
+        })
     }
 
     /// `view` is `None` if the server has none. After an error, no Pod is attached until a later call succeeds.
@@ -153,7 +163,8 @@ impl Reconciler {
         }
         self.attachments.set_uplink(None);
         self.synced = None;
-        let is_full = view.nodes.values().filter(|node| settings.admits(node.pod_cidr)).count() >= settings.node_capacity();
+        let is_full =
+            view.nodes.values().filter(|node| settings.admits(node.pod_cidr)).count() >= settings.node_capacity();
         if is_full || self.without_subnet_since.get_or_insert_with(Instant::now).elapsed() >= SUBNET_WITHIN {
             return Err(Error::NoSubnet(settings.pod_cidr));
         }
@@ -167,7 +178,9 @@ impl Reconciler {
             tracing::warn!(%subnet, addresses, max_pods, "the node's subnet has fewer addresses than --max-pods");
         }
         if self.config.node_ip.is_loopback() {
-            tracing::info!("the node's address is on loopback, so Pods of other nodes cannot reach its Pods; see --node-ip");
+            tracing::info!(
+                "the node's address is on loopback, so Pods of other nodes cannot reach its Pods; see --node-ip"
+            );
         }
     }
 }

@@ -104,7 +104,10 @@ async fn reconcile(registry: &Registry, known: &BTreeMap<String, subnets::Node>)
     let required = [GUARD, SETTINGS_KEY].map(|key| (key, caches.side.revision(key)));
     caches.consistent().await?;
     let reservations = records::list::<Stored>(caches, SUBNETS).into_iter().map(|record| {
-        (record.key[SUBNETS.len()..].to_owned(), Reservation { subnet: record.value.pod_cidr, revision: record.revision })
+        (
+            record.key[SUBNETS.len()..].to_owned(),
+            Reservation { subnet: record.value.pod_cidr, revision: record.revision },
+        )
     });
     let (settings, reservations) = (settings(caches), reservations.collect());
     let Plan { reserve, release, assign: assignments, starved } = subnets::decide(&settings, known, &reservations);

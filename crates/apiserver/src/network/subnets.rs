@@ -108,7 +108,9 @@ mod tests {
 
     fn reserved(list: &[(&str, &str)]) -> BTreeMap<String, Reservation> {
         let entries = list.iter().zip(1..);
-        entries.map(|((name, cidr), revision)| (name.to_string(), Reservation { subnet: net(cidr), revision })).collect()
+        entries
+            .map(|((name, cidr), revision)| (name.to_string(), Reservation { subnet: net(cidr), revision }))
+            .collect()
     }
 
     fn range(text: &str) -> Settings {
@@ -124,7 +126,10 @@ mod tests {
         let plan = decide(&range("10.0.0.0/23"), &new, &reservations);
         assert_eq!(plan, Plan { release: vec!["old"], ..Plan::default() });
         let all = nodes(&[("gone", "10.0.0.0/24"), ("old", "10.0.1.0/24"), ("new", "")]);
-        assert_eq!(decide(&range("10.0.0.0/23"), &all, &reservations), Plan { starved: vec!["new"], ..Plan::default() });
+        assert_eq!(
+            decide(&range("10.0.0.0/23"), &all, &reservations),
+            Plan { starved: vec!["new"], ..Plan::default() }
+        );
     }
 
     #[test]
@@ -132,6 +137,9 @@ mod tests {
         let nodes = nodes(&[("a", "10.0.0.0/23"), ("b", "10.0.1.0/24"), ("c", "10.9.0.0/24"), ("d", "10.0.2.128/25")]);
         let none = BTreeMap::new();
         let expected = [("a", "10.0.0.0/23"), ("b", "10.0.3.0/24"), ("c", "10.0.4.0/24"), ("d", "10.0.2.128/25")];
-        assert_eq!(decide(&range("10.0.0.0/16"), &nodes, &none).reserve, expected.map(|(name, cidr)| (name, net(cidr))));
+        assert_eq!(
+            decide(&range("10.0.0.0/16"), &nodes, &none).reserve,
+            expected.map(|(name, cidr)| (name, net(cidr)))
+        );
     }
 }

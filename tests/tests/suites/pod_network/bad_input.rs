@@ -65,7 +65,8 @@ fn an_exhausted_subnet_keeps_one_pod_waiting(cluster: &PodCluster) {
     cluster.apply(&json!({"apiVersion": "v1", "kind": "List", "items": pods}));
     let reused = names.map(|name| cluster.ip(name))[0].clone();
     // A flow of the Pod that is about to go.
-    cluster.exec("p1", &format!("echo x | busybox nc -u -w 1 {} 9", cluster.team.host("outside")));
+    cluster.on("n1", "echo 600 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout").ok();
+    cluster.exec("p1", &format!("bash -c 'echo x >/dev/udp/{}/9'", cluster.team.host("outside"))).ok();
     let flows = format!("grep -c 'src={reused} .*dport=9 ' /proc/net/nf_conntrack");
     assert_eq!(cluster.on("n1", &flows).stdout, "1\n");
     cluster.apply(&pod("p5", "n1", "exec sleep 600"));
@@ -78,8 +79,10 @@ fn an_exhausted_subnet_keeps_one_pod_waiting(cluster: &PodCluster) {
 fn a_second_agent_leaves_the_first_one_alone(cluster: &mut PodCluster) {
     let (url, token, before) = (cluster.team.url(), cluster.team.token(&[]), network_of(cluster, "n1"));
     let (program, data) = (binary("raftsman"), cluster.team.data_dir("twin"));
-    let flags = format!("--join {url} --token {token} --node-name twin --image-root '*=/' --data-dir {}", data.display());
-    let twin = cluster.spawn_on("n1", &format!("exec {} agent {flags} --eviction-hard 'memory.available<1'", program.display()));
+    let flags =
+        format!("--join {url} --token {token} --node-name twin --image-root '*=/' --data-dir {}", data.display());
+    let twin = cluster
+        .spawn_on("n1", &format!("exec {} agent {flags} --eviction-hard 'memory.available<1'", program.display()));
     eventually(seconds(60), || match cluster.admin().kubectl(&["get", "node", "twin"]) {
         ran if ran.code == Some(0) => Ok(()),
         ran => Err(ran.to_string()),

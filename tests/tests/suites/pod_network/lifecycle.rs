@@ -48,6 +48,18 @@ fn the_ranges_move_and_the_network_is_turned_off_without_harming_pods() {
     cluster.team.join_agent("n1", &[]);
     let address = cluster.run(&pod("old", "n1", SERVE));
 
+    // An agent in a new mount namespace would not see the mount either.
+    cluster.team.kill("n1");
+    cluster.on("n1", &format!("umount {}/agent/network/pods/*", cluster.team.data_dir("n1").display())).ok();
+    cluster.team.restart("n1");
+    eventually(seconds(60), || match cluster.leftovers("n1") {
+        held if held.iter().any(|item| item.starts_with("mount ")) => Ok(()),
+        held => Err(format!("{held:?}")),
+    });
+    let (data, snapshot) = (cluster.team.data_dir("a"), cluster.team.folder().join("early.snap"));
+    let (data, snapshot, program) = (data.display(), snapshot.display(), binary("raftsman").display().to_string());
+    cluster.on("a", &format!("{program} snapshot save {snapshot} --data-dir {data}")).ok();
+
     for flag in ["--pod-cidr=10.20.0.0/16", "--service-cidr=10.21.0.0/16"] {
         let refusal = cluster.team.fails("a", &["server", flag], 1);
         assert!(refusal.contains("while Pod default/old uses that range"), "{refusal}");
@@ -73,14 +85,24 @@ fn the_ranges_move_and_the_network_is_turned_off_without_harming_pods() {
     assert_eq!(cluster.run(&pod("moved", "n1", SERVE)), "10.20.0.2");
     assert_eq!(cluster.admin().get("pod", "new")["status"]["podIP"], json!(cluster.team.host("n1")));
 
+    // A restore brings back the old ranges, and the node follows.
+    cluster.team.kill("a");
+    let restore = format!(
+        "{program} snapshot restore {snapshot} --name a --data-dir {data} --recovery-key {data}.old/recovery.key"
+    );
+    cluster.on("a", &format!("mv {data} {data}.old && {restore}")).ok();
+    cluster.team.start_as("a", &["server"]);
+    wait_for_output("0", || cluster.on("n1", r"ip route | grep -c '10\.2[01]\.0\.'"));
+    assert!(cluster.run(&pod("restored", "n1", SERVE)).starts_with("10.48.0."));
+
     cluster.team.join_agent("n2", &["--pod-network=false"]);
     assert!(cluster.team.raftsman(&["status"]).ok().contains("nodes without the Pod network: n2;"));
 
     cluster.team.stop("n1");
-    let reset = format!("{} node reset-network", binary("raftsman").display());
+    let reset = format!("{program} node reset-network");
     assert!(cluster.on("n1", &reset).fails(1).contains("--force"));
     // After the reset, the harness could not find this container by its namespace.
-    let uid = cluster.admin().get("pod", "moved")["metadata"]["uid"].as_str().unwrap().to_owned();
+    let uid = cluster.admin().get("pod", "restored")["metadata"]["uid"].as_str().unwrap().to_owned();
     let start = cluster.team.data_dir("n1").join(format!("agent/pods/{uid}/main/0/start"));
     let pid = cluster.on("n1", &format!("sed -n 's/^pid=//p' {}", start.display())).ok();
     cluster.on("n1", &format!("{reset} --force")).ok();

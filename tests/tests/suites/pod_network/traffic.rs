@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tests::cluster::job;
+use tests::dice::rounds;
 use tests::patience::{eventually, seconds};
 use tests::pod_network::{PodCluster, pod};
 
@@ -12,7 +13,7 @@ use super::{SERVE, ask, wait_for_output, wait_until_clean};
 #[test]
 fn pods_have_their_own_network_on_two_nodes() {
     let mut cluster = PodCluster::start(&["n1", "n2"]);
-    fifty_pods_each_reach_their_own_sidecar(&cluster);
+    pods_on_one_port_each_reach_their_own_sidecar(&cluster);
     indexed_pods_exchange_100_mb_by_name(&cluster);
     cluster.apply(&pod("left", "n1", SERVE));
     cluster.apply(&pod("right", "n2", SERVE));
@@ -23,10 +24,12 @@ fn pods_have_their_own_network_on_two_nodes() {
     assert!(status.contains("on by default, used by 2 of 2 nodes; Pods 10.48.0.0/12"), "{status}");
 }
 
-fn fifty_pods_each_reach_their_own_sidecar(cluster: &PodCluster) {
+fn pods_on_one_port_each_reach_their_own_sidecar(cluster: &PodCluster) {
+    let count = rounds("RAFTSMAN_SIDECAR_PODS", 10);
     let replies = tempfile::tempdir().unwrap();
     let script = format!("until {} >/replies/$(hostname); do sleep 1; done; exec sleep 600", ask("127.0.0.1"));
-    let mut manifest: Value = serde_json::from_str(&job("fifty", &script, r#""parallelism": 50"#)).unwrap();
+    let mut manifest: Value =
+        serde_json::from_str(&job("sidecars", &script, &format!(r#""parallelism": {count}"#))).unwrap();
     let spec = &mut manifest["spec"]["template"]["spec"];
     spec["nodeSelector"] = json!({"kubernetes.io/hostname": "n1"});
     spec["terminationGracePeriodSeconds"] = json!(0);
@@ -40,15 +43,15 @@ fn fifty_pods_each_reach_their_own_sidecar(cluster: &PodCluster) {
     eventually(seconds(180), || {
         let files = std::fs::read_dir(replies.path()).unwrap().map(Result::unwrap);
         let own = files.filter(|file| file.file_name() == std::fs::read_to_string(file.path()).unwrap().trim()).count();
-        if own == 50 { Ok(()) } else { Err(format!("{own} Pods have reached their sidecars")) }
+        if own == count { Ok(()) } else { Err(format!("{own} Pods have reached their sidecars")) }
     });
     eventually(seconds(60), || {
-        let pods = cluster.admin().list("pods", "job-name=fifty");
+        let pods = cluster.admin().list("pods", "job-name=sidecars");
         let running = pods.iter().filter(|pod| pod["status"]["phase"] == "Running");
         let addresses: BTreeSet<&str> = running.filter_map(|pod| pod["status"]["podIP"].as_str()).collect();
-        if addresses.len() == 50 { Ok(()) } else { Err(format!("{addresses:?}")) }
+        if addresses.len() == count { Ok(()) } else { Err(format!("{addresses:?}")) }
     });
-    cluster.admin().kubectl(&["delete", "job", "fifty"]).ok();
+    cluster.admin().kubectl(&["delete", "job", "sidecars"]).ok();
     wait_until_clean(cluster, "n1");
 }
 

@@ -48,7 +48,13 @@ mod tests {
     #[test]
     fn missing_roots_fail_only_a_node_that_depends_on_them() {
         let judged = |roots, overrides: &[&'static str], pulls_images, has_registry_ca| {
-            let node = NodeNeeds { thresholds: Vec::new(), mounts_overlays: true, pulls_images, has_registry_ca, pod_network: None };
+            let node = NodeNeeds {
+                thresholds: Vec::new(),
+                mounts_overlays: true,
+                pulls_images,
+                has_registry_ca,
+                pod_network: None,
+            };
             judge(&node, &Facts { roots, overrides: overrides.to_vec() })
         };
         judged(140, &[], true, false).assert(Status::Ok, &["140"]);

@@ -240,7 +240,13 @@ mod tests {
         let thresholds =
             ["nodefs.available<10%", "imagefs.available<15%", "nodefs.inodesFree<5%", "memory.available<1Ti"];
         let thresholds = thresholds.map(|text| text.parse().unwrap()).to_vec();
-        let node = NodeNeeds { thresholds, mounts_overlays: true, pulls_images: true, has_registry_ca: false, pod_network: None };
+        let node = NodeNeeds {
+            thresholds,
+            mounts_overlays: true,
+            pulls_images: true,
+            has_registry_ca: false,
+            pod_network: None,
+        };
         let needs = Needs { store_quota: None, node: Some(node), ..store() };
         let judged = |free, inodes| judge_space(&needs, volume(free * GIB, 100 * GIB, inodes, 1000));
         judged(15, 50).assert(Status::Ok, &[]);

@@ -17,7 +17,9 @@ pub fn gather(data_dir: &Path, settings: &Settings) -> Result<(), String> {
 
 /// Without `is_required`, the agent follows a cluster whose default and ranges are not known here.
 pub fn judge(found: Result<(), String>, is_required: bool) -> Check {
-    let Err(problem) = found else { return Check::ok(NAME, "nftables, veth and VXLAN work, and no address range overlaps") };
+    let Err(problem) = found else {
+        return Check::ok(NAME, "nftables, veth and VXLAN work, and no address range overlaps");
+    };
     let (message, fix) = problem.split_once("; ").unwrap_or((&problem, "start the agent with --pod-network=false"));
     if is_required {
         return Check::failure(NAME, message, fix);
