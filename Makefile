@@ -11,7 +11,7 @@
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
 # make test-chaos      inject random faults for 30 minutes
-# make test-network    kill an agent at random under 1,000 Pods
+# make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
 # make test-dns-outage  test DNS and connections with the agent stopped for two minutes
@@ -89,7 +89,7 @@ test-chaos: rocksdb peers
 test-network: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} cargo test --locked --workspace --test suites -- --nocapture sandbox::kills
+	RAFTSMAN_SIDECAR_PODS=50 RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} cargo test --locked --workspace --test suites -- --nocapture sandbox::kills pod_network::traffic
 
 test-cgroup2: rocksdb peers
 	cargo build --locked --workspace --bins
