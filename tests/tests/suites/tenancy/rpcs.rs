@@ -92,7 +92,7 @@ fn commits(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Value>
     let operations = method.parent_pool().get_message_by_name("raftsman.v1.Write").unwrap();
     let mut groups = Vec::new();
     for (field, group, kind) in kinds(method) {
-        let resource = api::kind::ALL.iter().find(|info| info.group == group && info.kind == kind).unwrap().group_resource();
+        let resource = client::api::kind::ALL.iter().find(|info| info.group == group && info.kind == kind).unwrap().group_resource();
         let named = json!({"resource": resource.trim_end_matches('.'), "namespace": namespace, "name": name});
         groups.push(json!({"preconditions": [named]}));
         for operation in operations.fields() {
