@@ -51,10 +51,11 @@ fn ephemeral_containers_see_their_target_and_do_not_change_the_jobs_result() {
     let script = "until cat /proc/1/root/tmp/secret 2> /dev/null; do sleep 0.2; done; exit 3";
     debug(&client, name, "look", &["--target=main", "--profile=general"], script).ok();
     assert_eq!(output(&client, name, "look"), "mine\n");
-    debug(&client, name, "apart", &["--profile=baseline"], "echo $$; readlink /proc/self/ns/ipc").ok();
+    debug(&client, name, "apart", &["--profile=baseline"], "echo $$$$; readlink /proc/self/ns/ipc").ok();
     let ipc = client.kubectl(&["exec", name, "-c", "main", "--", "readlink", "/proc/self/ns/ipc"]).ok();
     assert_eq!(output(&client, name, "apart"), format!("1\n{ipc}"));
-    let typed = client.kubectl_with(&["debug", name, "-qi", "--image=any", "-c", "typed", "--", "head", "-n1"], "hello\n");
+    let typed =
+        client.kubectl_with(&["debug", name, "-qi", "--image=any", "-c", "typed", "--", "head", "-n1"], "hello\n");
     assert_eq!(typed.ok(), "hello\n");
     // This one ignores SIGTERM, as a shell does.
     debug(&client, name, "stays", &[], "sleep 3600; true").ok();
@@ -98,13 +99,19 @@ fn ephemeral_containers_are_authorized_and_admitted() {
     client.kubectl(&["create", "role", "debug", "--verb=patch", "--resource=pods/ephemeralcontainers"]).ok();
     client.kubectl(&["create", "rolebinding", "debug", "--role=debug", "--user=ann"]).ok();
     let privileged = debug(&client, "p", "a", &["--as=ann", "--profile=sysadmin"], "true").fails(1);
-    assert!(privileged.contains(r#"violates PodSecurity "baseline:latest": privileged (container "a""#), "{privileged}");
+    assert!(
+        privileged.contains(r#"violates PodSecurity "baseline:latest": privileged (container "a""#),
+        "{privileged}"
+    );
 
     // The node may read a Secret that only an ephemeral container names. The subresource changes nothing but the list.
     client.kubectl(&["create", "secret", "generic", "s", "--from-literal=WORD=open"]).ok();
     let container = json!({"name": "a", "image": "any", "command": ["printenv", "WORD"], "envFrom": [{"secretRef": {"name": "s"}}]});
-    let patch = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"hostPID": true, "ephemeralContainers": [container]}});
-    let send = |flags: &[&str], patch: &Value| client.kubectl(&[&["patch", "pod", "p", "-p", &patch.to_string()], flags].concat());
+    let patch =
+        json!({"metadata": {"labels": {"a": "b"}}, "spec": {"hostPID": true, "ephemeralContainers": [container]}});
+    let send = |flags: &[&str], patch: &Value| {
+        client.kubectl(&[&["patch", "pod", "p", "-p", &patch.to_string()], flags].concat())
+    };
     let direct = send(&[], &json!({"spec": {"ephemeralContainers": [container]}})).fails(1);
     assert!(direct.contains("pod updates may not change fields"), "{direct}");
     send(&["--subresource=ephemeralcontainers"], &patch).ok();
@@ -113,6 +120,19 @@ fn ephemeral_containers_are_authorized_and_admitted() {
     assert!(stored["spec"]["hostPID"].is_null() && stored["metadata"]["labels"].is_null(), "{stored}");
     let changed = json!({"spec": {"ephemeralContainers": [{"name": "a", "image": "other"}]}});
     assert!(send(&["--subresource=ephemeralcontainers"], &changed).fails(1).contains("may not be changed"));
+
+    let metadata = json!({"namespace": namespace, "name": "p"});
+    let call = |list: &[&Value]| {
+        let list: Vec<Value> = list.iter().map(|common| json!({"ephemeralContainerCommon": common})).collect();
+        let request = json!({"pod": {"metadata": metadata, "spec": {"ephemeralContainers": list}}});
+        crate::grpcurl::call(&client, "raftsman.v1.PodService/UpdateEphemeralContainers", &request)
+    };
+    let second = json!({"name": "b", "image": "any", "command": ["echo", "over gRPC"]});
+    assert!(call(&[&second]).stderr.contains("may not be removed"));
+    let mut first = container.clone();
+    first["envFrom"] = json!([{"secretRef": {"localObjectReference": {"name": "s"}}}]);
+    call(&[&first, &second]).ok();
+    assert_eq!(output(&client, "p", "b"), "over gRPC\n");
     client.kubectl(&["label", "pod", "p", "still=writable"]).ok();
     client.kubectl(&["delete", "pod", "p", "--grace-period=1", "--wait=false"]).ok();
 }

@@ -50,7 +50,8 @@ fn a_killed_agent_uses_no_address_twice_and_leaves_nothing() {
     fs::create_dir(&records).unwrap();
     // The Pods of one Job have firewall rules of their own.
     let selector = json!({"matchLabels": {"job-name": "isolated"}});
-    cluster.apply(&json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "peers"},
+    cluster
+        .apply(&json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "peers"},
         "spec": {"podSelector": selector, "ingress": [{"from": [{"podSelector": selector}]}]}}));
     for name in ["open", "isolated"] {
         cluster.apply(&job(name, pods / 2, at_once / 2, &records));
@@ -88,7 +89,8 @@ fn a_killed_agent_uses_no_address_twice_and_leaves_nothing() {
     eventually(seconds(60), || {
         let rules = cluster.on("n1", "nft list table inet raftsman").ok();
         let mut words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');
-        let is_of_pod = |word: &str| uses.contains_key(word) || word.strip_prefix("rmpod").is_some_and(|id| !id.is_empty());
+        let is_of_pod =
+            |word: &str| uses.contains_key(word) || word.strip_prefix("rmpod").is_some_and(|id| !id.is_empty());
         if words.any(is_of_pod) { Err(rules.clone()) } else { Ok(()) }
     });
     println!("{pods} Pods on {} addresses, {kills} kills, {:.0?}", uses.len(), begun.elapsed());

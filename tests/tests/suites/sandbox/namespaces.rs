@@ -69,7 +69,8 @@ fn probes_hooks_and_sessions_reach_the_pod(cluster: &PodCluster) {
     let mut web = pod("web", "n1", &serve("0.0.0.0", 8080));
     let main = &mut web["spec"]["containers"][0];
     main["startupProbe"] = json!({"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 120});
-    main["readinessProbe"] = json!({"httpGet": {"path": "/hostname", "port": 8080}, "periodSeconds": 1, "timeoutSeconds": 20});
+    main["readinessProbe"] =
+        json!({"httpGet": {"path": "/hostname", "port": 8080}, "periodSeconds": 1, "timeoutSeconds": 20});
     main["lifecycle"] = json!({"preStop": {"httpGet": {"path": "/pre-stop", "port": 8080}}});
     let mut sidecar = container("private", &serve("127.0.0.1", 9090));
     sidecar["restartPolicy"] = json!("Always");

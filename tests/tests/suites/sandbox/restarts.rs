@@ -63,6 +63,16 @@ fn a_pod_keeps_its_network_when_the_nodes_mode_changes() {
     restart_agent(&mut cluster.team, "--pod-network=false");
     assert_eq!(network_of(&cluster, "new", 1), own);
 
+    // As after a reboot, the containers and the pinned namespace are gone.
+    restart_agent(&mut cluster.team, "--pod-network");
+    cluster.apply(&restarting(&cluster, "rebuilt"));
+    let before = network_of(&cluster, "rebuilt", 0);
+    cluster.team.kill("n1");
+    tests::netns::clear_pods(&cluster.team.data_dir("n1").join("agent/network"));
+    restart_agent(&mut cluster.team, "--pod-network");
+    assert_eq!(network_of(&cluster, "rebuilt", 1).1, before.1);
+    assert_eq!(cluster.exec("rebuilt", "hostname -I").ok().trim(), before.1);
+
     // A Pod that is deleted while no agent runs is an orphan.
     cluster.team.kill("n1");
     cluster.admin().kubectl(&["delete", "pods", "--all", "--force"]).ok();

@@ -18,7 +18,7 @@ impl Plugin for EphemeralContainers {
         if before.is_some_and(|before| before.ephemeral_containers.len() == spec.ephemeral_containers.len()) {
             return Ok(());
         }
-        effects.warnings.extend(api::ephemeral_containers::warning(pod));
+        effects.warnings.extend(api::ephemeral_containers::update::warning(pod));
         let resource = resource::find("", "v1", "nodes").expect("Nodes are served");
         let node = request.registry.cached(Target { resource, namespace: "", name: &spec.node_name });
         let Some(node) = node.and_then(|node| node.decode().downcast::<Node>()) else { return Ok(()) };

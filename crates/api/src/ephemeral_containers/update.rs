@@ -1,56 +1,15 @@
-//! Ephemeral containers, which `kubectl debug` adds to a running Pod through the `ephemeralcontainers` subresource.
+//! The rules of the `ephemeralcontainers` subresource.
 
-use proto::core_v1::{Container, EphemeralContainer, Pod, PodSpec};
+use proto::core_v1::Pod;
 
+use super::name;
 use crate::field::{Error, Errors, Path, quote};
 use crate::kind::Kind;
 use crate::meta::{Object, same_content};
 use crate::validate::pod_spec::pod_spec;
 
-/// The container's name.
-pub fn name(ephemeral: &EphemeralContainer) -> &str {
-    ephemeral.ephemeral_container_common.as_ref().map_or("", |common| &common.name)
-}
-
-/// The Pod's ephemeral containers as plain containers, to which the same rules apply.
-pub fn containers(spec: &PodSpec) -> impl Iterator<Item = Container> {
-    spec.ephemeral_containers.iter().map(container)
-}
-
-/// An ephemeral container without its target.
-pub fn container(ephemeral: &EphemeralContainer) -> Container {
-    let common = ephemeral.ephemeral_container_common.clone().unwrap_or_default();
-    Container {
-        name: common.name,
-        image: common.image,
-        command: common.command,
-        args: common.args,
-        working_dir: common.working_dir,
-        ports: common.ports,
-        env_from: common.env_from,
-        env: common.env,
-        resources: common.resources,
-        resize_policy: common.resize_policy,
-        restart_policy: common.restart_policy,
-        restart_policy_rules: common.restart_policy_rules,
-        volume_mounts: common.volume_mounts,
-        volume_devices: common.volume_devices,
-        liveness_probe: common.liveness_probe.map(Box::new),
-        readiness_probe: common.readiness_probe.map(Box::new),
-        startup_probe: common.startup_probe.map(Box::new),
-        lifecycle: common.lifecycle.map(Box::new),
-        termination_message_path: common.termination_message_path,
-        termination_message_policy: common.termination_message_policy,
-        image_pull_policy: common.image_pull_policy,
-        security_context: common.security_context.map(Box::new),
-        stdin: common.stdin,
-        stdin_once: common.stdin_once,
-        tty: common.tty,
-    }
-}
-
 /// Undoes everything in an update of the subresource except its change to `spec.ephemeralContainers`.
-pub fn prepare_update(new: &mut Pod, old: &Pod) {
+pub fn prepare(new: &mut Pod, old: &Pod) {
     new.set_defaults();
     let sent = std::mem::replace(new, old.clone());
     let (meta, sent_meta) = (new.metadata.get_or_insert_default(), sent.metadata.unwrap_or_default());
@@ -64,7 +23,7 @@ pub fn prepare_update(new: &mut Pod, old: &Pod) {
 }
 
 /// Validates an update of the subresource: containers may only be added.
-pub fn validate_update(new: &Pod, old: &Pod) -> Errors {
+pub fn validate(new: &Pod, old: &Pod) -> Errors {
     let (Some(spec), Some(before)) = (&new.spec, &old.spec) else { return Errors::new() };
     let (at, mut errors) = (Path::new("spec"), Errors::new());
     pod_spec(spec, &at, false, &mut errors);
@@ -110,8 +69,8 @@ mod tests {
 
     fn rejected(new: &Value) -> Vec<String> {
         let (old, mut new) = (pod(&json!([{"name": "first", "image": "a"}])), pod(new));
-        prepare_update(&mut new, &old);
-        validate_update(&new, &old).into_iter().map(|error| error.field).collect()
+        prepare(&mut new, &old);
+        validate(&new, &old).into_iter().map(|error| error.field).collect()
     }
 
     #[test]
@@ -119,11 +78,11 @@ mod tests {
         let (old, mut new) = (pod(&json!([])), pod(&json!([{"name": "debug", "image": "b"}])));
         new.spec.as_mut().unwrap().host_pid = true;
         new.metadata.as_mut().unwrap().labels.insert("a".into(), "b".into());
-        prepare_update(&mut new, &old);
+        prepare(&mut new, &old);
         assert_eq!((new.meta().generation, new.meta().labels.len()), (2, 0));
         assert_eq!(new.spec, pod(&json!([{"name": "debug", "image": "b"}])).spec);
         let mut again = new.clone();
-        prepare_update(&mut again, &new);
+        prepare(&mut again, &new);
         assert_eq!(again, new);
     }
 
