@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
 
+use crate::failure::Failure;
+
 #[derive(Clone, Debug, Args)]
 pub struct DnsArgs {
     /// File with the resolvers and search domains for names outside the cluster [default: /etc/resolv.conf]
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_RESOLV_CONF", value_parser = resolv_conf)]
+    #[arg(long, value_name = "FILE", env = "RAFTSMAN_RESOLV_CONF")]
     resolv_conf: Option<PathBuf>,
     /// Without the Pod network, serve cluster DNS on ports 53 and 443 of a loopback address; with false, Pods get Service names
     /// through /etc/hosts
