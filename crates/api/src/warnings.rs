@@ -61,7 +61,8 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, warnings: &mut Vec<String>
         ));
     }
     if spec.resources.as_ref().is_some_and(|resources| !resources.limits.is_empty()) {
-        warnings.push(format!("{at}.resources.limits: Pod-level limits are not enforced; set limits on each container"));
+        warnings
+            .push(format!("{at}.resources.limits: Pod-level limits are not enforced; set limits on each container"));
     }
     for (name, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         for (i, container) in containers.iter().enumerate() {

@@ -43,7 +43,9 @@ pub fn missing(spec: &PodSpec, at: &Path<'_>, namespace: &str, lookup: Lookup<'_
             Found::Data(data) => {
                 if let Some(key) = reference.keys.iter().find(|key| !data.contains_key(**key)) {
                     let (name, key) = (quote(reference.name), quote(key));
-                    check.warnings.push(format!("{field}: {kind} {name} has no key {key}; Pods wait until it is added"));
+                    check
+                        .warnings
+                        .push(format!("{field}: {kind} {name} has no key {key}; Pods wait until it is added"));
                 }
                 let is_used = |key: &str| reference.is_environment || reference.keys.contains(key);
                 for (key, value) in data.iter().filter(|(key, _)| is_used(key)) {
@@ -102,7 +104,8 @@ impl Check<'_> {
 
     fn host(&mut self, host: Host<'_>) -> Option<String> {
         let (spec, name, namespace) = (self.spec, host.service, host.namespace.unwrap_or(self.namespace));
-        let uses_node_resolver = spec.dns_policy == "Default" || (spec.host_network && spec.dns_policy == "ClusterFirst");
+        let uses_node_resolver =
+            spec.dns_policy == "Default" || (spec.host_network && spec.dns_policy == "ClusterFirst");
         // The Pod's author has arranged how names resolve.
         let is_custom = spec.dns_policy == "None" || !spec.host_aliases.is_empty();
         let is_local = host.namespace.is_none() && (uses_node_resolver || name == spec.hostname);

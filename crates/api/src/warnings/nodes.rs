@@ -45,7 +45,8 @@ pub fn without_pod_network(spec: &PodSpec, at: &Path<'_>, is_parallel: bool, any
 /// The node labels and extended resources that no node has, such as those of a cloud's node pools.
 pub fn unschedulable(spec: &PodSpec, at: &Path<'_>, any: AnyNode<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let matches = |node: &Node| spec.node_selector.iter().all(|(key, value)| node.meta().labels.get(key) == Some(value));
+    let matches =
+        |node: &Node| spec.node_selector.iter().all(|(key, value)| node.meta().labels.get(key) == Some(value));
     if !spec.node_selector.is_empty() && !any(&matches) {
         warnings.push(format!(
             "{at}.nodeSelector: no node has these labels, so Pods stay Pending; remove the selector, or run \

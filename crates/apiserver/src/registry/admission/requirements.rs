@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use api::field::Path;
 use api::kind::{Kind, KindInfo};
+use api::meta::{controller_of, same_content};
 use api::warnings::{self, Found};
 use proto::batch_v1::{CronJob, Job, JobSpec};
 use proto::core_v1::{ConfigMap, Namespace, Node, Pod, PodSpec, PodTemplate, Secret, ServiceAccount};
@@ -42,7 +43,9 @@ impl Plugin for Requirements {
         let known = request.old.map(add_ons).unwrap_or_default();
         effects.warnings.extend(add_ons(object).into_iter().filter(|warning| !known.contains(warning)));
         let old = request.old.and_then(Workload::of);
-        if let Some(new) = Workload::of(object).filter(|new| old.is_none_or(|old| old.spec != new.spec)) {
+        if let Some(new) =
+            Workload::of(object).filter(|new| old.is_none_or(|old| !same_content(Some(old.spec), Some(new.spec))))
+        {
             let lookup = |info: &'static KindInfo, namespace: &str, name: &str| lookup(request, info, namespace, name);
             let mut found = warnings::missing(new.spec, &Path::new(new.at), request.target.namespace, &lookup);
             found.extend(of_nodes(request, &new));
@@ -56,7 +59,7 @@ impl Plugin for Requirements {
 
 fn is_checked(request: &Request<'_>, object: &dyn Object) -> bool {
     let is_pod = object.downcast_ref::<Pod>().is_some();
-    let is_managed = || request.old.is_some() || api::meta::controller_of(object.metadata()).is_some();
+    let is_managed = || request.old.is_some() || controller_of(object.metadata()).is_some();
     request.part == Part::Main && !is_component(&request.ctx.identity) && !(is_pod && is_managed())
 }
 
@@ -148,7 +151,8 @@ fn of_nodes(request: &Request<'_>, workload: &Workload<'_>) -> Vec<String> {
     // A cluster that has no nodes yet may still get any kind of node.
     let any = |wanted: &dyn Fn(&Node) -> bool| {
         let nodes = request.registry.caches.kind(resource).view("", 0).objects;
-        !(1..=NODES_MAX).contains(&nodes.len()) || nodes.iter().any(|node| node.decode().downcast_ref().is_some_and(wanted))
+        !(1..=NODES_MAX).contains(&nodes.len())
+            || nodes.iter().any(|node| node.decode().downcast_ref().is_some_and(wanted))
     };
     let readable = |wanted: &dyn Fn(&Node) -> bool| !may(request, "list", Node::INFO, "", "") || any(wanted);
     let at = Path::new(workload.at);
