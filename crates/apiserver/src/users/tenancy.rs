@@ -55,12 +55,17 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
             named("node", &exposed)
         ));
     }
-    if !tenants.is_empty() || !exposed.is_empty() || namespaces.iter().any(|namespace| enforces(namespace)) {
+    let uses_host_network = match nodes.is_empty() {
+        true => !crate::network::settings(&registry.caches).pod_network,
+        false => !nodes.iter().all(|node| has_pod_network(node)),
+    };
+    let has_tenants = !tenants.is_empty() || !exposed.is_empty() || namespaces.iter().any(|namespace| enforces(namespace));
+    if uses_host_network && has_tenants {
         // A node may get the flag later, and an agent of release 0.1 does not report it.
         let other_case = if exposed.is_empty() { "; nor would it on a node with --image-root '*=/'" } else { "" };
         warnings.push(format!(
             "Pod Security baseline does not separate tenants on the host network: Pods can reach each other's ports and the \
-             services on their node's loopback interface{other_case}"
+             services on their node's loopback interface{other_case}; start a server with --pod-network"
         ));
     }
     Ok(warnings)
@@ -79,6 +84,10 @@ fn lets_tenants_run_jobs(binding: &CachedObject) -> bool {
 fn runs_host_root(node: &CachedObject) -> bool {
     let status = node.decode().downcast::<Node>().and_then(|node| node.status);
     status.is_some_and(|status| status.images.iter().any(is_host_root))
+}
+
+fn has_pod_network(node: &CachedObject) -> bool {
+    node.decode().downcast::<Node>().is_some_and(|node| api::network::has_pod_network(&node))
 }
 
 /// `node a`, or `nodes a, b, c, d, e and 3 more`.
