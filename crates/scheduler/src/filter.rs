@@ -20,6 +20,7 @@ const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match Pod's node affinity
 const FEATURES: Reason = Cow::Borrowed("node(s) didn't match Pod's required features");
 const NO_STORAGE: Reason = Cow::Borrowed("node(s) need an agent upgrade to mount persistent volumes");
 const PORTS: Reason = Cow::Borrowed("node(s) didn't have free ports for the requested pod ports");
+const NO_CAPACITY: Reason = Cow::Borrowed("node(s) have not reported their capacity yet");
 const PODS: Reason = Cow::Borrowed("Too many pods");
 
 /// What no Pod that comes or goes can change: schedulable at all, taints, labels. `Ok` or the one reason.
@@ -65,6 +66,10 @@ pub fn fits(class: &Class, offer: &Offer, load: &Load) -> bool {
 
 /// All reasons against this node; empty when it would take the Pod.
 pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
+    // Such a node has not declared its labels or features either.
+    if !offer.allocatable.has(resources::PODS) {
+        return vec![NO_CAPACITY];
+    }
     if let Err(reason) = admits(class, &node.name, offer) {
         return vec![reason];
     }

@@ -78,6 +78,12 @@ fn pods_spread_over_equal_nodes() {
 }
 
 #[test]
+fn a_node_that_has_just_joined_is_not_called_full() {
+    let expected = "p: 0/1 nodes are available: 1 node(s) have not reported their capacity yet.";
+    assert_eq!(decide(&[node("new", &[])], vec![pod("p", &[("cpu", "1")])]), [expected]);
+}
+
+#[test]
 fn the_emptier_node_is_taken_first() {
     let nodes = [node("small", &[("cpu", "2"), ("memory", "2Gi"), ("pods", "110")]), node("large", ROOMY)];
     let pods = (1..=3).map(|index| pod(&format!("p{index}"), &[("cpu", "1"), ("memory", "1Gi")])).collect();

@@ -45,6 +45,11 @@ impl Resources {
         self.0.get(name).copied().unwrap_or_default()
     }
 
+    /// Whether an amount was stated, even if it is 0.
+    pub fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     pub fn add(&mut self, other: &Self) {
         self.combine(other, |own, other| own + other);
     }

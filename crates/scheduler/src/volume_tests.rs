@@ -147,7 +147,8 @@ fn each_static_volume_serves_one_claim_on_a_node_that_reaches_it() {
         scene = scene.claim(claim, "manual", "ReadWriteOnce");
     }
     let lines = scene.static_volume("v1", "n1").static_volume("v2", "n2").static_volume("v3", "n2").step();
-    assert_eq!(lines[..2], ["a -> n2 +v2 +v3", "b -> n1 +v1"]);
+    assert!(["a -> n2 +v2 +v3", "a -> n2 +v3 +v2"].contains(&lines[0].as_str()), "{lines:?}");
+    assert_eq!(lines[1], "b -> n1 +v1");
     assert!(lines[2].contains("didn't find available persistent volumes to bind"), "{lines:?}");
 }
 

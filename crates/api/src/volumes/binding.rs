@@ -1,5 +1,7 @@
 //! Which existing volume can serve a claim, and what binding the two writes.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use proto::core_v1::{PersistentVolume, PersistentVolumeClaim};
 
 use super::fields::{
@@ -82,7 +84,9 @@ pub fn best_match<'a>(
     volumes: impl IntoIterator<Item = &'a PersistentVolume>,
 ) -> Option<&'a PersistentVolume> {
     let matching = volumes.into_iter().filter(|volume| check_match(volume, claim).is_ok());
-    matching.min_by_key(|&volume| (is_free(volume), volume_modes(volume).len(), capacity(volume), volume.name()))
+    // Claims that are bound at the same time should not all compete for the same one of several equal volumes.
+    let spread = |name: &str| BuildHasherDefault::<DefaultHasher>::default().hash_one((claim.uid(), name));
+    matching.min_by_key(|volume| (is_free(volume), volume_modes(volume).len(), capacity(volume), spread(volume.name())))
 }
 
 /// A claim and a volume that refer to each other. Both must be written in one atomic group.

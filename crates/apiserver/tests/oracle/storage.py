@@ -31,7 +31,7 @@ UNVALIDATED = ['awsElasticBlockStore', 'azureDisk', 'azureFile', 'cephfs', 'cind
                'gcePersistentDisk', 'glusterfs', 'iscsi', 'photonPersistentDisk', 'portworxVolume', 'quobyte', 'rbd', 'scaleIO',
                'storageos', 'vsphereVolume', 'controllerExpandSecretRef', 'controllerPublishSecretRef', 'nodeExpandSecretRef',
                'nodePublishSecretRef']
-draw.PLACES.update(dict.fromkeys(UNVALIDATED, 'not validated'))
+draw.PLACES.update(dict.fromkeys(UNVALIDATED, 'not validated'), projected='record.py covers it', downwardAPI='as projected')
 draw.LIKELY.update(
     accessModes=['ReadWriteOnce', 'ReadWriteMany', 'ReadOnlyMany', 'ReadWriteOncePod'],
     apiGroup=['', 'snapshot.storage.k8s.io'],

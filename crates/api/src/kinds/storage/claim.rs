@@ -161,10 +161,11 @@ fn validate_change(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, err
     if is_bound {
         allowed.volume_attributes_class_name.clone_from(&spec.volume_attributes_class_name);
     }
-    if let Some(written) = spec.resources.as_ref().and_then(|resources| resources.requests.get(STORAGE))
-        && (is_bound || size == old_size)
-    {
-        allowed.resources.get_or_insert_default().requests.insert(STORAGE.to_owned(), written.clone());
+    if is_bound || size == old_size {
+        let written = spec.resources.as_ref().and_then(|resources| resources.requests.get(STORAGE));
+        let requests = &mut allowed.resources.get_or_insert_default().requests;
+        requests.remove(STORAGE);
+        requests.extend(written.map(|size| (STORAGE.to_owned(), size.clone())));
     }
     if !meta::same_content(Some(&spec), Some(&allowed)) {
         let detail =

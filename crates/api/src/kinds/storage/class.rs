@@ -120,7 +120,8 @@ fn validate_parameters(class: &StorageClass, errors: &mut Errors) {
 
 fn validate_topologies(terms: &[TopologySelectorTerm], errors: &mut Errors) {
     let list = Path::new("allowedTopologies");
-    let mut seen_terms = BTreeSet::new();
+    // Kubernetes reports a term without requirements as a duplicate.
+    let mut seen_terms = BTreeSet::from([BTreeMap::new()]);
     for (i, term) in terms.iter().enumerate() {
         let term_at = list.index(i);
         let expressions = term_at.child("matchLabelExpressions");

@@ -19,6 +19,7 @@ use proto::core_v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod, Po
 use proto::storage_v1::StorageClass;
 
 use super::{Effects, Plugin, Request};
+use crate::cache::KindCache;
 use crate::object::Object;
 use crate::registry::{Part, StatusError, resource, restriction};
 
@@ -85,10 +86,14 @@ fn stored<'a, K: Kind>(request: &Request<'a>) -> Option<&'a K> {
     request.old?.downcast_ref()
 }
 
+fn cache<'a, K: Kind>(request: &Request<'a>) -> &'a KindCache {
+    let resource = resource::find(K::INFO.group, K::INFO.version, K::INFO.resource).expect("every kind is served");
+    request.registry.caches.kind(resource)
+}
+
 /// All objects of a cluster-scoped kind.
 fn all<K: Kind>(request: &Request<'_>) -> Vec<Arc<K>> {
-    let resource = resource::find(K::INFO.group, K::INFO.version, K::INFO.resource).expect("every kind is served");
-    let objects = request.registry.caches.kind(resource).view("", 0).objects;
+    let objects = cache::<K>(request).view("", 0).objects;
     objects.iter().filter_map(|object| object.decode().downcast::<K>().map(Arc::new)).collect()
 }
 
@@ -157,8 +162,10 @@ fn check_resize(
     if volumes::request(new) <= volumes::request(old) {
         return Ok(());
     }
+    let volume = cache::<PersistentVolume>(request).get(volumes::volume_name(old));
+    let is_static = volume.and_then(|it| it.decode().downcast()).is_some_and(|it| !volumes::is_provisioned(&it));
     let classes = all(request);
-    let class = volumes::effective_class(volumes::claim_class(old).unwrap_or_default(), &classes, false);
+    let class = volumes::effective_class(volumes::claim_class(old).unwrap_or_default(), &classes, is_static);
     if class.is_some_and(|class| class.allow_volume_expansion == Some(true)) {
         return Ok(());
     }
