@@ -17,8 +17,6 @@ const SERVICE_ENDPOINTS_MAX: usize = 2000;
 const AFFINITY_WEIGHT: usize = 8;
 /// The limit for the ports and endpoints of all Services in a namespace.
 const NAMESPACE_ENTRIES_MAX: usize = 20_000;
-/// The clients that an endpoint with session affinity remembers. Only this node and its Pods are clients.
-const AFFINITY_CLIENTS_MAX: usize = 4096;
 
 type Ports = BTreeMap<(Protocol, u16), Vec<SocketAddrV4>>;
 
@@ -102,9 +100,8 @@ fn add_chain(
         let mut action = dnat(endpoint);
         if let Some(seconds) = affinity.map(|seconds| seconds.clamp(1, 86_400)) {
             let set = format!("{chain}_{}_{}_{seconds}", endpoint.ip(), endpoint.port());
-            let declaration =
-                format!("type ipv4_addr; flags dynamic, timeout; timeout {seconds}s; size {AFFINITY_CLIENTS_MAX};");
-            ruleset.dynamic_set(&set, &declaration);
+            // With a `size`, the kernel would allocate the whole hash table at once. Without, it limits the set to 65,535.
+            ruleset.dynamic_set(&set, &format!("type ipv4_addr; flags dynamic, timeout; timeout {seconds}s;"));
             action = format!("update @{set} {{ ip saddr }} {action}");
             remembered.push(format!("ip saddr @{set} {action}"));
         }

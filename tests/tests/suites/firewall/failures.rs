@@ -14,7 +14,7 @@ use super::{DROPPED, Peer, app, apply, peer_pod, policy, script_pod, send, start
 fn no_pod_starts_unprotected_or_inherits_rules() {
     let tools = tempfile::tempdir().expect("a directory");
     // Each node has five addresses for Pods.
-    let server_flags = ["--node-prefix-length", "29"].map(String::from).into();
+    let server_flags = ["--pod-cidr", "10.48.0.0/24", "--node-prefix-length", "29"].map(String::from).into();
     let mut cluster = PodCluster::start_with(Setup { server_flags, ..Setup::default() }, &["n2"]);
     let (url, token) = (cluster.team.url(), cluster.team.token(&[]));
     let path = tools.path().to_str().expect("UTF-8");

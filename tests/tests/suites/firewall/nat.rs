@@ -210,7 +210,8 @@ fn other_firewalls(cluster: &PodCluster, [_, two, client]: &[Peer; 3]) {
 /// The command that follows these words in a warning about the node.
 fn advice(cluster: &PodCluster, node: &str, before: &str) -> String {
     eventually(seconds(60), || {
-        let events = cluster.admin().kubectl(&["events", "--for", &format!("node/{node}")]).ok();
+        let selector = format!("--field-selector=involvedObject.name={node},reason=HostFirewall");
+        let events = cluster.admin().kubectl(&["get", "events", &selector]).ok();
         let command = events.split_once(before).and_then(|(_, rest)| rest.split_once('`'));
         command.map(|(command, _)| command.to_owned()).ok_or_else(|| events.clone())
     })
