@@ -168,6 +168,26 @@ mod tests {
     }
 
     #[test]
+    fn removal_stops_at_a_mount_point() {
+        use nix::mount::{MntFlags, MsFlags, mount, umount2};
+        for below in ["", "a", "a/b", "a/b/c"] {
+            let scratch = tempfile::tempdir().unwrap();
+            let (outside, top) = (scratch.path().join("outside"), scratch.path().join("top"));
+            let point = top.join(below);
+            [&outside, &point].into_iter().for_each(|path| fs::create_dir_all(path).unwrap());
+            fs::write(outside.join("kept"), "").unwrap();
+            mount(Some(&outside), &point, None::<&str>, MsFlags::MS_BIND, None::<&str>).expect("this test needs root");
+            let held = File::open(&point).unwrap();
+            let error = remove(&top).unwrap_err();
+            umount2(format!("/proc/self/fd/{}", held.as_raw_fd()).as_str(), MntFlags::MNT_DETACH).unwrap();
+            assert!(
+                error.to_string().contains("is a mount point") && outside.join("kept").exists(),
+                "{below}: {error}"
+            );
+        }
+    }
+
+    #[test]
     fn a_link_is_not_opened_in_a_folders_place() {
         let scene = tempfile::tempdir().unwrap();
         fs::create_dir(scene.path().join("folder")).unwrap();

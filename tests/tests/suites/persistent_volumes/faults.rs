@@ -9,7 +9,9 @@ use tests::small_disk::SmallDisk;
 use tests::team::Team;
 
 use super::disks::{HungMount, LoopDisk};
-use super::{UNTIL_RELEASED, claim, class, pod, pod_on, run, volume_of, wait_for_text, wait_until_deleted};
+use super::{
+    UNTIL_RELEASED, claim, class, create_all, output, pod, pod_on, run, volume_of, wait_for_text, wait_until_deleted,
+};
 
 const SHARED_MARKER: &str = ".raftsman-shared-root";
 
@@ -35,21 +37,26 @@ fn is_empty(directory: &Path) -> bool {
 fn two_nodes_share_a_directory_once_it_is_mounted() {
     let team = cluster(&["n1", "n2"]);
     let (admin, root) = (team.admin(), create_class(&team, "nas", "shared"));
-    admin.create(&claim("data", Some("nas"), "ReadWriteMany"));
-    admin.create(&claim("single", Some("nas"), "ReadWriteOncePod"));
-    admin.create(&pod_on("n1", "waiter", "data", &format!("{UNTIL_RELEASED}; cat /srv/go")));
-    admin.create(&pod_on("n2", "writer", "data", "echo from n2 > /srv/new; mv /srv/new /srv/go"));
+    create_all(
+        &admin,
+        [
+            claim("data", Some("nas"), "ReadWriteMany"),
+            claim("single", Some("nas"), "ReadWriteOncePod"),
+            pod_on("n1", "waiter", "data", &format!("{UNTIL_RELEASED}; cat /srv/go")),
+            pod_on("n2", "writer", "data", "echo from n2 > /srv/new; mv /srv/new /srv/go"),
+        ],
+    );
     admin.wait_for_event("waiter", "the shared directory is not mounted");
     assert!(is_empty(&root));
     fs::write(root.join(SHARED_MARKER), "").unwrap();
-    assert_eq!(admin.output("waiter"), "from n2\n");
+    assert_eq!(output(&admin, "waiter"), "from n2\n");
 
     admin.create(&pod_on("n1", "holder", "single", &format!("{UNTIL_RELEASED}; echo done > /srv/result")));
     admin.wait_for_pod("holder", "Running");
     admin.create(&pod_on("n2", "next", "single", "cat /srv/result"));
     admin.wait_for_event("next", "ReadWriteOncePod");
     fs::write(volume_of(&admin, "single").1.join("go"), "").unwrap();
-    assert_eq!(admin.output("next"), "done\n");
+    assert_eq!(output(&admin, "next"), "done\n");
 
     let (volume, data) = volume_of(&admin, "data");
     fs::create_dir(data.join("nested")).unwrap();
@@ -66,20 +73,23 @@ fn two_nodes_share_a_directory_once_it_is_mounted() {
 fn a_missing_disk_never_yields_an_empty_volume() {
     let mut team = cluster(&["n1", "n2"]);
     let (admin, root) = (team.admin(), create_class(&team, "disk", "local"));
-    for name in ["old", "new", "released"] {
-        admin.create(&claim(name, Some("disk"), "ReadWriteOnce"));
-    }
+    create_all(&admin, ["old", "new", "released"].map(|name| claim(name, Some("disk"), "ReadWriteOnce")));
     admin.create(&pod_on("n1", "first-old", "old", "echo kept > /srv/file"));
     run(&admin, &pod_on("n1", "first-released", "released", "true"));
-    admin.output("first-old");
+    output(&admin, "first-old");
     let (volume, data) = volume_of(&admin, "released");
 
     // An empty file system over the directory looks like the bare mount point.
     let unmounted = SmallDisk::mount(&root, "size=1m");
     team.restart("n1");
-    admin.create(&pod("old", "old", "cat /srv/file"));
-    admin.create(&pod_on("n1", "new", "new", "true"));
-    admin.create(&pod_on("n2", "elsewhere", "old", "true"));
+    create_all(
+        &admin,
+        [
+            pod("old", "old", "cat /srv/file"),
+            pod_on("n1", "new", "new", "true"),
+            pod_on("n2", "elsewhere", "old", "true"),
+        ],
+    );
     admin.kubectl(&["delete", "pod/first-released", "pvc/released"]).ok();
     admin.wait_for_event("old", "the volume's data is missing");
     admin.wait_for_event("new", "the disk for local volumes is not mounted");
@@ -88,8 +98,8 @@ fn a_missing_disk_never_yields_an_empty_volume() {
     assert!(is_empty(&root));
 
     drop(unmounted);
-    assert_eq!(admin.output("old"), "kept\n");
-    admin.output("new");
+    assert_eq!(output(&admin, "old"), "kept\n");
+    output(&admin, "new");
     wait_until_deleted(&admin, &volume, &data);
 }
 
@@ -98,13 +108,11 @@ fn a_hung_mount_blocks_only_its_own_pods() {
     let mut team = cluster(&["n1"]);
     let (admin, root) = (team.admin(), create_class(&team, "nas", "shared"));
     fs::write(root.join(SHARED_MARKER), "").unwrap();
-    admin.create(&claim("shared", Some("nas"), "ReadWriteMany"));
-    admin.create(&claim("local", None, "ReadWriteOnce"));
+    create_all(&admin, [claim("shared", Some("nas"), "ReadWriteMany"), claim("local", None, "ReadWriteOnce")]);
     run(&admin, &pod("first", "shared", "echo kept > /srv/file"));
 
     let hung = HungMount::over(&root);
-    admin.create(&pod("deleted", "shared", "true"));
-    admin.create(&pod("patient", "shared", "cat /srv/file"));
+    create_all(&admin, [pod("deleted", "shared", "true"), pod("patient", "shared", "cat /srv/file")]);
     run(&admin, &pod("before", "local", "true"));
     admin.wait_for_event("deleted", "did not respond");
     admin.kubectl(&["delete", "pod", "deleted", "--timeout=90s"]).ok();
@@ -116,7 +124,7 @@ fn a_hung_mount_blocks_only_its_own_pods() {
     wait_until_deleted(&admin, &volume, &data);
 
     drop(hung);
-    assert_eq!(admin.output("patient"), "kept\n");
+    assert_eq!(output(&admin, "patient"), "kept\n");
 }
 
 #[test]
@@ -126,8 +134,13 @@ fn files_are_durable_before_the_exit_is_recorded_and_a_failed_sync_is_a_failure(
     let backing = SmallDisk::mount(&team.folder().join("backing"), "size=8m");
     let root = create_class(&team, "disk", "local");
     let disk = LoopDisk::mount(&backing.path().join("image"), &root);
-    admin.create(&claim("data", Some("disk"), "ReadWriteOnce"));
-    admin.create(&pod("writer", "data", &format!("{UNTIL_RELEASED}; echo durable > /srv/file")));
+    create_all(
+        &admin,
+        [
+            claim("data", Some("disk"), "ReadWriteOnce"),
+            pod("writer", "data", &format!("{UNTIL_RELEASED}; echo durable > /srv/file")),
+        ],
+    );
     let uid = admin.wait_for_pod("writer", "Running")["metadata"]["uid"].as_str().unwrap().to_owned();
     let data = volume_of(&admin, "data").1;
 

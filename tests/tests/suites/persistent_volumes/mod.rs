@@ -1,6 +1,7 @@
 //! Persistent volumes on real nodes: what Pods see in them, and what survives faults. Mounting the test disks needs root.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod crashes;
 mod disks;
 mod faults;
 mod pods;
@@ -59,7 +60,19 @@ fn pod_on(node: &str, name: &str, claim: &str, script: &str) -> Value {
 #[track_caller]
 fn run(client: &Client, pod: &Value) -> String {
     client.create(pod);
-    client.output(pod["metadata"]["name"].as_str().unwrap())
+    output(client, pod["metadata"]["name"].as_str().unwrap())
+}
+
+/// Like [`Client::output`], but with one watch instead of a kubectl process per poll.
+#[track_caller]
+fn output(client: &Client, pod: &str) -> String {
+    let waited = client.kubectl(&["wait", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s", "pod", pod]);
+    if waited.code == Some(0) { client.kubectl(&["logs", pod]).ok() } else { client.output(pod) }
+}
+
+#[track_caller]
+fn create_all(client: &Client, objects: impl IntoIterator<Item = Value>) {
+    client.create(&json!({"apiVersion": "v1", "kind": "List", "items": objects.into_iter().collect::<Vec<_>>()}));
 }
 
 /// The name of a claim's PersistentVolume and the directory with its data.

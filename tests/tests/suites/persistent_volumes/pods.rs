@@ -10,7 +10,9 @@ use tests::cluster::{Client, Cluster, Daemon};
 use tests::process::binary;
 use tests::turn::LIGHT;
 
-use super::{UNTIL_RELEASED, claim, pod, pod_on, run, volume_of, wait_for_text, wait_until_deleted};
+use super::{
+    UNTIL_RELEASED, claim, create_all, output, pod, pod_on, run, volume_of, wait_for_text, wait_until_deleted,
+};
 
 fn node(client: &Client) -> String {
     client.kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]).ok()
@@ -22,8 +24,13 @@ fn static_claim(client: &Client, name: &str, mut spec: Value) {
     spec["accessModes"] = json!(["ReadWriteOnce"]);
     spec["claimRef"] = json!({"namespace": client.namespace, "name": name});
     let metadata = json!({"name": format!("{}-{name}", client.namespace)});
-    client.create(&json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}));
-    client.create(&claim(name, Some(""), "ReadWriteOnce"));
+    create_all(
+        &client,
+        [
+            json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}),
+            claim(name, Some(""), "ReadWriteOnce"),
+        ],
+    );
 }
 
 fn local(path: &Path, node: &str) -> Value {
@@ -57,9 +64,9 @@ fn a_claim_keeps_its_data_between_pods_of_different_users() {
     reader["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = true.into();
     let mut linked = pod("linked", "data", "true");
     linked["spec"]["containers"][0]["volumeMounts"][0]["subPath"] = "out".into();
-    [&lazy, &reader, &linked].into_iter().for_each(|pod| client.create(pod));
-    assert_eq!(client.output("lazy"), "600:2000\n");
-    assert_eq!(client.output("reader"), "2000\nread-only\n");
+    create_all(&client, [lazy, reader, linked]);
+    assert_eq!(output(&client, "lazy"), "600:2000\n");
+    assert_eq!(output(&client, "reader"), "2000\nread-only\n");
     client.wait_for_event("linked", "failed to prepare subPath");
 
     let (volume, data) = volume_of(&client, "data");
@@ -80,8 +87,7 @@ fn an_ephemeral_volume_is_deleted_with_its_pod_and_is_never_somebody_elses_claim
         pod["spec"]["volumes"] = json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": template}}]);
         pod
     };
-    client.create(&claim("other-data", None, "ReadWriteOnce"));
-    client.create(&ephemeral("other"));
+    create_all(&client, [claim("other-data", None, "ReadWriteOnce"), ephemeral("other")]);
     assert_eq!(run(&client, &ephemeral("own")), "scratch\n");
     client.wait_for_event("other", "was not created for this Pod");
     let (volume, data) = volume_of(&client, "own-data");
@@ -93,13 +99,18 @@ fn an_ephemeral_volume_is_deleted_with_its_pod_and_is_never_somebody_elses_claim
 fn read_write_once_pod_holds_without_the_scheduler() {
     let client = Cluster::shared("single");
     let node = node(&client);
-    client.create(&claim("data", None, "ReadWriteOncePod"));
-    client.create(&pod_on(&node, "holder", "data", &format!("{UNTIL_RELEASED}; echo done > /srv/result")));
+    create_all(
+        &client,
+        [
+            claim("data", None, "ReadWriteOncePod"),
+            pod_on(&node, "holder", "data", &format!("{UNTIL_RELEASED}; echo done > /srv/result")),
+        ],
+    );
     client.wait_for_pod("holder", "Running");
     client.create(&pod_on(&node, "next", "data", "cat /srv/result"));
     client.wait_for_event("next", "ReadWriteOncePod");
     fs::write(volume_of(&client, "data").1.join("go"), "").unwrap();
-    assert_eq!(client.output("next"), "done\n");
+    assert_eq!(output(&client, "next"), "done\n");
 }
 
 #[test]
@@ -125,9 +136,9 @@ fn static_volumes_are_checked_and_only_local_ones_get_the_fs_group() {
         pod["spec"]["securityContext"] = json!({"fsGroup": 2000});
         client.create(&pod);
     }
-    assert_eq!(client.output("host"), "700:26:26\n");
+    assert_eq!(output(&client, "host"), "700:26:26\n");
     assert_eq!(fs::metadata(host.join("program")).unwrap().gid(), 0);
-    assert_eq!(client.output("local"), "2770:26:2000\nnoexec\n");
+    assert_eq!(output(&client, "local"), "2770:26:2000\nnoexec\n");
     client.wait_for_event("local", "discard has no effect");
     client.wait_for_event("absent", "does not exist");
     client.wait_for_event("elsewhere", "NodeAffinity check failed");

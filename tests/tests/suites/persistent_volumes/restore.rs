@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tests::process::{Ran, binary};
 use tests::team::Team;
 
-use super::{claim, pod, run, volume_of, wait_for_text};
+use super::{claim, create_all, output, pod, run, volume_of, wait_for_text};
 
 fn snapshot(args: &[&str]) {
     Ran::run(Command::new(binary("raftsman")).arg("snapshot").args(args)).ok();
@@ -35,24 +35,23 @@ fn an_older_snapshot_neither_deletes_nor_exposes_data() {
     let admin = team.admin();
     let (data_dir, file) = (team.data_dir("a").display().to_string(), team.folder().join("backup.snap"));
     let file = file.to_str().unwrap();
-    for name in ["pending", "deleted", "passed-on"] {
-        admin.create(&claim(name, None, "ReadWriteOnce"));
-    }
+    create_all(&admin, ["pending", "deleted", "passed-on"].map(|name| claim(name, None, "ReadWriteOnce")));
     admin.create(&pod("deleted", "deleted", "true"));
     run(&admin, &pod("passed-on", "passed-on", "true"));
-    admin.output("deleted");
+    output(&admin, "deleted");
     admin.kubectl(&["delete", "pods", "--all"]).ok();
-    snapshot(&["save", file, "--pki-dir", &format!("{data_dir}/pki")]);
+    let store = format!("https://{}:2379", team.host("a"));
+    snapshot(&["save", file, "--pki-dir", &format!("{data_dir}/pki"), "--store-endpoints", &store]);
 
     let (deleted, (passed_on, passed_on_data)) = (volume_of(&admin, "deleted").0, volume_of(&admin, "passed-on"));
     admin.kubectl(&["patch", "pv", &passed_on, "-p", r#"{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}"#]).ok();
     admin.kubectl(&["delete", "pvc", "deleted", "passed-on"]).ok();
     admin.kubectl(&["delete", "pv", &passed_on]).ok();
     admin.create(&adoption(&passed_on, "heir"));
-    ["heir", "later"].into_iter().for_each(|name| admin.create(&claim(name, None, "ReadWriteOnce")));
+    create_all(&admin, ["heir", "later"].map(|name| claim(name, None, "ReadWriteOnce")));
     let written = ["pending", "heir", "later"];
-    written.into_iter().for_each(|name| admin.create(&pod(name, name, &format!("echo {name} > /srv/file"))));
-    written.into_iter().for_each(|name| drop(admin.output(name)));
+    create_all(&admin, written.map(|name| pod(name, name, &format!("echo {name} > /srv/file"))));
+    written.into_iter().for_each(|name| drop(output(&admin, name)));
     let (later, later_data) = volume_of(&admin, "later");
     wait_for_text(&admin, &["get", "pv", &deleted], "NotFound");
 
@@ -64,11 +63,13 @@ fn an_older_snapshot_neither_deletes_nor_exposes_data() {
     team.restart("n1");
 
     admin.create(&claim("later", None, "ReadWriteOnce"));
-    for name in ["pending", "deleted", "passed-on", "later"] {
-        admin.create(&pod(name, name, "cat /srv/file 2> /dev/null || echo empty"));
-    }
-    assert_eq!(admin.output("pending"), "pending\n", "the claim finds the volume that it got after the snapshot");
-    assert_eq!(admin.output("later"), "empty\n", "a new claim of the same name does not");
+    create_all(
+        &admin,
+        ["pending", "deleted", "passed-on", "later"]
+            .map(|name| pod(name, name, "cat /srv/file 2> /dev/null || echo empty")),
+    );
+    assert_eq!(output(&admin, "pending"), "pending\n", "the claim finds the volume that it got after the snapshot");
+    assert_eq!(output(&admin, "later"), "empty\n", "a new claim of the same name does not");
     admin.wait_for_event("deleted", "the volume's data is missing");
     admin.wait_for_event("passed-on", "has since been used by another claim");
     admin.kubectl(&["delete", "pod/passed-on", "pvc/passed-on"]).ok();
@@ -77,7 +78,6 @@ fn an_older_snapshot_neither_deletes_nor_exposes_data() {
 
     let orphan = format!("{} holds the data of claim default/later", later_data.parent().unwrap().display());
     wait_for_text(&admin, &["events", "--for", "node/n1"], &orphan);
-    admin.create(&adoption(&later, "recovered"));
-    admin.create(&claim("recovered", None, "ReadWriteOnce"));
+    create_all(&admin, [adoption(&later, "recovered"), claim("recovered", None, "ReadWriteOnce")]);
     assert_eq!(run(&admin, &pod("recovered", "recovered", "cat /srv/file")), "later\n");
 }

@@ -13,6 +13,7 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use api::volumes::SHARED_ROOT_MARKER;
 use images::tree;
@@ -26,6 +27,8 @@ pub const LOCAL_ROOT_MARKER: &str = ".raftsman-local-root";
 pub const MARKER: &str = "volume.json";
 pub const DATA: &str = "data";
 const DELETING: &str = "deleting";
+const DRAFT_PREFIX: &str = ".raftsman-new-";
+const DRAFT_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// How many claims a marker remembers.
 const CLAIMS_MAX: usize = 64;
 
@@ -231,15 +234,29 @@ impl Directory {
     }
 }
 
-/// The markers of the volumes in a root.
+/// The markers of the volumes in a root. Also removes the drafts that crashes have left.
 pub fn list(root: &Path) -> Result<Vec<Marker>, Error> {
     let mut markers = Vec::new();
     for entry in fs::read_dir(root).map_err(Error::at(root))? {
         let entry = entry.map_err(Error::at(root))?;
+        if entry.file_name().to_string_lossy().starts_with(DRAFT_PREFIX) {
+            remove_abandoned(&entry.path());
+            continue;
+        }
         let marker = read_marker(&entry.path().join(MARKER)).ok();
         markers.extend(marker.filter(|marker| entry.file_name() == marker.id.as_str()));
     }
     Ok(markers)
+}
+
+/// A draft was never mounted, so its `data` is empty. Anything else is left alone.
+fn remove_abandoned(draft: &Path) {
+    let age =
+        fs::symlink_metadata(draft).and_then(|metadata| metadata.modified()).ok().and_then(|at| at.elapsed().ok());
+    let data = draft.join(DATA);
+    if age > Some(DRAFT_AGE_MAX) && (fs::remove_dir(&data).is_ok() || matches!(exists(&data), Ok(false))) {
+        let _ = tree::remove(draft);
+    }
 }
 
 fn read_marker(path: &Path) -> io::Result<Marker> {
@@ -257,7 +274,7 @@ fn write_marker(directory: &Path, marker: &Marker) -> io::Result<()> {
 }
 
 fn temporary_name() -> io::Result<String> {
-    Ok(format!(".new-{}", fs::read_to_string("/proc/sys/kernel/random/uuid")?.trim()))
+    Ok(format!("{DRAFT_PREFIX}{}", fs::read_to_string("/proc/sys/kernel/random/uuid")?.trim()))
 }
 
 /// Unlike `Path::exists`, does not take an I/O error for absence.

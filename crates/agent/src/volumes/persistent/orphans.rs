@@ -10,7 +10,7 @@ use client::EventDraft;
 use proto::core_v1::{ObjectReference, PersistentVolume};
 
 use super::set_up::Storage;
-use crate::volumes::driver::directory::{MARKER, Marker};
+use crate::volumes::driver::directory::Marker;
 use crate::volumes::helper::{self, Call, Request};
 
 /// Shorter than the life of an event.
@@ -63,10 +63,11 @@ async fn is_orphan(storage: &Storage, marker: &Marker) -> bool {
 fn event(node: &str, path: &Path, marker: &Marker) -> EventDraft {
     // As with a kubelet, the name stands for the UID.
     let (name, uid) = (node.to_owned(), node.to_owned());
-    let node = ObjectReference { kind: "Node".to_owned(), name, uid, ..ObjectReference::default() };
+    let (kind, api_version) = ("Node".to_owned(), "v1".to_owned());
+    let node = ObjectReference { kind, api_version, name, uid, ..ObjectReference::default() };
     let message = format!(
-        "{} holds the data of claim {}, but no PersistentVolume refers to it. Create one with the volumeHandle in \
-         {MARKER}, or delete the directory",
+        "{} holds the data of claim {}, but no PersistentVolume refers to it. The data is kept; to use it, create a \
+         PersistentVolume whose volumeHandle is the directory's name",
         path.display(),
         marker.claim
     );
