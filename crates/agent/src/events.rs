@@ -93,6 +93,7 @@ impl Teller {
     pub fn node(&self, name: &str, is_warning: bool, reason: &str, message: String) {
         let node = || ObjectReference {
             kind: "Node".to_owned(),
+            api_version: "v1".to_owned(),
             name: name.to_owned(),
             uid: name.to_owned(),
             ..ObjectReference::default()
