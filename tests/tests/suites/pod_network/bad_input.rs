@@ -91,7 +91,12 @@ fn a_second_agent_leaves_the_first_one_alone(cluster: &mut PodCluster) {
     let refusal = cluster.on("n1", &format!("{} node reset-network --force", program.display())).fails(1);
     assert!(refusal.contains("is running; stop it first"), "{refusal}");
     drop(twin);
-    assert_eq!(network_of(cluster, "n1"), before);
+    // The route to the second node's subnet is new.
+    let after = network_of(cluster, "n1");
+    assert_eq!(
+        after.split_inclusive('\n').filter(|line| !line.starts_with("10.48.0.8/29")).collect::<String>(),
+        before
+    );
 }
 
 fn nft_is_missing_and_then_the_range_is_exhausted(cluster: &mut PodCluster) {

@@ -58,7 +58,14 @@ fn the_ranges_move_and_the_network_is_turned_off_without_harming_pods() {
     });
     let (data, snapshot) = (cluster.team.data_dir("a"), cluster.team.folder().join("early.snap"));
     let (data, snapshot, program) = (data.display(), snapshot.display(), binary("raftsman").display().to_string());
-    cluster.on("a", &format!("{program} snapshot save {snapshot} --data-dir {data}")).ok();
+    cluster
+        .on(
+            "a",
+            &format!(
+                "{program} snapshot save {snapshot} --pki-dir {data}/pki --store-endpoints https://127.0.0.1:2379"
+            ),
+        )
+        .ok();
 
     for flag in ["--pod-cidr=10.20.0.0/16", "--service-cidr=10.21.0.0/16"] {
         let refusal = cluster.team.fails("a", &["server", flag], 1);
