@@ -17,6 +17,8 @@ fn no_pod_starts_unprotected_or_inherits_rules() {
     let server_flags = ["--pod-cidr", "10.48.0.0/24", "--node-prefix-length", "29"].map(String::from).into();
     let mut cluster = PodCluster::start_with(Setup { server_flags, ..Setup::default() }, &["n2"]);
     let (url, token) = (cluster.team.url(), cluster.team.token(&[]));
+    // The harness starts the agent with nsenter, from the agent's own PATH.
+    symlink(cluster.on("n1", "command -v nsenter").ok().trim(), tools.path().join("nsenter")).expect("a link");
     let path = tools.path().to_str().expect("UTF-8");
     cluster.team.launch("n1", &["agent", "--join", &url, "--token", &token], &[("PATH", path)]);
     cluster.team.wait_ready("n1");
