@@ -45,6 +45,7 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         "PersistentVolumeClaim" => {
             json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}})
         }
+        "NetworkPolicy" => json!({"spec": {"podSelector": {"matchLabels": {"no-pod-has": content}}}}),
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
         "RoleBinding" => {
