@@ -19,6 +19,7 @@ fn policies_allow_exactly_what_they_say() {
     dns_and_the_api_are_selected_as_on_kubernetes(&cluster, &peers);
     egress_applies_after_dnat_and_to_the_node(&cluster, &peers);
     the_table_outlasts_a_flush_and_the_agent(&mut cluster, &peers);
+    a_huge_policy_loads_and_one_too_many_allows_nothing(&cluster, &peers);
     model::compare(&cluster, peers);
 }
 
@@ -134,4 +135,21 @@ fn the_table_outlasts_a_flush_and_the_agent(cluster: &mut PodCluster, [db, near,
     drop(flooding);
     let seen = db.probe(cluster, &["seen"]).expect("db answers its node");
     assert!(!seen[0].contains("gap"), "{seen:?}");
+}
+
+fn a_huge_policy_loads_and_one_too_many_allows_nothing(cluster: &PodCluster, [db, _, far]: &[Peer; 3]) {
+    let rule = |index: u32| {
+        let block = json!({"cidr": "0.0.0.0/0", "except": [format!("172.16.{}.{}/32", index / 256, index % 256)]});
+        let ports = [json!({"port": 7102 + index}), json!({"port": 1, "endPort": 9}), json!({"port": 5})];
+        json!({"from": [{"ipBlock": block}], "ports": ports})
+    };
+    // The last rule of the first policy allows TCP port 8001. The second policy would allow everything.
+    let into_db = |name, rules: Vec<Value>| policy(name, json!({"podSelector": app("db"), "ingress": rules}));
+    let marker = policy(
+        "wide-3",
+        json!({"podSelector": app("db"), "ingress": [{"ports": [{"protocol": "UDP", "port": 8001}]}]}),
+    );
+    apply(cluster, &[into_db("wide-1", (0..900).map(rule).collect()), into_db("wide-2", vec![json!({}); 900]), marker]);
+    let hello = db.greets(&far.ip);
+    far.expect(cluster, &[(&db.tcp(8001), &hello), (&db.udp(8001), &hello), (&db.udp(8000), DROPPED)]);
 }
