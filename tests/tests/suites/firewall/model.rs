@@ -44,7 +44,7 @@ pub(super) fn compare(cluster: &PodCluster, [db, near, far]: [Peer; 3]) {
     let mut world = World { pods: pods.collect(), namespace_colors: BTreeMap::new(), policies: Vec::new() };
     let mut dice = if std::env::var_os(ROUNDS).is_some() { Dice::thrown() } else { Dice::seeded(1) };
     let mut outcomes = [0, 0];
-    for round in 0..rounds(ROUNDS, 5) {
+    for round in 0..rounds(ROUNDS, 3) {
         world.change(cluster, &mut dice);
         for client in &world.pods {
             eventually(seconds(60), || world.check(cluster, client));

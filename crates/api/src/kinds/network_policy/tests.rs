@@ -34,7 +34,7 @@ fn invalid_rules_are_reported_with_their_paths() {
         (block("", &[]), "to[0].ipBlock.cidr: Required value"),
         (block("10.0.0.1", &[]), "to[0].ipBlock.cidr: Invalid value: \"10.0.0.1\": must be a valid CIDR"),
         (block("10.0.0.1/8", &[]), "to[0].ipBlock.cidr: Invalid value: \"10.0.0.1/8\": must not have bits"),
-        (block("010.0.0.0/8", &[]), "to[0].ipBlock.cidr: Invalid value: \"010.0.0.0/8\": must not have leading"),
+        (block("10.0.0.0/08", &[]), "to[0].ipBlock.cidr: Invalid value: \"10.0.0.0/08\": must not have leading"),
         (block("10.0.0.0/8", &["10.0.0.0/8"]), "to[0].ipBlock.except[0]: Invalid value"),
         (block("10.0.0.0/8", &["11.0.0.0/9"]), "to[0].ipBlock.except[0]: Invalid value"),
     ];
