@@ -6,6 +6,9 @@ use tonic::Code;
 
 use crate::certificate::ClientCertificate;
 
+/// In the message for a plain HTTP response.
+pub(crate) const PLAIN_HTTP: &str = "to a gRPC request";
+
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -51,6 +54,11 @@ impl Error {
 
     pub fn is_unauthorized(&self) -> bool {
         matches!(self.reason(), "Unauthorized" | "Forbidden")
+    }
+
+    /// The server lacks the RPC. For a whole service that it lacks, release 0.1 returns a plain HTTP error.
+    pub fn is_unimplemented(&self) -> bool {
+        self.reason() == "MethodNotAllowed" || matches!(self, Error::Config(message) if message.contains(PLAIN_HTTP))
     }
 
     /// No server could be reached, or it went away during the call.

@@ -1,6 +1,6 @@
 //! Recognizes a server that speaks HTTP but not Raftsman's gRPC API, such as Kubernetes.
 
-use crate::error::Error;
+use crate::error::{Error, PLAIN_HTTP};
 
 /// The error for a plain HTTP rejection of a gRPC request, if `status` is one.
 ///
@@ -14,7 +14,7 @@ pub(crate) fn recognize(server: &str, status: &tonic::Status) -> Option<Error> {
     // A 429 or a 5xx can come from a load balancer in front of Raftsman.
     let code = http_status.get(..3).filter(|code| ["200", "401", "403", "404", "405", "406", "415"].contains(code))?;
     Some(Error::Config(format!(
-        "{server} is not a Raftsman API server: it returned HTTP {code} to a gRPC request; \
-         if it is a Kubernetes cluster, select another cluster with --kubeconfig or --context"
+        "{server} is not a Raftsman API server: it returned HTTP {code} {PLAIN_HTTP}; if it runs release 0.1, \
+         upgrade it for this command; if it is a Kubernetes cluster, select another cluster with --kubeconfig or --context"
     )))
 }
