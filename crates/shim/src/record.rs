@@ -153,7 +153,7 @@ impl Exit {
     /// The exit of a container whose volumes could not be synced. Exit code 0 becomes 128, so that nothing takes it for success.
     #[must_use]
     pub fn not_synced(self, problem: &str) -> Exit {
-        let is_replaced = ["Completed", "Error"].contains(&self.reason.as_str());
+        let is_replaced = ["Completed", "Error", "OOMKilled"].contains(&self.reason.as_str());
         let separator = if self.message.is_empty() { "" } else { "; " };
         let message = format!("{}{separator}the container exited with code {}, but {problem}", self.message, self.code);
         let code = if self.code == 0 { 128 } else { self.code };

@@ -104,6 +104,15 @@ impl Upkeep {
         TimeDelta::milliseconds((250 << self.failures.min(9)).min(most))
     }
 
+    /// One path on each file system that the container can write through a persistent volume. Valid after [`Volumes::prepare`].
+    pub fn written_by(&self, pod: &Pod, container: &Container) -> Vec<PathBuf> {
+        // In a shared PID namespace, /proc/PID/root leads to the mounts of the other containers.
+        let sees_all = spec(pod).share_process_namespace == Some(true);
+        let writes = |name: &str| container.volume_mounts.iter().any(|mount| mount.name == name && !mount.read_only);
+        let written = self.persistent.available.iter().filter(|(name, _)| sees_all || writes(name));
+        written.flat_map(|(_, volume)| volume.sync.clone()).collect()
+    }
+
     /// One path on each file system that the Pod writes through a persistent volume. Valid after [`Volumes::prepare`].
     pub fn sync_paths(&self) -> Vec<PathBuf> {
         self.persistent.available.values().flat_map(|volume| volume.sync.clone()).collect()

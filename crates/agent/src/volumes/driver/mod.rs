@@ -109,6 +109,8 @@ fn file_systems(volume: &Path) -> Result<Vec<PathBuf>, Error> {
     if !metadata.is_dir() && !metadata.is_file() {
         return Ok(Vec::new());
     }
+    // Cached attributes can hide that a server hangs. An open asks it, here rather than in the shim, which reports any error.
+    drop(File::open(volume));
     let resolved = fs::canonicalize(volume).map_err(Error::at(volume))?;
     let below = mount_table::read()?.into_iter().filter(|mount| mount.is_below(&resolved) && mount.stores_data());
     let below = below.map(|mount| mount.path).filter(|path| path.is_dir() && File::open(path).is_ok());

@@ -112,7 +112,7 @@ impl<'a> Reclaimer<'a> {
     }
 
     fn order<'v>(&self, volume: &'v PersistentVolume) -> Option<&'v VolumeDeletion> {
-        volumes::deletion(volume).filter(|deletion| deletion.node == self.node && !deletion.done)
+        valid_order(volume).filter(|deletion| deletion.node == self.node)
     }
 
     /// The volume as it is now, unless its order is carried out or withdrawn.
@@ -200,6 +200,38 @@ impl<'a> Reclaimer<'a> {
         {
             tracing::warn!(volume = name, %error, "cannot delete the data of a released volume; retrying");
             let _ = self.update(volume, |deletion| deletion.error = text).await;
+        }
+    }
+}
+
+/// The controller withdraws an order some time after an administrator has changed the volume, so the spec is checked here too.
+fn valid_order(volume: &PersistentVolume) -> Option<&VolumeDeletion> {
+    let is_wanted = volume.spec.as_ref().is_some_and(|spec| spec.persistent_volume_reclaim_policy == volumes::DELETE)
+        && volumes::claim_ref(volume).is_some_and(|claim| !claim.uid.is_empty());
+    volumes::deletion(volume).filter(|deletion| !deletion.done && (deletion.started || is_wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::core_v1::ObjectReference;
+
+    use super::*;
+
+    #[test]
+    fn a_changed_spec_cancels_an_order_until_it_has_started() {
+        for (policy, claim_uid, started, is_valid) in [
+            ("Delete", Some("a"), false, true),
+            ("Retain", Some("a"), false, false),
+            ("Delete", Some(""), false, false),
+            ("Delete", None, false, false),
+            ("Retain", Some("a"), true, true),
+        ] {
+            let mut volume = PersistentVolume::default();
+            let spec = volume.spec.get_or_insert_default();
+            spec.persistent_volume_reclaim_policy = policy.into();
+            spec.claim_ref = claim_uid.map(|uid| ObjectReference { uid: uid.into(), ..ObjectReference::default() });
+            volume.status.get_or_insert_default().deletion = Some(VolumeDeletion { started, ..Default::default() });
+            assert_eq!(valid_order(&volume).is_some(), is_valid, "{policy} {claim_uid:?} {started}");
         }
     }
 }

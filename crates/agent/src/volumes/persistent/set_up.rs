@@ -14,7 +14,7 @@ use super::attachment::{Attachment, Attachments, PodAttachments};
 use super::error::Error;
 use super::resolve::{bind_options, fetch, is_persistent, resolve};
 use super::roots::Roots;
-use crate::types::{members, spec, uid};
+use crate::types::{spec, uid};
 use crate::volumes::driver::directory::{Directory, RootKind};
 use crate::volumes::driver::ownership::FsGroup;
 use crate::volumes::driver::{Driver, MountRequest, Mounted};
@@ -144,8 +144,6 @@ impl Storage {
             self.attachments.store(uid(pod), attachments).map_err(|(_, error)| error)?;
         }
         let (options, is_read_only) = (bind_options(&attachment).0, attachment.is_read_only);
-        let mut mounts = members(spec(pod)).flat_map(|member| &member.container.volume_mounts);
-        let sync = if mounts.any(|mount| mount.name == name && !mount.read_only) { sync } else { Vec::new() };
         progress.available.insert(name.to_owned(), Available { path, is_read_only, options, sync });
         Ok(())
     }

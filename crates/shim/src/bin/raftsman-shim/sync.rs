@@ -5,8 +5,10 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::AsRawFd;
-use std::path::PathBuf;
+use std::os::fd::{AsRawFd, FromRawFd};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use shim::clock;
@@ -15,16 +17,27 @@ use shim::record::Exit;
 
 /// The least time that the sync gets when the container has failed or was told to stop. Otherwise it has no limit.
 const GRACE_MIN: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const NO_RESPONSE: &str = "the file system did not respond in time";
 
 pub struct Volumes(Vec<(PathBuf, File)>);
 
 impl Volumes {
+    /// Gives up on a mount that hangs, because the agent cannot stop a Pod while its container is being started.
     pub fn open(paths: &[PathBuf]) -> Result<Volumes, String> {
-        let open = |path: &PathBuf| match File::open(path) {
+        let open = |path: &PathBuf| {
+            let (own, (sender, receiver)) = (path.clone(), mpsc::channel());
+            let thread = std::thread::Builder::new().spawn(move || drop(sender.send(open_volume(&own))))?;
+            let file = receiver.recv_timeout(OPEN_TIMEOUT).map_err(|_| io::Error::other(NO_RESPONSE))?;
+            // No thread may be left that has not blocked the shim's signals.
+            let _ = thread.join();
+            file
+        };
+        let named = |path: &PathBuf| match open(path) {
             Ok(file) => Ok((path.clone(), file)),
             Err(error) => Err(format!("cannot open the volume {}: {error}", path.display())),
         };
-        paths.iter().map(open).collect::<Result<_, _>>().map(Volumes)
+        paths.iter().map(named).collect::<Result<_, _>>().map(Volumes)
     }
 
     /// Returns the exit to record. `kill_at` is the end of the container's grace period, and `control` brings later stops.
@@ -41,6 +54,24 @@ impl Volumes {
         match problem {
             Some(problem) => exit.not_synced(&problem),
             None => exit,
+        }
+    }
+}
+
+/// With `root_squash`, only its owner can open a database's 0700 directory. This changes the calling thread's file system UID.
+fn open_volume(path: &Path) -> io::Result<File> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        opened => return opened,
+    }
+    let handle = File::options().read(true).custom_flags(libc::O_PATH).open(path)?;
+    let owner = handle.metadata()?.uid();
+    // SAFETY: the path is a C string, and the new descriptor is ours alone.
+    unsafe {
+        libc::setfsuid(owner);
+        match libc::openat(handle.as_raw_fd(), c".".as_ptr(), libc::O_RDONLY | libc::O_CLOEXEC) {
+            -1 => Err(io::Error::last_os_error()),
+            fd => Ok(File::from_raw_fd(fd)),
         }
     }
 }
@@ -97,7 +128,7 @@ fn wait(
             };
         }
         if left_ms == Some(0) {
-            return Err(io::Error::other("the file system did not respond in time"));
+            return Err(io::Error::other(NO_RESPONSE));
         }
         control::read_orders(control, &mut pending, |order| {
             if let Order::Stop(grace_ms) = order {
