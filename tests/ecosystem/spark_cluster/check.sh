@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Spark in cluster mode, with its default addresses: the driver Pod reaches the API at kubernetes.default.svc, and the executor
-# reaches the driver through a headless Service.
+# Spark in cluster mode. The driver Pod reaches the API at kubernetes.default.svc. This version's executors connect to the driver's
+# address by default; useDriverPodIP=false has them use its headless Service, so that this is tested too.
 set -euxo pipefail
 SPARK_HOME=$(python -c 'import os, pyspark; print(os.path.dirname(pyspark.__file__))')
 cat >pod.yaml <<END
@@ -22,6 +22,7 @@ spark-submit --master "k8s://https://$API" --deploy-mode cluster --name check \
   --conf spark.kubernetes.driver.podTemplateFile=pod.yaml --conf spark.kubernetes.executor.podTemplateFile=pod.yaml \
   --conf spark.kubernetes.driver.request.cores=100m --conf spark.kubernetes.executor.request.cores=100m \
   --conf spark.driver.memory=512m --conf spark.executor.memory=512m --conf spark.executor.instances=1 \
+  --conf spark.kubernetes.executor.useDriverPodIP=false \
   --conf "spark.pyspark.python=$PREFIX/bin/python" \
   "local://$SOURCE/application.py"
 
