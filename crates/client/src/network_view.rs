@@ -18,7 +18,7 @@ pub struct NetworkViewStream {
 }
 
 impl Client {
-    /// Servers of release 0.1 return MethodNotAllowed.
+    /// For a server of release 0.1, [`Error::is_unimplemented`] is true.
     pub async fn network_view(&self, node: &str) -> Result<NetworkViewStream, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.NetworkViewService/Watch");
         let stream = self.stream(path, NetworkViewRequest { node: node.to_owned() }).await?;

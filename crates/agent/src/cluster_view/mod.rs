@@ -18,6 +18,8 @@ pub use view::{Address, Endpoint, Node, Port, Protocol, Service, Slice, View};
 
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
+/// Each attempt on an old server makes the client fail over.
+const OLD_SERVER_PAUSE: Duration = Duration::from_secs(5);
 
 /// A handle to the latest view.
 #[derive(Clone)]
@@ -95,12 +97,13 @@ impl Subscriber {
                 (delay, is_reported) = (RETRY_MIN, false);
             }
             match ended {
-                Err(Error::Client(error)) if error.reason() == "MethodNotAllowed" => {
+                Err(Error::Client(error)) if error.is_unimplemented() && self.is_cluster_old().await => {
                     if !self.channels.unsupported.send_replace(true) {
                         tracing::info!(
                             "the API server is too old to send the network view; Service names need an upgrade"
                         );
                     }
+                    tokio::time::sleep(OLD_SERVER_PAUSE).await;
                 }
                 Err(error) if delay == RETRY_MAX && !is_reported => {
                     is_reported = true;
@@ -112,6 +115,11 @@ impl Subscriber {
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_MAX);
         }
+    }
+
+    /// Without a view, Pods start on the host's network. A proxy's HTTP error must not cause that in a cluster with policies.
+    async fn is_cluster_old(&self) -> bool {
+        self.client.cluster_version().await.is_ok_and(|version| version < 2)
     }
 
     /// Follows one stream to its end.

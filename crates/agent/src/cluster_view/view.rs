@@ -12,7 +12,7 @@ use proto::raftsman_v1::{PolicyPod, ResolvedPolicy};
 pub struct View {
     pub revision: i64,
     pub settings: api::network::Settings,
-    /// The nodes that have a Pod range, by name.
+    /// The nodes on the Pod network, by name.
     pub nodes: Arc<BTreeMap<String, Node>>,
     /// By `namespace/name`. `default/kubernetes` and `kube-system/kube-dns` are always here, without endpoints.
     pub services: Arc<BTreeMap<String, Arc<Service>>>,
@@ -120,10 +120,13 @@ impl Service {
     /// ready.
     pub fn backends(&self, port: &Port, node: &str) -> Vec<SocketAddrV4> {
         let (mut ready, mut draining) = (Vec::new(), Vec::new());
-        for (endpoint, targets) in self.endpoints().filter(|(endpoint, _)| !self.node_local || endpoint.node == node) {
-            let target = targets.iter().find(|target| target.name == port.name && target.protocol == port.protocol);
-            let backends = if endpoint.draining { &mut draining } else { &mut ready };
-            backends.extend(target.map(|target| SocketAddrV4::new(endpoint.address, target.port)));
+        for slice in self.slices.values() {
+            let target = slice.ports.iter().find(|target| target.name == port.name && target.protocol == port.protocol);
+            let Some(target) = target else { continue };
+            for endpoint in slice.endpoints.iter().filter(|endpoint| !self.node_local || endpoint.node == node) {
+                let backends = if endpoint.draining { &mut draining } else { &mut ready };
+                backends.push(SocketAddrV4::new(endpoint.address, target.port));
+            }
         }
         let mut backends = if ready.is_empty() { draining } else { ready };
         backends.sort();

@@ -54,6 +54,8 @@ pub(super) struct Builder {
     epochs: HashMap<usize, u64>,
     settings: Option<Settings>,
     resolver: Resolver,
+    /// The nodes that have turned the Pod network off, and still run Pods on it.
+    leaving: BTreeSet<String>,
     /// The Services that have each address. Earlier releases stored duplicates.
     holders: HashMap<Ipv4Addr, BTreeSet<String>>,
     addresses: HashMap<String, Ipv4Addr>,
@@ -86,6 +88,7 @@ impl Builder {
                 work.bound_to.insert(node.to_owned());
             }
         });
+        work.nodes.extend(self.leaving.intersection(&work.bound_to).cloned());
         self.position = revision;
         work.changed.all = !is_complete;
         work
@@ -112,7 +115,9 @@ impl Builder {
             work.slices = keys::<EndpointSlice>(caches);
         }
         for key in &work.nodes {
-            table.set(key, Value::Node, get::<Node>(caches, key).as_ref().and_then(items::node));
+            self.leaving.remove(key);
+            let node = get::<Node>(caches, key).filter(|node| self.is_member(caches, node));
+            table.set(key, Value::Node, node.as_ref().and_then(items::node));
         }
         let is_system = |key: &str| cluster_ip::reserved_for(&settings, key).is_some();
         let mut services = BTreeSet::new();
@@ -138,8 +143,26 @@ impl Builder {
         self.resolver.update(caches, &work.changed, table);
     }
 
+    /// Whether the node is on the Pod network. One that has left it keeps its range but has no firewall, so its peers must
+    /// stop accepting VXLAN packets from it.
+    fn is_member(&mut self, caches: &Caches, node: &Node) -> bool {
+        let Some(range) = api::network::pod_cidr(node) else { return false };
+        if api::network::has_pod_network(node) {
+            return true;
+        }
+        let is_attached = |pod: &CachedObject| {
+            pod.field("spec.nodeName") == node.name()
+                && !matches!(pod.field("status.phase"), "Succeeded" | "Failed")
+                && pod.field("status.podIP").parse::<Ipv4Addr>().is_ok_and(|ip| range.contains(&ip))
+        };
+        let has_pods = caches.kind(resource_of::<Pod>()).any("", is_attached);
+        self.leaving.extend(has_pods.then(|| node.name().to_owned()));
+        has_pods
+    }
+
     fn start_over(&mut self, settings: &Settings, table: &mut Table) {
         self.resolver = Resolver::default();
+        self.leaving.clear();
         self.holders.clear();
         self.addresses.clear();
         table.clear();

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use api::kinds::endpoint_slice::{BY_MIRRORING, MANAGED_BY, SERVICE_NAME};
-use api::kinds::service::is_external_name;
+use api::kinds::service::{PORTS_MAX, is_external_name};
 use api::meta::Object;
 use proto::core_v1::{EndpointAddress, EndpointSubset, Node, ServiceSpec};
 use proto::discovery_v1::{Endpoint, EndpointPort, EndpointSlice};
@@ -24,7 +24,7 @@ pub(super) fn service(spec: &ServiceSpec, cluster_ip: &str) -> ServiceView {
     ServiceView {
         cluster_ip: cluster_ip.to_owned(),
         external_name: name.to_owned(),
-        ports: spec.ports.iter().filter_map(|one| port(&one.name, &one.protocol, one.port)).collect(),
+        ports: spec.ports.iter().filter_map(|one| port(&one.name, &one.protocol, one.port)).take(PORTS_MAX).collect(),
         // Earlier releases did not validate the timeout.
         affinity_seconds: affinity.map_or(0, |seconds| seconds.clamp(1, 86_400).unsigned_abs()),
         node_local: spec.internal_traffic_policy.as_deref() == Some("Local"),
@@ -40,7 +40,7 @@ pub(super) fn slice(slice: &EndpointSlice) -> Option<NetworkViewBackends> {
     let port = |one: &EndpointPort| port(one.name.as_deref()?, one.protocol.as_deref()?, one.port?);
     Some(NetworkViewBackends {
         service: slice.label(SERVICE_NAME)?.to_owned(),
-        ports: slice.ports.iter().filter_map(port).collect(),
+        ports: slice.ports.iter().filter_map(port).take(PORTS_MAX).collect(),
         backends: slice.endpoints.iter().filter_map(backend).collect(),
     })
 }
@@ -56,7 +56,7 @@ pub(super) fn subset(service: &str, subset: &EndpointSubset) -> NetworkViewBacke
     };
     NetworkViewBackends {
         service: service.to_owned(),
-        ports: subset.ports.iter().filter_map(|one| port(&one.name, &one.protocol, one.port)).collect(),
+        ports: subset.ports.iter().filter_map(|one| port(&one.name, &one.protocol, one.port)).take(PORTS_MAX).collect(),
         backends: subset.addresses.iter().filter_map(backend).collect(),
     }
 }

@@ -17,7 +17,7 @@ use client::commit::GROUP_OPS_ETCD;
 
 use super::backends::{self, Groups};
 use super::slices::{self, Content};
-use crate::plan::{Plan, Write};
+use crate::plan::{EventDraft, Plan, Write};
 use crate::pod_view::PodView;
 use crate::rejected::Rejected;
 
@@ -25,6 +25,9 @@ const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// Bytes of the writes of one Plan, unless its first write is larger.
 const PLAN_BYTES: usize = 512 << 10;
+/// Backends that the Services of a namespace share equally. Every node gets all of them, and each Pod can be selected by
+/// thousands of Services.
+const NAMESPACE_BACKENDS: usize = 200_000;
 
 /// The objects under one Service's key.
 #[derive(Clone, Default)]
@@ -35,7 +38,18 @@ pub struct Observed {
     pub slices: Vec<Arc<EndpointSlice>>,
     /// The Pods that the Service selects, by name.
     pub pods: Vec<Arc<PodView>>,
+    /// The Services of the namespace that have a selector.
+    pub selectors: usize,
     pub is_namespace_deleting: bool,
+}
+
+impl Observed {
+    /// The Pods within the Service's share. A backend counts once for every ten ports.
+    fn listed_pods(&self) -> &[Arc<PodView>] {
+        let ports = self.service.as_ref().and_then(|service| service.spec.as_ref()).map_or(0, |spec| spec.ports.len());
+        let share = NAMESPACE_BACKENDS / self.selectors.max(1) / ports.div_ceil(10).max(1);
+        &self.pods[..self.pods.len().min(share.max(1))]
+    }
 }
 
 /// Whether this controller maintains the slice.
@@ -64,7 +78,15 @@ pub fn decide(observed: &Observed, is_taken: &dyn Fn(&str) -> bool, rejected: &R
     let fitting = fitting.count().max(1);
     let requeue_after = (writes.len() > fitting).then_some(Duration::ZERO);
     writes.truncate(fitting);
-    Plan { writes, requeue_after, ..Plan::nothing(format!("it selects {} Pods", observed.pods.len())) }
+    let (listed, selected) = (observed.listed_pods().len(), observed.pods.len());
+    let events = Vec::from_iter(observed.service.as_deref().filter(|_| listed < selected).map(|service| {
+        let message = format!(
+            "Only {listed} Pods are listed, because the Services of a namespace share {NAMESPACE_BACKENDS} backends \
+             equally; delete unused Services"
+        );
+        EventDraft::warning(meta::object_reference(service), "TooManyBackends", message)
+    }));
+    Plan { writes, requeue_after, events, ..Plan::nothing(format!("it selects {selected} Pods")) }
 }
 
 fn wanted_writes(observed: &Observed, is_taken: &dyn Fn(&str) -> bool) -> Vec<Write> {
@@ -72,7 +94,7 @@ fn wanted_writes(observed: &Observed, is_taken: &dyn Fn(&str) -> bool) -> Vec<Wr
     let service = observed.service.as_deref().and_then(|service| Some((service, service.spec.as_ref()?)));
     let service = service.filter(|(_, spec)| !is_external_name(spec));
     if let Some((service, _)) = service.filter(|(_, spec)| selects_pods(spec)) {
-        let groups = backends::of_pods(service, &observed.pods);
+        let groups = backends::of_pods(service, observed.listed_pods());
         let endpoints = write_endpoints(service, &groups, stored);
         let template = slice_metadata(service, service, BY_SELECTOR);
         let mut writes = write_slices(&template, groups, &observed.slices, is_taken);

@@ -78,6 +78,12 @@ impl EndpointsController {
                 pods.extend(backends::selects(&spec.selector, pod).then(|| pod.clone()));
             });
         }
+        let mut selectors = 0;
+        if !pods.is_empty() {
+            informers.services.visit_index(NAMESPACE, namespace, |service| {
+                selectors += usize::from(service.spec.as_ref().is_some_and(selects_pods));
+            });
+        }
         let mut slices = informers.endpoint_slices.by_index(SERVICE, key);
         slices.retain(|slice| decide::is_managed(slice));
         Observed {
@@ -85,6 +91,7 @@ impl EndpointsController {
             endpoints: informers.endpoints.get_key(key),
             slices,
             pods,
+            selectors,
             is_namespace_deleting: informers.namespaces.get_key(namespace).is_some_and(|one| one.is_deleting()),
         }
     }

@@ -123,3 +123,12 @@ fn in_a_large_service_one_change_rewrites_one_slice_and_endpoints_are_truncated(
     world.pods[7] = Arc::new(pod(20_000, "Running", true, 80));
     assert_eq!(settle(&mut world), 1);
 }
+
+#[test]
+fn a_service_among_thousands_lists_its_share_and_warns() {
+    let mut world = Observed { service: Some(Arc::new(service())), selectors: 4000, ..Observed::default() };
+    select(&mut world, (1..=60).map(|number| pod(number, "Running", true, 80)));
+    assert_eq!(decide(&world, &|_| false, &Rejected::default()).events.len(), 1);
+    settle(&mut world);
+    assert_eq!(world.slices[0].endpoints.len(), 50);
+}

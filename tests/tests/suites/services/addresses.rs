@@ -39,6 +39,9 @@ fn a_cluster_ip_is_unique_immutable_and_released() {
 
     let rejected = apply(&client, &service("x", json!({"externalIPs": ["192.0.2.1"]}))).fails(1);
     assert!(rejected.contains("spec.externalIPs: Forbidden"), "{rejected}");
+    let ports: Vec<_> = (1..=101).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
+    let rejected = apply(&client, &service("x", json!({"ports": ports}))).fails(1);
+    assert!(rejected.contains("spec.ports: Too many"), "{rejected}");
     let balancer = apply(&client, &service("balancer", json!({"type": "LoadBalancer"})));
     assert!(balancer.stderr.contains("Warning: spec.type: LoadBalancer acts as ClusterIP"), "{balancer}");
     assert!(cluster_ip(&client, "balancer").starts_with("10.47."));

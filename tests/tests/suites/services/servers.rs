@@ -62,6 +62,27 @@ async fn exhaust(members: &Members) {
     assert_eq!(cluster_ip(&admin, "db"), "10.9.0.2");
 }
 
+/// A node that turns the Pod network off stays in the view until its last Pod on that network has ended.
+async fn leave_pod_network(admin: &tests::cluster::Client, stream: &mut NetworkViewStream) {
+    let set_status = |kind, name, status: Value| {
+        let patch = json!({"status": status}).to_string();
+        admin.kubectl(&["patch", kind, name, "--subresource=status", "--type=merge", "-p", &patch]).ok();
+    };
+    let has_node = |update: &NetworkViewUpdate| update.items.iter().any(|item| item.key == "n1");
+    admin.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
+    let addresses = json!([{"type": "InternalIP", "address": "192.0.2.9"}]);
+    set_status("node", "n1", json!({"declaredFeatures": ["PodNetwork"], "addresses": addresses}));
+    until(stream, has_node).await;
+    let ip = admin.get("node", "n1")["spec"]["podCIDR"].as_str().unwrap().replace(".0/24", ".7");
+    set_status("pod", "bound", json!({"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}]}));
+    set_status("node", "n1", json!({"declaredFeatures": null}));
+    apply(admin, &endpoints("peers", "192.0.2.2")).ok();
+    let next = until(stream, |update| !update.items.is_empty()).await;
+    assert!(!has_node(&next), "{next:?}");
+    set_status("pod", "bound", json!({"phase": "Succeeded"}));
+    assert!(until(stream, has_node).await.items.iter().any(|item| item.key == "n1" && item.removed));
+}
+
 async fn follow_view(members: &mut Members) {
     let node = connect(members.pki().join("node-n1.kubeconfig"), (0..3).map(|index| members.api_url(index)).collect());
     assert_eq!(node.network_view("n2").await.err().unwrap().reason(), "Forbidden");
@@ -80,6 +101,8 @@ async fn follow_view(members: &mut Members) {
     admin.create(&tests::pod_network::pod("bound", "n1", "true"));
     let revision: i64 = admin.get("pod", "bound")["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
     until(&mut stream, |update| update.revision >= revision).await;
+
+    leave_pod_network(&admin, &mut stream).await;
 
     members.kill(serving);
     while let Ok(Some(_)) = tokio::time::timeout(seconds(60), stream.next()).await.unwrap() {}

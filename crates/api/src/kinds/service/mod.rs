@@ -15,6 +15,8 @@ use crate::validate::Name;
 
 /// The `clusterIP` of a headless Service.
 pub const HEADLESS: &str = "None";
+/// Ports of a Service. The work of every node grows with their square.
+pub const PORTS_MAX: usize = 100;
 /// The key of the Service for the API servers.
 pub const API_SERVICE: &str = "default/kubernetes";
 /// The key of the Service for cluster DNS.

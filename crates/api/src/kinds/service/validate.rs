@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proto::core_v1::{ServicePort, ServiceSpec};
 
-use super::{HEADLESS, has_health_check, has_node_ports, is_external, is_external_name, is_load_balancer};
+use super::{HEADLESS, PORTS_MAX, has_health_check, has_node_ports, is_external, is_external_name, is_load_balancer};
 use crate::field::{Error, Errors, Path};
 use crate::names;
 use crate::validate::meta::labels;
@@ -114,6 +114,9 @@ fn supported(value: &str, values: &[&str], at: &Path<'_>, errors: &mut Errors) {
 }
 
 fn ports(ports: &[ServicePort], at: &Path<'_>, errors: &mut Errors) {
+    if ports.len() > PORTS_MAX {
+        errors.push(Error::too_many(at, ports.len(), PORTS_MAX));
+    }
     let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
     for (i, port) in ports.iter().enumerate() {
         let at = at.index(i);

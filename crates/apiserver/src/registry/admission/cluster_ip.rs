@@ -26,9 +26,25 @@ use crate::registry::{Part, StatusError, Target, services};
 /// The cluster version from which Services have cluster IPs.
 pub(crate) const SINCE: u32 = 2;
 
+/// Services in a namespace, so that one tenant cannot take the whole range. It is Kubernetes' scalability threshold.
+const NAMESPACE_SERVICES_MAX: usize = 5000;
+
 pub(super) struct ClusterIp;
 
 impl Plugin for ClusterIp {
+    /// Concurrent requests can exceed the limit slightly.
+    fn admit(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
+        if request.old.is_some() || object.downcast_ref::<Service>().is_none() {
+            return Ok(());
+        }
+        let (cache, target) = (request.registry.caches.kind(services()), request.target);
+        if cache.view(target.namespace, 0).objects.len() < NAMESPACE_SERVICES_MAX {
+            return Ok(());
+        }
+        let cause = format!("a namespace may have at most {NAMESPACE_SERVICES_MAX} Services; delete unused ones");
+        Err(status::forbidden(Service::INFO, target.name, &cause))
+    }
+
     fn mutate(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
         let Some(service) = object.downcast_mut::<Service>().filter(|_| applies(request)) else { return Ok(()) };
         let Some(spec) = service.spec.as_mut().filter(|spec| lacks_cluster_ip(spec)) else { return Ok(()) };
