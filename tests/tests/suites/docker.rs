@@ -320,6 +320,8 @@ fn containers_come_and_go_while_jobs_run() {
     the_leader_is_killed(&cluster);
     every_server_is_stopped_and_started(&cluster);
     an_agent_is_stopped_and_started(&cluster);
+    let status = cluster.compose(&["exec", "-T", SERVERS[0], "raftsman", "status"]).stdout;
+    assert!(status.contains("used by 3 of 3 nodes") && !status.contains("does not work"), "{status}");
 }
 
 /// What `make images` would build for those who have docker alone is not built here (it compiles everything); but that it

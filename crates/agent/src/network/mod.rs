@@ -66,8 +66,9 @@ impl Network {
         let options = config.options;
         let attachments = Arc::new(Attachments::open(&config.data_dir.join(owner::DIRECTORY))?);
         let reconciler = Reconciler::open(config, attachments.clone()).map_err(io::Error::other)?;
-        let state =
-            watch::Sender::new(State { mode: options.enabled.map(Mode::of), node: reconciler.node, problem: None });
+        let (mode, node) = (options.enabled.map(Mode::of), reconciler.node);
+        let is_draining = mode != Some(Mode::Pod) && !attachments.uids().is_empty();
+        let state = watch::Sender::new(State { mode, node, is_draining, problem: None });
         Ok(Arc::new(Network {
             options,
             attachments,
@@ -83,9 +84,12 @@ impl Network {
         view.reached(0).await;
         loop {
             let current = view.current();
-            let default = current.as_ref().is_some_and(|view| view.settings.pod_network);
+            // A server that is too old to send a view must not turn the Pod network off.
+            let was_on = self.state.borrow().node.is_some() || !self.pods().is_empty();
+            let default = current.as_ref().map_or(was_on, |view| view.settings.pod_network);
             let mode = Mode::of(self.options.enabled.unwrap_or(default));
-            self.publish(|state| state.mode = Some(mode));
+            let is_draining = mode == Mode::Host && !self.pods().is_empty();
+            self.publish(|state| (state.mode, state.is_draining) = (Some(mode), is_draining));
             let wanted = current.clone();
             let outcome = self.reconcile(move |reconciler| reconciler.step(mode, wanted)).await;
             self.note(outcome.err().map(|error| error.to_string()));

@@ -22,6 +22,17 @@ fn pods_have_their_own_network_on_two_nodes() {
     the_vxlan_device_returns_with_its_mac_address(&mut cluster);
     let status = cluster.team.raftsman(&["status"]).ok();
     assert!(status.contains("on by default, used by 2 of 2 nodes; Pods 10.48.0.0/12"), "{status}");
+    a_node_is_a_peer_until_its_last_attached_pod_ends(&mut cluster);
+}
+
+fn a_node_is_a_peer_until_its_last_attached_pod_ends(cluster: &mut PodCluster) {
+    cluster.team.start_as("n2", &["agent", "--pod-network=false"]);
+    let right = cluster.ip("right");
+    wait_for_output("right", || cluster.exec("left", &ask(&right)));
+    let mentions = format!("(bridge fdb show dev rmvxlan; nft list ruleset) | grep -cwF {}", cluster.team.host("n2"));
+    cluster.on("n1", &mentions).ok();
+    cluster.admin().kubectl(&["delete", "pod", "right"]).ok();
+    wait_for_output("0", || cluster.on("n1", &mentions));
 }
 
 fn pods_on_one_port_each_reach_their_own_sidecar(cluster: &PodCluster) {
