@@ -18,11 +18,11 @@ use crate::node::holder::NameInUse;
 use crate::node::residents::Residents;
 use crate::pods::Pods;
 use crate::report::Reporter;
+use crate::requests;
 use crate::runtime::{self, Runtime};
 use crate::shared::Shared;
 use crate::silence::Renewals;
 use crate::types::NodeFacts;
-use crate::requests;
 
 /// How long containers have when they end with the process.
 const END_GRACE: Duration = Duration::from_secs(5);

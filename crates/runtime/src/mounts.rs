@@ -61,7 +61,10 @@ impl Mounts {
         let kept = folders.map(Path::to_owned).collect();
         let namespaces = spec.linux_mut().as_mut().and_then(|linux| linux.namespaces_mut().as_mut());
         let is_shown = |namespace: &mut LinuxNamespace| {
-            matches!(namespace.typ(), LinuxNamespaceType::Ipc | LinuxNamespaceType::Cgroup | LinuxNamespaceType::Network)
+            matches!(
+                namespace.typ(),
+                LinuxNamespaceType::Ipc | LinuxNamespaceType::Cgroup | LinuxNamespaceType::Network
+            )
         };
         let shown = namespaces.map(|namespaces| namespaces.extract_if(.., is_shown).collect()).unwrap_or_default();
         let image_volumes = annotation(spec, IMAGE_VOLUMES).and_then(|paths| serde_json::from_str(paths).ok());

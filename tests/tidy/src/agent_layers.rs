@@ -160,6 +160,9 @@ fn a_cycle_is_found_through_groups_parents_and_inline_paths() {
         ];
         cyclic(&graph(&files.map(|(file, text)| (file.to_owned(), text.to_owned()))))
     };
-    assert_eq!(cycle("fn f() { super::a::B::new() }"), ["crate::a -> crate::a::b", "crate::a::b -> crate::c", "crate::c -> crate::a"]);
+    assert_eq!(
+        cycle("fn f() { super::a::B::new() }"),
+        ["crate::a -> crate::a::b", "crate::a::b -> crate::c", "crate::c -> crate::a"]
+    );
     assert!(cycle("fn f() { super::d::g() }").is_empty());
 }

@@ -129,7 +129,10 @@ pub fn shortages(thresholds: &[Threshold], observed: &BTreeMap<Signal, Amount>) 
 pub fn observe(data: &Path, images: &Path) -> io::Result<BTreeMap<Signal, Amount>> {
     let meminfo = std::fs::read_to_string("/proc/meminfo")?;
     let mut observed = BTreeMap::from([
-        (Signal::Memory, Amount { available: meminfo_bytes(&meminfo, "MemAvailable")?, all: meminfo_bytes(&meminfo, "MemTotal")? }),
+        (
+            Signal::Memory,
+            Amount { available: meminfo_bytes(&meminfo, "MemAvailable")?, all: meminfo_bytes(&meminfo, "MemTotal")? },
+        ),
         (Signal::Pids, pids()?),
     ]);
     for (folder, space, inodes) in

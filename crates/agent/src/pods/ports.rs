@@ -55,7 +55,8 @@ impl Holder {
         }
         let is_any = |port: &ContainerPort| matches!(port.host_ip.as_str(), "" | "0.0.0.0");
         let overlap = |a: &ContainerPort, b: &ContainerPort| {
-            (a.host_port, &a.protocol) == (b.host_port, &b.protocol) && (is_any(a) || is_any(b) || a.host_ip == b.host_ip)
+            (a.host_port, &a.protocol) == (b.host_port, &b.protocol)
+                && (is_any(a) || is_any(b) || a.host_ip == b.host_ip)
         };
         let taken = self.host_ports.iter().find(|own| other.host_ports.iter().any(|theirs| overlap(own, theirs)))?;
         Some(Unavailable::HostPortInUse { port: taken.host_port, protocol: taken.protocol.clone(), holder })

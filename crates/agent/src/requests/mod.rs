@@ -82,12 +82,7 @@ async fn stay_connected(client: &Client, server: Server, nodes: &[String], pods:
     }
 }
 
-async fn connect(
-    client: &Client,
-    server: &Server,
-    nodes: &[String],
-    pods: &Backends,
-) -> Result<(), tonic::Status> {
+async fn connect(client: &Client, server: &Server, nodes: &[String], pods: &Backends) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
     let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true });
     let _ = sender.send(AgentMessage { id: 0, message: Some(hello) }).await;

@@ -9,7 +9,9 @@ use crate::{dns, firewall, network};
 pub enum Error {
     #[error("{0}")]
     Mount(String),
-    #[error("the node has not received the cluster's network settings; check the agent's connection to the API servers")]
+    #[error(
+        "the node has not received the cluster's network settings; check the agent's connection to the API servers"
+    )]
     NoSettings,
     #[error(transparent)]
     Network(#[from] network::Error),

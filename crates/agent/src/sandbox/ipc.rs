@@ -53,7 +53,8 @@ impl IpcNamespaces {
                 Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
                 Err(error) => return Err(error.into()),
             }
-            fs::remove_file(&pin).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+            fs::remove_file(&pin)
+                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
         };
         let removed = tokio::task::spawn_blocking(remove).await.expect("unmounting does not panic");
         removed.map_err(|source| Error::Namespace { action: "remove", kind: "IPC", source })

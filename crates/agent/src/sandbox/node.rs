@@ -19,7 +19,11 @@ impl Sandboxes {
     }
 
     /// The background work of a registered node. `warn` records a Warning event on the Node. Never returns.
-    pub async fn run(&self, recorder: Option<Recorder>, warn: impl Fn(&'static str, &str) + Clone + Send + Sync + 'static) {
+    pub async fn run(
+        &self,
+        recorder: Option<Recorder>,
+        warn: impl Fn(&'static str, &str) + Clone + Send + Sync + 'static,
+    ) {
         let subscriber = self.subscriber.lock().take();
         let Some(subscriber) = subscriber else { return pending().await };
         tokio::join!(

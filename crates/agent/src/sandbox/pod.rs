@@ -90,7 +90,8 @@ impl Sandbox {
         if let Some(lease) = node.network.attachment(uid) {
             let process = process();
             let recovered = node.network.recover(uid, process).await;
-            let complete = recovered.inspect_err(|error| tracing::warn!(pod = uid, %error, "cannot recover a Pod's network"));
+            let complete =
+                recovered.inspect_err(|error| tracing::warn!(pod = uid, %error, "cannot recover a Pod's network"));
             self.is_ready = has_started && matches!(complete, Ok(Some(_)));
             // Without a running container, the last set-up may have been cut short.
             self.is_attached = self.is_ready && process.is_some();
@@ -169,7 +170,11 @@ impl Sandbox {
     }
 
     pub fn status(&self) -> SandboxStatus {
-        SandboxStatus { is_ready: self.is_ready, is_on_host: matches!(self.network, Network::Host), address: self.address() }
+        SandboxStatus {
+            is_ready: self.is_ready,
+            is_on_host: matches!(self.network, Network::Host),
+            address: self.address(),
+        }
     }
 
     fn address(&self) -> Option<Ipv4Addr> {
@@ -213,7 +218,7 @@ impl Sandbox {
     /// Puts a container into the sandbox.
     pub async fn enter(&self, pod: &Pod, container: &Container, launch: &mut Launch) -> Result<(), CannotLaunch> {
         launch.mounts = self.node.volumes.mounts(pod, container, &launch.env, &self.volumes).await?;
-        launch.sync = self.volumes.sync_paths();
+        launch.sync = self.volumes.written_by(pod, container);
         let network = match &self.network {
             Network::Own(attachment) => Some(attachment.namespace.clone()),
             Network::Host | Network::Undecided => None,

@@ -9,5 +9,7 @@ mod run;
 pub use health::{Cause, Condemned, Health};
 pub use network::{Attachment, NodeNetwork};
 pub use node::{Capacity, EVICTION_SIGNALS, NodeFacts, architecture, meminfo_bytes};
-pub use pod::{Member, Restart, Role, SERVICE_ACCOUNT_PATH, container_statuses, ephemeral, is_terminal, members, spec, uid};
+pub use pod::{
+    Member, Restart, Role, SERVICE_ACCOUNT_PATH, container_statuses, ephemeral, is_terminal, members, spec, uid,
+};
 pub use run::{CANNOT_RUN, DEADLINE_EXCEEDED, EVICTED, Exit, LAST_GRACE, Run, SHUT_DOWN, StartId, UNHEALTHY};

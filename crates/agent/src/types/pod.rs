@@ -1,8 +1,8 @@
 //! A Pod's spec as the agent reads it: its containers in order, with their roles and restart rules.
 
 use proto::core_v1::{
-    Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, ContainerStatus, EphemeralContainer, Pod, PodSpec,
-    PodStatus,
+    Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, ContainerStatus, EphemeralContainer, Pod,
+    PodSpec, PodStatus,
 };
 
 use super::run::Exit;

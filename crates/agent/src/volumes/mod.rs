@@ -112,11 +112,6 @@ impl Upkeep {
         let written = self.persistent.available.iter().filter(|(name, _)| sees_all || writes(name));
         written.flat_map(|(_, volume)| volume.sync.clone()).collect()
     }
-
-    /// One path on each file system that the Pod writes through a persistent volume. Valid after [`Volumes::prepare`].
-    pub fn sync_paths(&self) -> Vec<PathBuf> {
-        self.persistent.available.values().flat_map(|volume| volume.sync.clone()).collect()
-    }
 }
 
 impl Volumes {

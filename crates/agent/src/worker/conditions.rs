@@ -93,7 +93,8 @@ fn initialized(pod: &Pod, status: &PodStatus, lives: &[Life]) -> Verdict {
     if status.phase == "Succeeded" {
         return Verdict { holds: true, reason: "PodCompleted", message: String::new() };
     }
-    let main_started = members(spec(pod)).any(|member| member.role == Role::Main && lives[member.index].current.is_some());
+    let main_started =
+        members(spec(pod)).any(|member| member.role == Role::Main && lives[member.index].current.is_some());
     let open: Vec<&str> = members(spec(pod))
         .filter(|member| match member.role {
             Role::Init => !lives[member.index].succeeded(),

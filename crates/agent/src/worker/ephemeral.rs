@@ -31,7 +31,8 @@ mod tests {
 
     fn list(names: &[&str]) -> Vec<EphemeralContainer> {
         let common = |name: &str| EphemeralContainerCommon { name: name.into(), ..Default::default() };
-        let one = |name: &&str| EphemeralContainer { ephemeral_container_common: Some(common(name)), ..Default::default() };
+        let one =
+            |name: &&str| EphemeralContainer { ephemeral_container_common: Some(common(name)), ..Default::default() };
         names.iter().map(one).collect()
     }
 
@@ -41,6 +42,9 @@ mod tests {
         let mut spec = PodSpec { containers, ephemeral_containers: list(&["c", "b"]), ..PodSpec::default() };
         append(&mut spec, &list(&["a", "b"]));
         let found: Vec<_> = members(&spec).map(|member| (member.container.name.as_str(), member.role)).collect();
-        assert_eq!(found, [("main", Role::Main), ("a", Role::Ephemeral), ("b", Role::Ephemeral), ("c", Role::Ephemeral)]);
+        assert_eq!(
+            found,
+            [("main", Role::Main), ("a", Role::Ephemeral), ("b", Role::Ephemeral), ("c", Role::Ephemeral)]
+        );
     }
 }

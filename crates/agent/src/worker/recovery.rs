@@ -87,7 +87,14 @@ impl Worker {
     async fn adopt(&mut self, found: Vec<(StartId, Run)>) {
         let names: Vec<String> = members(spec(&self.pod)).map(|member| member.container.name.clone()).collect();
         for (id, mut run) in found {
-            let Some(index) = names.iter().position(|name| *name == id.container) else { continue };
+            let Some(index) = names.iter().position(|name| *name == id.container) else {
+                // An ephemeral container that a restore has made the API forget. Nothing else would end it with its Pod.
+                if matches!(run, Run::Running { .. }) {
+                    self.shared.containers.runtime.stop(&id, Duration::ZERO).await;
+                    self.shared.containers.runtime.wait(&id).await;
+                }
+                continue;
+            };
             if let Run::Exited(exit) = &mut run {
                 last_words::add(exit, &*self.shared.containers.runtime, &id, self.member(index).container).await;
             }

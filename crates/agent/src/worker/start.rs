@@ -65,7 +65,10 @@ impl Worker {
         };
         match connected {
             Ok(given) => {
-                given.warnings.iter().for_each(|(reason, message)| self.shared.teller.of_pod(&self.pod, reason, message));
+                given
+                    .warnings
+                    .iter()
+                    .for_each(|(reason, message)| self.shared.teller.of_pod(&self.pod, reason, message));
                 Continue(given.files)
             }
             Err(error) => self.wait_for_sandbox(&error),

@@ -5,8 +5,8 @@ use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{
-    ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, HostIp,
-    Pod, PodIp, PodStatus,
+    Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
+    HostIp, Pod, PodIp, PodSpec, PodStatus, VolumeSource,
 };
 use shim::record::SYNC_FAILED;
 
@@ -81,8 +81,29 @@ pub fn status(
 
 /// The exit of a container whose writes to a persistent volume may be lost. Even a sidecar's fails the Pod.
 fn unsynced<'a>(pod: &Pod, lives: &'a [Life]) -> Option<&'a Exit> {
-    let regular = members(spec(pod)).filter(|member| member.role != Role::Ephemeral);
-    regular.filter_map(|member| lives[member.index].exit()).find(|exit| exit.reason == SYNC_FAILED)
+    let exits = || members(spec(pod)).filter_map(|member| Some((member, lives[member.index].exit()?)));
+    let mut main = members(spec(pod)).filter(|member| member.role == Role::Main);
+    let is_done = main.all(|member| lives[member.index].exit().is_some_and(|exit| member.is_complete(exit)));
+    let is_unsynced = |(member, exit): &(Member, &Exit)| match (member.role, exit.reason.as_str()) {
+        (Role::Ephemeral, _) => false,
+        (_, SYNC_FAILED) => true,
+        // Its shim was killed or the node lost power, so nothing has synced its files.
+        (Role::Sidecar, "ContainerStatusUnknown" | "Unknown") => {
+            is_done && writes_persistent(spec(pod), member.container)
+        }
+        _ => false,
+    };
+    exits().find(is_unsynced).map(|(_, exit)| exit)
+}
+
+fn writes_persistent(spec: &PodSpec, container: &Container) -> bool {
+    let is_writable = |source: &VolumeSource| {
+        source.ephemeral.is_some()
+            || source.persistent_volume_claim.as_ref().is_some_and(|claim| !claim.read_only)
+            || source.nfs.as_ref().is_some_and(|nfs| !nfs.read_only)
+    };
+    let is_written = |name: &str| container.volume_mounts.iter().any(|mount| mount.name == name && !mount.read_only);
+    spec.volumes.iter().any(|volume| volume.volume_source.as_ref().is_some_and(is_writable) && is_written(&volume.name))
 }
 
 /// Says what kept the containers from starting, where that is known.
@@ -193,17 +214,15 @@ impl Context<'_> {
                 ..ContainerState::default()
             },
             // kubectl debug waits for its container to run or to terminate.
-            None if self.over && (self.pod.is_deleting() || member.role == Role::Ephemeral) => {
-                ContainerState {
-                    terminated: Some(ContainerStateTerminated {
-                        exit_code: 137,
-                        reason: "ContainerStatusUnknown".to_owned(),
-                        message: "The container could not be located when the pod was terminated".to_owned(),
-                        ..ContainerStateTerminated::default()
-                    }),
-                    ..ContainerState::default()
-                }
-            }
+            None if self.over && (self.pod.is_deleting() || member.role == Role::Ephemeral) => ContainerState {
+                terminated: Some(ContainerStateTerminated {
+                    exit_code: 137,
+                    reason: "ContainerStatusUnknown".to_owned(),
+                    message: "The container could not be located when the pod was terminated".to_owned(),
+                    ..ContainerStateTerminated::default()
+                }),
+                ..ContainerState::default()
+            },
             None => match &life.blocked {
                 Some(blocked) if !blocked.reason.is_empty() => waiting(&blocked.reason, blocked.message.clone()),
                 _ if member.role == Role::Ephemeral => waiting("ContainerCreating", String::new()),

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use proto::core_v1::{Container, PodCondition, PodReadinessGate, PodSpec};
+use proto::core_v1::{PodCondition, PodReadinessGate, Volume, VolumeMount};
 use proto::meta_v1::ObjectMeta;
 
 use super::super::decide::Silence;
@@ -241,5 +241,14 @@ fn a_sidecar_whose_files_were_not_synced_fails_the_pod() {
     assert_eq!(of(&pod, &[exited(143), exited(0)], true).phase, "Succeeded");
     let lost = Life { current: Some(Run::Exited(Exit { reason: SYNC_FAILED.into(), ..exit(128) })), ..exited(128) };
     let last = of(&pod, &[lost, exited(0)], true);
+    assert_eq!((last.phase.as_str(), last.reason.as_str()), ("Failed", SYNC_FAILED));
+
+    let lives = [Life { current: Some(Run::Exited(Exit::unknown(at(5)))), ..exited(137) }, exited(0)];
+    assert_eq!(of(&pod, &lives, true).phase, "Succeeded", "it had nothing to sync");
+    let spec = pod.spec.as_mut().unwrap();
+    let claim = VolumeSource { persistent_volume_claim: Some(Default::default()), ..VolumeSource::default() };
+    spec.volumes.push(Volume { name: "v".into(), volume_source: Some(claim) });
+    spec.init_containers[0].volume_mounts.push(VolumeMount { name: "v".into(), ..VolumeMount::default() });
+    let last = of(&pod, &lives, true);
     assert_eq!((last.phase.as_str(), last.reason.as_str()), ("Failed", SYNC_FAILED));
 }

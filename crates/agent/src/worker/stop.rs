@@ -8,8 +8,8 @@ use shim::record::Interruption;
 use super::Worker;
 use super::decide::{Overdue, overdue};
 use super::life::{DISRUPTION, TURNED_OUT};
-use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, UNHEALTHY};
 use crate::node::residents::Notice;
+use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, UNHEALTHY};
 
 impl Worker {
     pub(super) async fn stop(&mut self, index: usize, grace: Duration) {

@@ -68,7 +68,14 @@ async fn what_a_container_wrote_into_a_volume_is_on_disk_at_its_end() {
     fs::create_dir(&source).unwrap();
     let launch = Launch {
         layers: shell_image(&scene),
-        mounts: vec![Mount { source, target, inside: String::new(), access: Access::ReadWrite, follows_node: false, options: Vec::new() }],
+        mounts: vec![Mount {
+            source,
+            target,
+            inside: String::new(),
+            access: Access::ReadWrite,
+            follows_node: false,
+            options: Vec::new(),
+        }],
         ..on_the_node(&["/bin/sh", "-c", "echo the-result > /dev/volume/file"])
     };
     scene.launch(0, &launch).await.unwrap();
