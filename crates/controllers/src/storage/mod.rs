@@ -91,6 +91,8 @@ impl Volumes {
         informers.claims.on_change(move |delta| changed(CLAIM, &delta.key));
         let changed = indexed.clone();
         on_user_change(informers, move |key| changed(CLAIM, key));
+        let changed = indexed.clone();
+        on_grant_change(informers, move |key| changed(CLAIM, key));
         on_node_change(informers, move || ["Released", "Failed"].into_iter().for_each(|phase| indexed(PHASE, phase)));
         informers.volumes.on_change(move |delta| queue.add(&*delta.key));
         Volumes(Informed(Arc::clone(informers)))
@@ -161,6 +163,20 @@ fn on_user_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync + 
         if old.map(|pod| &pod.uid) != new.map(|pod| &pod.uid) {
             old.into_iter().chain(new).flat_map(|pod| claim_keys(pod)).for_each(|key| changed(&key));
         }
+    });
+}
+
+/// Calls `changed` with the key of each claim that shares a Pod with a volume whose grant has changed.
+fn on_grant_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync + 'static) {
+    fn grant(volume: Option<&PersistentVolume>) -> Option<&str> {
+        volume?.annotation(volumes::IN_USE_BY)
+    }
+    let pods = informers.pods.clone();
+    informers.volumes.on_change(move |delta| {
+        let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
+        let Some(key) = new.or(old).filter(|_| grant(old) != grant(new)).and_then(volumes::claim_key) else { return };
+        let users = pods.by_index(CLAIM, &key);
+        users.iter().filter(|pod| pod.claims.len() > 1).flat_map(|pod| claim_keys(pod)).for_each(|key| changed(&key));
     });
 }
 

@@ -157,8 +157,8 @@ fn check_volumes(before: &Store, after: &Store) {
                 after.claims.values().all(|claim| Some(claim.uid()) != owner),
                 "the data of a live claim is deleted"
             );
-            let is_new_order = volumes::deletion(old).is_none();
-            assert!(!is_new_order || new.spec.as_ref().unwrap().persistent_volume_reclaim_policy == DELETE);
+            let had_started = volumes::deletion(old).is_some_and(|deletion| deletion.started);
+            assert!(had_started || new.spec.as_ref().unwrap().persistent_volume_reclaim_policy == DELETE);
         }
     }
 }

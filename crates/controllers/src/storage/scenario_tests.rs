@@ -116,6 +116,7 @@ fn a_deletion_can_be_withdrawn_only_until_it_has_started() {
     assert_eq!(volume(&mut store, &name), "Released by n2");
     let mut started = store.clone();
     store.set_policy(&name, RETAIN);
+    assert_eq!(volumes::deletion(&store.volumes[&name]), None, "before any controller has seen the change");
     assert_eq!(volume(&mut store, &name), "Released");
 
     started.report(&name, |deletion| deletion.started = true);
@@ -173,6 +174,25 @@ fn an_exclusive_volume_passes_to_the_next_pod_when_the_first_is_gone() {
     }
     store.settle();
     assert_eq!(store.volumes[&name].annotation(IN_USE_BY), None);
+}
+
+#[test]
+fn pods_with_two_exclusive_volumes_do_not_deadlock() {
+    let mut store = Store::new();
+    store.add_claim("x", READ_WRITE_ONCE, 1, SHARED);
+    store.add_claim("y", READ_WRITE_ONCE, 1, SHARED);
+    store.add_pod("a", "n2", "x");
+    let both = "'persistentVolumeClaim':{'claimName':'x'}},{'name':'w','persistentVolumeClaim':{'claimName':'y'}";
+    for (pod, node) in [("b", "n1"), ("c", "n2")] {
+        store.settle();
+        store.add_pod_with(pod, node, both);
+    }
+    for (ended, holder) in [("a", "n2"), ("c", "n1")] {
+        store.pods.remove(ended);
+        store.settle();
+        let grants: Vec<_> = store.volumes.values().map(|volume| volume.annotation(IN_USE_BY)).collect();
+        assert_eq!(grants, [Some(holder); 2]);
+    }
 }
 
 #[test]

@@ -176,7 +176,9 @@ impl Store {
     }
 
     pub fn set_policy(&mut self, name: &str, policy: &str) {
-        self.edit_volume(name, |volume| volume.spec.as_mut().unwrap().persistent_volume_reclaim_policy = policy.into());
+        let (mut volume, revision) = (PersistentVolume::clone(&self.volumes[name]), self.next());
+        volume.spec.as_mut().unwrap().persistent_volume_reclaim_policy = policy.into();
+        update(&mut self.volumes, &volume, false, revision);
     }
 
     /// What a node does when a Pod first mounts the volume.
@@ -192,9 +194,12 @@ impl Store {
         self.edit_volume(name, |volume| edit(volume.status.as_mut().unwrap().deletion.as_mut().unwrap()));
     }
 
-    /// Commits all of a Plan or nothing. `subject` is what its preconditions may be about. Returns whether anything was written.
+    /// Commits all of a Plan or nothing. Its preconditions may be about `subject` or any volume. Returns whether anything was written.
     pub fn commit(&mut self, plan: &Plan, subject: (&str, &str)) -> bool {
-        let is_true = |it: &Precondition| holds(&self.claims, it, subject) || holds(&self.volumes, it, subject);
+        let is_true = |it: &Precondition| {
+            let mut names = self.volumes.keys().map(|name| ("", name.as_str())).chain([subject]);
+            holds(&self.claims, it, subject) || names.any(|name| holds(&self.volumes, it, name))
+        };
         if !plan.writes.is_empty() && !plan.preconditions.iter().all(is_true) {
             return false;
         }

@@ -22,6 +22,7 @@ use chrono::TimeDelta;
 
 use super::observe::{World, can_serve, is_user};
 use crate::plan::{EventDraft, Plan, Precondition, Write};
+use crate::pod_view::PodView;
 
 /// How long a node may fail to delete a shared volume before the next node gets the order.
 const NEXT_NODE_AFTER: TimeDelta = TimeDelta::seconds(30);
@@ -36,6 +37,8 @@ struct Target {
     message: String,
     deletion: Option<VolumeDeletion>,
     grant: Option<String>,
+    /// What a change of the grant depends on.
+    evidence: Vec<Precondition>,
     /// The finalizer stays, even if the volume is being deleted.
     is_needed: bool,
     /// Nothing is left of the volume but the object.
@@ -87,13 +90,42 @@ fn claimed(volume: &PersistentVolume, claim: &PersistentVolumeClaim, world: &imp
     if !name.is_empty() && name != volume.name() {
         return Target { message: format!("its claim is bound to volume {name}"), ..Target::phase("Released") };
     }
+    let mut target = Target { is_needed: true, ..Target::phase("Bound") };
     let users = if volumes::needs_grant(volume, claim) { world.users(claim) } else { Vec::new() };
     // A Pod on a node that cannot reach the volume would hold it without ever starting.
     let can_mount = |node: &str| world.node(node).is_none_or(|node| volumes::admits(volume, &node));
-    let grants =
-        || users.iter().filter(|pod| can_mount(&pod.node)).map(|pod| volumes::grant(claim, &pod.node, &pod.uid));
-    let kept = volume.annotation(IN_USE_BY).filter(|current| grants().any(|grant| grant == *current));
-    Target { grant: kept.map(str::to_owned).or_else(|| grants().next()), is_needed: true, ..Target::phase("Bound") }
+    let current = volume.annotation(IN_USE_BY);
+    for pod in users.iter().filter(|pod| can_mount(&pod.node)) {
+        let grant = volumes::grant(claim, &pod.node, &pod.uid);
+        let is_holder = current == Some(&grant);
+        match awaited_volume(pod, claim.name(), world) {
+            None if is_holder => return Target { grant: Some(grant), evidence: Vec::new(), ..target },
+            None => target.grant = target.grant.or(Some(grant)),
+            // If that view is out of date, the Pod may be running, and must keep its grant.
+            Some(awaited) if is_holder => {
+                let unchanged = Precondition::seen(PersistentVolume::INFO, awaited.meta());
+                if !target.evidence.contains(&unchanged) {
+                    target.evidence.push(unchanged);
+                }
+            }
+            Some(_) => {}
+        }
+    }
+    target
+}
+
+/// A volume that the Pod must be granted before that of `claim_name`. Pods acquire their volumes in the order of the claims'
+/// names, so that two Pods cannot each hold what the other waits for.
+fn awaited_volume(pod: &PodView, claim_name: &str, world: &impl World) -> Option<Arc<PersistentVolume>> {
+    pod.claims.iter().filter(|earlier| earlier.name.as_str() < claim_name).find_map(|earlier| {
+        let claim = world.claim(&meta::key_of(&pod.namespace, &earlier.name))?;
+        let grant = volumes::grant(&claim, &pod.node, &pod.uid);
+        world.volume(volumes::volume_name(&claim)).filter(|volume| {
+            volumes::is_bound(&claim, volume)
+                && volumes::needs_grant(volume, &claim)
+                && volume.annotation(IN_USE_BY) != Some(&grant)
+        })
+    })
 }
 
 /// For a volume whose claim is gone. `successor` is a newer claim with the same name.
@@ -209,6 +241,7 @@ fn reach(volume: &PersistentVolume, target: Target, now: Instant) -> Plan {
     });
     Plan {
         writes: (updated != *volume).then(|| Write::update_status(updated)).into_iter().collect(),
+        preconditions: target.evidence,
         events: event.into_iter().collect(),
         requeue_after: target.look_again.and_then(|delay| delay.to_std().ok()),
         ..Plan::nothing(format!("it is {}", target.phase))

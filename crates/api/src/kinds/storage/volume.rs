@@ -64,8 +64,14 @@ impl Kind for PersistentVolume {
         self.status = Some(PersistentVolumeStatus { phase, last_phase_transition_time, ..Default::default() });
     }
 
+    /// A new policy or claim withdraws a deletion in the same write, because the node could start it before the controller reacts.
     fn prepare_update(&mut self, old: &Self) {
         self.status = old.status.clone();
+        let deletes = self.spec.as_ref().is_some_and(|spec| spec.persistent_volume_reclaim_policy == DELETE);
+        let is_withdrawn = !deletes || volumes::claim_ref(self) != volumes::claim_ref(old);
+        if let Some(status) = &mut self.status {
+            status.deletion.take_if(|deletion| is_withdrawn && !deletion.started);
+        }
     }
 
     fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
