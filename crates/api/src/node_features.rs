@@ -15,7 +15,7 @@ pub const PERSISTENT_VOLUMES: &str = "PersistentVolumes";
 pub const DECLARED: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING, PERSISTENT_VOLUMES];
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
-pub const KNOWN: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING, crate::network::POD_NETWORK];
+pub const KNOWN: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING, PERSISTENT_VOLUMES, crate::network::POD_NETWORK];
 
 /// The entry of a Node's `status.images` for `--image-root NAME=/`, with which containers run on the node's own files.
 pub fn host_root(name: &str) -> ContainerImage {
