@@ -160,13 +160,6 @@ pub fn has_pod_network(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| status.declared_features.iter().any(|feature| feature == POD_NETWORK))
 }
 
-/// Whether other nodes exchange VXLAN packets with this one. A node that has turned the Pod network off reports [`UNAVAILABLE`]
-/// until its last attached Pod has ended. After that its address must not be trusted, because any Pod there can send from it.
-pub fn is_peer(node: &Node) -> bool {
-    let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
-    has_pod_network(node) || conditions.any(|condition| condition.r#type == UNAVAILABLE)
-}
-
 /// The node's `spec.podCIDR`, if that is an IPv4 range.
 pub fn pod_cidr(node: &Node) -> Option<Ipv4Net> {
     node.spec.as_ref()?.pod_cidr.parse().ok()

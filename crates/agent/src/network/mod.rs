@@ -67,8 +67,7 @@ impl Network {
         let attachments = Arc::new(Attachments::open(&config.data_dir.join(owner::DIRECTORY))?);
         let reconciler = Reconciler::open(config, attachments.clone()).map_err(io::Error::other)?;
         let (mode, node) = (options.enabled.map(Mode::of), reconciler.node);
-        let is_draining = mode != Some(Mode::Pod) && !attachments.uids().is_empty();
-        let state = watch::Sender::new(State { mode, node, is_draining, problem: None });
+        let state = watch::Sender::new(State { mode, node, problem: None });
         Ok(Arc::new(Network {
             options,
             attachments,
@@ -88,8 +87,7 @@ impl Network {
             let was_on = self.state.borrow().node.is_some() || !self.pods().is_empty();
             let default = current.as_ref().map_or(was_on, |view| view.settings.pod_network);
             let mode = Mode::of(self.options.enabled.unwrap_or(default));
-            let is_draining = mode == Mode::Host && !self.pods().is_empty();
-            self.publish(|state| (state.mode, state.is_draining) = (Some(mode), is_draining));
+            self.publish(|state| state.mode = Some(mode));
             let wanted = current.clone();
             let outcome = self.reconcile(move |reconciler| reconciler.step(mode, wanted)).await;
             self.note(outcome.err().map(|error| error.to_string()));

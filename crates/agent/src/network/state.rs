@@ -44,8 +44,6 @@ pub struct State {
     pub mode: Option<Mode>,
     /// Set while the node has links and routes. In [`Mode::Host`], that is until the last attached Pod has ended.
     pub node: Option<NodeNetwork>,
-    /// New Pods may not get the Pod network, but earlier ones still have it.
-    pub is_draining: bool,
     /// Why new Pods cannot get a network, and what to do about it.
     pub problem: Option<String>,
 }
@@ -62,11 +60,10 @@ impl State {
         self.mode.map_or(self.node.is_some(), |mode| mode == Mode::Pod).then_some(POD_NETWORK)
     }
 
-    /// The Node's `NetworkUnavailable` condition. Without the feature, it keeps the node in its peers' routes.
+    /// The Node's `NetworkUnavailable` condition.
     pub fn condition(&self, now: DateTime<Utc>) -> Option<NodeCondition> {
+        self.feature()?;
         let (status, reason, message) = match &self.problem {
-            _ if self.feature().is_none() && !self.is_draining => return None,
-            _ if self.feature().is_none() => ("False", "PodNetworkDraining", "only earlier Pods use the Pod network"),
             Some(problem) => ("True", "PodNetworkFailed", problem.as_str()),
             None => ("False", "PodNetworkEnabled", "agent runs the Pod network"),
         };
