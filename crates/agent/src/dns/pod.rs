@@ -29,7 +29,7 @@ use crate::types::spec;
 
 /// How long a Pod's first container waits for the Services that were created before the Pod.
 const VIEW_WITHIN: Duration = Duration::from_secs(15);
-/// Changes of `/etc/hosts` are coalesced for this long.
+/// Changes of `/etc/hosts` are coalesced for this long, and for 10 s more per MiB of the file.
 const HOSTS_PAUSE: Duration = Duration::from_millis(250);
 
 /// A Pod and its place in the network.
@@ -92,7 +92,17 @@ impl PodDns {
             }
             view = dns.view.current();
         }
-        let nameserver = self.nameserver(dns, attachment, view.as_deref()).await?;
+        let nameserver = match nameserver(dns, attachment, view.as_deref()).await {
+            // On the host's network the node's resolvers remain, so only a Pod that has no substitute waits.
+            Err(error) if !attachment.own_namespace && (attachment.needs_loopback() || policy != Policy::Cluster) => {
+                warnings.push(("ClusterDNSUnavailable", error.to_string()));
+                None
+            }
+            nameserver => nameserver?,
+        };
+        // Once a container depends on the list, it stays.
+        let needs_list = attachment.needs_loopback() && view.is_some() && nameserver.is_none();
+        self.lists_services = Some(self.lists_services == Some(true) || needs_list);
         if attachment.lists_peers() {
             self.peers.wait_for_first(&dns.client, pod).await;
         }
@@ -131,7 +141,7 @@ impl PodDns {
         }
         if self.lists_services.is_none() {
             let has_view = attachment.needs_loopback() && dns.view.reached(0).await.is_some();
-            self.lists_services = Some(has_view && matches!(dns.serve(None).await, Ok(None)));
+            self.lists_services = Some(has_view && !matches!(dns.serve(None).await, Ok(Some(_))));
         }
         if !self.is_dynamic(attachment) {
             return std::future::pending().await;
@@ -144,12 +154,13 @@ impl PodDns {
                 self.hosts = Some(hosts.clone());
                 return hosts;
             }
+            let pause = HOSTS_PAUSE + Duration::from_micros(10 * hosts.len() as u64);
             let services_change = async {
                 let differs =
                     |view: &Option<Arc<View>>| view.as_ref().map(|view| Arc::as_ptr(&view.services).addr()) != services;
                 // The timeout also refreshes the addresses of ExternalName targets.
                 timeout(REFRESH, async { views.wait_for(differs).await.is_ok() }).await.ok();
-                sleep(HOSTS_PAUSE).await;
+                sleep(pause).await;
             };
             let lists_services = self.lists_services == Some(true);
             tokio::select! {
@@ -161,24 +172,6 @@ impl PodDns {
 
     fn is_dynamic(&self, attachment: Attachment<'_>) -> bool {
         attachment.lists_peers() || self.lists_services == Some(true)
-    }
-
-    /// The address of cluster DNS, if the Pod can use it.
-    async fn nameserver(
-        &mut self,
-        dns: &Dns,
-        attachment: Attachment<'_>,
-        view: Option<&View>,
-    ) -> Result<Option<Ipv4Addr>, Error> {
-        if attachment.pod_network.is_some() {
-            let address = view.ok_or(Error::NoView)?.settings.dns_address();
-            dns.serve(attachment.pod_network).await?;
-            return Ok(Some(address));
-        }
-        let address = if view.is_some() { dns.serve(None).await? } else { None };
-        // Once a container depends on the list, it stays.
-        self.lists_services = Some(self.lists_services == Some(true) || (view.is_some() && address.is_none()));
-        Ok(address)
     }
 
     /// Also returns whether all Services fit.
@@ -202,6 +195,16 @@ impl PodDns {
         }
         (text + &hosts::peers(pod, ip, self.peers.known()), is_complete)
     }
+}
+
+/// The address of cluster DNS, if the Pod can use it.
+async fn nameserver(dns: &Dns, attachment: Attachment<'_>, view: Option<&View>) -> Result<Option<Ipv4Addr>, Error> {
+    if attachment.pod_network.is_some() {
+        let address = view.ok_or(Error::NoView)?.settings.dns_address();
+        dns.serve(attachment.pod_network).await?;
+        return Ok(Some(address));
+    }
+    if view.is_some() { dns.serve(None).await } else { Ok(None) }
 }
 
 fn host_network_warnings(

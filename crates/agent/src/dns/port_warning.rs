@@ -1,5 +1,7 @@
 //! Without the Pod network a Service's name leads straight to its endpoints, and nothing translates `port` to `targetPort`.
 
+use std::collections::HashMap;
+
 use proto::core_v1::Pod;
 
 use super::zone::{Service, Zone};
@@ -17,11 +19,16 @@ pub fn message(zone: &Zone, pod: &Pod) -> Option<String> {
             container.command.iter().chain(&container.args).chain(values).any(|text| text.contains(name))
         })
     };
-    let examples = zone.all().filter_map(|(of, name, service)| {
-        let (port, target) = mismatch(service)?;
+    let namespaces = zone.services.iter().filter(|(of, _)| *of == namespace(pod) || is_mentioned(&format!(".{of}")));
+    let services =
+        namespaces.flat_map(|(of, services)| services.iter().map(move |(name, service)| (of, name, service)));
+    let examples = services.filter_map(|(of, name, service)| {
+        // Kubernetes does not translate the ports of a headless Service either.
+        service.cluster_ip?;
         let is_own = of == namespace(pod);
         let name = if is_own { name.to_owned() } else { format!("{name}.{of}") };
-        (is_own || is_mentioned(&name)).then(|| format!("{name}:{target} instead of {name}:{port}"))
+        let (port, target) = (is_own || is_mentioned(&name)).then(|| mismatch(service))??;
+        Some(format!("{name}:{target} instead of {name}:{port}"))
     });
     let examples: Vec<String> = examples.take(EXAMPLES_MAX).collect();
     (!examples.is_empty()).then(|| {
@@ -33,11 +40,11 @@ pub fn message(zone: &Zone, pod: &Pod) -> Option<String> {
     })
 }
 
-/// Kubernetes does not translate the ports of a headless Service either.
+/// A port of the Service, and the different target port behind it.
 fn mismatch(service: &Service) -> Option<(u16, u16)> {
-    service.cluster_ip?;
+    let ports: HashMap<&str, u16> = service.ports.iter().map(|port| (port.name.as_str(), port.port)).collect();
     service.groups.iter().flat_map(|group| &group.ports).find_map(|target| {
-        let port = service.ports.iter().find(|port| port.name == target.name)?;
-        (port.port != target.port).then_some((port.port, target.port))
+        let port = *ports.get(target.name.as_str())?;
+        (port != target.port).then_some((port, target.port))
     })
 }

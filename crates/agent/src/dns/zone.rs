@@ -53,6 +53,9 @@ pub struct Endpoint {
     pub address: Ipv4Addr,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
+    /// Whether it is on a node of the cluster.
+    #[serde(default)]
+    pub is_pod: bool,
 }
 
 impl Endpoint {
@@ -74,9 +77,11 @@ impl Service {
         };
         let ready: Vec<_> = service.ready().collect();
         let groups = ready.chunk_by(|one, other| one.1 == other.1).map(|group| {
-            let endpoints = group
-                .iter()
-                .map(|(endpoint, _)| Endpoint { address: endpoint.address, hostname: endpoint.hostname.clone() });
+            let endpoints = group.iter().map(|(endpoint, _)| Endpoint {
+                address: endpoint.address,
+                hostname: endpoint.hostname.clone(),
+                is_pod: !endpoint.node.is_empty(),
+            });
             Group { ports: ports(group[0].1), endpoints: endpoints.collect() }
         });
         let external_name = match &service.address {
@@ -126,8 +131,10 @@ impl Zone {
                 names.entry(address).or_default().push(name);
                 continue;
             }
-            // An address outside the cluster keeps its own name unless the endpoint gives it one.
-            let is_named = |endpoint: &&Endpoint| !endpoint.hostname.is_empty() || self.owns(endpoint.address);
+            // A Pod on the host's network must not rename its node. Another outside address needs an explicit hostname.
+            let is_named = |endpoint: &&Endpoint| {
+                self.owns(endpoint.address) || (!endpoint.is_pod && !endpoint.hostname.is_empty())
+            };
             for endpoint in service.endpoints().filter(is_named) {
                 names.entry(endpoint.address).or_default().push(format!("{}.{name}", endpoint.label()));
             }

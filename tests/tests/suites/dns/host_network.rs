@@ -78,6 +78,19 @@ fn dev_ends_its_dns_process() {
 }
 
 #[test]
+fn pods_on_the_hosts_network_start_when_the_dns_process_cannot() {
+    let cluster = Cluster::start(&["--node-name", "n"]);
+    std::fs::write(cluster.data().join("agent/dns"), "not a directory").unwrap();
+    let client = cluster.client();
+    apply(
+        &client,
+        &[database("db"), slice("db", 5432, &["192.0.2.7"]), pod("p", "n", "grep -w db /etc/hosts | cut -f1")],
+    );
+    assert_eq!(client.output("p"), "192.0.2.7\n");
+    client.wait_for_event("p", "cluster DNS cannot write");
+}
+
+#[test]
 fn a_resolv_conf_without_a_nameserver_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("resolv.conf");

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use hickory_proto::op::{Message, ResponseCode};
 
-use super::limits::Limit;
+use super::forwards::Forwards;
 use super::proxy;
 use super::records::{self, Outcome};
 use super::shared::Shared;
@@ -16,10 +16,6 @@ use crate::dns::lookup::Scope;
 use crate::dns::message::Request;
 use crate::dns::sockets::Transport;
 use crate::dns::upstream::Upstream;
-
-/// Forwarded queries in flight. The total also ends a forwarding loop through another resolver.
-const FORWARDS_EACH: usize = 128;
-const FORWARDS_TOTAL: usize = 2048;
 
 /// `None`: nothing is sent.
 pub enum Response {
@@ -32,12 +28,12 @@ pub struct Resolver {
     /// The socket's own.
     address: Ipv4Addr,
     transport: Transport,
-    forwards: Arc<Limit>,
+    forwards: Arc<Forwards>,
 }
 
 impl Resolver {
     pub fn new(shared: Arc<Shared>, address: Ipv4Addr, transport: Transport) -> Resolver {
-        Resolver { shared, address, transport, forwards: Limit::new(FORWARDS_EACH, FORWARDS_TOTAL) }
+        Resolver { shared, address, transport, forwards: Forwards::new() }
     }
 
     /// A packet that makes the parser panic costs only its own response.
@@ -64,14 +60,19 @@ impl Resolver {
             Outcome::Forward => None,
             Outcome::Complete(response, target) => Some((response, target)),
         };
-        let Some(permit) = self.forwards.try_acquire(client) else { return Response::Ready(failure(&request)) };
+        let Some(forward) = self.forwards.begin(client, &request.message.queries[0].name) else {
+            return Response::Ready(failure(&request));
+        };
         let upstream = loaded.upstream.clone();
         let pending = async move {
-            let response = match partial {
-                None => upstream.forward(&request).await,
-                Some((response, target)) => complete(&upstream, &request, response, &target).await,
+            let exchange = async {
+                match partial {
+                    None => upstream.forward(&request).await,
+                    Some((response, target)) => complete(&upstream, &request, response, &target).await,
+                }
             };
-            drop(permit);
+            let response = forward.evicted.run_until_cancelled(exchange).await.flatten();
+            drop(forward);
             response.or_else(|| failure(&request))
         };
         Response::Pending(pending.boxed())
