@@ -10,6 +10,21 @@ use tests::process::Ran;
 use super::{Attached, raftsman, run, script};
 
 #[test]
+fn two_runs_share_a_claim() {
+    let client = Cluster::shared("run-claim");
+    let spec = serde_json::json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
+    let metadata = serde_json::json!({"name": "work"});
+    client.create(
+        &serde_json::json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}),
+    );
+    let run =
+        |volume, script| client.raftsman(&["job", "run", "--image", "busybox", "-v", volume, "--", "sh", "-c", script]);
+    run("work:/mnt", "echo kept > /mnt/file").ok();
+    assert_eq!(run("work:/mnt:ro", "cat /mnt/file; ! touch /mnt/other 2>/dev/null").ok(), "kept\n");
+    assert!(run("./work:/mnt", "true").fails(2).contains("CLAIM:CONTAINER_PATH"));
+}
+
+#[test]
 fn each_failure_has_its_code() {
     let client = &Cluster::shared("run-codes");
     let program = |words: &str| raftsman(client, &format!("job run {words}"));

@@ -39,7 +39,7 @@ pub struct TemplateArgs {
     /// Working directory in the container [default: the image's]
     #[arg(short, long, value_name = "DIR", value_parser = values::absolute_path)]
     workdir: Option<String>,
-    /// Mount a path of the node into the container. Repeatable
+    /// Mount a path of the node, or with CLAIM:PATH a PersistentVolumeClaim, into the container. Repeatable
     #[arg(short, long, value_name = "HOST_PATH[:PATH][:ro]", value_parser = values::volume)]
     volume: Vec<Volume>,
     /// Add a label to the created objects and their Pods. Repeatable
@@ -71,8 +71,10 @@ impl TemplateArgs {
 
     /// The `spec` of a Job. It may contain unset fields; see [`without_unset`].
     pub fn job_spec(&self, process: &Process) -> Value {
-        let volume =
-            |(index, volume): (usize, &Volume)| json!({"name": volume_name(index), "hostPath": {"path": volume.host}});
+        let volume = |(index, Volume { source, .. }): (usize, &Volume)| match source.starts_with('/') {
+            true => json!({"name": volume_name(index), "hostPath": {"path": source}}),
+            false => json!({"name": volume_name(index), "persistentVolumeClaim": {"claimName": source}}),
+        };
         json!({
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,

@@ -15,7 +15,7 @@ pub enum Error {
     Label,
     #[error("expected NAME=VALUE, or the NAME of a variable that is set to UTF-8 text in this environment")]
     Variable,
-    #[error("expected HOST_PATH[:CONTAINER_PATH][:ro] with absolute paths")]
+    #[error("expected HOST_PATH[:CONTAINER_PATH][:ro] with absolute paths, or CLAIM:CONTAINER_PATH[:ro]")]
     Volume,
     #[error("expected an absolute path")]
     Path,
@@ -23,10 +23,11 @@ pub enum Error {
     Duration,
 }
 
-/// A directory or file of the node, mounted into the container.
+/// A path of the node or a PersistentVolumeClaim, mounted into the container.
 #[derive(Clone, Debug)]
 pub struct Volume {
-    pub host: String,
+    /// An absolute path, or the name of a claim.
+    pub source: String,
     pub container: String,
     pub read_only: bool,
 }
@@ -56,11 +57,12 @@ pub fn absolute_path(text: &str) -> Result<String, Error> {
 pub fn volume(text: &str) -> Result<Volume, Error> {
     let read_only = text.strip_suffix(":ro");
     let paths = read_only.or_else(|| text.strip_suffix(":rw")).unwrap_or(text);
-    let (host, container) = paths.split_once(':').unwrap_or((paths, paths));
-    if !host.starts_with('/') || !container.starts_with('/') || container.contains(':') {
+    let (source, container) = paths.split_once(':').unwrap_or((paths, paths));
+    let is_source = source.starts_with('/') || api::names::dns_subdomain(source).is_empty();
+    if !is_source || !container.starts_with('/') || container.contains(':') {
         return Err(Error::Volume);
     }
-    Ok(Volume { host: host.to_owned(), container: container.to_owned(), read_only: read_only.is_some() })
+    Ok(Volume { source: source.to_owned(), container: container.to_owned(), read_only: read_only.is_some() })
 }
 
 /// Whole seconds, rounded up.
