@@ -326,6 +326,9 @@ impl Pods {
     }
 }
 
+/// Nothing signals that a host process has closed a port.
+const HOST_PORT_RETRY: Duration = Duration::from_secs(2);
+
 /// Waits until a new Pod has its ports or is being deleted. Returns its latest state, or `None` if it is gone.
 async fn admit(mut pod: Box<Pod>, ports: &Ports, mailbox: &Mailbox, shared: &Shared) -> Option<Box<Pod>> {
     let mut event_at = Some(tokio::time::Instant::now() + PORT_EVENT_AFTER);
@@ -338,6 +341,7 @@ async fn admit(mut pod: Box<Pod>, ports: &Ports, mailbox: &Mailbox, shared: &Sha
         tokio::select! {
             () = changed => {}
             _ = network.changed() => {}
+            () = tokio::time::sleep(HOST_PORT_RETRY), if matches!(why, ports::Unavailable::BoundOnHost { .. }) => {}
             news = mailbox.take() => match news {
                 News::Changed(newer) => pod = newer,
                 News::Gone => return None,

@@ -4,10 +4,12 @@
 //! Pods on the node's network conflict by their `containerPort`s ([`api::ports`]). A Pod with its own network has only `hostPort`s.
 
 use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use api::meta::Object;
 use api::ports::DeclaredPorts;
 use proto::core_v1::{ContainerPort, Pod};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use tokio::sync::watch;
 
 use crate::types::spec;
@@ -62,6 +64,14 @@ impl Holder {
         Some(Unavailable::HostPortInUse { port: taken.host_port, protocol: taken.protocol.clone(), holder })
     }
 
+    /// NAT would take a port away from the host process that has it, which may be the API server.
+    fn check_host(&self) -> Result<(), Unavailable> {
+        let Some(port) = self.host_ports.iter().find(|port| self.has_own_network && is_bound(port)) else {
+            return Ok(());
+        };
+        Err(Unavailable::BoundOnHost { port: port.host_port, protocol: port.protocol.clone() })
+    }
+
     /// How an event in `namespace` refers to this Pod. Its readers must not learn of Pods in other namespaces.
     fn described_in(&self, namespace: &str) -> String {
         if self.namespace == namespace {
@@ -70,6 +80,23 @@ impl Holder {
             "a Pod in another namespace".to_owned()
         }
     }
+}
+
+/// Whether a TCP or UDP socket of the host has this `hostPort`. The probe binds, but never listens.
+fn is_bound(port: &ContainerPort) -> bool {
+    let kind = match port.protocol.as_str() {
+        "TCP" | "" => SocketType::STREAM,
+        "UDP" => SocketType::DGRAM,
+        _ => return false,
+    };
+    let Ok(number) = u16::try_from(port.host_port) else { return false };
+    let address = SocketAddrV4::new(port.host_ip.parse().unwrap_or(Ipv4Addr::UNSPECIFIED), number);
+    let bound = rustix::net::socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None).and_then(|socket| {
+        // Connections in TIME_WAIT do not count.
+        rustix::net::sockopt::set_socket_reuseaddr(&socket, kind == SocketType::STREAM)?;
+        rustix::net::bind(&socket, &address)
+    });
+    bound == Err(rustix::io::Errno::ADDRINUSE)
 }
 
 /// Why a Pod cannot have its ports now.
@@ -84,6 +111,8 @@ pub enum Unavailable {
     InUse { port: i32, protocol: String, holder: String },
     #[error("Waiting for host port {port}/{protocol}, which {holder} uses")]
     HostPortInUse { port: i32, protocol: String, holder: String },
+    #[error("Waiting for host port {port}/{protocol}, which a process on the node uses; choose another hostPort")]
+    BoundOnHost { port: i32, protocol: String },
     #[error("Waiting for the cluster's network settings")]
     NoSettings,
 }
@@ -106,7 +135,7 @@ impl Ports {
         gets_own_network.ok_or(Unavailable::NoSettings)?;
         let mut outcome = Ok(());
         self.0.send_if_modified(|state| {
-            outcome = state.check(pod.uid(), &wanted);
+            outcome = state.check(pod.uid(), &wanted).and_then(|()| wanted.check_host());
             if outcome.is_ok() {
                 state.holders.insert(pod.uid().to_owned(), wanted);
             }
