@@ -125,9 +125,10 @@ impl Subscriber {
     /// Follows one stream to its end.
     async fn follow(&self, has_view: &mut bool) -> Result<(), Error> {
         let mut stream = self.client.network_view(&self.node).await?;
-        self.channels.unsupported.send_replace(false);
         let mut state = State::default();
         while let Some(update) = stream.next().await? {
+            // An old server's error arrives in place of the first message.
+            self.channels.unsupported.send_if_modified(std::mem::take);
             if let Some(view) = state.apply(update)? {
                 self.channels.view.send_replace(Some(Arc::new(view.clone())));
                 *has_view = true;
