@@ -38,7 +38,7 @@ pub use state::Warn;
 
 use crate::cluster_view::ClusterView;
 use inputs::LocalPod;
-use state::State;
+use state::{Requirement, State};
 
 /// How long [`Firewall::add_pod`] waits for the view, and then for the table.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -85,18 +85,18 @@ impl Firewall {
         host_ports::check(&local, view.settings.vxlan_port)?;
         let has_host_ports = local.host_ports().next().is_some();
 
-        let version = self.insert(address, local.clone());
+        let needs_rules = has_host_ports || policy::selects(&view, &local);
+        let versions = state.wanted.lock().insert(address, local);
+        let generation = kernel::generation().map_err(|error| Error::Load(error.to_string()))?;
+        let requirement = Requirement { revision, view, versions, needs_rules, generation };
         state.awaited.notify_one();
-        let mut outcomes = state.outcome.subscribe();
-        let outcome = timeout(WAIT_MAX, outcomes.wait_for(|outcome| outcome.version >= version)).await;
-        let Ok(Ok(outcome)) = outcome else { return Err(Error::TableBehind) };
-        if let Some(error) = &outcome.error {
-            // An older table does for a Pod that needs no rules and inherits none.
-            let is_covered = outcome.older_table.as_ref().is_some_and(|addresses| !addresses.contains(&address));
-            if !is_covered || has_host_ports || policy::selects(&state.view.current().unwrap_or(view), &local) {
-                return Err(error.clone());
-            }
-        }
+        let (mut outcomes, mut verdict) = (state.outcome.subscribe(), None);
+        let decided = outcomes.wait_for(|outcome| {
+            verdict = outcome.admits(&requirement);
+            verdict.is_some()
+        });
+        timeout(WAIT_MAX, decided).await.ok();
+        verdict.unwrap_or(Err(Error::TableBehind))?;
         if has_host_ports {
             host_ports::allow_loopback(interface);
         }
@@ -108,7 +108,7 @@ impl Firewall {
         let local = LocalPod::of(pod);
         let is_known = self.0.wanted.lock().pods.get(&address).is_some_and(|known| **known == local);
         if !is_known {
-            self.insert(address, local);
+            self.0.wanted.lock().insert(address, local);
             self.0.changed.notify_one();
         }
     }
@@ -118,29 +118,16 @@ impl Firewall {
     pub fn add_orphan(&self, uid: &str, address: Ipv4Addr) {
         let is_known = self.0.wanted.lock().pods.contains_key(&address);
         if !is_known {
-            self.insert(address, LocalPod { uid: uid.to_owned(), ..LocalPod::default() });
+            self.0.wanted.lock().insert(address, LocalPod { uid: uid.to_owned(), ..LocalPod::default() });
             self.0.changed.notify_one();
         }
     }
 
     /// Forgets a Pod whose link is gone. Idempotent; does not wait.
     pub fn remove_pod(&self, uid: &str) {
-        let mut wanted = self.0.wanted.lock();
-        let before = wanted.pods.len();
-        wanted.pods.retain(|_, pod| pod.uid != uid);
-        if wanted.pods.len() != before {
-            wanted.version += 1;
+        if self.0.wanted.lock().remove(uid) {
             self.0.changed.notify_one();
         }
-    }
-
-    /// Returns the version that includes the Pod.
-    fn insert(&self, address: Ipv4Addr, pod: LocalPod) -> u64 {
-        let mut wanted = self.0.wanted.lock();
-        wanted.pods.retain(|_, other| other.uid != pod.uid);
-        wanted.pods.insert(address, Arc::new(pod));
-        wanted.version += 1;
-        wanted.version
     }
 }
 

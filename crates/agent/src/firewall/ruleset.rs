@@ -7,7 +7,7 @@ use std::fmt::Display;
 pub(super) const TABLE: &str = "raftsman";
 
 /// Sets, maps and chains. Their text is made of addresses, numbers and our own names only, never of a user's strings.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ruleset {
     /// Definitions by name.
     sets: BTreeMap<String, String>,

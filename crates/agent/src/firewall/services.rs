@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 
 use super::flows::UdpTargets;
 use super::inputs::Settings;
@@ -20,8 +21,31 @@ const NAMESPACE_ENTRIES_MAX: usize = 20_000;
 
 type Ports = BTreeMap<(Protocol, u16), Vec<SocketAddrV4>>;
 
+/// The part of the table that depends only on the Services.
+#[derive(Clone, Debug)]
+pub(super) struct Part {
+    pub ruleset: Ruleset,
+    pub udp: UdpTargets,
+    pub warnings: BTreeSet<String>,
+    pub hairpin: BTreeSet<Ipv4Addr>,
+    pub source: (api::network::Settings, Arc<BTreeMap<String, Arc<Service>>>),
+}
+
+impl Part {
+    pub fn new(settings: &Settings, view: &View) -> Part {
+        let (mut ruleset, mut udp, mut warnings) = Default::default();
+        let hairpin = add(&mut ruleset, &mut udp, &mut warnings, settings, view);
+        let View { settings, services, .. } = view.clone();
+        Part { ruleset, udp, warnings, hairpin, source: (settings, services) }
+    }
+
+    pub fn is_for(&self, view: &View) -> bool {
+        self.source.0 == view.settings && Arc::ptr_eq(&self.source.1, &view.services)
+    }
+}
+
 /// Adds `service_ports`, `no_endpoints` and the chains. Returns the endpoints on this node, which may reach themselves.
-pub(super) fn add(
+fn add(
     ruleset: &mut Ruleset,
     udp: &mut UdpTargets,
     warnings: &mut BTreeSet<String>,
@@ -35,10 +59,12 @@ pub(super) fn add(
     udp.services.insert(SocketAddrV4::new(view.settings.dns_address(), 53), vec![dns]);
     for service in view.services.values() {
         let Some(address) = service.cluster_ip().filter(|address| taken.insert(*address)) else { continue };
-        let ports = ports(service, settings);
-        let entries: usize = ports.values().map(|endpoints| 1 + endpoints.len() * weight(service)).sum();
         let used = used.entry(&service.namespace).or_default();
-        if *used + entries > NAMESPACE_ENTRIES_MAX {
+        // A Service that does not fit is counted too, so no endpoints are chosen for the rest of its namespace.
+        *used += service.ports.len();
+        let ports = if *used <= NAMESPACE_ENTRIES_MAX { ports(service, settings) } else { Ports::new() };
+        *used += ports.values().map(Vec::len).sum::<usize>() * weight(service);
+        if *used > NAMESPACE_ENTRIES_MAX {
             warnings.insert(format!(
                 "some Services of namespace {} are unreachable, because together they have more than \
                  {NAMESPACE_ENTRIES_MAX} ports and endpoints; make some of them headless",
@@ -46,7 +72,6 @@ pub(super) fn add(
             ));
             continue;
         }
-        *used += entries;
         for ((protocol, port), endpoints) in ports {
             let key = format!("{address} . {} . {port}", protocol.as_str());
             if endpoints.is_empty() {

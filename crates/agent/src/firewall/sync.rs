@@ -1,7 +1,6 @@
 //! The task that keeps the kernel's table equal to the computed one.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,8 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use super::error::Error;
 use super::flows::UdpTargets;
-use super::inputs::Settings;
-use super::state::{Outcome, State, Wanted, Warn};
+use super::inputs::{LocalPods, Settings};
+use super::state::{Loaded, Outcome, State, Warn};
 use super::table::{self, Table};
 use super::{host_firewall, kernel, nft};
 use crate::cluster_view::View;
@@ -27,6 +26,8 @@ const HOST_FIREWALL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Never returns.
 pub(super) async fn run(state: &State, settings: Settings, warn: Warn) {
+    // A table of an earlier run was made for other settings.
+    state.outcome.send_replace(Outcome::default());
     let foreign_change = Notify::new();
     let warn = |reason, message: &str| {
         tracing::warn!(reason, "{message}");
@@ -52,8 +53,8 @@ struct Syncer<'a> {
     foreign_change: &'a Notify,
     /// The last table, with the view and the version of the Pods that it was computed from.
     computed: Option<(Arc<View>, u64, Arc<Table>)>,
-    /// The last table that was loaded, and the addresses of the Pods for which it was made.
-    loaded: Option<(Arc<Table>, BTreeSet<Ipv4Addr>)>,
+    /// The last table that was loaded.
+    loaded: Option<Arc<Table>>,
     /// The kernel's generation while that table is known to be in place.
     generation: Option<u32>,
     /// The targets for which stale UDP flows were last deleted.
@@ -66,10 +67,13 @@ impl Syncer<'_> {
         loop {
             let started = Instant::now();
             // In this order, the view is at least as new as the one that each waiting Pod has seen.
-            let wanted = state.wanted.lock().clone();
+            let (pods, version) = {
+                let wanted = state.wanted.lock();
+                (wanted.pods.clone(), wanted.version)
+            };
             let view = views.borrow_and_update().clone();
             if let Some(view) = view
-                && !self.sync(view, wanted).await
+                && !self.sync(view, pods, version).await
             {
                 sleep(RETRY_DELAY).await;
                 continue;
@@ -91,9 +95,8 @@ impl Syncer<'_> {
     }
 
     /// Returns whether the table is up to date.
-    async fn sync(&mut self, view: Arc<View>, wanted: Wanted) -> bool {
-        let (version, addresses) = (wanted.version, wanted.pods.keys().copied().collect());
-        let result = match self.compute(&view, wanted).await {
+    async fn sync(&mut self, view: Arc<View>, pods: LocalPods, version: u64) -> bool {
+        let result = match self.compute(&view, pods, version).await {
             Ok(table) => self.install(&table).await.map(|()| table),
             Err(error) => Err(error),
         };
@@ -101,33 +104,34 @@ impl Syncer<'_> {
         match result {
             Ok(table) => {
                 self.delete_stale_flows(&view, &table.udp).await;
-                self.loaded = Some((table, addresses));
+                self.loaded = Some(table);
+                outcome.loaded = self.generation.map(|generation| Loaded { view, version, generation });
             }
             Err(error) => {
                 if self.state.outcome.borrow().error.as_ref() != Some(&error) {
                     (self.warn)("FirewallFailed", &error.to_string());
                 }
-                let is_in_place = self.generation.is_some();
-                outcome.older_table = self.loaded.as_ref().filter(|_| is_in_place).map(|(_, pods)| pods.clone());
+                outcome.loaded = self.generation.and_then(|_| self.state.outcome.borrow().loaded.clone());
                 outcome.error = Some(error);
             }
         }
-        let problem = outcome.error.as_ref().filter(|_| outcome.older_table.is_none()).map(Error::to_string);
+        let problem = outcome.error.as_ref().filter(|_| outcome.loaded.is_none()).map(Error::to_string);
         self.state.problem.send_if_modified(|current| std::mem::replace(current, problem.clone()) != problem);
         let is_done = outcome.error.is_none();
         self.state.outcome.send_replace(outcome);
         is_done
     }
 
-    async fn compute(&mut self, view: &Arc<View>, wanted: Wanted) -> Result<Arc<Table>, Error> {
-        if let Some((before, version, table)) = &self.computed
-            && *version == wanted.version
+    async fn compute(&mut self, view: &Arc<View>, pods: LocalPods, version: u64) -> Result<Arc<Table>, Error> {
+        if let Some((before, computed_version, table)) = &self.computed
+            && *computed_version == version
             && is_same(before, view)
         {
             return Ok(table.clone());
         }
-        let (settings, input, Wanted { pods, version }) = (self.settings.clone(), view.clone(), wanted);
-        let table = spawn_blocking(move || Arc::new(table::compute(&settings, &input, &pods))).await;
+        let (settings, input) = (self.settings.clone(), view.clone());
+        let last = self.computed.as_ref().map(|(_, _, table)| table.clone());
+        let table = spawn_blocking(move || Arc::new(table::compute(&settings, &input, &pods, last.as_deref()))).await;
         let table = table.map_err(|error| Error::Load(error.to_string()))?;
         let before = self.computed.replace((view.clone(), version, table.clone()));
         for warning in &table.warnings {
@@ -140,7 +144,7 @@ impl Syncer<'_> {
 
     async fn install(&mut self, table: &Arc<Table>) -> Result<(), Error> {
         let before = kernel::generation().map_err(|error| Error::Load(error.to_string()))?;
-        let is_same = |(loaded, _): &(Arc<Table>, _)| Arc::ptr_eq(loaded, table) || loaded.ruleset == table.ruleset;
+        let is_same = |loaded: &Arc<Table>| Arc::ptr_eq(loaded, table) || loaded.ruleset == table.ruleset;
         let is_foreign = self.generation != Some(before);
         if !is_foreign && self.loaded.as_ref().is_some_and(is_same) {
             return Ok(());

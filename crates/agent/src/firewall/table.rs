@@ -11,6 +11,7 @@
 //! An `accept` ends only its own base chain, so a packet must pass each of the three chains on the forward hook.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use api::cluster_dns::{API_PROXY_PORT, DNS_PORT};
 use api::network::{POD_LINK_PREFIX, VXLAN_DEVICE};
@@ -22,17 +23,20 @@ use super::{host_ports, policy, services};
 use crate::cluster_view::View;
 
 /// The state that the kernel should have.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Table {
     pub ruleset: Ruleset,
     pub udp: UdpTargets,
     /// What was left out because a namespace exceeds a limit.
     pub warnings: BTreeSet<String>,
+    pub services: Arc<services::Part>,
 }
 
-pub(super) fn compute(settings: &Settings, view: &View, pods: &LocalPods) -> Table {
-    let Table { mut ruleset, mut udp, mut warnings } = Table::default();
-    let mut hairpin = services::add(&mut ruleset, &mut udp, &mut warnings, settings, view);
+/// `last` is an earlier table for the same `settings`. Its Service rules are reused if no Service has changed.
+pub(super) fn compute(settings: &Settings, view: &View, pods: &LocalPods, last: Option<&Table>) -> Table {
+    let reused = last.map(|table| table.services.clone()).filter(|part| part.is_for(view));
+    let services = reused.unwrap_or_else(|| Arc::new(services::Part::new(settings, view)));
+    let services::Part { mut ruleset, mut udp, mut warnings, mut hairpin, .. } = services::Part::clone(&services);
     hairpin.extend(host_ports::add(&mut ruleset, &mut udp, pods, view.settings.vxlan_port));
     ruleset.set("hairpin", "type ipv4_addr . ipv4_addr", hairpin.iter().map(|pod| format!("{pod} . {pod}")));
     policy::add(&mut ruleset, &mut warnings, settings, view, pods);
@@ -59,5 +63,5 @@ pub(super) fn compute(settings: &Settings, view: &View, pods: &LocalPods) -> Tab
         };
         ruleset.chain(name, lines.filter(|line| *line != "}").map(fill));
     }
-    Table { ruleset, udp, warnings }
+    Table { ruleset, udp, warnings, services }
 }

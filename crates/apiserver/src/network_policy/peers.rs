@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use api::kinds::network_policy::DNS_PEER;
 use api::meta::split_key;
 use api::selector::LabelSelector;
-use proto::core_v1::Pod;
+use proto::core_v1::{ContainerPort, Pod};
 use proto::raftsman_v1::{PolicyPod, ResolvedPort};
 
 use crate::cache::{CachedObject, Caches};
@@ -62,11 +62,7 @@ impl Peer {
         }
         let sidecars = spec.init_containers.into_iter().filter(|one| one.restart_policy.as_deref() == Some("Always"));
         let ports = spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports);
-        let named_ports = ports.filter(|port| !port.name.is_empty()).take(NAMED_PORTS_MAX).map(|port| {
-            let number = port.container_port.unsigned_abs();
-            ResolvedPort { protocol: port.protocol, first: number, last: number, name: port.name }
-        });
-        let named_ports = named_ports.collect();
+        let named_ports = named_ports(ports);
         let item = PolicyPod { uid: metadata.uid, address: address.to_bits(), peer_sets: Vec::new(), named_ports };
         Some(Peer { labels: metadata.labels, item })
     }
@@ -75,6 +71,17 @@ impl Peer {
     fn cluster_dns() -> Peer {
         Peer { labels: Labels::from([("k8s-app".to_owned(), "kube-dns".to_owned())]), item: PolicyPod::default() }
     }
+}
+
+/// Containers may repeat a name. The first port of each name and protocol counts.
+fn named_ports(ports: impl Iterator<Item = ContainerPort>) -> Vec<ResolvedPort> {
+    let mut seen = BTreeSet::new();
+    let ports = ports.filter(|port| !port.name.is_empty() && seen.insert((port.name.clone(), port.protocol.clone())));
+    let resolve = |port: ContainerPort| {
+        let number = port.container_port.unsigned_abs();
+        ResolvedPort { protocol: port.protocol, first: number, last: number, name: port.name }
+    };
+    ports.take(NAMED_PORTS_MAX).map(resolve).collect()
 }
 
 /// The peer sets in use, and all Pods while there is any.
@@ -197,4 +204,21 @@ impl Peers {
 
 fn memberships(sets: &BTreeMap<u64, PeerSet>, key: &str, pod: &Peer, namespaces: &HashMap<String, Labels>) -> Vec<u64> {
     sets.iter().filter(|(_, set)| set.contains(key, pod, namespaces)).map(|(id, _)| *id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_port_name_counts_once() {
+        let ports = [("http", 80), ("http", 81), ("", 82), ("admin", 83)];
+        let port = |(name, container_port): (&str, i32)| ContainerPort {
+            name: name.into(),
+            container_port,
+            ..ContainerPort::default()
+        };
+        let numbers: Vec<u32> = named_ports(ports.into_iter().map(port)).iter().map(|port| port.first).collect();
+        assert_eq!(numbers, [80, 83]);
+    }
 }

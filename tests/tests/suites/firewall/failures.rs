@@ -26,6 +26,7 @@ fn no_pod_starts_unprotected_or_inherits_rules() {
 
     without_nft(&cluster, tools.path());
     with_a_slow_and_a_broken_nft(&cluster, tools.path(), &server);
+    a_pod_without_rules_starts_during_a_load(&cluster, tools.path());
     a_reused_address(&cluster, &server);
 }
 
@@ -76,6 +77,24 @@ fn with_a_slow_and_a_broken_nft(cluster: &PodCluster, tools: &Path, server: &Pee
     cluster.finish("held");
     server.expect(cluster, &[("seen", "free")]);
     install_nft(cluster, tools, "");
+}
+
+fn a_pod_without_rules_starts_during_a_load(cluster: &PodCluster, tools: &Path) {
+    // Each `nft` appends a line to the gate, and waits until the gate is removed.
+    let gate = tools.join("gate");
+    let wait = format!("echo >>{0}; while [ -e {0} ]; do /bin/sleep 0.2; done", gate.display());
+    install_nft(cluster, tools, &wait);
+    let mut selected = script_pod("selected", "n1", "");
+    selected["metadata"]["labels"]["role"] = json!("denied");
+    apply(cluster, &[selected]);
+    eventually(seconds(60), || if gate.exists() { Ok(()) } else { Err("nft has not started".to_owned()) });
+    apply(cluster, &[script_pod("plain", "n1", "")]);
+    cluster.finish("plain");
+    assert_eq!(std::fs::read_to_string(&gate).expect("the gate"), "\n", "the first load is still running");
+    assert_eq!(cluster.admin().get("pod", "selected")["status"]["phase"], "Pending");
+    install_nft(cluster, tools, "");
+    std::fs::remove_file(gate).expect("the gate");
+    cluster.finish("selected");
 }
 
 fn a_reused_address(cluster: &PodCluster, server: &Peer) {

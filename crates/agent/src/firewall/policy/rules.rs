@@ -121,11 +121,7 @@ impl<'a> Rules<'a> {
     fn peer_named_ports(&mut self, rule: &ResolvedRule) -> BTreeSet<Destination> {
         let (peers, mut found) = (self.peers, BTreeSet::new());
         for wanted in named(rule) {
-            let candidates = peers.with_port(&wanted.name);
-            if !self.fits(candidates.len()) {
-                continue;
-            }
-            for (peer, port) in candidates {
+            for (peer, port) in peers.with_port(&wanted.name) {
                 if port.protocol == wanted.protocol
                     && has_peer(rule, peer.address, &peer.peer_sets)
                     && let (Some(protocol), Ok(number)) = (protocol(&port.protocol), u16::try_from(port.first))
@@ -134,7 +130,8 @@ impl<'a> Rules<'a> {
                 }
             }
         }
-        found
+        // Only matches count: the Pods of other tenants may have ports of the same name.
+        if self.fits(found.len()) { found } else { BTreeSet::new() }
     }
 }
 
