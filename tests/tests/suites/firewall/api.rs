@@ -29,6 +29,12 @@ fn a_policy_is_validated_and_warns_where_it_has_no_effect() {
     assert!(create("huge", rules(1001)).fails(1).contains("at most 1000 ingress and egress rules"));
     let crowded = create("large", rules(1000)).stderr;
     assert!(crowded.contains("\"large\" isolates its Pods but allows nothing"), "{crowded}");
+
+    let values: Vec<String> = (0..6000).map(|index| index.to_string()).collect();
+    let wide = json!({"podSelector": {"matchExpressions": [{"key": "app", "operator": "In", "values": values}]}});
+    create("wide", wide.clone()).ok();
+    let rejected = create("wider", wide).fails(1);
+    assert!(rejected.contains("at most 10000 terms in spec.podSelector"), "{rejected}");
 }
 
 #[test]

@@ -7,6 +7,8 @@ use proto::networking_v1::{NetworkPolicy, NetworkPolicySpec};
 
 use super::rules::{Direction, port_name};
 
+const POLICIES_MAX: usize = 1000;
+const POD_SELECTOR_TERMS_MAX: usize = 10_000;
 const RULES_MAX: usize = 1000;
 const SELECTORS_MAX: usize = 256;
 const ENTRIES_MAX: usize = 10_000;
@@ -20,6 +22,10 @@ pub enum Exceeded {
     Selectors,
     #[error("at most {ENTRIES_MAX} peers, ports, exceptions and selector terms")]
     Entries,
+    #[error("at most {POLICIES_MAX} objects")]
+    Policies,
+    #[error("at most {POD_SELECTOR_TERMS_MAX} terms in spec.podSelector")]
+    PodSelectorTerms,
 }
 
 /// What the policies of a namespace use.
@@ -66,6 +72,23 @@ pub fn excess<'a>(policies: impl IntoIterator<Item = &'a NetworkPolicy>) -> Vec<
     policies.sort_by_key(|(created, name, _)| (*created, *name));
     let mut usage = Usage::default();
     policies.into_iter().filter_map(|(_, name, spec)| Some((name, usage.add(spec).err()?))).collect()
+}
+
+/// Checks the limits on what every policy sends to the nodes, even one in [`excess`]. `others` are the other policies of the
+/// namespace, and `old` is the stored version of `policy`.
+///
+/// # Errors
+/// If the write adds to something that is then over its limit.
+pub fn admit(policy: &NetworkPolicy, old: Option<&NetworkPolicy>, others: &[NetworkPolicy]) -> Result<(), Exceeded> {
+    if old.is_none() && others.len() >= POLICIES_MAX {
+        return Err(Exceeded::Policies);
+    }
+    let size = |policy: &NetworkPolicy| terms(policy.spec.as_ref().and_then(|spec| spec.pod_selector.as_ref()));
+    let total = size(policy) + others.iter().map(size).sum::<usize>();
+    if size(policy) > old.map_or(0, size) && total > POD_SELECTOR_TERMS_MAX {
+        return Err(Exceeded::PodSelectorTerms);
+    }
+    Ok(())
 }
 
 fn entries(spec: &NetworkPolicySpec) -> usize {

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 use proto::networking_v1::IpBlock;
 
-use super::limits::{Exceeded, excess};
+use super::limits::{Exceeded, admit, excess};
 use super::*;
 use crate::kind::validate_create;
 
@@ -50,6 +50,15 @@ fn a_policy_that_does_not_fit_leaves_room_for_smaller_ones() {
     let with_rules = |name, count| policy(name, json!({"ingress": vec![json!({}); count]}));
     let policies = [with_rules("a", 600), with_rules("b", 600), with_rules("c", 400)];
     assert_eq!(excess(&policies), [("b", Exceeded::Rules)]);
+}
+
+#[test]
+fn a_full_namespace_accepts_updates_but_no_new_policy() {
+    let one = policy("p", json!({}));
+    let others = vec![one.clone(); 1000];
+    assert_eq!(admit(&one, None, &others[1..]), Ok(()));
+    assert_eq!(admit(&one, None, &others), Err(Exceeded::Policies));
+    assert_eq!(admit(&one, Some(&one), &others), Ok(()));
 }
 
 proptest! {

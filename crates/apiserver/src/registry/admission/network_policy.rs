@@ -1,6 +1,7 @@
-//! Warnings for a NetworkPolicy that the cluster cannot enforce as it is written.
+//! Limits the NetworkPolicies of a namespace, and warns about one that the cluster cannot enforce as it is written.
 
 use api::kinds::network_policy::limits;
+use api::status;
 use proto::core_v1::Node;
 use proto::networking_v1::NetworkPolicy;
 
@@ -16,8 +17,13 @@ impl Plugin for NetworkPolicyWarnings {
         let Some(policy) = object.downcast_ref::<NetworkPolicy>() else { return Ok(()) };
         let old = request.old.and_then(|old| old.downcast_ref::<NetworkPolicy>());
         if request.part == Part::Main && old.is_none_or(|old| old.spec != policy.spec) {
+            let others = others(request);
+            limits::admit(policy, old, &others).map_err(|limit| {
+                let cause = format!("the NetworkPolicies of a namespace may have {limit}; delete or merge some");
+                status::forbidden(request.target.resource.info, request.target.name, &cause)
+            })?;
             effects.warnings.extend(unenforced(request));
-            effects.warnings.extend(over_limit(request, policy));
+            effects.warnings.extend(over_limit(request, policy, &others));
         }
         Ok(())
     }
@@ -47,10 +53,14 @@ fn unenforced(request: &Request<'_>) -> Option<String> {
     }
 }
 
-fn over_limit(request: &Request<'_>, policy: &NetworkPolicy) -> Option<String> {
+/// The other policies of the namespace.
+fn others(request: &Request<'_>) -> Vec<NetworkPolicy> {
     let stored = request.registry.caches.kind(network_policy::resource()).view(request.target.namespace, 0).objects;
     let others = stored.iter().filter(|object| object.name() != request.target.name);
-    let others: Vec<NetworkPolicy> = others.filter_map(|object| network_policy::decode(object)).collect();
+    others.filter_map(|object| network_policy::decode(object)).collect()
+}
+
+fn over_limit(request: &Request<'_>, policy: &NetworkPolicy, others: &[NetworkPolicy]) -> Option<String> {
     let excess = limits::excess(others.iter().chain([policy]));
     let (name, limit) = excess.iter().find(|(name, _)| *name == request.target.name).or(excess.first())?;
     Some(format!(
