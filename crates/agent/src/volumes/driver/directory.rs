@@ -19,7 +19,8 @@ use api::volumes::SHARED_ROOT_MARKER;
 use images::tree;
 use serde::{Deserialize, Serialize};
 
-use super::{Error, mount_table};
+use super::error::Error;
+use super::mount_table;
 
 /// The default root, in the agent's data directory.
 pub const DEFAULT_ROOT: &str = "persistent-volumes";

@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Error, mount_table};
+use super::error::Error;
+use super::mount_table;
 
 /// Where distributions install mount helpers. They are searched after `PATH`.
 const HELPER_DIRECTORIES: [&str; 2] = ["/sbin", "/usr/sbin"];
