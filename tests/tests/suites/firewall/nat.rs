@@ -22,6 +22,7 @@ fn the_table_translates_and_guards() {
     services(&cluster, &peers);
     session_affinity(&cluster, &peers);
     host_ports(&cluster, &peers);
+    a_host_process_keeps_its_port(&cluster);
     forged_sources(&cluster, &peers);
     only_nodes_reach_the_tunnel(&cluster);
     a_segment_outside_the_window(&cluster);
@@ -124,6 +125,19 @@ fn host_ports(cluster: &PodCluster, [one, two, client]: &[Peer; 3]) {
     next["spec"]["containers"][0]["ports"] = json!([{"containerPort": 8000, "hostPort": 9000, "protocol": "UDP"}]);
     let [next] = start(cluster, [next]);
     outside.expect(cluster, &[(&udp, &next.greets(&outside.ip))]);
+}
+
+fn a_host_process_keeps_its_port(cluster: &PodCluster) {
+    let [n2, outside] = ["n2", "outside"].map(|name| Peer::machine(cluster, name));
+    let server = cluster.spawn_on("n2", &peer_command("serve n2"));
+    outside.expect(cluster, &[(&n2.tcp(8000), &n2.greets(&outside.ip))]);
+    let mut pod = script_pod("rival", "n2", "");
+    pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 8000}]);
+    apply(cluster, &[pod]);
+    cluster.admin().wait_for_event("rival", "host port 8000/TCP, which a process on the node uses");
+    outside.expect(cluster, &[(&n2.tcp(8000), &n2.greets(&outside.ip))]);
+    drop(server);
+    cluster.finish("rival");
 }
 
 fn forged_sources(cluster: &PodCluster, [_, two, client]: &[Peer; 3]) {
