@@ -169,7 +169,8 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let profiles = config.data_dir.join("seccomp");
     let facts = NodeFacts { ip: identity.ip.clone(), runtime: runtime.name(), allocatable, profiles };
     let token = CancellationToken::new();
-    let containers = Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
+    let containers =
+        Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
     let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
@@ -179,7 +180,8 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         shim::renewal::drop_stale(&lease_file).map_err(failed)?;
         // The receiver may have been dropped.
         let _ = config.ready.map(|ready| ready.send(()));
-        let replaced = duties::run(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
+        let replaced =
+            duties::run(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
         directory::disown(&config.data_dir);
         Err(Error::from(replaced))
     };
@@ -201,7 +203,12 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     Ok(())
 }
 
-fn sandboxes(config: &Config, node_ip: IpAddr, runtime: Arc<dyn Runtime>, client: &Client) -> std::io::Result<Sandboxes> {
+fn sandboxes(
+    config: &Config,
+    node_ip: IpAddr,
+    runtime: Arc<dyn Runtime>,
+    client: &Client,
+) -> std::io::Result<Sandboxes> {
     let config = sandbox::Config {
         data_dir: &config.data_dir,
         node_name: config.nodes.first().cloned().unwrap_or_default(),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use api::kind::{self, Kind, KindInfo};
 use api::proto::batch_v1::{CronJob, Job};
 use api::proto::coordination_v1::Lease;
-use api::proto::core_v1::{Endpoints, Service, Event, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::proto::core_v1::{Endpoints, Event, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
 use api::proto::discovery_v1::EndpointSlice;
 use api::proto::storage_v1::StorageClass;
 use client::Client;
@@ -79,8 +79,8 @@ impl Informers {
         let services = start.informer(Builder::<Service, Service>::whole());
         let endpoints = start.informer(Builder::<Endpoints, Endpoints>::whole());
         let slices = Builder::<EndpointSlice, EndpointSlice>::whole();
-        let endpoint_slices =
-            start.informer(slices.index(SERVICE, |slice| Vec::from_iter(api::kinds::endpoint_slice::service_key(slice))));
+        let endpoint_slices = start
+            .informer(slices.index(SERVICE, |slice| Vec::from_iter(api::kinds::endpoint_slice::service_key(slice))));
         let claims = start.informer(storage_informers::claims());
         let volumes = start.informer(storage_informers::volumes());
         let storage_classes = start.informer(Builder::<StorageClass, StorageClass>::whole());

@@ -123,7 +123,9 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     drive("node-controller", &|informers, queue| Arc::new(node::Nodes::start(informers, queue, config.node_grace)));
     drive("persistentvolume-binder", &|informers, queue| Arc::new(storage::Claims::start(informers, queue)));
     drive("persistentvolume-controller", &|informers, queue| Arc::new(storage::Volumes::start(informers, queue)));
-    drive("ephemeral-volume-controller", &|informers, queue| Arc::new(storage::EphemeralClaims::start(informers, queue)));
+    drive("ephemeral-volume-controller", &|informers, queue| {
+        Arc::new(storage::EphemeralClaims::start(informers, queue))
+    });
     drive("namespace-controller", &|informers, queue| {
         Arc::new(namespace::Namespaces::start(informers, queue, config.root_ca.clone()))
     });

@@ -16,8 +16,8 @@ use api::{condition, indexes, meta};
 use parking_lot::Mutex;
 
 use crate::object_view::{ObjectView, View};
-use crate::pod_claims::{self, PodClaim};
 use crate::pod_address::PodAddress;
+use crate::pod_claims::{self, PodClaim};
 
 pub use api::job_state::JOB_TRACKING;
 

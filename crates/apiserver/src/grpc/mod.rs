@@ -84,7 +84,8 @@ pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::serv
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let routes = add_management(routes, registry);
-    let router = routes.into_axum_router().reset_fallback().merge(kinds::router(registry)).merge(network_view::router(registry));
+    let router =
+        routes.into_axum_router().reset_fallback().merge(kinds::router(registry)).merge(network_view::router(registry));
     Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
 }
 
@@ -131,8 +132,10 @@ fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static>
 /// The full names of this port's services.
 fn services(registry: &Registry) -> Vec<String> {
     let kinds = registry.resources().iter().map(|resource| resource.info.kind);
-    let ours =
-        ["Agent", "Commit", "Election", "Manifest", "NetworkView", "Output", "Watch"].into_iter().chain(MANAGEMENT).chain(kinds);
+    let ours = ["Agent", "Commit", "Election", "Manifest", "NetworkView", "Output", "Watch"]
+        .into_iter()
+        .chain(MANAGEMENT)
+        .chain(kinds);
     let ours = ours.map(|name| format!("raftsman.v1.{name}Service"));
     std::iter::once("grpc.health.v1.Health".to_owned()).chain(ours).collect()
 }

@@ -59,7 +59,8 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
         true => !crate::network::settings(&registry.caches).pod_network,
         false => !nodes.iter().all(|node| has_pod_network(node)),
     };
-    let has_tenants = !tenants.is_empty() || !exposed.is_empty() || namespaces.iter().any(|namespace| enforces(namespace));
+    let has_tenants =
+        !tenants.is_empty() || !exposed.is_empty() || namespaces.iter().any(|namespace| enforces(namespace));
     if uses_host_network && has_tenants {
         // A node may get the flag later, and an agent of release 0.1 does not report it.
         let other_case = if exposed.is_empty() { "; nor would it on a node with --image-root '*=/'" } else { "" };

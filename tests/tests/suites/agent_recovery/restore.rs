@@ -89,7 +89,11 @@ fn an_agent_registers_a_node_that_the_backup_lacks() {
     site.back_up();
     let _agent = site.agent("n1", &[]);
     site.restore();
-    site.expect("node/n1", ".status.declaredFeatures", r#"["EphemeralContainers","GracefulFencing","PersistentVolumes"]"#);
+    site.expect(
+        "node/n1",
+        ".status.declaredFeatures",
+        r#"["EphemeralContainers","GracefulFencing","PersistentVolumes"]"#,
+    );
     site.release("later");
     site.create("later", json!({}));
     site.client.wait_for_pod("later", "Succeeded");

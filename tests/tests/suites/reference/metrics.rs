@@ -82,7 +82,8 @@ fn start(directory: &Path, daemons: &mut Vec<Daemon>) -> [String; 6] {
     }
     let [api_port, client, peer_port] = [(); 3].map(|()| address());
     let ports = format!("--listen-api={api_port} --listen-client={client} --listen-peer={peer_port}");
-    let managed = format!("server --init --pod-network=false --name=m --data-dir=m {ports} --listen-metrics={}", addresses[5]);
+    let managed =
+        format!("server --init --pod-network=false --name=m --data-dir=m {ports} --listen-metrics={}", addresses[5]);
     daemons.push(launch("managed", managed));
     daemons.last_mut().unwrap().wait_ready();
     let mut kubectl = Command::new(peer("kubectl"));

@@ -92,7 +92,11 @@ fn commits(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Value>
     let operations = method.parent_pool().get_message_by_name("raftsman.v1.Write").unwrap();
     let mut groups = Vec::new();
     for (field, group, kind) in kinds(method) {
-        let resource = client::api::kind::ALL.iter().find(|info| info.group == group && info.kind == kind).unwrap().group_resource();
+        let resource = client::api::kind::ALL
+            .iter()
+            .find(|info| info.group == group && info.kind == kind)
+            .unwrap()
+            .group_resource();
         let named = json!({"resource": resource.trim_end_matches('.'), "namespace": namespace, "name": name});
         groups.push(json!({"preconditions": [named]}));
         for operation in operations.fields() {
@@ -148,7 +152,9 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
         }
         assert_eq!(denials.len(), 1, "{} tells what exists: {denials:#?}", method.full_name());
         let kind = method.parent_service().name().trim_end_matches("Service").to_owned();
-        if ["Namespace", "Node", "ClusterRole", "ClusterRoleBinding", "PersistentVolume", "StorageClass"].contains(&kind.as_str()) {
+        if ["Namespace", "Node", "ClusterRole", "ClusterRoleBinding", "PersistentVolume", "StorageClass"]
+            .contains(&kind.as_str())
+        {
             // The namespace of a request for a cluster-scoped kind must not be the one in which it is authorized.
             let name = if kind == "Node" { &victim.node } else { &victim.client.namespace };
             let Expected::Denied(requests) = requests(&method, tenant.namespace(), name) else {
