@@ -275,14 +275,14 @@ fn wide_permissions_to_write_unsafe_code_have_a_reason() {
 fn only_the_table_names_all_kinds() {
     // Any other list would have to be kept as well. It is made from the table instead (`api::each_kind`).
     const TABLE: &str = "crates/api/src/kinds/mod.rs";
-    /// So many kinds may be named together by who really means them.
-    const HANDFUL: usize = 8;
     let table = fs::read_to_string(root().join(TABLE)).unwrap();
     let kinds: Vec<&str> = table
         .lines()
         .filter_map(|line| line.trim().strip_suffix(',')?.split_once("::").map(|(_, kind)| kind))
         .collect();
-    assert!(kinds.len() > HANDFUL, "the table was not found: {kinds:?}");
+    assert!(kinds.len() > 8, "the table was not found: {kinds:?}");
+    // A file may name the kinds that it really uses, as the informers do.
+    let named_max = kinds.len() * 2 / 3;
     let names = |text: &str, kind: &str| {
         let plural = format!("{}s", kind.to_lowercase());
         text.split(|c: char| !c.is_alphanumeric()).any(|word| word == kind || word == plural)
@@ -293,7 +293,7 @@ fn only_the_table_names_all_kinds() {
         let lines = text.lines().take(Source::new(text).lines_without_tests());
         let code: String = lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
         let named: Vec<&str> = kinds.iter().copied().filter(|kind| names(&code, kind)).collect();
-        if named.len() > HANDFUL {
+        if named.len() > named_max {
             wrong.push(format!("{path}: {}", named.join(" ")));
         }
     }

@@ -19,12 +19,12 @@ mod content;
 mod driver;
 mod files;
 mod folder;
-mod helper;
 mod host_path;
 pub mod implied;
 mod mounts;
 mod persistent;
 pub mod sub_path;
+mod subprocess;
 mod token;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,9 +50,9 @@ use crate::sources;
 use crate::types::{spec, uid};
 use files::{File, Given};
 use folder::Medium;
-pub use helper::{COMMAND as HELPER_COMMAND, run_helper};
-use helper::{Call, Request};
 use persistent::{Progress, Storage};
+pub use subprocess::{COMMAND as HELPER_COMMAND, run_helper};
+use subprocess::{Call, Request};
 
 /// How old the files of a running Pod may be, and how long a folder may be larger than it should. Kubernetes takes up to a minute.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
@@ -174,7 +174,7 @@ impl Volumes {
             let created = if volume.starts_with(&own) {
                 Some(sub_path::make(&volume, &inside).map_err(driver::Error::at(&volume)))
             } else {
-                Call::<()>::start(&Request::CreateSubPath { volume, inside }).within(helper::TIMEOUT).await
+                Call::<()>::start(&Request::CreateSubPath { volume, inside }).within(subprocess::TIMEOUT).await
             };
             let detail = match created {
                 Some(Ok(())) => continue,
@@ -277,8 +277,8 @@ impl Volumes {
         let source = volume.volume_source.clone().unwrap_or_default();
         if let Some(host_path) = &source.host_path {
             let check = upkeep.host_paths.entry(volume.name.clone()).or_insert_with(|| host_path::check(host_path));
-            let Ok(prepared) = tokio::time::timeout(helper::TIMEOUT, check).await else {
-                let (path, limit) = (&host_path.path, helper::TIMEOUT.as_secs());
+            let Ok(prepared) = tokio::time::timeout(subprocess::TIMEOUT, check).await else {
+                let (path, limit) = (&host_path.path, subprocess::TIMEOUT.as_secs());
                 return Err(format!("context deadline exceeded: hostPath {path} did not respond within {limit} s"));
             };
             upkeep.host_paths.remove(&volume.name);

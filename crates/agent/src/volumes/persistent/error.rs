@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::volumes::{driver, helper};
+use crate::volumes::{driver, subprocess};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -28,12 +28,12 @@ pub enum Error {
     Report(client::Error),
     #[error("cannot write to the agent's data directory: {0}")]
     Record(io::Error),
-    #[error("context deadline exceeded: the volume did not respond within {} s", helper::TIMEOUT.as_secs())]
+    #[error("context deadline exceeded: the volume did not respond within {} s", subprocess::TIMEOUT.as_secs())]
     NoResponse,
     #[error(
         "setting the volume's ownership takes longer than {} s, or the volume does not respond; if it has many files, \
          set fsGroupChangePolicy to OnRootMismatch",
-        helper::TIMEOUT.as_secs()
+        subprocess::TIMEOUT.as_secs()
     )]
     SlowOwnership,
     #[error(transparent)]

@@ -11,7 +11,7 @@ use proto::core_v1::{ObjectReference, PersistentVolume};
 
 use super::set_up::Storage;
 use crate::volumes::driver::directory::Marker;
-use crate::volumes::helper::{self, Call, Request};
+use crate::volumes::subprocess::{self, Call, Request};
 
 /// Shorter than the life of an event.
 const SCAN_EVERY: Duration = Duration::from_secs(600);
@@ -27,7 +27,7 @@ pub async fn run(storage: &Storage, node: &str) {
         for root in storage.roots.all() {
             // A root that hangs keeps its one helper.
             let call = calls.entry(root.clone()).or_insert_with(|| Call::start(&Request::List(root.clone())));
-            let Some(markers) = call.within(helper::TIMEOUT).await else { continue };
+            let Some(markers) = call.within(subprocess::TIMEOUT).await else { continue };
             calls.remove(&root);
             for marker in markers.into_iter().flatten().filter(|marker| marker.node == node) {
                 if is_orphan(storage, &marker).await {

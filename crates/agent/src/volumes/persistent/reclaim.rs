@@ -24,7 +24,7 @@ use super::roots;
 use super::set_up::Storage;
 use crate::volumes::driver::directory::Directory;
 use crate::volumes::driver::{self, Driver};
-use crate::volumes::helper::{self, Call, Request};
+use crate::volumes::subprocess::{self, Call, Request};
 
 /// A server without these kinds rejects the watch until it is upgraded.
 const WATCH_RETRY: Duration = Duration::from_secs(5);
@@ -147,7 +147,7 @@ impl<'a> Reclaimer<'a> {
         let _permit = helpers.acquire().await;
         if self.order(&volume).is_some_and(|deletion| !deletion.started) {
             let mut check = Call::<()>::start(&Request::CheckDeletion(directory.clone()));
-            if let Some(checked) = check.within(helper::TIMEOUT).await {
+            if let Some(checked) = check.within(subprocess::TIMEOUT).await {
                 checked?;
             } else {
                 self.report(name, &Error::NoResponse(directory.root.clone())).await;

@@ -18,7 +18,7 @@ use crate::types::{spec, uid};
 use crate::volumes::driver::directory::{Directory, RootKind};
 use crate::volumes::driver::ownership::FsGroup;
 use crate::volumes::driver::{Driver, MountRequest, Mounted};
-use crate::volumes::helper::{self, Call, Request};
+use crate::volumes::subprocess::{self, Call, Request};
 
 /// Containers that start within this time share one check of the volumes.
 const CHECK_VALID_FOR: Duration = Duration::from_secs(1);
@@ -127,7 +127,7 @@ impl Storage {
             let (mount_point, is_read_only) = (self.attachments.mount_point(uid(pod), name), attachment.is_read_only);
             Call::start(&Request::Mount(MountRequest { driver, mount_point, fs_group, is_read_only }))
         });
-        let Some(mounted) = call.within(helper::TIMEOUT).await else {
+        let Some(mounted) = call.within(subprocess::TIMEOUT).await else {
             return Err(if fs_group.is_some() { Error::SlowOwnership } else { Error::NoResponse });
         };
         progress.calls.remove(name);
