@@ -152,7 +152,7 @@ async fn every_frontend_gives_the_same_verdict_causes_and_warnings() {
         let weight = if stored.to_string().contains("containers") { 4 } else { 1 };
         kinds.extend(std::iter::repeat_n((*info, stored), weight));
     }
-    let cases = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(0).max(400);
+    let cases = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(0).max(600);
     let (mut codes, mut warned) = (BTreeMap::<i32, u32>::new(), 0);
     for seed in 0..cases {
         let mut random = StdRng::seed_from_u64(seed);
