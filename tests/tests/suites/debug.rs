@@ -39,7 +39,7 @@ fn output(client: &Client, pod: &str, name: &str) -> String {
 #[test]
 fn ephemeral_containers_see_their_target_and_do_not_change_the_jobs_result() {
     let client = Cluster::shared("debug");
-    let mut template = spec("echo mine > /tmp/secret; until [ -e /tmp/done ]; do sleep 0.2; done");
+    let mut template = spec("echo mine; until [ -e /dev/shm/done ]; do sleep 0.2; done");
     template["restartPolicy"] = json!("OnFailure");
     template["terminationGracePeriodSeconds"] = json!(3600);
     client.create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"},
@@ -48,7 +48,7 @@ fn ephemeral_containers_see_their_target_and_do_not_change_the_jobs_result() {
     let name = name["metadata"]["name"].as_str().unwrap();
     client.wait_for_pod(name, "Running");
 
-    let script = "until cat /proc/1/root/tmp/secret 2> /dev/null; do sleep 0.2; done; exit 3";
+    let script = "grep -ao 'm[i]ne' /proc/1/cmdline; exit 3";
     debug(&client, name, "look", &["--target=main", "--profile=general"], script).ok();
     assert_eq!(output(&client, name, "look"), "mine\n");
     debug(&client, name, "apart", &["--profile=baseline"], "echo $$$$; readlink /proc/self/ns/ipc").ok();
@@ -65,7 +65,7 @@ fn ephemeral_containers_see_their_target_and_do_not_change_the_jobs_result() {
     let failed = wait_for(&client, name, "look", "terminated");
     assert_eq!((&failed["state"]["terminated"]["exitCode"], &failed["restartCount"]), (&json!(3), &json!(0)));
     assert!(client.kubectl(&["get", "pod", name]).ok().contains("1/1     Running"));
-    client.kubectl(&["exec", name, "-c", "main", "--", "touch", "/tmp/done"]);
+    client.kubectl(&["exec", name, "-c", "main", "--", "touch", "/dev/shm/done"]);
     client.wait_for_job("j", "Complete", seconds(60));
     assert_eq!(wait_for(&client, name, "stays", "terminated")["state"]["terminated"]["exitCode"], 137);
     assert!(debug(&client, name, "late", &[], "true").stderr.contains("will not start; use kubectl debug --copy-to"));

@@ -17,8 +17,7 @@ fn two_runs_share_a_claim() {
     client.create(
         &serde_json::json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}),
     );
-    let run =
-        |volume, script| client.raftsman(&["job", "run", "--image", "busybox", "-v", volume, "--", "sh", "-c", script]);
+    let run = |volume: &str, text| run(&client, &format!("job run -v {volume}"), text);
     run("work:/mnt", "echo kept > /mnt/file").ok();
     assert_eq!(run("work:/mnt:ro", "cat /mnt/file; ! touch /mnt/other 2>/dev/null").ok(), "kept\n");
     assert!(run("./work:/mnt", "true").fails(2).contains("CLAIM:CONTAINER_PATH"));
