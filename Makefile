@@ -134,7 +134,7 @@ verify: rocksdb
 	@scripts/needs.sh verify
 	scripts/lint.sh
 	cargo fmt --all --check
-	cargo clippy --locked --workspace --all-targets -- -D warnings
+	cargo clippy --locked --workspace --all-targets --test suites -- -D warnings
 	cargo test --locked --package tidy
 
 fix: rocksdb
