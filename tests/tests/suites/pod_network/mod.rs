@@ -10,7 +10,7 @@ use tests::patience::{eventually, seconds};
 use tests::pod_network::PodCluster;
 use tests::process::Ran;
 
-/// Sends its host name to whoever connects to port 8080.
+/// Sends its host name to each client of port 8080.
 const SERVE: &str = "exec busybox nc -ll -p 8080 -e /bin/hostname";
 
 fn ask(address: &str) -> String {

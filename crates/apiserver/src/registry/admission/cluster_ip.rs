@@ -96,7 +96,7 @@ impl Plugin for ClusterIp {
         if let Some(problem) = misplaced(&settings, &key, address) {
             return reject(&at, &format!("failed to allocate IP {address}: {problem}"));
         }
-        // The guard is read first: whoever sees its revision also sees the Service that was written with it.
+        // The guard is read first: a reader that sees its revision also sees the Service that was written with it.
         for key in [guard(address), api::network::SETTINGS_KEY.to_owned()] {
             effects.conditions.push(Condition { revision: caches.side.revision(&key), key });
         }
