@@ -45,15 +45,6 @@ pub fn claim_name<'a>(pod_name: &str, volume: &'a Volume) -> Option<Cow<'a, str>
     }
 }
 
-/// The claims that a Pod uses, sorted and without duplicates.
-pub fn claim_names(pod: &Pod) -> Vec<String> {
-    let volumes = pod.spec.iter().flat_map(|spec| &spec.volumes);
-    let mut names: Vec<String> = volumes.filter_map(|volume| Some(claim_name(pod.name(), volume)?.into())).collect();
-    names.sort();
-    names.dedup();
-    names
-}
-
 /// Whether the volume's claim is created for the Pod.
 pub fn is_ephemeral(volume: &Volume) -> bool {
     let source = volume.volume_source.as_ref();
