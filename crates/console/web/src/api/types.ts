@@ -1,0 +1,315 @@
+// The contract between the page and `apiserver::console::api`. Both ship in one executable, so it may change freely.
+//
+// - Every request carries the session's header. An error is a Kubernetes `Status` with an HTTP status code: 400 bad
+//   parameter, 401 signed out, 403 forbidden, 404 not found, 409 conflict, 429 or 503 try again later.
+// - `GET /ui/rows/...` streams JSON lines. Each line is a complete value that replaces the previous one. A line is sent
+//   only if something changed, at most twice a second. An empty line is a heartbeat, sent every 5 s: reconnect if
+//   nothing arrives for 15 s, and whenever a stream ends. To scroll or filter, close the stream and open another.
+//   With `follow=false` the stream ends after its first line.
+// - Times are milliseconds since the epoch. An absent field is unknown or does not apply; it is never zero.
+// - Every string may contain any character, and must be rendered as text.
+
+export type Time = number;
+
+export interface Status {
+  code: number;
+  reason: string;
+  message: string;
+}
+
+/** `GET /ui/api/me` */
+export interface Me {
+  user: string;
+  /** The server's version. */
+  version: string;
+  /** The server's clock. */
+  now: Time;
+  /** The namespaces in which the caller may list Jobs or CronJobs, sorted. */
+  namespaces: string[];
+  /** Whether the caller may list nodes. */
+  nodes: boolean;
+}
+
+/** Part of a list. Parameters: `from` (default 0) and `rows` (default 50, at most 200). */
+export interface Window<Row, State extends string = never> {
+  /** The number of rows that match all filters. */
+  total: number;
+  /** The position of `rows[0]`. */
+  from: number;
+  rows: Row[];
+  /** The number of rows in each state, with every filter but `state` applied. A missing state has none. */
+  counts: Partial<Record<State, number>>;
+}
+
+// Actions
+
+/**
+ * `POST /ui/api/actions/ACTION?ns=&name=&uid=`, without a body, returns an `ActionResult`. Nodes have no `ns`.
+ * `retry` also works on a deleted Job. `drain` cordons the node and evicts its Pods, without waiting for them.
+ */
+export type Action =
+  | 'retry' | 'cancel' | 'suspend' | 'resume' // Jobs
+  | 'run' | 'pause' | 'unpause' // CronJobs
+  | 'cordon' | 'uncordon' | 'drain'; // nodes
+
+/** The actions that apply to an object in its current state. `false`: the caller lacks the permission. */
+export type Actions = Partial<Record<Action, boolean>>;
+
+export interface ActionResult {
+  /** What happened, in one sentence. */
+  message: string;
+  /** The Job that `retry` or `run` created. */
+  job?: JobRef;
+}
+
+// Jobs
+
+export type JobState = 'waiting' | 'running' | 'suspended' | 'succeeded' | 'failed' | 'cancelled';
+
+export interface JobRef {
+  ns: string;
+  name: string;
+  uid: string;
+}
+
+export interface JobRow extends JobRef {
+  state: JobState;
+  /** The cause in one word, such as Unschedulable or OOMKilled. May be empty. */
+  reason: string;
+  /** Why it waits or failed, in one line. May be empty. */
+  why: string;
+  created: Time;
+  started?: Time;
+  ended?: Time;
+  /** Pod counts. `completions` is absent for a work queue. */
+  active: number;
+  succeeded: number;
+  failed: number;
+  completions?: number;
+  /** The CronJob that it is a run of. */
+  cron?: string;
+  /** The name of the Job that it is a retry of. */
+  retryOf?: string;
+  /** The Job was deleted, and the row comes from its record. */
+  deleted?: true;
+  actions: Actions;
+}
+
+/**
+ * `GET /ui/rows/jobs?ns=&state=&q=&cron=&sort=&from=&rows=`
+ *
+ * - `ns`: empty means every namespace that the caller may list.
+ * - `state`: comma-separated.
+ * - `q`: words that must all occur in the namespace, name or `why`, ignoring case.
+ * - `sort`: `created`, `name`, `state` (failed first) or `duration`. A leading `-` reverses. The default is `-created`.
+ */
+export type JobsWindow = Window<JobRow, JobState>;
+
+/**
+ * `GET /ui/rows/history?ns=&state=&q=&cron=&since=&from=&rows=`: the records of Jobs that have ended, deleted or not,
+ * newest first. `since` is a `Time`. `q` matches names only. `counts` is empty.
+ */
+export interface HistoryWindow extends Window<JobRow, JobState> {
+  /** More records match than `total`, which grows with `from`. */
+  more: boolean;
+}
+
+export type PodState = 'waiting' | 'starting' | 'running' | 'succeeded' | 'failed';
+
+/** Its bar is waiting from `created`, starting from `scheduled`, and running from `started` until `ended`. */
+export interface PodRow {
+  name: string;
+  state: PodState;
+  /** Such as "exit 1", "OOMKilled" or "ImagePullBackOff". May be empty. */
+  reason: string;
+  index?: number;
+  node?: string;
+  exitCode?: number;
+  restarts: number;
+  created: Time;
+  scheduled?: Time;
+  started?: Time;
+  ended?: Time;
+  peakMemoryBytes?: number;
+  /** The Pod was deleted, and the row comes from the log archive. */
+  deleted?: true;
+}
+
+/** All Pods of a Job over time, in at most 120 buckets of `step` milliseconds. The arrays have the same length. */
+export interface Strip {
+  start: Time;
+  step: number;
+  /** The Pods that were waiting or starting, or were running, during each bucket. */
+  waiting: number[];
+  running: number[];
+  /** The Pods that ended in each bucket. */
+  succeeded: number[];
+  failed: number[];
+}
+
+export interface JobEvent {
+  time: Time;
+  warning: boolean;
+  reason: string;
+  message: string;
+  count: number;
+}
+
+/**
+ * `GET /ui/rows/job?ns=&name=&uid=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects one
+ * attempt. The other parameters select Pods. Use `rows=0` for the heading of the logs and graph views.
+ */
+export interface JobPage {
+  job: JobRow;
+  /** What to do about `job.why`. May be empty. */
+  nextStep: string;
+  createdBy?: string;
+  parallelism?: number;
+  backoffLimit?: number;
+  indexed: boolean;
+  containers: { name: string; image: string; command: string[]; init: boolean }[];
+  peakMemoryBytes?: number;
+  cpuMilliseconds?: number;
+  /** The original Job, its retries and other Jobs of the same name, oldest first, including this one. At most 20. */
+  attempts: JobRow[];
+  /** Whether it depends on a Job, or a Job depends on it. */
+  hasGraph: boolean;
+  /** Whether the caller may read its logs. */
+  mayReadLogs: boolean;
+  /** What was left out of its record. */
+  cut: string[];
+  /** Failed Pods first, grouped by exit code, then by index and creation. Absent if the caller may not list Pods. */
+  pods?: Window<PodRow, PodState>;
+  /** Absent if there are no Pods. */
+  strip?: Strip;
+  /** The latest 20, newest first. Absent if the caller may not list Events. */
+  events?: JobEvent[];
+}
+
+/**
+ * `GET /ui/api/explain?ns=&name=&uid=`: the Job's failures, grouped, with their last log lines. It reads logs, so fetch
+ * it only if the Job has failed Pods, and again when `job.why` or `job.failed` changes.
+ */
+export interface Explanation {
+  /** Like `JobRow.why`, with the last log line if the caller may read logs. */
+  why: string;
+  nextStep: string;
+  failures: {
+    /** Such as "exit 1" or "OOMKilled". */
+    cause: string;
+    pods: number;
+    /** One of these Pods, and its last log lines. */
+    pod: string;
+    container: string;
+    lines: string[];
+  }[];
+}
+
+// Logs
+
+/** One run of one container. */
+export interface LogSource {
+  pod: string;
+  container: string;
+  /** 0 for the first run, 1 after the first restart. */
+  run: number;
+  index?: number;
+  exitCode?: number;
+}
+
+/**
+ * `GET /ui/api/logs?ns=&name=&uid=&pod=&container=&tail=&follow=` streams these as JSON lines, with heartbeats. It
+ * merges the logs of at most 20 Pods (failed, then running ones first), from their nodes or the archive. `tail` is the
+ * number of lines for each source (default 5,000, at most 100,000). Pods that start later are added.
+ *
+ * Lines of one source are in order; the page orders sources by `time`. A stream that stops without `end` was
+ * interrupted: open it again and start over.
+ *
+ * `GET /ui/api/download?ns=&name=&uid=&pod=&container=` returns the complete logs of all Pods as plain text.
+ */
+export type LogMessage =
+  /** Every source so far. The list only grows. `pods` is the number of the Job's Pods that have logs. */
+  | { sources: LogSource[]; pods: number }
+  /** `[position in sources, time, text]`. `time` is RFC 3339 with nine decimals, so it sorts as text. */
+  | { lines: [number, string, string][] }
+  /** A source could not be read, or not to its end. */
+  | { source: number; error: string }
+  /** Everything was sent, and the Job has ended or `follow` is false. */
+  | { end: true };
+
+// Dependency graph
+
+/** `GET /ui/rows/graph?ns=&name=&uid=`: the Jobs that are connected to this one. */
+export interface Graph {
+  /** `job` is absent if no Job has this name. */
+  nodes: { name: string; job?: JobRow }[];
+  /** `to` depends on `from`. Both are names in `nodes`. */
+  edges: { from: string; to: string; condition: string; state: 'Waiting' | 'Partial' | 'Met' | 'Failed' }[];
+  /** The number of connected Jobs. Above 200, `nodes` has only this Job and its direct neighbours. */
+  total: number;
+}
+
+// CronJobs
+
+export type CronState = 'active' | 'paused' | 'failing';
+
+export interface CronRun {
+  name: string;
+  uid: string;
+  state: JobState;
+  started: Time;
+  ended?: Time;
+}
+
+export interface CronRow {
+  ns: string;
+  name: string;
+  uid: string;
+  /** `failing`: the last run that ended has failed. */
+  state: CronState;
+  schedule: string;
+  timeZone?: string;
+  /** Why the last run failed. May be empty. */
+  why: string;
+  /** Absent while it is paused. */
+  next?: Time;
+  /** The runs of the next 24 hours, at most one for each quarter of an hour. */
+  upcoming: Time[];
+  /** The last 30 runs, oldest first. Empty if the caller may not list Jobs. */
+  runs: CronRun[];
+  actions: Actions;
+}
+
+/** `GET /ui/rows/crons?ns=&q=&from=&rows=`, sorted by namespace and name. `counts` is empty. */
+export type CronsWindow = Window<CronRow>;
+
+// Nodes
+
+export type NodeState = 'ready' | 'cordoned' | 'down';
+
+export interface Resources {
+  cpuMillis: number;
+  memoryBytes: number;
+  gpus: number;
+  pods: number;
+}
+
+export interface NodeRow {
+  name: string;
+  uid: string;
+  state: NodeState;
+  /** Conditions that need attention, such as DiskPressure. */
+  problems: string[];
+  version: string;
+  created: Time;
+  allocatable: Resources;
+  /** The requests of its unfinished Pods. Absent unless the caller may list Pods in every namespace. */
+  requested?: Resources;
+  /** The number of its unfinished Pods that the caller may list, and the first 50. `drain` evicts these. */
+  podCount: number;
+  pods: { ns: string; name: string; job?: string }[];
+  actions: Actions;
+}
+
+/** `GET /ui/rows/nodes?state=&q=&from=&rows=`, sorted by name. */
+export type NodesWindow = Window<NodeRow, NodeState>;
