@@ -1,0 +1,173 @@
+//! Reads the records of one run in order, while its shim appends to the files and rotates them.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, BufRead};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use shim::output::{CONTINUED, LOST, Line, numbers, path};
+
+use super::bookmark::Position;
+
+/// Several times the longest record.
+pub const BLOCK_BYTES: usize = 64 * 1024;
+/// Files are opened ahead of the reader, because an open file survives rotation and the deletion of its Pod.
+const OPEN_AHEAD: usize = 16;
+
+pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
+
+/// RFC 3339 with nine digits, which sorts as text.
+pub type Timestamp = [u8; 30];
+
+/// A line, or a part of one.
+#[derive(Clone, Copy, Debug)]
+pub struct Record<'a> {
+    pub time: Timestamp,
+    /// An index into [`STREAMS`].
+    pub stream: usize,
+    pub is_full: bool,
+    pub text: &'a [u8],
+}
+
+impl Record<'_> {
+    /// `stored` has no line break.
+    pub fn parse(stored: &[u8]) -> Option<Record<'_>> {
+        let Line { time, stream, is_full, text } = Line::parse(stored)?;
+        let stream = STREAMS.iter().position(|name| name.as_bytes() == stream)?;
+        Some(Record { time: time.try_into().ok()?, stream, is_full, text })
+    }
+}
+
+/// Why a part of a log is missing.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub enum Loss {
+    #[error("earlier output was dropped by log rotation")]
+    Beginning,
+    #[error("some output was dropped by log rotation before it could be read")]
+    Rotated,
+    #[error("some output could not be stored on the node's disk")]
+    NotStored,
+    #[error("some output was left out because the log file is damaged")]
+    Damaged,
+    #[error("the last output may not have been stored, because the node or the container's shim stopped abruptly")]
+    Crashed,
+}
+
+pub enum Item<'a> {
+    Record(Record<'a>),
+    Gap(Loss),
+    /// Something other than a record was consumed.
+    Skipped,
+    /// There is nothing more for now.
+    End,
+}
+
+pub struct Records {
+    dir: PathBuf,
+    /// Of the next record.
+    position: Position,
+    /// `None`: the file at `position` did not exist.
+    current: Option<File>,
+    ahead: VecDeque<(u64, File)>,
+    /// Whole records, of which `consumed` bytes are before `position`.
+    block: Vec<u8>,
+    consumed: usize,
+    /// The current file has ended with the marker of a successor.
+    is_continued: bool,
+}
+
+impl Records {
+    pub fn open(dir: PathBuf, position: Position) -> io::Result<Records> {
+        let current = open(&dir, position.file)?;
+        let (ahead, block) = Default::default();
+        let mut records = Records { dir, position, current, ahead, block, consumed: 0, is_continued: false };
+        records.open_ahead()?;
+        Ok(records)
+    }
+
+    pub fn position(&self) -> Position {
+        self.position
+    }
+
+    /// After [`Item::End`] of a run that has ended: whether later files were deleted before they could be opened.
+    pub fn is_cut_off(&self) -> bool {
+        self.is_continued
+    }
+
+    pub fn read(&mut self) -> io::Result<Item<'_>> {
+        if self.consumed == self.block.len() {
+            return self.fill();
+        }
+        let rest = &self.block[self.consumed..];
+        let stored = &rest[..{ rest }.skip_until(b'\n')?];
+        self.consumed += stored.len();
+        self.position.offset += stored.len() as u64;
+        Ok(match Record::parse(&stored[..stored.len() - 1]) {
+            Some(record) => Item::Record(record),
+            None if stored == CONTINUED => {
+                self.is_continued = true;
+                Item::Skipped
+            }
+            None if stored == LOST => Item::Gap(Loss::NotStored),
+            None => Item::Gap(Loss::Damaged),
+        })
+    }
+
+    /// Reads the next block, or moves on to the next file.
+    fn fill(&mut self) -> io::Result<Item<'_>> {
+        // Before the read: a file is complete once its successor exists.
+        self.open_ahead()?;
+        self.consumed = 0;
+        self.block.clear();
+        let mut length = 0;
+        if let Some(file) = &self.current {
+            let mut block = vec![0; BLOCK_BYTES];
+            length = file.read_at(&mut block, self.position.offset)?;
+            // A record without its end is read again: the shim either completes it or takes it back.
+            block.truncate(block[..length].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
+            self.block = block;
+        }
+        if !self.block.is_empty() {
+            return Ok(Item::Skipped);
+        }
+        if length == BLOCK_BYTES {
+            self.position.offset += length as u64;
+            return Ok(Item::Gap(Loss::Damaged));
+        }
+        let Some((number, file)) = self.ahead.pop_front() else { return self.search() };
+        let is_adjacent = self.current.is_some() && number == self.position.file + 1;
+        (self.position, self.current, self.is_continued) = (Position { file: number, offset: 0 }, Some(file), false);
+        Ok(match (is_adjacent, length) {
+            (false, _) => Item::Gap(Loss::Rotated),
+            (true, 0) => Item::Skipped,
+            (true, _) => Item::Gap(Loss::Damaged),
+        })
+    }
+
+    fn open_ahead(&mut self) -> io::Result<()> {
+        while self.ahead.len() < OPEN_AHEAD {
+            let number = self.ahead.back().map_or(self.position.file, |(number, _)| *number) + 1;
+            let Some(file) = open(&self.dir, number)? else { break };
+            self.ahead.push_back((number, file));
+        }
+        Ok(())
+    }
+
+    /// Looks for any later file, because rotation may have overtaken this reader.
+    fn search(&mut self) -> io::Result<Item<'_>> {
+        let Some(number) = numbers(&self.dir)?.into_iter().find(|number| *number > self.position.file) else {
+            return Ok(Item::End);
+        };
+        self.ahead.extend(open(&self.dir, number)?.map(|file| (number, file)));
+        Ok(Item::Skipped)
+    }
+}
+
+/// `None`: the file does not exist.
+pub fn open(dir: &Path, number: u64) -> io::Result<Option<File>> {
+    match File::open(path(dir, number)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
