@@ -6,6 +6,7 @@ pub mod line;
 pub mod listener;
 pub mod reload;
 pub mod rpc;
+pub mod sni;
 pub mod tls;
 
 pub use codec::BytesCodec;

@@ -7,9 +7,11 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::reload::Reloading;
+use crate::sni::{Additional, Resolver, SniFiles};
 
 /// Take it at each accept. It is replaced as a whole, with its session cache, because a resumed session skips the
 /// verification of the client's certificate.
@@ -55,7 +57,18 @@ pub enum Clients {
 impl Files<'_> {
     /// What a server needs that speaks HTTP/2 and HTTP/1.1, in TLS 1.2 and 1.3.
     pub fn server(&self, clients: Clients) -> Result<ServerTls, Error> {
-        self.reloading(move |files| files.server_config(clients))
+        self.server_with_sni(clients, &[])
+    }
+
+    /// Like [`Files::server`], with additional certificates for some server names.
+    pub fn server_with_sni(&self, clients: Clients, sni: &[SniFiles]) -> Result<ServerTls, Error> {
+        let load = |files: &SniFiles| {
+            let SniFiles { certificate, key, names } = files.clone();
+            let key = Reloading::new(vec![certificate.clone(), key.clone()], move || certified_key(&certificate, &key));
+            key.map(|key| Additional { names, key })
+        };
+        let additional = sni.iter().map(load).collect::<Result<Vec<_>, Error>>()?;
+        self.reloading(move |files| files.server_config(clients, additional.clone()))
     }
 
     /// What a client needs that speaks HTTP/2 and shows its certificate.
@@ -74,19 +87,19 @@ impl Files<'_> {
         })
     }
 
-    fn server_config(&self, clients: Clients) -> Result<Arc<ServerConfig>, Error> {
+    fn server_config(&self, clients: Clients, additional: Vec<Additional>) -> Result<Arc<ServerConfig>, Error> {
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider());
         let verifier = match clients {
             Clients::WithCertificate => verifier,
             Clients::All => verifier.allow_unauthenticated(),
         };
         let verifier = verifier.build().map_err(|error| Error::new(self.authority, error))?;
+        let default = certified_key(self.certificate, self.key)?;
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::new(self.certificate, error))?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(certificates(self.certificate)?, self.key()?)
-            .map_err(|error| Error::new(self.certificate, error))?;
+            .with_cert_resolver(Arc::new(Resolver { default, additional }));
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config))
     }
@@ -96,7 +109,7 @@ impl Files<'_> {
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::new(self.certificate, error))?
             .with_root_certificates(self.roots()?)
-            .with_client_auth_cert(certificates(self.certificate)?, self.key()?)
+            .with_client_auth_cert(certificates(self.certificate)?, private_key(self.key)?)
             .map_err(|error| Error::new(self.certificate, error))?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))
@@ -109,10 +122,16 @@ impl Files<'_> {
         }
         Ok(Arc::new(roots))
     }
+}
 
-    fn key(&self) -> Result<PrivateKeyDer<'static>, Error> {
-        PrivateKeyDer::from_pem_file(self.key).map_err(|error| Error::new(self.key, error))
-    }
+fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
+    PrivateKeyDer::from_pem_file(path).map_err(|error| Error::new(path, error))
+}
+
+/// Fails if the key does not belong to the certificate.
+fn certified_key(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Error> {
+    let certified = CertifiedKey::from_der(certificates(certificate)?, private_key(key)?, &provider());
+    certified.map(Arc::new).map_err(|error| Error::new(certificate, error))
 }
 
 fn provider() -> Arc<CryptoProvider> {
