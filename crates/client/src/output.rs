@@ -1,10 +1,15 @@
-//! Reading what a container printed.
+//! Reading what a container printed, and the log archive.
 
 use http::uri::PathAndQuery;
-use proto::raftsman_v1::{OutputChunk, OutputRequest};
+use proto::raftsman_v1::{
+    ListLogRunsRequest, ListLogRunsResponse, LogRun, LogUpload, LogUploadResult, OutputChunk, OutputRequest,
+    PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest, UploadLogsRequest,
+    UploadLogsResponse,
+};
 
 use crate::client::{Client, Stream};
 use crate::error::Error;
+use crate::servers::Server;
 
 /// A container's output as it comes.
 pub struct Output {
@@ -15,6 +20,53 @@ impl Client {
     /// Opens the output of one container; the request says which, how much, and whether to follow.
     pub async fn read_output(&self, request: OutputRequest) -> Result<Output, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.OutputService/Read");
+        Ok(Output { stream: self.stream(path, request).await? })
+    }
+
+    /// A page of the container runs of a Job, including those of deleted Pods.
+    pub async fn list_log_runs(&self, request: ListLogRunsRequest) -> Result<ListLogRunsResponse, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.LogArchiveService/ListRuns"), request).await
+    }
+
+    /// Opens the log of a run, on its node or in the archive.
+    pub async fn read_log_run(&self, run: LogRun, options: OutputRequest) -> Result<Output, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.LogArchiveService/ReadRun");
+        Ok(Output { stream: self.stream(path, ReadLogRunRequest { run: Some(run), options: Some(options) }).await? })
+    }
+
+    /// Stores logs in the archive, and returns one result for each. It tries the next server while one accepts none of them,
+    /// without moving the client's other calls there.
+    pub async fn upload_logs(&self, uploads: Vec<LogUpload>) -> Result<Vec<LogUploadResult>, Error> {
+        let (request, current) = (UploadLogsRequest { uploads }, self.server());
+        let mut outcome = self.upload_to(&current, &request).await;
+        for server in self.each_server() {
+            if outcome.as_ref().is_ok_and(|results| results.iter().any(|result| !result.retry)) {
+                break;
+            }
+            if !server.is(&current) {
+                outcome = self.upload_to(&server, &request).await.or(outcome);
+            }
+        }
+        outcome
+    }
+
+    async fn upload_to(&self, server: &Server, request: &UploadLogsRequest) -> Result<Vec<LogUploadResult>, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.LogArchiveService/Upload");
+        let UploadLogsResponse { results } = self.call_on(server, path, request.clone()).await?;
+        if results.len() == request.uploads.len() {
+            return Ok(results);
+        }
+        Err(Error::Config(format!("{} returned {} results for {} logs", server.url, results.len(), request.uploads.len())))
+    }
+
+    /// For servers: the runs that the client's server stores itself.
+    pub async fn list_peer_logs(&self, request: PeerLogListRequest) -> Result<PeerLogListResponse, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.LogPeerService/List"), request).await
+    }
+
+    /// For servers: the stored object of a run, in chunks.
+    pub async fn fetch_peer_log(&self, request: PeerLogFetchRequest) -> Result<Output, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.LogPeerService/Fetch");
         Ok(Output { stream: self.stream(path, request).await? })
     }
 }

@@ -1,15 +1,20 @@
-//! What containers printed, read from the files that their shims write.
+//! What containers printed, read from the files that their shims write or from the log archive's packed copy of them.
 //!
 //! ```text
-//!  output.N ──▶ records ──▶ lines ──▶ read
-//!               across      joins the   chunks, warnings, following;
-//!               rotations   parts       starts at a `bookmark` or at the `tail`
+//!  output.N ──▶ files ──▶ records ──▶ lines ──▶ read
+//!     │           ▲       across      joins the   chunks, warnings, following;
+//!     └─▶ packed ─┘       rotations   parts       starts at a `bookmark` or at the `tail`
 //! ```
 
 pub mod bookmark;
+mod files;
 pub mod lines;
+pub mod options;
+pub mod packed;
 pub mod read;
 mod records;
 mod tail;
+#[cfg(test)]
+mod packed_tests;
 #[cfg(test)]
 mod tests;

@@ -1,15 +1,17 @@
 //! Reads the log of one run of a container, to its present end or for as long as the container runs, and reports what is missing.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use shim::output::numbers;
-use shim::record::Exit;
+use proto::raftsman_v1::PackedLog;
 use tokio::time::Instant;
 
 use super::bookmark::{Bookmark, Position};
+use super::files::Files;
 use super::lines::{Flush, Lines, Selection};
+use super::packed::Packed;
 pub use super::records::Loss;
 use super::records::{Item, Records, Timestamp};
 use super::tail;
@@ -54,7 +56,7 @@ enum Next {
 
 /// An open read.
 pub struct Reader {
-    dir: PathBuf,
+    files: Files,
     follow: bool,
     records: Records,
     lines: Lines,
@@ -84,23 +86,34 @@ impl Reader {
 
     /// Continues at `resume` if it is given. Blocking.
     pub fn open_at(dir: PathBuf, request: Request, resume: Option<Bookmark>) -> io::Result<Reader> {
-        let has_ended = has_ended(&dir);
-        let numbers = numbers(&dir)?;
-        let first = Position { file: numbers.first().copied().unwrap_or(0), offset: 0 };
-        let end = tail::end(&dir, &numbers)?;
+        Reader::new(Files::Directory(dir), request, resume)
+    }
+
+    /// Like [`Reader::open_at`], for an archived log. A bookmark from the node is valid here too. Blocking.
+    pub fn open_packed(log: PackedLog, request: Request, resume: Option<Bookmark>) -> io::Result<Reader> {
+        Reader::new(Files::Packed(Arc::new(Packed::new(log)?)), request, resume)
+    }
+
+    fn new(files: Files, request: Request, resume: Option<Bookmark>) -> io::Result<Reader> {
+        let has_ended = files.has_ended();
+        let numbers = files.numbers()?;
+        let file = numbers.first().copied().unwrap_or(0);
+        let first = Position { file, offset: files.open(file)?.map_or(0, |file| file.start()) };
+        let end = tail::end(&files, &numbers)?;
         let (start, is_from_first) = match (resume, request.tail) {
             (Some(bookmark), _) => (bookmark, false),
-            (None, Some(count)) => tail::last_lines(&dir, &numbers, end, count)?,
+            (None, Some(count)) => tail::last_lines(&files, &numbers, end, count)?,
             (None, None) => (Bookmark::at(first), true),
         };
-        let records = Records::open(dir.clone(), start.earliest())?;
-        let time = first_time(&dir, start.earliest())?;
+        let records = Records::open(files.clone(), start.earliest())?;
+        let time = first_time(&files, start.earliest())?;
         let since = request.selection.since.as_deref();
         let is_needed = since.zip(time).is_none_or(|(since, time)| since.as_bytes() <= time.as_slice());
-        let beginning = (is_from_first && first.file > 0 && is_needed).then_some(Loss::Beginning);
-        let known_losses = beginning.into_iter().chain(loss_at_exit(&dir).filter(|_| has_ended)).collect();
+        let cause = if files.is_cut() { Loss::Cut } else { Loss::Beginning };
+        let beginning = (is_from_first && first != Position::default() && is_needed).then_some(cause);
+        let known_losses = beginning.into_iter().chain(loss_at_exit(&files).filter(|_| has_ended)).collect();
         Ok(Reader {
-            dir,
+            files,
             follow: request.follow,
             records,
             limit: request.selection.limit,
@@ -225,8 +238,8 @@ impl Reader {
             return if at < self.end || self.records.is_cut_off() { Next::CutOff } else { Next::End };
         }
         // The files are read once more after the exit has been seen, so the last bytes are never missed.
-        self.has_ended = has_ended(&self.dir);
-        if self.has_ended { loss_at_exit(&self.dir).map_or(Next::Record, Next::Report) } else { Next::Sleep }
+        self.has_ended = self.files.has_ended();
+        if self.has_ended { loss_at_exit(&self.files).map_or(Next::Record, Next::Report) } else { Next::Sleep }
     }
 
     fn within_limit(&mut self, mut data: Vec<u8>) -> Vec<u8> {
@@ -238,12 +251,8 @@ impl Reader {
     }
 }
 
-fn has_ended(dir: &Path) -> bool {
-    dir.join("exit").exists() || !dir.exists()
-}
-
-fn first_time(dir: &Path, from: Position) -> io::Result<Option<Timestamp>> {
-    let mut records = Records::open(dir.to_owned(), from)?;
+fn first_time(files: &Files, from: Position) -> io::Result<Option<Timestamp>> {
+    let mut records = Records::open(files.clone(), from)?;
     loop {
         match records.read()? {
             Item::Record(record) => return Ok(Some(record.time)),
@@ -254,10 +263,7 @@ fn first_time(dir: &Path, from: Position) -> io::Result<Option<Timestamp>> {
 }
 
 /// A loss that only the exit record may tell, because no marker could be written.
-fn loss_at_exit(dir: &Path) -> Option<Loss> {
-    let exit = Exit::read(dir).ok()??;
-    if exit.message.contains("bytes of output could not be stored") {
-        return Some(Loss::NotStored);
-    }
-    matches!(exit.reason.as_str(), "ContainerStatusUnknown" | "Unknown").then_some(Loss::Crashed)
+fn loss_at_exit(files: &Files) -> Option<Loss> {
+    let ending = files.ending();
+    if ending.not_stored { Some(Loss::NotStored) } else { ending.crashed.then_some(Loss::Crashed) }
 }

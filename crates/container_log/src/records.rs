@@ -1,14 +1,12 @@
 //! Reads the records of one run in order, while its shim appends to the files and rotates them.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io::{self, BufRead};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 
-use shim::output::{CONTINUED, LOST, Line, numbers, path};
+use shim::output::{CONTINUED, LOST, Line};
 
 use super::bookmark::Position;
+use super::files::{File, Files};
 
 /// Several times the longest record.
 pub const BLOCK_BYTES: usize = 64 * 1024;
@@ -52,6 +50,8 @@ pub enum Loss {
     Damaged,
     #[error("the last output may not have been stored, because the node or the container's shim stopped abruptly")]
     Crashed,
+    #[error("earlier output was dropped because the log exceeded the archive's size limit")]
+    Cut,
 }
 
 pub enum Item<'a> {
@@ -64,7 +64,7 @@ pub enum Item<'a> {
 }
 
 pub struct Records {
-    dir: PathBuf,
+    files: Files,
     /// Of the next record.
     position: Position,
     /// `None`: the file at `position` did not exist.
@@ -78,10 +78,10 @@ pub struct Records {
 }
 
 impl Records {
-    pub fn open(dir: PathBuf, position: Position) -> io::Result<Records> {
-        let current = open(&dir, position.file)?;
+    pub fn open(files: Files, position: Position) -> io::Result<Records> {
+        let current = files.open(position.file)?;
         let (ahead, block) = Default::default();
-        let mut records = Records { dir, position, current, ahead, block, consumed: 0, is_continued: false };
+        let mut records = Records { files, position, current, ahead, block, consumed: 0, is_continued: false };
         records.open_ahead()?;
         Ok(records)
     }
@@ -122,6 +122,10 @@ impl Records {
         self.block.clear();
         let mut length = 0;
         if let Some(file) = &self.current {
+            if self.position.offset < file.start() {
+                self.position.offset = file.start();
+                return Ok(Item::Gap(Loss::Cut));
+            }
             let mut block = vec![0; BLOCK_BYTES];
             length = file.read_at(&mut block, self.position.offset)?;
             // A record without its end is read again: the shim either completes it or takes it back.
@@ -148,7 +152,7 @@ impl Records {
     fn open_ahead(&mut self) -> io::Result<()> {
         while self.ahead.len() < OPEN_AHEAD {
             let number = self.ahead.back().map_or(self.position.file, |(number, _)| *number) + 1;
-            let Some(file) = open(&self.dir, number)? else { break };
+            let Some(file) = self.files.open(number)? else { break };
             self.ahead.push_back((number, file));
         }
         Ok(())
@@ -156,18 +160,10 @@ impl Records {
 
     /// Looks for any later file, because rotation may have overtaken this reader.
     fn search(&mut self) -> io::Result<Item<'_>> {
-        let Some(number) = numbers(&self.dir)?.into_iter().find(|number| *number > self.position.file) else {
+        let Some(number) = self.files.numbers()?.into_iter().find(|number| *number > self.position.file) else {
             return Ok(Item::End);
         };
-        self.ahead.extend(open(&self.dir, number)?.map(|file| (number, file)));
+        self.ahead.extend(self.files.open(number)?.map(|file| (number, file)));
         Ok(Item::Skipped)
-    }
-}
-
-/// `None`: the file does not exist.
-pub fn open(dir: &Path, number: u64) -> io::Result<Option<File>> {
-    match File::open(path(dir, number)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some),
     }
 }

@@ -2,20 +2,19 @@
 
 use std::io;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use super::bookmark::{Bookmark, Position};
-use super::records::{BLOCK_BYTES, Record, open};
+use super::files::Files;
+use super::records::{BLOCK_BYTES, Record};
 
 /// How many bytes of other records are searched for an earlier part of a wanted line, or for an unfinished line.
 const LOOK_BACK: usize = 4 << 20;
 
 /// The position after the last whole record in these files.
-pub fn end(dir: &Path, numbers: &[u64]) -> io::Result<Position> {
+pub fn end(files: &Files, numbers: &[u64]) -> io::Result<Position> {
     let last = &numbers[numbers.len().saturating_sub(1)..];
     let mut end = Position { file: last.first().copied().unwrap_or(0), offset: 0 };
-    let _ = scan_backward(dir, last, None, |at, stored| {
+    let _ = scan_backward(files, last, None, |at, stored| {
         end.offset = at.offset + stored.len() as u64;
         ControlFlow::Break(())
     })?;
@@ -23,12 +22,12 @@ pub fn end(dir: &Path, numbers: &[u64]) -> io::Result<Position> {
 }
 
 /// Where the last `count` lines before `end` start, and whether they reach back to the start of these files.
-pub fn last_lines(dir: &Path, numbers: &[u64], end: Position, count: usize) -> io::Result<(Bookmark, bool)> {
+pub fn last_lines(files: &Files, numbers: &[u64], end: Position, count: usize) -> io::Result<(Bookmark, bool)> {
     if count == 0 {
         return Ok((Bookmark::at(end), false));
     }
     let mut search = Search { count, ..Search::default() };
-    let flow = scan_backward(dir, numbers, Some(end), |at, stored| search.visit(at, stored))?;
+    let flow = scan_backward(files, numbers, Some(end), |at, stored| search.visit(at, stored))?;
     let is_all = flow.is_continue() && !search.has_more;
     // Unfinished lines come last in a log.
     search.lines.sort_by_key(|line| line.is_full);
@@ -90,25 +89,25 @@ impl Search {
 
 /// Visits the stored lines before `end`, latest first, each with its line break.
 fn scan_backward(
-    dir: &Path,
+    files: &Files,
     numbers: &[u64],
     end: Option<Position>,
     mut visit: impl FnMut(Position, &[u8]) -> ControlFlow<()>,
 ) -> io::Result<ControlFlow<()>> {
     let mut buffer = vec![0; BLOCK_BYTES];
     for &number in numbers.iter().rev() {
-        let Some(file) = open(dir, number)? else { continue };
+        let Some(file) = files.open(number)? else { continue };
         let mut left = match end {
             Some(end) if end.file == number => end.offset,
-            _ => file.metadata()?.len(),
+            _ => file.end()?,
         };
-        while left > 0 {
-            let start = left.saturating_sub(BLOCK_BYTES as u64);
+        while left > file.start() {
+            let start = left.saturating_sub(BLOCK_BYTES as u64).max(file.start());
             let length = file.read_at(&mut buffer[..(left - start) as usize], start)?;
             let block = &buffer[..length];
             // The first line of a block may have begun before it, so the next block ends with that line.
             let first_end = block.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
-            let cut = first_end.filter(|cut| start > 0 && *cut < length).unwrap_or(0);
+            let cut = first_end.filter(|cut| start > file.start() && *cut < length).unwrap_or(0);
             let mut offset = start + length as u64;
             for stored in block[cut..].split_inclusive(|byte| *byte == b'\n').rev() {
                 offset -= stored.len() as u64;
