@@ -18,7 +18,8 @@ use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
 use http::header::UPGRADE;
-use http::{Request, Response};
+use http::request::Parts;
+use http::{Method, Request, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -35,13 +36,14 @@ use tokio_util::task::TaskTracker;
 use transport::Line;
 use transport::tls::ServerTls;
 
-use crate::auth::{Authenticator, Certificate, Credential};
+use crate::auth::{Authenticator, Certificate, Credential, session};
 use crate::context::Identity;
 use crate::fairness::{Activity, Fairness};
 use crate::grpc::progress::Connection;
 use crate::intake::refusal;
 use crate::lasting::{self, Standing};
-use crate::{audit, door};
+use crate::request_info::is_rpc;
+use crate::{audit, browser};
 
 /// A client has this long for the TLS handshake, and for the head of each request.
 const HEAD: Duration = Duration::from_secs(10);
@@ -64,6 +66,8 @@ pub(crate) struct Listen {
     pub everybody: bool,
     pub audit: audit::Log,
     pub fairness: Fairness,
+    /// The build ID of the console.
+    pub console_build: &'static str,
 }
 
 /// A listener at work, as its connections share it.
@@ -187,16 +191,30 @@ impl Port {
         ended.map_err(|error| error.to_string())
     }
 
-    /// Finds out who sends this request, and hands it on.
+    /// Serves one request.
     async fn answer<B>(&self, request: Request<B>, visitor: &Visitor) -> Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
+        let is_http = !is_rpc(request.uri());
+        let mut response = self.dispatch(request, visitor).await;
+        if is_http {
+            browser::add_headers(response.headers_mut(), self.listen.console_build);
+        }
+        response
+    }
+
+    /// Finds out who sends this request, and hands it on.
+    async fn dispatch<B>(&self, request: Request<B>, visitor: &Visitor) -> Response<Body>
+    where
+        B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
         let (mut head, body) = request.into_parts();
-        let authorization = crate::auth::authorization(&mut head.headers);
-        let credential = Credential { authorization, certificate: visitor.certificate.clone() };
-        let identity = match (door::refuse_pages(&head, self.listen.everybody), credential.is_shown()) {
+        let credential = credential(&mut head, visitor);
+        let is_open = self.listen.everybody || self.listen.tls.is_none();
+        let identity = match (browser::reject_foreign(&head, is_open), credential.is_shown()) {
             (Err(error), _) => Err(error),
             (Ok(()), false) if self.listen.everybody => Ok(Arc::new(Identity::internal())),
             (Ok(()), _) => self.listen.authenticator.authenticate(&credential).await,
@@ -209,6 +227,9 @@ impl Port {
         visitor.known.fetch_or(credential.is_shown(), Ordering::Relaxed);
         head.extensions.insert(identity.clone());
         head.extensions.insert(visitor.connection.clone());
+        if matches!(head.uri.path(), browser::CODE_PATH | browser::SESSION_PATH) {
+            head.extensions.insert(credential.clone());
+        }
         if head.headers.contains_key(UPGRADE) && credential.is_shown() {
             let (authenticator, credential) = (self.listen.authenticator.clone(), credential.clone());
             head.extensions.insert(Standing { authenticator, credential });
@@ -221,6 +242,16 @@ impl Port {
             false => response,
         }
     }
+}
+
+/// What authenticates a request. A session does not count for RPCs, some of which issue credentials. Nor does it count for signing
+/// in and out, which must also work when it is no longer valid.
+fn credential(head: &mut Parts, visitor: &Visitor) -> Credential {
+    let authorization = crate::auth::authorization(&mut head.headers);
+    let changes_session = head.uri.path() == browser::SESSION_PATH && head.method != Method::GET;
+    let counts = authorization.is_none() && !is_rpc(&head.uri) && !changes_session;
+    let session = session::presented(&head.headers).filter(|_| counts).map(|(secret, _)| secret);
+    Credential { authorization, session, certificate: visitor.certificate.clone() }
 }
 
 /// Who is at the other end of a connection.

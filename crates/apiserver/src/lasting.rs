@@ -19,6 +19,8 @@ use crate::auth::{Authenticator, Credential, Permissions};
 
 /// How often the credential of an open answer is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// The same for a console session, whose user expects signing out to take effect at once.
+const SESSION_LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Ends the answer when `credential` is good no more.
 pub(crate) fn bound(
@@ -127,17 +129,21 @@ impl http_body::Body for Lasting {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let every = if self.credential.session.is_some() { SESSION_LOOK_EVERY } else { LOOK_EVERY };
         loop {
-            if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
-                return Poll::Ready(frame);
+            // Before the body, so that a stream that always has data is checked too.
+            if self.look.as_mut().is_some_and(|look| look.as_mut().poll(cx).is_ready()) {
+                if self.authenticator.identify(&self.credential).is_err() {
+                    return Poll::Ready(Some(Err(axum::Error::new(
+                        "the credential that opened this stream has expired or was revoked",
+                    ))));
+                }
+                self.look = Some(Box::pin(tokio::time::sleep(every)));
+                continue;
             }
-            let look = self.look.get_or_insert_with(|| Box::pin(tokio::time::sleep(LOOK_EVERY)));
-            ready!(look.as_mut().poll(cx));
-            self.look = None;
-            if self.authenticator.identify(&self.credential).is_err() {
-                return Poll::Ready(Some(Err(axum::Error::new(
-                    "the credential that opened this stream has expired or was revoked",
-                ))));
+            match Pin::new(&mut self.body).poll_frame(cx) {
+                Poll::Pending if self.look.is_none() => self.look = Some(Box::pin(tokio::time::sleep(every))),
+                polled => return polled,
             }
         }
     }

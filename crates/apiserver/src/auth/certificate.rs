@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::pem::Pem;
 
 use super::authenticated;
 use crate::context::Identity;
@@ -36,6 +38,14 @@ impl Certificate {
         };
         let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned);
         Some(Certificate { identity: Arc::new(authenticated(name, uid, groups)), ends, issuer })
+    }
+
+    /// Whether its issuer has the name of one of these CAs (PEM).
+    pub(super) fn is_from(&self, bundle: &str) -> bool {
+        let is_issuer = |ca: X509Certificate<'_>| {
+            ca.subject().iter_common_name().find_map(|name| name.as_str().ok()) == self.issuer.as_deref()
+        };
+        Pem::iter_from_buffer(bundle.as_bytes()).flatten().any(|pem| pem.parse_x509().is_ok_and(is_issuer))
     }
 
     /// The name and uid of the Node that the certificate is bound to. Certificates from `pki create` are bound to none.

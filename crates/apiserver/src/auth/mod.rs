@@ -7,6 +7,7 @@ pub(crate) mod impersonation;
 mod nodes;
 pub mod rbac;
 pub(crate) mod service_account;
+pub(crate) mod session;
 mod streams;
 mod subprotocol;
 mod tokens;
@@ -28,6 +29,7 @@ pub(crate) use tokens::FileTokens;
 pub use tokens::{TokenFile, TokenFileError};
 pub use user_token::UserToken;
 
+use self::session::{Origin, Secret};
 use crate::cache::Caches;
 use crate::context::Identity;
 use crate::storage::Storage;
@@ -66,6 +68,8 @@ pub struct Authenticator {
 pub struct Credential {
     /// The header `Authorization`.
     pub authorization: Option<String>,
+    /// A console session. It is not set together with `authorization`.
+    pub session: Option<Secret>,
     /// The certificate of its connection.
     pub certificate: Option<Arc<Certificate>>,
 }
@@ -73,7 +77,16 @@ pub struct Credential {
 impl Credential {
     /// Whether there is any.
     pub fn is_shown(&self) -> bool {
-        self.authorization.is_some() || self.certificate.is_some()
+        self.authorization.is_some() || self.session.is_some() || self.certificate.is_some()
+    }
+
+    /// What a sign-in with this credential would stand for. `None` for a session, which must not be able to renew itself.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        match (&self.authorization, &self.session) {
+            (Some(_), _) => self.bearer_token().map(|token| Origin::Token(token.to_owned())),
+            (None, Some(_)) => None,
+            (None, None) => self.certificate.as_deref().map(Origin::of_certificate),
+        }
     }
 
     fn bearer_token(&self) -> Option<&str> {
@@ -92,6 +105,7 @@ impl Authenticator {
         let ready = self.caches.ready();
         let identity = self.identify(credential);
         let needs_fresh = match (&identity, credential.bearer_token()) {
+            _ if credential.session.is_some() => !ready || identity.is_err(),
             // The store may hold the revocation of a token from the tokens file. Scrapers must work without quorum.
             (Ok(identity), Some(_)) => !ready && !only_monitors(identity),
             (Ok(_), None) => false,
@@ -105,20 +119,21 @@ impl Authenticator {
         self.identify(credential)
     }
 
-    /// The identity of a request: its bearer token where it shows one, else the connection's certificate.
+    /// The identity of a request: its bearer token or session where it shows one, else the connection's certificate.
     ///
     /// # Errors
     /// 401 for a token that is unknown, expired or malformed, and for a certificate that has expired or was revoked.
     pub fn identify(&self, credential: &Credential) -> Result<Arc<Identity>, StatusError> {
         let now = self.storage.clock.now();
-        let identity = match (&credential.authorization, &credential.certificate) {
-            (Some(_), _) => {
+        let identity = match (&credential.authorization, &credential.session, &credential.certificate) {
+            (Some(_), _, _) => {
                 let token = credential.bearer_token().ok_or_else(status::unauthorized)?;
                 Arc::new(self.bearer(token, now)?)
             }
-            (None, Some(certificate)) if self.accepts(certificate, now) => certificate.identity.clone(),
-            (None, Some(_)) => return Err(status::unauthorized()),
-            (None, None) => return Ok(Arc::new(Identity::anonymous())),
+            (None, Some(secret), _) => self.behind(secret, now)?,
+            (None, None, Some(certificate)) if self.accepts(certificate, now) => certificate.identity.clone(),
+            (None, None, Some(_)) => return Err(status::unauthorized()),
+            (None, None, None) => return Ok(Arc::new(Identity::anonymous())),
         };
         if identity.in_group(SIMULATED_NODES) && !self.allow_simulated_nodes {
             return Err(status::unauthorized());
@@ -135,6 +150,18 @@ impl Authenticator {
         };
         let is_retired = certificate.issuer.as_ref().is_some_and(|issuer| self.certificates.is_retired(issuer));
         certificate.ends > now && !is_retired && certificate.node_uid().is_none_or(node_exists)
+    }
+
+    /// Authenticates the credential that a session or sign-in code stands for.
+    fn behind(&self, secret: &Secret, now: DateTime<Utc>) -> Result<Arc<Identity>, StatusError> {
+        let origin = secret.find(&self.caches).and_then(|stored| secret.open(&stored, now));
+        if let Some(Origin::Token(token)) = &origin {
+            return self.bearer(token, now).map(Arc::new);
+        }
+        // No handshake has verified the CA, and `accepts` knows only the one that was retired last.
+        let is_trusted = |it: &Certificate| self.certificates.keyring().is_none_or(|keys| it.is_from(&keys.api.bundle()));
+        let certificate = origin.and_then(Origin::into_certificate).filter(|it| self.accepts(it, now) && is_trusted(it));
+        certificate.map(|certificate| certificate.identity).ok_or_else(status::unauthorized)
     }
 
     fn bearer(&self, token: &str, now: DateTime<Utc>) -> Result<Identity, StatusError> {

@@ -51,17 +51,19 @@ use axum::response::Response;
 use http::{Extensions, HeaderMap, Method, Request, header};
 use tokio::sync::Semaphore;
 
-use crate::auth::{Attributes, Deed, Permit};
+use crate::auth::{Attributes, Deed, OWN_GROUP, Permit};
 use crate::context::RequestContext;
-use crate::door;
 use crate::metrics::{self, Requests, SharedRegistry};
 use crate::registry::FieldValidation;
 use crate::registry::{Part, Registry, Target, WriteOptions};
 use crate::request_info::RequestInfo;
 use crate::served::Served;
+use crate::{browser, door};
 use answer::Wanted;
 use path::{ResourcePath, Route};
 use query::Query;
+
+pub(crate) use body::read_up_to as read_body;
 
 /// What every handler sees.
 struct Face {
@@ -247,12 +249,31 @@ fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str, selected: &'a str) 
 /// The request in Kubernetes' terms, as far as its method and URL tell.
 pub(crate) fn describe(method: &Method, uri: &http::Uri) -> RequestInfo {
     let method = if method == Method::HEAD { &Method::GET } else { method };
+    if let Some(request) = describe_console(method, uri.path()) {
+        return request;
+    }
     let route = path::parse(uri.path());
     let verb = verb(&route, method, &Query::parse(uri.query().unwrap_or_default())).to_owned();
     let Route::Resource(ResourcePath { group, version, namespace, resource, name, subresource }) = route else {
         return RequestInfo { verb, ..RequestInfo::default() };
     };
     RequestInfo { verb, group, version, resource, subresource, namespace, name }
+}
+
+/// What the console's endpoints count as for fairness and audit. Their handlers authorize the objects that they touch.
+fn describe_console(method: &Method, path: &str) -> Option<RequestInfo> {
+    let own = |verb, resource| Attributes::Resource(Deed::cluster_wide(verb, OWN_GROUP, resource));
+    Some(RequestInfo::from(&match (method.as_str(), path) {
+        ("POST", browser::CODE_PATH) => own("create", "consolecodes"),
+        ("POST", browser::SESSION_PATH) => own("create", "consolesessions"),
+        ("DELETE", browser::SESSION_PATH) => own("delete", "consolesessions"),
+        ("GET", "/ui/api/download") => {
+            Attributes::Resource(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })
+        }
+        ("GET", _) if path == "/ui/api/logs" || path.starts_with("/ui/rows/") => Attributes::Path { verb: "watch", path },
+        ("POST", _) if path.starts_with("/ui/api/") => own("create", "consoleactions"),
+        _ => return None,
+    }))
 }
 
 /// What a request counts as. Only names of ours become series, never what a caller invents.
