@@ -10,6 +10,7 @@ use pki::seal::ClusterKey;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
+use transport::sni::SniFiles;
 use transport::tls;
 
 use crate::agents::Agents;
@@ -34,6 +35,10 @@ pub struct Config {
     pub store: StoreEndpoint,
     /// Certificate, key and authority of the API port; `None` is plaintext, on a loopback address only (`--insecure`).
     pub tls: Option<TlsFiles>,
+    /// Additional certificates of the API port, for names that browsers use.
+    pub sni: Vec<SniFiles>,
+    /// The web console's files.
+    pub console: crate::console::Assets,
     /// The key of service accounts' tokens (PKCS#8 PEM, ECDSA P-256); without it tokens end with this process.
     pub sa_key: Option<PathBuf>,
     /// The CAs. On a managed server they include the key of service accounts' tokens, and `sa_key` is ignored.
@@ -83,9 +88,11 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     /// Asks clients for a certificate, but lets in those that have none: they may show a token.
-    fn server(&self) -> Result<tls::ServerTls, tls::Error> {
+    fn server(&self, sni: &[SniFiles]) -> Result<tls::ServerTls, Error> {
         let files = tls::Files { certificate: &self.cert, key: &self.key, authority: &self.ca };
-        files.server(tls::Clients::All)
+        let is_sni = |error: &tls::Error| sni.iter().any(|it| it.certificate == error.path || it.key == error.path);
+        let server = files.server_with_sni(tls::Clients::All, sni);
+        server.map_err(|error| if is_sni(&error) { Error::Sni(error) } else { Error::Tls(error) })
     }
 
     fn authority(&self) -> Result<String, tls::Error> {
@@ -111,6 +118,9 @@ pub enum Error {
     /// The port's certificates.
     #[error("{0}; create these files with `raftsman pki create`")]
     Tls(#[from] tls::Error),
+    /// An additional certificate.
+    #[error("{0}; --tls-sni-cert-key needs a PEM certificate and its key")]
+    Sni(tls::Error),
     /// The tokens.
     #[error(transparent)]
     Tokens(#[from] TokenFileError),
@@ -156,13 +166,15 @@ pub async fn run(
     if config.tls.is_none() && !address.ip().is_loopback() {
         return Err(Error::Plaintext(address));
     }
-    let tls = config.tls.as_ref().map(TlsFiles::server).transpose()?;
+    let tls = config.tls.as_ref().map(|files| files.server(&config.sni)).transpose()?;
     let metrics = Metrics::register(&mut config.metrics.lock());
     let registry = registry(&config, &metrics)?;
     config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(&registry))));
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
     let router = rest::router(registry.clone(), metrics.requests, config.metrics.clone());
     let router = router.merge(grpc::router(&registry)?.layer(counted));
+    let console_api = crate::console::api::router(registry.clone());
+    let router = router.merge(crate::console::router(&registry, config.console, tls.is_some(), console_api));
 
     let mut tasks = spawn_tasks(&registry, config.store.discover);
     let audit = audit::Log::start(config.audit.clone(), &mut config.metrics.lock());
@@ -175,6 +187,7 @@ pub async fn run(
         everybody: config.insecure_admin,
         audit: audit.clone(),
         fairness,
+        console_build: config.console.build,
     });
     let ready = Ready { address, inside: Inside::of(&port) };
     let draining = registry.caches.draining.clone();

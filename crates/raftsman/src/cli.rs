@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use crate::command::connection::Connection;
 use crate::command::{
     bench, certificate, completion, cron, doctor, encryption, generate, image, job, join_token, member, node, pki,
-    recovery_key, snapshot, status, storage_class, token, user, version,
+    recovery_key, snapshot, status, storage_class, token, ui, user, version,
 };
 use crate::daemon::needs::Needs;
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
@@ -47,6 +47,9 @@ pub enum Command {
     /// Manage CronJobs and preview their schedules
     #[command(subcommand, visible_aliases = ["cronjob", "cronjobs", "cj"])]
     Cron(cron::CronCommand),
+    /// Open the web console in a browser, signed in
+    #[command(after_help = ui::HELP)]
+    Ui(ui::UiArgs),
     /// Check that this machine can run Raftsman, and explain how to fix problems
     Doctor(Box<doctor::DoctorArgs>),
     /// List, cordon and drain nodes
@@ -187,6 +190,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         }
         Command::Job(command) => person(job::run(command)),
         Command::Cron(command) => person(cron::run(command)),
+        Command::Ui(args) => person(ui::run(args)),
         Command::Node(command) => person(node::run(command)),
         Command::Image(command) => person(image::run(command)),
         Command::Member(command) => person(member::run(command)),

@@ -6,6 +6,7 @@
 mod backup;
 mod cli;
 mod command;
+mod console_proxy;
 mod daemon;
 mod embedded;
 mod failure;

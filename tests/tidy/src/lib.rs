@@ -14,12 +14,13 @@ mod reference;
 mod source;
 
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
-const EDGES: [(&str, &[&str]); 16] = [
+const EDGES: [(&str, &[&str]); 17] = [
     ("proto", &[]),
     ("api", &["proto"]),
     ("transport", &[]),
     ("manifest", &[]),
     ("pki", &[]),
+    ("console", &[]),
     ("store", &["proto", "transport"]),
     ("container_log", &["proto", "api", "shim"]),
     ("apiserver", &["proto", "api", "transport", "manifest", "pki", "container_log"]),
@@ -45,6 +46,7 @@ const EDGES: [(&str, &[&str]); 16] = [
             "shim",
             "images",
             "manifest",
+            "console",
             "pki",
         ],
     ),

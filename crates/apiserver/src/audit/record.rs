@@ -140,6 +140,7 @@ impl Entry {
     fn request(&self, notes: &mut Notes) -> RequestInfo {
         let mut request = RequestInfo::of(&self.method, &self.uri);
         match notes.target.take() {
+            Some(target) if request.resource == "consoleactions" && !target.is_read() => request = target,
             // The objects that a management RPC touches on the way are not what it is about.
             Some(_) if request.group == OWN_GROUP && request.resource != "manifests" => {}
             Some(target) if is_rpc(&self.uri) => request = target,

@@ -174,7 +174,7 @@ impl Registry {
             // Other tokens name no audience. They are meant for the API server alone.
             Err(Rejection::Unknown) if audiences.contains(&ISSUER) => {
                 let credential =
-                    Credential { authorization: Some(format!("Bearer {}", spec.token)), certificate: None };
+                    Credential { authorization: Some(format!("Bearer {}", spec.token)), ..Credential::default() };
                 let identity = self.authenticator.identify(&credential).map_err(|_| Rejection::Unknown)?;
                 Ok((Identity::clone(&identity), vec![ISSUER.to_string()]))
             }

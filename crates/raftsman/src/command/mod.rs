@@ -29,6 +29,7 @@ pub mod status;
 pub mod storage_class;
 pub mod store;
 pub mod token;
+pub mod ui;
 pub mod user;
 pub mod version;
 pub mod workload;

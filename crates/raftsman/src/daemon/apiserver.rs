@@ -165,6 +165,9 @@ impl Apiserver {
                 files.require(&["sa.key", "tokens.json"])?;
             }
         }
+        if files.is_none() && !self.requests.sni.is_empty() {
+            return Err(Failure::Usage("--tls-sni-cert-key needs TLS; remove it or --insecure".to_owned()));
+        }
         let cluster_key = files.map(|files| ClusterKey::read_if_present(&files.path(seal::FILE_NAME)));
         let config = apiserver::Config {
             store: self.store,
@@ -173,6 +176,8 @@ impl Apiserver {
                 key: files.path("api.key"),
                 ca: files.path("ca.crt"),
             }),
+            sni: self.requests.sni,
+            console: apiserver::console::Assets { build: console::BUILD, files: console::FILES },
             sa_key: files.map(|files| files.path("sa.key")),
             certificates: self.certificates,
             cluster_key: cluster_key.transpose().map_err(Failure::failed)?.flatten().map(Arc::new),

@@ -15,7 +15,8 @@ use super::ready::Ready;
 use super::renewal::CertificateFlags;
 use super::requests::RequestFlags;
 use super::store::Store;
-use super::{Common, data_dir, listen};
+use super::{Common, data_dir, dev_console, listen};
+use crate::console_proxy::Proxy;
 use crate::failure::Failure;
 use crate::pki::cluster;
 
@@ -35,6 +36,9 @@ pub struct DevArgs {
     /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
+    /// Loopback address to serve the web console on, without TLS [default: 127.0.0.1:6480, or a free port]
+    #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_UI")]
+    listen_ui: Option<String>,
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
@@ -66,6 +70,7 @@ impl DevArgs {
             ("--listen-api", Some(self.listen_api.clone())),
             ("--listen-client", Some(self.listen_client.clone())),
             ("--listen-metrics", self.listen_metrics.clone()),
+            ("--listen-ui", self.listen_ui.clone()),
         ]);
         Ok(Needs {
             data_dir: self.data_dir()?,
@@ -87,6 +92,7 @@ pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready
     let api = listen::bind("--listen-api", &args.listen_api, true).await?;
     let client = listen::bind("--listen-client", &args.listen_client, true).await?;
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
+    let console = Proxy::bind("--listen-ui", args.listen_ui.as_deref()).await?;
 
     let kubeconfig = data.join("admin.kubeconfig");
     cluster::point_at(&kubeconfig, &api.url)?;
@@ -131,6 +137,7 @@ pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready
         metrics: metrics.plane,
     };
     agent::start(components, node).await?;
+    dev_console::start(components, console, &kubeconfig, args.common.log_format).await?;
     Ok(ready)
 }
 

@@ -22,6 +22,7 @@ mod components;
 pub mod controllers;
 pub mod data_dir;
 pub mod dev;
+mod dev_console;
 mod dns;
 mod group;
 pub mod join;

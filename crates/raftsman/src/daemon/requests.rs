@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use apiserver::{audit, fairness};
 use clap::Args;
+use transport::sni::SniFiles;
 
 /// Shared by `dev`, `server` and `apiserver`.
 #[derive(Clone, Debug, Args)]
@@ -25,6 +26,10 @@ pub struct RequestFlags {
     #[arg(long, value_name = "N", env = "RAFTSMAN_MAX_WATCHES_PER_USER", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     max_watches_per_user: u32,
+    /// Additional certificate for the API port, such as one that browsers trust; it is used for the listed DNS names, or else
+    /// for those of its own that the cluster's certificate lacks (repeatable)
+    #[arg(long, value_name = "CERT,KEY[:NAME,...]", env = "RAFTSMAN_TLS_SNI_CERT_KEY")]
+    tls_sni_cert_key: Vec<SniFiles>,
 }
 
 /// What the flags mean for the API server.
@@ -32,6 +37,7 @@ pub struct RequestFlags {
 pub struct Requests {
     pub audit: audit::Config,
     pub fairness: fairness::Config,
+    pub sni: Vec<SniFiles>,
 }
 
 impl RequestFlags {
@@ -44,7 +50,7 @@ impl RequestFlags {
             Some(path) => audit::Config::File(audit::Rotation { path, max_size, max_files }),
             None => audit::Config::Stderr,
         };
-        Requests { audit, fairness: fairness::Config { max_watches: self.max_watches_per_user as usize } }
+        Requests { audit, fairness: fairness::Config { max_watches: self.max_watches_per_user as usize }, sni: self.tls_sni_cert_key.clone() }
     }
 }
 
