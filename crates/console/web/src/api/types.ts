@@ -45,7 +45,8 @@ export interface Window<Row, State extends string = never> {
 
 /**
  * `POST /ui/api/actions/ACTION?ns=&name=&uid=`, without a body, returns an `ActionResult`. Nodes have no `ns`.
- * `retry` also works on a deleted Job. `drain` cordons the node and evicts its Pods, without waiting for them.
+ * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
+ * `drain` cordons the node and evicts its Pods, without waiting for them.
  */
 export type Action =
   | 'retry' | 'cancel' | 'suspend' | 'resume' // Jobs
@@ -90,6 +91,8 @@ export interface JobRow extends JobRef {
   cron?: string;
   /** The name of the Job that it is a retry of. */
   retryOf?: string;
+  /** Of a failed Job: its latest retry that still exists. The Job then has no actions. */
+  retriedAs?: { name: string; uid: string; state: JobState };
   /** The Job was deleted, and the row comes from its record. */
   deleted?: true;
   actions: Actions;
@@ -107,12 +110,9 @@ export type JobsWindow = Window<JobRow, JobState>;
 
 /**
  * `GET /ui/rows/history?ns=&state=&q=&cron=&since=&from=&rows=`: the records of Jobs that have ended, deleted or not,
- * newest first. `since` is a `Time`. `q` matches names only. `counts` is empty.
+ * newest first. `since` is a `Time`. `q` is a part of the name. `counts` is empty.
  */
-export interface HistoryWindow extends Window<JobRow, JobState> {
-  /** More records match than `total`, which grows with `from`. */
-  more: boolean;
-}
+export type HistoryWindow = Window<JobRow, JobState>;
 
 export type PodState = 'waiting' | 'starting' | 'running' | 'succeeded' | 'failed';
 
@@ -156,8 +156,8 @@ export interface JobEvent {
 }
 
 /**
- * `GET /ui/rows/job?ns=&name=&uid=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects one
- * attempt. The other parameters select Pods. Use `rows=0` for the heading of the logs and graph views.
+ * `GET /ui/rows/job?ns=&name=&uid=&graph=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects
+ * one attempt. The parameters from `state` on select Pods. Use `rows=0` for the logs and graph views.
  */
 export interface JobPage {
   job: JobRow;
@@ -180,6 +180,10 @@ export interface JobPage {
   cut: string[];
   /** Failed Pods first, grouped by exit code, then by index and creation. Absent if the caller may not list Pods. */
   pods?: Window<PodRow, PodState>;
+  /** Why deleted Pods may be missing from `pods`. */
+  notice?: string;
+  /** With `graph=true`, which needs the permission to list Jobs. */
+  graph?: Graph;
   /** Absent if there are no Pods. */
   strip?: Strip;
   /** The latest 20, newest first. Absent if the caller may not list Events. */
@@ -194,7 +198,12 @@ export interface Explanation {
   /** Like `JobRow.why`, with the last log line if the caller may read logs. */
   why: string;
   nextStep: string;
+  /** Why log lines are missing, if they are. */
+  notice?: string;
   failures: {
+    /** Such as "37 of 40 Pods: exit 1, connection refused". */
+    summary: string;
+    nextStep: string;
     /** Such as "exit 1" or "OOMKilled". */
     cause: string;
     pods: number;
@@ -229,7 +238,7 @@ export interface LogSource {
  */
 export type LogMessage =
   /** Every source so far. The list only grows. `pods` is the number of the Job's Pods that have logs. */
-  | { sources: LogSource[]; pods: number }
+  | { sources: LogSource[]; pods: number; warnings: string[] }
   /** `[position in sources, time, text]`. `time` is RFC 3339 with nine decimals, so it sorts as text. */
   | { lines: [number, string, string][] }
   /** A source could not be read, or not to its end. */
@@ -239,13 +248,13 @@ export type LogMessage =
 
 // Dependency graph
 
-/** `GET /ui/rows/graph?ns=&name=&uid=`: the Jobs that are connected to this one. */
+/** The Jobs that are connected to one Job. A name stands for its latest retry. */
 export interface Graph {
   /** `job` is absent if no Job has this name. */
   nodes: { name: string; job?: JobRow }[];
   /** `to` depends on `from`. Both are names in `nodes`. */
   edges: { from: string; to: string; condition: string; state: 'Waiting' | 'Partial' | 'Met' | 'Failed' }[];
-  /** The number of connected Jobs. Above 200, `nodes` has only this Job and its direct neighbours. */
+  /** The number of connected Jobs. Above 200, `nodes` has only this Job and up to 199 direct neighbours. */
   total: number;
 }
 
@@ -280,8 +289,8 @@ export interface CronRow {
   actions: Actions;
 }
 
-/** `GET /ui/rows/crons?ns=&q=&from=&rows=`, sorted by namespace and name. `counts` is empty. */
-export type CronsWindow = Window<CronRow>;
+/** `GET /ui/rows/crons?ns=&state=&q=&from=&rows=`: failing ones first, then by namespace and name. */
+export type CronsWindow = Window<CronRow, CronState>;
 
 // Nodes
 
@@ -305,11 +314,11 @@ export interface NodeRow {
   allocatable: Resources;
   /** The requests of its unfinished Pods. Absent unless the caller may list Pods in every namespace. */
   requested?: Resources;
-  /** The number of its unfinished Pods that the caller may list, and the first 50. `drain` evicts these. */
+  /** The number of its unfinished Pods that the caller may list, and the first 50 of them. */
   podCount: number;
   pods: { ns: string; name: string; job?: string }[];
   actions: Actions;
 }
 
-/** `GET /ui/rows/nodes?state=&q=&from=&rows=`, sorted by name. */
+/** `GET /ui/rows/nodes?state=&q=&from=&rows=`: down ones first, then cordoned ones and those with problems. */
 export type NodesWindow = Window<NodeRow, NodeState>;

@@ -1,6 +1,7 @@
 //! `raftsman cron pause|resume`
 
-use api::restore;
+pub use api::suspension::PAUSE_NOTE as NOTE;
+use api::{restore, suspension};
 use clap::Args;
 use proto::batch_v1::CronJob;
 
@@ -8,9 +9,6 @@ use crate::command::report::{ActionArgs, Report};
 use crate::command::restored::{self, ResumeArgs};
 use crate::command::select::Target;
 use crate::failure::Failure;
-
-/// The annotation that says why a CronJob is paused; `kubectl describe` shows it.
-pub const NOTE: &str = "raftsman.io/pause-note";
 
 #[derive(Debug, Args)]
 pub struct PauseArgs {
@@ -45,19 +43,7 @@ fn resume_if_paused(cron_job: &mut CronJob) -> bool {
 
 /// Sets `spec.suspend` and the note.
 async fn set(args: &ActionArgs<CronJob>, paused: bool, note: Option<String>) -> Result<(), Failure> {
-    let set = |cron_job: &mut CronJob| {
-        let before = cron_job.spec.get_or_insert_default().suspend.replace(paused).unwrap_or(false);
-        let annotations = &mut cron_job.metadata.get_or_insert_default().annotations;
-        // The user's own pause replaces that of a restore, so `resume --restored` does not end it.
-        let changed = annotations.remove(restore::PAUSED).is_some() || before != paused;
-        let old = match &note {
-            Some(note) => annotations.insert(NOTE.to_owned(), note.clone()),
-            // A note stays for as long as the pause.
-            None if paused => return changed,
-            None => annotations.remove(NOTE),
-        };
-        changed || old != note
-    };
+    let set = |cron_job: &mut CronJob| suspension::set_cron_job(cron_job, paused, note.as_deref());
     let act = async |target: &Target<CronJob>, report: &mut Report<CronJob>| -> Result<(), Failure> {
         match target.session.change(&target.name, report.is_dry_run, set).await? {
             (cron_job, true) => report.done(cron_job, if paused { "paused" } else { "resumed" }),

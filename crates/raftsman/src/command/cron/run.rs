@@ -31,10 +31,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
 
 async fn start(target: &Target<CronJob>, name: Option<&str>, report: &mut Report<Job>) -> Result<(), Failure> {
     let cron_job = target.get().await?;
-    let mut job = cron_run::by_hand(&cron_job, name.unwrap_or_default().to_owned());
-    if name.is_none() {
-        job.metadata.get_or_insert_default().generate_name = format!("{}-", cron_job.name());
-    }
+    let job = name.map_or_else(|| cron_run::unnamed(&cron_job), |name| cron_run::by_hand(&cron_job, name.to_owned()));
     let (created, _) = target.session.client.create_with_warnings(job, report.is_dry_run).await?;
     report.done(created, "created");
     let active = cron_job.status.as_ref().map_or(0, |status| status.active.len());

@@ -1,0 +1,159 @@
+//! The query parameters of the console's endpoints.
+
+use std::collections::HashMap;
+use std::str::FromStr;
+
+use api::field::quote;
+use api::status::{self, StatusError};
+use axum::extract::Query;
+use http::Uri;
+
+const ROWS_DEFAULT: usize = 50;
+const ROWS_MAX: usize = 200;
+const TAIL_DEFAULT: u32 = 5_000;
+const TAIL_MAX: u32 = 100_000;
+const VALUE_BYTES_MAX: usize = 256;
+
+/// A text parameter that is absent is empty.
+#[derive(Clone, Debug)]
+pub(super) struct Params {
+    pub namespace: String,
+    pub name: String,
+    pub uid: String,
+    pub cron: String,
+    pub pod: String,
+    pub container: String,
+    pub sort: String,
+    pub states: Vec<String>,
+    /// The words of `q`, in lower case.
+    pub words: Vec<String>,
+    /// Milliseconds since the epoch.
+    pub since: Option<i64>,
+    pub from: usize,
+    pub rows: usize,
+    pub tail: u32,
+    pub follow: bool,
+    pub graph: bool,
+}
+
+impl Params {
+    /// # Errors
+    /// 400, naming the parameter.
+    pub fn parse(uri: &Uri) -> Result<Params, StatusError> {
+        let Query(query) = Query::<HashMap<String, String>>::try_from_uri(uri)
+            .map_err(|error| status::bad_request(error.body_text()))?;
+        if let Some((name, _)) = query.iter().find(|(_, value)| value.len() > VALUE_BYTES_MAX) {
+            let name = quote(api::meta::cut(name, 64));
+            return Err(status::bad_request(format!("parameter {name} is longer than {VALUE_BYTES_MAX} bytes")));
+        }
+        let text = |name: &str| query.get(name).cloned().unwrap_or_default();
+        let params = Params {
+            namespace: text("ns"),
+            name: text("name"),
+            uid: text("uid"),
+            cron: text("cron"),
+            pod: text("pod"),
+            container: text("container"),
+            sort: text("sort"),
+            states: text("state").split(',').filter(|state| !state.is_empty()).map(str::to_owned).collect(),
+            words: text("q").split_whitespace().map(str::to_lowercase).collect(),
+            since: number("since", &text("since"), 253_402_300_799_000_u64)?.and_then(|at| i64::try_from(at).ok()),
+            from: number("from", &text("from"), 1_000_000_000)?.unwrap_or(0),
+            rows: number("rows", &text("rows"), ROWS_MAX)?.unwrap_or(ROWS_DEFAULT),
+            tail: number("tail", &text("tail"), TAIL_MAX)?.unwrap_or(TAIL_DEFAULT),
+            follow: flag("follow", &text("follow"))?.unwrap_or(true),
+            graph: flag("graph", &text("graph"))?.unwrap_or(false),
+        };
+        if !params.namespace.is_empty() && !api::names::dns_label(&params.namespace).is_empty() {
+            return Err(invalid("ns", &params.namespace, "the name of a namespace"));
+        }
+        Ok(params)
+    }
+
+    /// Checks that the parameters identify one object.
+    pub fn require_object(&self, is_namespaced: bool) -> Result<(), StatusError> {
+        if is_namespaced && self.namespace.is_empty() {
+            return Err(invalid("ns", "", "the name of a namespace"));
+        }
+        if !api::names::dns_subdomain(&self.name).is_empty() {
+            return Err(invalid("name", &self.name, "the name of an object"));
+        }
+        Ok(())
+    }
+
+    /// Checks that `state` names only these.
+    pub fn require_states(&self, known: &[&str]) -> Result<(), StatusError> {
+        match self.states.iter().find(|state| !known.contains(&state.as_str())) {
+            Some(state) => Err(invalid("state", state, &format!("one of {}", known.join(", ")))),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether `text`, which is in lower case, contains every word of `q`.
+    pub fn matches(&self, text: &str) -> bool {
+        self.words.iter().all(|word| text.contains(word.as_str()))
+    }
+}
+
+pub(super) fn invalid(name: &str, value: &str, expected: &str) -> StatusError {
+    status::bad_request(format!("invalid {name} {}: expected {expected}", quote(value)))
+}
+
+fn flag(name: &str, text: &str) -> Result<Option<bool>, StatusError> {
+    match text {
+        "" => Ok(None),
+        "true" | "1" => Ok(Some(true)),
+        "false" | "0" => Ok(Some(false)),
+        _ => Err(invalid(name, text, "true or false")),
+    }
+}
+
+fn number<T>(name: &str, text: &str, max: T) -> Result<Option<T>, StatusError>
+where
+    T: FromStr + PartialOrd + std::fmt::Display,
+{
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let number = text.parse::<T>().ok().filter(|number| *number <= max);
+    number.map(Some).ok_or_else(|| invalid(name, text, &format!("a number from 0 to {max}")))
+}
+
+#[cfg(test)]
+pub(super) fn of(query: &str) -> Result<Params, StatusError> {
+    Params::parse(&format!("/?{query}").parse().expect("a valid URI"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_values_are_defaults() {
+        let params = of("ns=&state=&q=&from=&rows=&follow=").unwrap();
+        assert_eq!((params.from, params.rows, params.follow), (0, ROWS_DEFAULT, true));
+        assert!(params.states.is_empty() && params.matches("anything"));
+    }
+
+    #[test]
+    fn every_word_must_occur() {
+        let params = of("q=Night+exit%201").unwrap();
+        assert!(params.matches("a/nightly exit 1") && !params.matches("a/nightly"));
+    }
+
+    #[test]
+    fn errors_name_the_parameter() {
+        let long = format!("q={}", "x".repeat(257));
+        for (query, expected) in [
+            ("rows=201", "invalid rows \"201\": expected a number from 0 to 200"),
+            ("from=-1", "invalid from"),
+            ("since=yesterday", "invalid since"),
+            ("ns=a/b", "invalid ns"),
+            ("follow=maybe", "invalid follow"),
+            (&long, "parameter \"q\" is longer"),
+        ] {
+            let error = of(query).unwrap_err();
+            assert!(error.code() == 400 && error.message().starts_with(expected), "{query}: {error}");
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! The rows of a Job's Pods, and the strip that shows all of them over time.
+
+use std::collections::BTreeMap;
+
+use api::meta::Object;
+use api::quantity::Quantity;
+use api::time::Instant;
+use api::{condition, indexes};
+use proto::core_v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
+use proto::raftsman_v1::LogRun;
+use serde_json::{Value, json};
+
+use super::call::{millis, non_empty};
+use super::params::Params;
+use super::summaries::Summary;
+use super::window::Window;
+
+pub(super) const STATES: [&str; 5] = ["waiting", "starting", "running", "succeeded", "failed"];
+const BUCKETS_MAX: i64 = 120;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PodSummary {
+    pub name: Box<str>,
+    /// The name and UID of the Job that controls it.
+    pub job: Option<(Box<str>, Box<str>)>,
+    pub requests: Resources,
+    state: &'static str,
+    reason: Box<str>,
+    index: Option<u32>,
+    node: Box<str>,
+    exit_code: Option<i32>,
+    restarts: i32,
+    created: i64,
+    scheduled: Option<i64>,
+    started: Option<i64>,
+    ended: Option<i64>,
+    peak_memory_bytes: Option<i64>,
+    is_deleted: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Resources {
+    cpu_millis: i64,
+    memory_bytes: i64,
+    gpus: i64,
+    pods: i64,
+}
+
+impl Resources {
+    pub fn of(amounts: &BTreeMap<String, Quantity>) -> Resources {
+        let gpus = amounts.iter().filter(|(name, _)| name.ends_with("/gpu"));
+        Resources {
+            cpu_millis: amounts.get("cpu").map_or(0, Quantity::millis),
+            memory_bytes: amounts.get("memory").map_or(0, Quantity::value),
+            gpus: gpus.fold(0, |sum: i64, (_, amount)| sum.saturating_add(amount.value())),
+            pods: amounts.get("pods").map_or(0, Quantity::value),
+        }
+    }
+
+    pub fn plus(self, other: Resources) -> Resources {
+        Resources {
+            cpu_millis: self.cpu_millis.saturating_add(other.cpu_millis),
+            memory_bytes: self.memory_bytes.saturating_add(other.memory_bytes),
+            gpus: self.gpus.saturating_add(other.gpus),
+            pods: self.pods.saturating_add(other.pods),
+        }
+    }
+}
+
+impl Summary for PodSummary {
+    type Kind = Pod;
+
+    fn of(mut pod: Pod, _: Instant) -> PodSummary {
+        let (spec, status) = (pod.spec.take().unwrap_or_default(), pod.status.take().unwrap_or_default());
+        let state = match status.phase.as_str() {
+            "Succeeded" => "succeeded",
+            "Failed" => "failed",
+            "Running" => "running",
+            _ if spec.node_name.is_empty() => "waiting",
+            _ => "starting",
+        };
+        // The main containers come first, because sidecars are killed when those have ended.
+        let containers = || status.container_statuses.iter().chain(&status.init_container_statuses);
+        let exits = || containers().filter_map(terminated);
+        let failure = exits().find(|exit| exit.exit_code != 0).filter(|_| state == "failed");
+        let created = millis(&pod.meta().creation_timestamp).unwrap_or_default();
+        let scheduled = condition::find(&status.conditions, "PodScheduled").filter(|bound| bound.status == "True");
+        let last_change = || status.conditions.iter().filter_map(|one| millis(&one.last_transition_time)).max();
+        let ended = exits().filter_map(|exit| millis(&exit.finished_at)).max().or_else(last_change);
+        let owner = pod.controller().filter(|owner| owner.kind == "Job");
+        PodSummary {
+            name: pod.name().into(),
+            job: owner.map(|owner| (owner.name.as_str().into(), owner.uid.as_str().into())),
+            requests: Resources { pods: 1, ..Resources::of(&api::resources::requests_of_containers(&spec)) },
+            state,
+            reason: reason(&status, failure, pod.is_deleting()).into(),
+            index: pod.annotation(indexes::INDEX).and_then(|index| index.parse().ok()),
+            node: spec.node_name.as_str().into(),
+            exit_code: failure.map(|exit| exit.exit_code).or((state == "succeeded").then_some(0)),
+            restarts: containers().map(|container| container.restart_count).fold(0, i32::saturating_add),
+            created,
+            scheduled: scheduled.and_then(|bound| millis(&bound.last_transition_time)),
+            started: status.container_statuses.iter().filter_map(started).min(),
+            ended: matches!(state, "succeeded" | "failed").then(|| ended.unwrap_or(created)),
+            peak_memory_bytes: exits().filter_map(|exit| exit.peak_memory_bytes).max(),
+            is_deleted: false,
+        }
+    }
+}
+
+fn terminated(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.state.as_ref()?.terminated.as_ref()
+}
+
+/// The earliest start that the status still has.
+fn started(container: &ContainerStatus) -> Option<i64> {
+    let states = container.last_state.iter().chain(&container.state);
+    let times = states.flat_map(|state| {
+        let running = state.running.iter().map(|running| &running.started_at);
+        running.chain(state.terminated.iter().map(|exit| &exit.started_at))
+    });
+    // A container that could not be started has the epoch as its start time.
+    times.filter_map(millis).filter(|at| *at > 0).min()
+}
+
+fn reason(status: &PodStatus, failure: Option<&ContainerStateTerminated>, is_deleting: bool) -> String {
+    if !status.reason.is_empty() || status.phase == "Succeeded" {
+        return status.reason.clone();
+    }
+    if let Some(exit) = failure {
+        return exit_reason(&exit.reason, exit.exit_code);
+    }
+    if is_deleting {
+        return "Terminating".to_owned();
+    }
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses);
+    let waiting = containers.filter_map(|container| container.state.as_ref()?.waiting.as_ref()).map(|wait| &wait.reason);
+    let unscheduled = condition::find(&status.conditions, "PodScheduled").filter(|bound| bound.status == "False");
+    waiting.chain(unscheduled.map(|bound| &bound.reason)).next().cloned().unwrap_or_default()
+}
+
+fn exit_reason(reason: &str, code: i32) -> String {
+    match (reason, api::why::signal_name(code)) {
+        ("" | "Error", Some(signal)) => format!("exit {code} ({signal})"),
+        ("" | "Error", None) => format!("exit {code}"),
+        _ => reason.to_owned(),
+    }
+}
+
+/// The deleted Pods among the runs of the log archive.
+pub(super) fn deleted(runs: &[LogRun]) -> Vec<PodSummary> {
+    // The last run of each container, by Pod.
+    let mut pods: BTreeMap<&str, BTreeMap<(bool, &str), &LogRun>> = BTreeMap::new();
+    for run in runs.iter().filter(|run| !run.pod_exists) {
+        let last = pods.entry(&run.pod).or_default().entry((run.init, &run.container)).or_insert(run);
+        if run.run > last.run {
+            *last = run;
+        }
+    }
+    let summary = |containers: BTreeMap<(bool, &str), &LogRun>| {
+        let first = *containers.values().next()?;
+        // If a main container has run, the init containers have succeeded, and how sidecars ended does not count.
+        let deciding = || containers.values().filter(|run| run.init == first.init);
+        let failure = deciding().find(|run| run.exit_code != Some(0));
+        let has_failed = failure.is_some() || first.init;
+        let started = deciding().filter_map(|run| millis(&run.started_at)).filter(|at| *at > 0).min();
+        let created = millis(&first.pod_created_at).or(started).unwrap_or_default();
+        Some(PodSummary {
+            name: first.pod.as_str().into(),
+            state: if has_failed { "failed" } else { "succeeded" },
+            reason: failure.and_then(|run| Some(exit_reason(&run.reason, run.exit_code?))).unwrap_or_default().into(),
+            index: first.index,
+            node: first.node.as_str().into(),
+            exit_code: if has_failed { failure.and_then(|run| run.exit_code) } else { Some(0) },
+            restarts: containers.values().map(|run| run.run as i32).fold(0, i32::saturating_add),
+            created,
+            started,
+            ended: containers.values().filter_map(|run| millis(&run.finished_at)).max().or(started).or(Some(created)),
+            is_deleted: true,
+            ..PodSummary::default()
+        })
+    };
+    pods.into_values().filter_map(summary).collect()
+}
+
+pub(super) fn window(mut pods: Vec<&PodSummary>, params: &Params) -> Value {
+    if !params.words.is_empty() {
+        pods.retain(|pod| params.matches(&format!("{} {} {}", pod.name, pod.node, pod.reason).to_lowercase()));
+    }
+    let key = |pod: &PodSummary| {
+        let has_failed = pod.state == "failed";
+        (!has_failed, pod.exit_code.filter(|_| has_failed), pod.index, pod.created)
+    };
+    let window = Window::of(pods, params, |pod| pod.state, |a, b| key(a).cmp(&key(b)).then_with(|| a.name.cmp(&b.name)));
+    let row = |pod: &&PodSummary| {
+        json!({
+            "name": &*pod.name,
+            "state": pod.state,
+            "reason": &*pod.reason,
+            "index": pod.index,
+            "node": non_empty(&pod.node),
+            "exitCode": pod.exit_code,
+            "restarts": pod.restarts,
+            "created": pod.created,
+            "scheduled": pod.scheduled,
+            "started": pod.started,
+            "ended": pod.ended,
+            "peakMemoryBytes": pod.peak_memory_bytes,
+            "deleted": pod.is_deleted.then_some(true),
+        })
+    };
+    window.to_json(window.rows.iter().map(row).collect())
+}
+
+/// Takes one pass over the Pods, however long each of them ran. `None` if there are none.
+pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Value> {
+    let start = pods.iter().map(|pod| pod.created).min()?;
+    let end = pods.iter().map(|pod| pod.ended.unwrap_or(now)).max()?.max(start);
+    // Whole seconds, because the times of Pods have no finer resolution.
+    let step = ((end - start) / BUCKETS_MAX / 1000 + 1) * 1000;
+    let bucket = |at: i64| ((at.clamp(start, end) - start) / step) as usize;
+    let count = bucket(end) + 1;
+    let [mut waiting, mut running, mut succeeded, mut failed] = std::array::from_fn(|_| vec![0_i64; count + 1]);
+    // `waiting` and `running` hold the differences between buckets until they are summed below.
+    let span = |differences: &mut [i64], first: usize, after: usize| {
+        differences[first] += 1;
+        differences[after.max(first)] -= 1;
+    };
+    for pod in pods {
+        let (after, started) = (pod.ended.map_or(count, |at| bucket(at) + 1), pod.started.map(bucket));
+        span(&mut waiting, bucket(pod.created), started.unwrap_or(after));
+        if let Some(started) = started {
+            span(&mut running, started, after);
+        }
+        match pod.state {
+            "succeeded" => succeeded[after - 1] += 1,
+            "failed" => failed[after - 1] += 1,
+            _ => {}
+        }
+    }
+    for index in 1..count {
+        waiting[index] += waiting[index - 1];
+        running[index] += running[index - 1];
+    }
+    let [waiting, running, succeeded, failed] = [&waiting, &running, &succeeded, &failed].map(|series| &series[..count]);
+    Some(json!({"start": start, "step": step, "waiting": waiting, "running": running, "succeeded": succeeded, "failed": failed}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::params;
+    use super::*;
+
+    fn pod(state: &'static str, created: i64, started: Option<i64>, ended: Option<i64>) -> PodSummary {
+        let millis = |seconds: i64| seconds * 1000;
+        PodSummary { state, created: millis(created), started: started.map(millis), ended: ended.map(millis), ..Default::default() }
+    }
+
+    #[test]
+    fn the_strip_counts_each_phase() {
+        let pods = [pod("succeeded", 10, Some(11), Some(12)), pod("failed", 10, None, Some(11)), pod("running", 12, Some(13), None)];
+        let expected = json!({
+            "start": 10_000, "step": 1000,
+            "waiting": [2, 1, 1, 0, 0], "running": [0, 1, 1, 1, 1], "succeeded": [0, 0, 1, 0, 0], "failed": [0, 1, 0, 0, 0],
+        });
+        assert_eq!(strip(&pods.each_ref(), 14_000), Some(expected));
+    }
+
+    #[test]
+    fn the_strip_of_100_000_pods_is_small_and_loses_none() {
+        // Some nodes' clocks are behind.
+        let pods: Vec<_> = (0..100_000).map(|n| pod("succeeded", n, Some(n + 2), Some(n + n % 50 - 5))).collect();
+        let strip = strip(&pods.iter().collect::<Vec<_>>(), 0).unwrap();
+        let ended = strip["succeeded"].as_array().unwrap();
+        assert!(ended.len() <= 120 && strip["running"].as_array().unwrap().iter().all(|count| count.is_u64()));
+        assert_eq!(ended.iter().filter_map(Value::as_i64).sum::<i64>(), 100_000);
+    }
+
+    #[test]
+    fn a_deleted_pod_ends_as_the_last_run_of_its_main_container() {
+        let run = |pod: &str, container: &str, run, code| LogRun {
+            pod: pod.to_owned(),
+            container: container.to_owned(),
+            init: container != "main",
+            run,
+            exit_code: Some(code),
+            ..LogRun::default()
+        };
+        let runs = [run("a", "main", 1, 0), run("a", "main", 0, 1), run("a", "sidecar", 0, 143), run("b", "init", 0, 3)];
+        let pods = deleted(&runs);
+        let rows = &window(pods.iter().collect(), &params::of("").unwrap())["rows"];
+        assert_eq!((&rows[0]["name"], &rows[0]["reason"]), (&json!("b"), &json!("exit 3")));
+        assert_eq!((&rows[1]["state"], &rows[1]["restarts"]), (&json!("succeeded"), &json!(1)));
+    }
+}
