@@ -30,6 +30,7 @@ pub mod selector;
 pub mod silence;
 pub mod status;
 pub mod storage;
+pub mod suspension;
 pub mod taint;
 pub mod time;
 pub mod unsupported_kinds;

@@ -63,6 +63,14 @@ impl KindCache {
         View { objects, revision: inner.revision.max(global) }
     }
 
+    /// The objects whose key begins with `prefix`, in key order.
+    pub(crate) fn prefixed(&self, prefix: &str) -> Vec<Arc<CachedObject>> {
+        let inner = self.inner.read();
+        let range = inner.objects.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let objects = range.take_while(|(key, _)| key.starts_with(prefix)).map(|(_, object)| object);
+        objects.filter(|object| !object.is_unreadable()).cloned().collect()
+    }
+
     /// The keys of the unreadable Secrets of `namespace` (empty: all), which views omit.
     pub(crate) fn unreadable(&self, namespace: &str) -> Vec<String> {
         let is_inside = |key: &&String| namespace.is_empty() || key.split('/').next() == Some(namespace);

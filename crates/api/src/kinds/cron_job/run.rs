@@ -37,6 +37,13 @@ pub fn by_hand(cron_job: &CronJob, name: String) -> Job {
     job
 }
 
+/// The same, with a name that the server generates.
+pub fn unnamed(cron_job: &CronJob) -> Job {
+    let mut job = by_hand(cron_job, String::new());
+    job.metadata.get_or_insert_default().generate_name = format!("{}-", cron_job.name());
+    job
+}
+
 /// Whether a user started this run, or backfilled it.
 pub fn is_manual(job: &Job) -> bool {
     job.annotation(INSTANTIATE).is_some()
