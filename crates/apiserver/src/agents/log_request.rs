@@ -75,6 +75,22 @@ pub(super) fn source(pod: &Pod, request: &OutputRequest) -> Result<Source, Statu
     }
 }
 
+/// The number of the run that a request means, according to the Pod's status.
+pub(super) fn run_number(pod: &Pod, request: &OutputRequest) -> Option<u32> {
+    let resumed = container_log::options::resume(request).ok()?.map(|(number, _)| number);
+    resumed.or(request.run).or_else(|| latest_run(pod, &request.container))
+}
+
+/// Whether the Pod's status knows of this run.
+pub(crate) fn has_run(pod: &Pod, container: &str, run: u32) -> bool {
+    latest_run(pod, container) >= Some(run)
+}
+
+fn latest_run(pod: &Pod, container: &str) -> Option<u32> {
+    let known = container_status(pod, container).filter(|known| !known.container_id.is_empty())?;
+    u32::try_from(known.restart_count).ok()
+}
+
 /// Why a container has no run.
 pub(super) fn not_started(pod: &Pod, request: &OutputRequest) -> StatusError {
     let state = container_status(pod, &request.container).and_then(|known| known.state.as_ref());
@@ -97,7 +113,7 @@ fn container_status<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus>
 }
 
 /// A container ID is `RUNTIME://POD_UID/CONTAINER/RUN`.
-fn run_of(end: &ContainerStateTerminated) -> Option<u32> {
+pub(crate) fn run_of(end: &ContainerStateTerminated) -> Option<u32> {
     end.container_id.rsplit_once('/')?.1.parse().ok()
 }
 

@@ -2,15 +2,17 @@
 //! a refusal is an error with a status code.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api::meta::Object;
 use api::status::{self, StatusError};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use prost::Message;
 use proto::core_v1::Pod;
-use proto::raftsman_v1::{AgentOutputRequest, OutputChunk, OutputRequest, server_message};
+use proto::raftsman_v1::{AgentOutputRequest, LogRun, OutputChunk, OutputRequest, server_message};
 
 use super::log_request::{self, Source};
 use super::{Agents, BEGIN_MAX, Piece, WINDOW};
@@ -35,8 +37,25 @@ pub struct Logs {
     pub chunks: BoxStream<'static, Result<OutputChunk, StatusError>>,
 }
 
+/// Where the logs of a Job's Pods remain after their node has lost them.
+pub trait Archive: Send + Sync {
+    /// `None`: it does not have the run.
+    fn open<'a>(
+        &'a self,
+        run: &'a LogRun,
+        request: OutputRequest,
+        warnings: LaterWarnings,
+    ) -> BoxFuture<'a, Result<Option<Logs>, StatusError>>;
+}
+
 impl Agents {
-    /// Opens the log of a container of `pod`.
+    /// Makes [`Agents::read_logs`] fall back to `archive`. Only the first call has an effect.
+    pub fn fall_back_to(&self, archive: &Arc<impl Archive + 'static>) {
+        let archive = Arc::downgrade(archive);
+        self.archive.set(archive).ok();
+    }
+
+    /// Opens the log of a container of `pod`, on its node or else in the archive.
     ///
     /// # Errors
     /// 400 for a run that has not started, 410 for a deleted log, 503 when the node's agent is not connected here, and 504 when
@@ -55,17 +74,40 @@ impl Agents {
             Ok(Source::Run { number, is_latest }) => (request.run, request.previous) = (Some(number), !is_latest),
             _ if is_resumed => {}
             Ok(Source::Empty) => return Ok(Logs { opening: OutputChunk::default(), chunks: stream::empty().boxed() }),
-            Err(error) => return Err(error),
+            Err(error) => return self.read_archived(pod, request, warnings, error).await,
         }
-        let logs = self.open(node, pod.uid(), request.clone(), warnings).await;
-        // The agent knows that there is no run, and the status knows why.
-        logs.map_err(|error| match error.code() {
-            400 if error.message().contains("is waiting to start") => log_request::not_started(pod, &request),
-            _ => error,
-        })
+        match self.open_logs(node, pod.uid(), request.clone(), warnings).await {
+            Ok(logs) => Ok(logs),
+            // The agent knows that there is no run, and the status knows why.
+            Err(error) if error.code() == 400 && error.message().contains("is waiting to start") => {
+                Err(log_request::not_started(pod, &request))
+            }
+            Err(error) => self.read_archived(pod, request, warnings, error).await,
+        }
     }
 
-    async fn open(
+    /// Returns `error`, which is why the node did not serve the log, unless the archive has it.
+    async fn read_archived(
+        &self,
+        pod: &Pod,
+        request: OutputRequest,
+        warnings: LaterWarnings,
+        error: StatusError,
+    ) -> Result<Logs, StatusError> {
+        let archive = self.archive.get().and_then(Weak::upgrade).filter(|_| matches!(error.code(), 410 | 500..));
+        let number = log_request::run_number(pod, &request);
+        let run = number.and_then(|number| api::log_run::of(pod, &request.container, number));
+        let Some((archive, run)) = archive.zip(run) else { return Err(error) };
+        // A node that has just failed to respond is not asked again.
+        let run = LogRun { archived: error.code() != 410, ..run };
+        match archive.open(&run, OutputRequest { run: number, ..request }, warnings).await {
+            Ok(logs) => logs.ok_or(error),
+            Err(cause) => Err(status::failure(cause.code(), cause.reason(), format!("{error}, and {cause}"))),
+        }
+    }
+
+    /// Opens a log on a node. The caller has made sure that the Pod of this UID may be read.
+    pub(crate) async fn open_logs(
         &self,
         node: &str,
         pod_uid: &str,

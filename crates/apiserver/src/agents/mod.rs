@@ -14,11 +14,12 @@
 
 pub mod log_request;
 mod logs;
+mod pending;
 mod session;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use api::status::{self, StatusError};
@@ -30,7 +31,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
-pub use logs::{LaterWarnings, Logs};
+pub use logs::{Archive, LaterWarnings, Logs};
 pub use session::{Answer, Input, Piece, Session};
 
 /// Pieces of an answer on their way to one reader.
@@ -47,6 +48,8 @@ type Reader = mpsc::Sender<Result<Piece, StatusError>>;
 pub struct Agents {
     /// The stream that speaks for a node: the newest wins.
     nodes: Mutex<HashMap<String, Weak<Agent>>>,
+    /// Has the logs that nodes have lost.
+    archive: OnceLock<Weak<dyn Archive>>,
 }
 
 /// One agent's stream.
@@ -56,6 +59,8 @@ pub struct Agent {
     next: AtomicU64,
     /// Whether it supports `AgentOutputRequest.chunks`.
     output_chunks: AtomicBool,
+    /// Whether it supports `ServerMessage.pending_logs`.
+    pending_logs: AtomicBool,
 }
 
 /// A request that is not answered to its end.
@@ -74,8 +79,8 @@ impl Drop for Asked {
 impl Agents {
     /// A new stream that speaks for these nodes until the returned agent is dropped.
     pub fn connect(&self, nodes: &[String], to_agent: mpsc::Sender<ServerMessage>) -> Arc<Agent> {
-        let (next, output_chunks) = (AtomicU64::new(1), AtomicBool::new(false));
-        let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks });
+        let (next, output_chunks, pending_logs) = (AtomicU64::new(1), AtomicBool::new(false), AtomicBool::new(false));
+        let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks, pending_logs });
         let mut table = self.nodes.lock();
         table.retain(|_, agent| agent.strong_count() > 0);
         for node in nodes {
@@ -170,7 +175,8 @@ impl Agent {
                 }
             }
             Some(agent_message::Message::Hello(hello)) => {
-                self.output_chunks.store(hello.output_chunks, Ordering::Relaxed)
+                self.output_chunks.store(hello.output_chunks, Ordering::Relaxed);
+                self.pending_logs.store(hello.pending_logs, Ordering::Relaxed);
             }
             None => {}
         }

@@ -1,0 +1,55 @@
+//! The settings of the log archive, and what it needs from the process that runs it.
+
+use std::fmt::Debug;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use object_store::ObjectStore;
+use proto::raftsman_v1::{PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
+
+/// The default stores nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Config {
+    /// `None`: this server stores no logs, but reads those of other servers.
+    pub backend: Option<Backend>,
+    pub max_age: Duration,
+    pub max_bytes: u64,
+    /// Free space that a directory leaves on its file system.
+    pub min_free_bytes: u64,
+    /// This server's name.
+    pub name: String,
+    /// The URL at which other servers reach this one.
+    pub url: String,
+    /// Whether it is also the store member of this name.
+    pub is_member: bool,
+    /// `None`: this server has no credentials for other servers.
+    pub peers: Option<Arc<dyn Peers>>,
+}
+
+/// Where a server stores logs.
+#[derive(Clone, Debug)]
+pub enum Backend {
+    Directory(PathBuf),
+    Bucket(Arc<dyn Bucket>),
+}
+
+/// A prefix in an S3 bucket.
+pub trait Bucket: Debug + Send + Sync {
+    /// Equal on the servers that share it.
+    fn id(&self) -> String;
+    /// A client with the current credentials. Blocking.
+    fn open(&self) -> std::io::Result<Arc<dyn ObjectStore>>;
+    /// The cause of an error, without credentials.
+    fn describe(&self, error: &object_store::Error) -> String;
+}
+
+pub type PeerError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Calls `LogPeerService` on other servers.
+pub trait Peers: Debug + Send + Sync {
+    fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>>;
+    /// `None`: that server does not store the run.
+    fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>>;
+}

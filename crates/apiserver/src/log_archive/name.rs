@@ -1,0 +1,116 @@
+//! The names of stored objects. Each run is one object:
+//!
+//! ```text
+//! CLUSTER/NAMESPACE_UID/JOB_UID/INDEX_CREATED_hash(POD)_POD_UID_CONTAINER_RUN_hash(NODE).ok|.failed
+//! ```
+//!
+//! The name follows from the run, so a repeated upload replaces its own object and a read needs no listing. It contains the
+//! node, so no node can replace another's. Names sort as runs are listed, and answer every filter without a read.
+
+use api::log_run::has_failed;
+use api::names;
+use proto::raftsman_v1::{LogRun, LogRunFilter};
+use sha2::{Digest, Sha256};
+
+const FAILED: &str = "failed";
+const OK: &str = "ok";
+const REASON_BYTES_MAX: usize = 128;
+
+/// Identifies a run within its Job, whether it has ended or not.
+pub fn key(run: &LogRun) -> String {
+    let created = run.pod_created_at.as_ref().and_then(|time| time.seconds).unwrap_or(0).max(0);
+    let (index, pod, node) = (index(run.index), hash(&run.pod), hash(&run.node));
+    format!("{index}_{created:011}_{pod}_{}_{}_{:010}_{node}", run.pod_uid, run.container, run.run)
+}
+
+pub fn object(run: &LogRun) -> String {
+    candidates(run).into_iter().next().expect("there are two")
+}
+
+/// The names that the run may have, the likelier first. A reader may not know how it ended.
+pub fn candidates(run: &LogRun) -> [String; 2] {
+    let results = if has_failed(run) { [FAILED, OK] } else { [OK, FAILED] };
+    results.map(|result| format!("{}.{result}", key(run)))
+}
+
+/// The key in an object's name, if the filter selects it.
+pub fn select<'a>(object: &'a str, filter: &LogRunFilter) -> Option<&'a str> {
+    let (key, result) = object.rsplit_once('.')?;
+    let [own_index, _, pod, _, container, _, _] = key.split('_').collect::<Vec<_>>()[..] else { return None };
+    let is_selected = (result == FAILED || (result == OK && !filter.failed))
+        && (filter.index.is_none() || own_index == index(filter.index))
+        && (filter.container.is_empty() || container == filter.container)
+        && (filter.pod.is_empty() || pod == hash(&filter.pod));
+    is_selected.then_some(key)
+}
+
+fn index(index: Option<u32>) -> String {
+    index.map_or_else(|| "x".to_owned(), |index| format!("{index:010}"))
+}
+
+fn hash(name: &str) -> String {
+    hex::encode(&Sha256::digest(name)[..12])
+}
+
+pub fn is_uid(text: &str) -> bool {
+    names::dns_label(text).is_empty()
+}
+
+/// A field of a run that cannot be part of a name.
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[error("invalid run: {0} is missing or malformed")]
+pub struct Invalid(&'static str);
+
+pub fn validate(run: &LogRun) -> Result<(), Invalid> {
+    let is_name = |text| names::dns_subdomain(text).is_empty();
+    let checks = [
+        ("namespace", names::dns_label(&run.namespace).is_empty()),
+        ("job", is_name(&run.job)),
+        ("job_uid", is_uid(&run.job_uid)),
+        ("pod", is_name(&run.pod)),
+        ("pod_uid", is_uid(&run.pod_uid)),
+        ("node", is_name(&run.node)),
+        ("container", names::dns_label(&run.container).is_empty()),
+        ("reason", run.reason.len() <= REASON_BYTES_MAX && !run.reason.contains(char::is_control)),
+    ];
+    checks.into_iter().find(|(_, is_valid)| !is_valid).map_or(Ok(()), |(field, _)| Err(Invalid(field)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run() -> LogRun {
+        let (namespace, job, job_uid, pod, pod_uid) = ("ns".into(), "j".into(), "1".into(), "j-a".into(), "2".into());
+        let (node, container) = ("n1".into(), "main".into());
+        LogRun { namespace, job, job_uid, pod, pod_uid, node, container, index: Some(9), ..LogRun::default() }
+    }
+
+    #[test]
+    fn a_name_answers_the_filters() {
+        let (running, failed) = (run(), LogRun { exit_code: Some(1), ..run() });
+        let all = LogRunFilter { pod: "j-a".into(), index: Some(9), container: "main".into(), failed: true };
+        assert_eq!(select(&object(&failed), &all), Some(key(&running).as_str()));
+        assert_eq!(select(&object(&running), &all), None);
+        for other in [
+            LogRunFilter { pod: "j-b".into(), ..all.clone() },
+            LogRunFilter { index: Some(0), ..all.clone() },
+            LogRunFilter { container: "mai".into(), ..all.clone() },
+        ] {
+            assert_eq!(select(&object(&failed), &other), None, "{other:?}");
+        }
+        assert_eq!(select("notes.txt", &LogRunFilter::default()), None);
+        assert!(key(&run()) < key(&LogRun { index: Some(10), ..run() }));
+        assert_ne!(key(&run()), key(&LogRun { node: "n2".into(), ..run() }));
+    }
+
+    #[test]
+    fn no_field_can_leave_its_directory() {
+        assert_eq!(validate(&run()), Ok(()));
+        for text in ["", "..", "a/b", "a_b"] {
+            assert_eq!(validate(&LogRun { job_uid: text.into(), ..run() }), Err(Invalid("job_uid")));
+            assert_eq!(validate(&LogRun { pod_uid: text.into(), ..run() }), Err(Invalid("pod_uid")));
+            assert_eq!(validate(&LogRun { container: text.into(), ..run() }), Err(Invalid("container")));
+        }
+    }
+}
