@@ -77,6 +77,7 @@ mod rejected_writes;
 mod restore;
 mod sandbox;
 mod services;
+mod sign_in;
 mod snapshot;
 mod status;
 mod storage;

@@ -76,6 +76,7 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
         walk.send("GET", path, &Value::Null).await;
     }
     walk.denied("GET", "/metrics", &Value::Null).await;
+    walk.sign_in().await;
     walk.get(&format!("/api/v1/namespaces/{}/serviceaccounts/tenant", walk.own)).await;
     walk.sent.get()
 }
@@ -113,6 +114,19 @@ impl Walk<'_> {
     async fn fails(&self, method: &str, path: &str, body: &Value) {
         let (code, text) = self.send(method, path, body).await;
         assert!((400..500).contains(&code), "{method} {path}: {code} {text}");
+    }
+
+    /// A console session from the tenant's code is the tenant's, and gets no further than the token.
+    async fn sign_in(&self) {
+        let (_, issued) = self.send("POST", "/ui/auth/code", &json!({})).await;
+        let code = json!({"code": serde_json::from_str::<Value>(&issued).unwrap()["code"]});
+        let user = format!("system:serviceaccount:{}:tenant", self.own);
+        for body in [code, json!({})] {
+            let (status, session) = self.send("POST", "/ui/auth/session", &body).await;
+            assert!(status == 201 && serde_json::from_str::<Value>(&session).unwrap()["user"] == user, "{session}");
+        }
+        assert_eq!(self.get("/ui/auth/session").await["user"], user);
+        self.fails("DELETE", "/ui/auth/session", &Value::Null).await;
     }
 
     async fn discover(&self) -> Vec<Route> {
