@@ -10,9 +10,21 @@ use crate::error::Error;
 impl Client {
     /// Runs again what had not succeeded of a failed Job, and the Jobs that failed because of it. Answers the new Jobs.
     pub async fn retry_job(&self, namespace: &str, name: &str, dry_run: bool) -> Result<Vec<Job>, Error> {
+        self.retry_job_attempt(namespace, name, "", dry_run).await
+    }
+
+    /// The same for the Job with this UID, which may have been deleted. Servers without a history ignore `uid`.
+    pub async fn retry_job_attempt(
+        &self,
+        namespace: &str,
+        name: &str,
+        uid: &str,
+        dry_run: bool,
+    ) -> Result<Vec<Job>, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.JobService/Retry");
         let dry_run = dry_run.then(|| "All".to_owned()).into_iter().collect();
-        let asked = JobRetryRequest { namespace: namespace.to_owned(), name: name.to_owned(), dry_run };
+        let (namespace, name, uid) = (namespace.to_owned(), name.to_owned(), uid.to_owned());
+        let asked = JobRetryRequest { namespace, name, uid, dry_run };
         let answer: JobList = self.call(path, asked).await?;
         Ok(answer.items)
     }

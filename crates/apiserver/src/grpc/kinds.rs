@@ -207,7 +207,7 @@ async fn retry(registry: &Registry, resource: &'static Resource, request: Reques
     let target = namespace::target(resource, &asked.namespace, &asked.name);
     let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, ..WriteOptions::default() };
     let permit = registry.permit(&ctx, "create", target, "retry").map_err(grpc)?;
-    Ok(registry.retry(&ctx, permit, &options).await.map_err(grpc)?.encode_to_vec().into())
+    Ok(registry.retry(&ctx, permit, &asked.uid, &options).await.map_err(grpc)?.encode_to_vec().into())
 }
 
 async fn cancel(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {

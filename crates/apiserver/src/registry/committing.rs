@@ -20,10 +20,13 @@ use super::{Registry, StatusError};
 use crate::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
 use crate::commit::{self, Condition, MAX_BYTES, MAX_GROUP_OPERATIONS, MAX_GROUPS, Outcome, PreparedGroup};
 use crate::context::{Identity, RequestContext};
+use crate::job_record::write::{Attachment, attach};
 use crate::{encryption, keys};
 
 /// Rounds that a group may lose against other writers.
 const MAX_ATTEMPTS: u32 = 6;
+/// After this many lost rounds, a group writes the templates of its records instead of comparing them.
+const UNCONDITIONAL_AFTER: u32 = 3;
 /// Bytes of a claim's name.
 const MAX_CLAIM: usize = 253;
 
@@ -39,18 +42,21 @@ enum Source {
 }
 
 /// A group that is ready: what is sent, and what is told when it has been written.
+#[derive(Default)]
 struct Ready {
     group: PreparedGroup,
     sources: Vec<Source>,
     writes: Vec<Prepared>,
     needs_fresh: bool,
+    /// The attachments for which the group has no room.
+    late: Vec<Attachment>,
 }
 
 /// Groups that are sent together.
 struct Round {
     indices: Vec<usize>,
     groups: Vec<PreparedGroup>,
-    rests: Vec<(Vec<Source>, Vec<Prepared>)>,
+    rests: Vec<(Vec<Source>, Vec<Prepared>, Vec<Attachment>)>,
     txn: Bytes,
 }
 
@@ -60,7 +66,7 @@ impl Round {
         for (index, ready) in ready {
             indices.push(index);
             groups.push(ready.group);
-            rests.push((ready.sources, ready.writes));
+            rests.push((ready.sources, ready.writes, ready.late));
         }
         let txn = commit::encode(&groups);
         Round { indices, groups, rests, txn }
@@ -76,6 +82,8 @@ struct Progress {
     fresh: bool,
     /// It may be written while the store has raised an alarm.
     essential: bool,
+    /// An alarm has rejected it although it is essential. etcd then takes only deletions, so they go without records.
+    alarmed: bool,
 }
 
 impl Progress {
@@ -133,7 +141,7 @@ impl Registry {
                 if state.answer.is_some() {
                     continue;
                 }
-                match self.ready(ctx, group, lease) {
+                match self.ready(ctx, group, lease).map(|ready| self.attached(ready, state)) {
                     Err(_) if !state.fresh => lagging = true,
                     Err(refused) => state.answer = Some(Err(refused)),
                     // Nothing to write, or nothing to be written: the answer must be true of the store, not of a lagging cache.
@@ -185,8 +193,7 @@ impl Registry {
 
     /// Prepares all writes and checks of one group.
     fn ready(&self, ctx: &RequestContext, group: &GroupAsk<'_>, lease: i64) -> Result<Ready, Refused> {
-        let mut ready =
-            Ready { group: PreparedGroup::default(), sources: Vec::new(), writes: Vec::new(), needs_fresh: false };
+        let mut ready = Ready::default();
         for (index, ask) in group.writes.iter().enumerate() {
             let refused = |error| Refused { error, index: i32::try_from(index).unwrap_or(i32::MAX) };
             self.require_readable(ask).map_err(refused)?;
@@ -238,6 +245,21 @@ impl Registry {
             return Err(Refused { error, index: 0 });
         }
         Ok(ready)
+    }
+
+    /// Adds the attachments of a group's writes, as far as it has room.
+    fn attached(&self, mut ready: Ready, state: &Progress) -> Ready {
+        let mut attachments = Vec::new();
+        for write in ready.writes.iter_mut().filter(|write| !write.attachment.is_empty()) {
+            if state.alarmed && write.effect == Effect::Removed {
+                write.attachment.dropped = Some("alarm");
+            } else {
+                attachments.push(write.attachment.take(state.attempts < UNCONDITIONAL_AFTER));
+            }
+        }
+        ready.late = attach(&mut ready.group, attachments, self.committer.room());
+        ready.sources.resize(ready.group.conditions.len(), Source::Beside);
+        ready
     }
 
     fn condition(&self, ctx: &RequestContext, check: &Check<'_>) -> Result<Condition, StatusError> {
@@ -315,9 +337,11 @@ impl Registry {
                     self.event_lease.forget().await;
                 }
                 let error = crate::storage::unavailable(&failure);
-                // Essential groups that an alarm rejected along with others go again, without those.
-                let again = !essential && crate::storage::is_alarm(&failure);
+                // Essential groups that an alarm rejected go again: without the other groups, and then without records.
+                let is_last_try = essential && indices.iter().all(|index| progress[*index].alarmed);
+                let again = !is_last_try && crate::storage::is_alarm(&failure);
                 for index in indices {
+                    progress[index].alarmed |= again && essential;
                     if !(again && progress[index].essential) {
                         progress[index].answer = Some(Err(Refused { error: error.clone(), index: 0 }));
                     }
@@ -325,7 +349,7 @@ impl Registry {
                 return;
             }
         };
-        for ((index, outcome), (sources, writes)) in indices.into_iter().zip(outcomes).zip(rests) {
+        for ((index, outcome), (sources, writes, late)) in indices.into_iter().zip(outcomes).zip(rests) {
             let state = &mut progress[index];
             match outcome {
                 Outcome::Done { revision } => {
@@ -333,6 +357,9 @@ impl Registry {
                         // The next request to this server is authorized with the change. A timeout does not undo the write.
                         self.caches.reached(revision).await.ok();
                     }
+                    let dropped = writes.iter().filter_map(|write| write.attachment.dropped);
+                    dropped.for_each(|reason| self.records.metrics.dropped(reason, 1));
+                    self.write_late(late).await;
                     state.answer = Some(Ok((revision, finished(writes, revision))));
                 }
                 Outcome::Conflict { found, revision } => {

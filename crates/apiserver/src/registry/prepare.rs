@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use super::admission::{Admission, Effects, Request};
 use super::ask::{Ask, Effect, Part};
-use super::{DeleteOptions, Registry, StatusError, Target, delete, metadata, restriction};
+use super::{DeleteOptions, Registry, StatusError, Target, delete, history, metadata, restriction};
 use crate::auth::Permit;
 use crate::cache::CachedObject;
 use crate::commit::{Change, Condition};
 use crate::context::{Identity, RequestContext};
+use crate::job_record::write::Attachment;
 use crate::keys;
 use crate::object::AnyObject;
 use crate::registry::Resource;
@@ -31,6 +32,8 @@ pub(super) struct Prepared {
     pub retry: bool,
     /// The decision hangs on other objects: it must be taken on a cache that is as new as the store.
     pub needs_fresh: bool,
+    /// The record of a Job that ends, and webhook events.
+    pub attachment: Attachment,
 }
 
 /// The object that is to be changed, read as far as the change needs it.
@@ -68,6 +71,7 @@ impl Prepared {
             warnings: effects.warnings,
             retry: true,
             needs_fresh: effects.needs_fresh,
+            attachment: Attachment::default(),
         }
     }
 
@@ -171,6 +175,7 @@ impl Registry {
             return Err(status::invalid(resource.info, &name, &errors));
         }
         strategy.complete_create(&mut *object);
+        self.set_creator(&ctx.identity, &mut object);
         let mut effects = admission.validate(&*object)?;
         effects.warnings.extend(strategy.warnings(&*object, None));
         let own = Condition { key: keys::object(resource, target.namespace, &name), revision: 0 };
@@ -209,6 +214,10 @@ impl Registry {
             Part::EphemeralContainers => super::ephemeral_containers::prepare(&mut *new, &**old),
             Part::Binding | Part::Metadata => {}
         }
+        history::keep_creator(&mut new, old);
+        if changed == Part::Main {
+            crate::webhook_event::note_resume(&self.caches, &mut *new, &**old, ctx.now);
+        }
         admission.mutate(&mut *new)?;
         let errors = match changed {
             Part::Main | Part::Finalize => strategy.validate_update(&*new, &**old),
@@ -232,6 +241,7 @@ impl Registry {
         }
         if delete::is_due(&*prepared.object) {
             prepared.effect = Effect::Removed;
+            prepared.attachment = self.attachment(old, &prepared.object, true, ctx.now);
             prepared.changes.insert(0, Change::Delete { key });
             prepared.changes.extend(events_of(target));
             return Ok(prepared);
@@ -241,6 +251,7 @@ impl Registry {
             prepared.object = old.clone_box();
             prepared.keep(current);
         } else {
+            prepared.attachment = self.attachment(old, &prepared.object, false, ctx.now);
             prepared.changes.insert(0, put_message(resource, target.namespace, target.name, &message));
         }
         Ok(prepared)
@@ -267,6 +278,7 @@ impl Registry {
         let mut prepared = Prepared::admitted(object, own, Effects::default());
         if gone {
             prepared.effect = Effect::Removed;
+            prepared.attachment = self.attachment(&old, &prepared.object, true, ctx.now);
             prepared.changes.push(Change::Delete { key });
             prepared.changes.extend(events_of(target));
         } else if prepared.object.encode() == *current.raw() {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use api::status;
+use api::meta::Object;
+use api::{job_record, status};
 use proto::batch_v1::{Job, JobList};
-use proto::meta_v1::{ListMeta, ObjectMeta};
+use proto::meta_v1::{ListMeta, ObjectMeta, OwnerReference};
 
 use super::ask::Check;
 use super::{Ask, GroupAsk, Part, Registry, StatusError, Target, WriteOptions, manager};
@@ -19,7 +20,8 @@ const CHECKS_MAX: usize = 32;
 const ATTEMPTS_MAX: usize = 5;
 
 impl Registry {
-    /// Makes the new Jobs, all in one group. That of the named one comes first in the answer.
+    /// Makes the new Jobs, all in one group. That of the named one comes first in the answer. A `uid` that is not empty selects one
+    /// of the Jobs that had this name. A deleted Job is retried from its record.
     ///
     /// # Errors
     /// 404, 409 where the Job has not failed or somebody else runs it again, 413 where more hangs on it than a group takes.
@@ -27,10 +29,11 @@ impl Registry {
         &self,
         ctx: &RequestContext,
         permit: Permit<'_>,
+        uid: &str,
         options: &WriteOptions,
     ) -> Result<JobList, StatusError> {
         for _ in 0..ATTEMPTS_MAX {
-            if let Some(created) = self.retry_once(ctx, permit, options).await? {
+            if let Some(created) = self.retry_once(ctx, permit, uid, options).await? {
                 return Ok(created);
             }
         }
@@ -43,17 +46,26 @@ impl Registry {
         &self,
         ctx: &RequestContext,
         permit: Permit<'_>,
+        uid: &str,
         options: &WriteOptions,
     ) -> Result<Option<JobList>, StatusError> {
-        let Target { resource, namespace, name } = permit.target();
+        let Target { resource, namespace, .. } = permit.target();
         self.caches.consistent().await?;
-        let failed = self.current(ctx, &permit)?;
+        let (failed, is_deleted) = match self.current(ctx, &permit) {
+            Ok(live) if uid.is_empty() || live.uid() == uid => (live.decode().downcast::<Job>().unwrap_or_default(), false),
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => (self.recorded(ctx, permit.target(), uid).await?, true),
+        };
+        let name = &failed.name().to_owned();
         let known = self.caches.kind(resource).view(namespace, 0).objects;
         // There may be very many.
         let decide = move || {
             let job = |object: AnyObject| object.downcast::<Job>();
-            let jobs: Vec<Job> = known.iter().filter_map(|known| job(known.decode())).collect();
-            let retries = api::retry::again(&job(failed.decode()).unwrap_or_default(), &jobs)?;
+            let mut jobs: Vec<Job> = known.iter().filter_map(|known| job(known.decode())).collect();
+            if is_deleted {
+                api::retry::add_deleted(&failed, &mut jobs)?;
+            }
+            let retries = api::retry::again(&failed, &jobs)?;
             let handlers = api::retry::unstarted_handlers(&retries, &jobs).take(CHECKS_MAX);
             let handlers: Vec<ObjectMeta> = handlers.filter_map(|handler| handler.metadata.clone()).collect();
             Ok::<_, String>((retries, handlers))
@@ -80,6 +92,30 @@ impl Registry {
         let metadata = Some(ListMeta { resource_version: revision.to_string(), ..ListMeta::default() });
         let items = done.into_iter().filter_map(|done| done.object.downcast::<Job>());
         Ok(Some(JobList { metadata, items: items.collect() }))
+    }
+
+    /// The latest attempt of a deleted Job, from the history.
+    async fn recorded(&self, ctx: &RequestContext, target: Target<'_>, uid: &str) -> Result<Job, StatusError> {
+        let not_found = || status::not_found(target.resource.info, target.name);
+        self.records.reached(self.caches.revision()).await?;
+        let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
+        let named = self.records.entry(&namespace_uid, target.name, uid, ctx.now).ok_or_else(not_found)?;
+        let latest = self.records.index().namespace(&namespace_uid).map(|all| all.latest_attempt(&named).clone());
+        let latest = latest.ok_or_else(not_found)?;
+        self.permit(ctx, "get", Target { name: &latest.name, ..target }, "")?;
+        let record = self.records.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
+        let mut job =
+            job_record::for_retry(record).map_err(|why| status::conflict(target.resource.info, &latest.name, &why))?;
+        // The garbage collector would delete the retry at once.
+        job.metadata.get_or_insert_default().owner_references.retain(|owner| !self.is_gone(target.namespace, owner));
+        Ok(job)
+    }
+
+    fn is_gone(&self, namespace: &str, owner: &OwnerReference) -> bool {
+        let mut kinds = self.resources().iter();
+        let resource = kinds.find(|one| one.info.kind == owner.kind && one.info.api_version() == owner.api_version);
+        let current = resource.map(|resource| self.cached(Target { resource, namespace, name: &owner.name }));
+        current.is_some_and(|current| current.is_none_or(|current| current.uid() != owner.uid))
     }
 
     fn unchanged<'a>(

@@ -41,10 +41,10 @@ pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: 
         }
         ("retry", &Method::POST) => {
             let (options, _) = call.write_options("CreateOptions")?;
-            let Call { face, ctx, body: sent, .. } = call;
-            // It says nothing: all is in the path.
+            let Call { face, ctx, query, body: sent, .. } = call;
+            // It says nothing: all is in the URL.
             body::discard(sent).await;
-            Ok(review::created(&face.registry.retry(&ctx, permit, &options).await?))
+            Ok(review::created(&face.registry.retry(&ctx, permit, query.get("uid"), &options).await?))
         }
         ("cancel", &Method::POST) => {
             let (wanted, (options, _)) = (call.wanted()?, call.write_options("CreateOptions")?);

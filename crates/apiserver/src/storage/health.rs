@@ -23,6 +23,17 @@ pub(crate) async fn alarms(storage: &Storage) -> BTreeSet<String> {
     names.filter(|name| is_beside || *name != proto::LOW_DISK_ALARM).map(str::to_owned).collect()
 }
 
+/// The store's quota in bytes, or 0 if it reports none, as etcd before 3.6. `None` if the store does not respond.
+pub(crate) async fn quota(storage: &Storage) -> Option<u64> {
+    let mut client = MaintenanceClient::new(storage.server().line);
+    match in_time(STATUS_TIMEOUT, client.status(pb::StatusRequest {})).await {
+        Ok(status) => Some(u64::try_from(status.db_size_quota).unwrap_or(0)),
+        Err(status) if is_away(&status) => None,
+        // etcd may deny this call.
+        Err(_) => Some(0),
+    }
+}
+
 /// The store's cluster version; `None` if the store is etcd.
 pub(crate) async fn cluster_version(storage: &Storage) -> Result<Option<u32>, Status> {
     let call = |line| async move {

@@ -5,6 +5,7 @@ mod cron;
 mod fairness;
 mod flood;
 mod growth;
+mod history;
 mod jobs;
 mod memory;
 mod rival;
@@ -34,6 +35,9 @@ pub enum BenchCommand {
     /// Measure the delay in creating Jobs when many CronJobs are due in the same minute
     #[command(after_help = "Example:\n  raftsman bench cron --cron-jobs 1000")]
     Cron(cron::CronArgs),
+    /// Measure the time of `job history` over many records
+    #[command(after_help = "Example:\n  raftsman bench history --records 100000")]
+    History(history::HistoryArgs),
     /// Measure the time of one RBAC decision; needs no cluster
     #[command(after_help = "Example:\n  raftsman bench authorization --bindings 10000")]
     Authorization(authorization::AuthorizationArgs),
@@ -52,6 +56,7 @@ pub async fn run(command: BenchCommand) -> Result<(), Failure> {
     match command {
         BenchCommand::Jobs(args) => jobs::run(args).await,
         BenchCommand::Cron(args) => cron::run(args).await,
+        BenchCommand::History(args) => history::run(args).await,
         BenchCommand::Authorization(args) => {
             authorization::run(&args);
             Ok(())

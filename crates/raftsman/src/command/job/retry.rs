@@ -5,18 +5,31 @@ use std::collections::HashSet;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::Object;
-use api::{cron_run, retry, time};
+use api::{cron_run, job_record, retry, time};
+use clap::Args;
 use proto::batch_v1::{CronJob, Job, JobSpec};
 
-use super::tries;
+use super::{history, tries};
 use crate::command::connection::Session;
 use crate::command::report::{ActionArgs, Report};
-use crate::command::select::Target;
+use crate::command::select::{self, Target};
 use crate::failure::Failure;
 
+#[derive(Debug, Args)]
+pub struct RetryArgs {
+    #[command(flatten)]
+    action: ActionArgs<Job>,
+    /// Of several Jobs that had this name, retry the one with this UID (see `job history -o wide`)
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    uid: Option<String>,
+}
+
 /// Creates the Jobs that continue where others have failed.
-pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
-    let (mut targets, report) = args.start::<Job>().await?;
+pub async fn run(args: RetryArgs) -> Result<(), Failure> {
+    if args.uid.is_some() && !args.action.selection.is_single_name() {
+        return Err(Failure::Usage("--uid needs exactly one Job name".to_owned()));
+    }
+    let (mut targets, report) = args.action.start::<Job>().await?;
     let selected = targets.len();
     tries::drop_superseded(&mut targets);
     targets.retain(|target| target.listed.as_ref().is_none_or(|job| JobState::of(job) == JobState::Failed));
@@ -24,24 +37,24 @@ pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
         eprintln!("None of the selected Jobs has failed.");
     }
     let mut report = report.always_list();
-    let end = retry_all(&targets, &mut report).await;
+    let end = retry_all(&targets, args.uid.as_deref().unwrap_or_default(), &mut report).await;
     report.finish(end)
 }
 
 /// A retry includes the dependents that failed with a Job, and the server rejects those on their own. So a rejection is
 /// an error only if no other retry of this command has included the Job.
-async fn retry_all(targets: &[Target<Job>], report: &mut Report<Job>) -> Result<(), Failure> {
+async fn retry_all(targets: &[Target<Job>], uid: &str, report: &mut Report<Job>) -> Result<(), Failure> {
     let (mut retried, mut rejected) = (HashSet::new(), Vec::new());
     for Target { session, name, listed } in targets {
-        // The first try may have been deleted. The server finds the latest from any of them.
         let found = match listed {
             Some(job) => Ok(job.clone()),
-            None => tries::all(session, name).await.map(|mut all| all.remove(0)),
+            None => find(session, name, uid).await,
         };
         let Some(failed) = report.failures.check(found)?.filter(|job| !retried.contains(&tries::identity(job))) else {
             continue;
         };
-        let created = match session.client.retry_job(&session.namespace, failed.name(), report.is_dry_run).await {
+        let result = session.client.retry_job_attempt(&session.namespace, failed.name(), uid, report.is_dry_run).await;
+        let created = match result {
             Err(error) if error.is_conflict() => {
                 rejected.push((tries::identity(&failed), error));
                 continue;
@@ -60,6 +73,29 @@ async fn retry_all(targets: &[Target<Job>], report: &mut Report<Job>) -> Result<
         report.failures.check(Err::<(), _>(error))?;
     }
     Ok(())
+}
+
+/// A live or recorded attempt of the named Job. The server finds the latest from any of them.
+async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> {
+    let live = match tries::all(session, name).await {
+        Ok(all) => all.into_iter().find(|job| uid.is_empty() || job.uid() == uid),
+        Err(error) if error.is_not_found() => None,
+        Err(error) => return Err(error.into()),
+    };
+    if let Some(job) = live {
+        return Ok(job);
+    }
+    let record = match session.client.job_record(&session.namespace, name, uid).await {
+        Err(error) if error.is_unimplemented() && uid.is_empty() => return Err(select::not_found::<Job>(name)),
+        Err(error) if error.is_not_found() && !uid.is_empty() => {
+            return Err(Failure::from(error).and(&format!("`raftsman job history {name} -o wide` lists its UIDs")));
+        }
+        record => record.map_err(history::failure)?,
+    };
+    if job_record::loses_progress(&record) && record.result != job_record::COMPLETE {
+        eprintln!("Warning: the record of Job {name} was cut, so its retry repeats some work that had succeeded");
+    }
+    Ok(record.job.unwrap_or_default())
 }
 
 /// A retry continues its Job, so it keeps that Job's spec when the CronJob has changed since.

@@ -27,7 +27,7 @@ use crate::names::LABEL_MAX;
 use crate::time::Instant;
 
 /// What kubectl has applied to the Job before, which says nothing of its retry.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The reasons of Jobs that failed for want of others.
 const WANTING: [&str; 3] = ["DependencyFailed", "FailedIndexes", "MaxFailedIndexesExceeded"];
@@ -104,6 +104,25 @@ pub fn again(failed: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
     };
     let repeated: BTreeSet<&str> = chosen.iter().map(|job| job.uid()).collect();
     Ok(chosen.into_iter().map(|job| retry(job, free(job), &repeated, start_over.contains(job.uid()))).collect())
+}
+
+/// Adds a Job from the history to the `jobs` of its namespace, so that [`again`] can retry it.
+///
+/// # Errors
+/// If its name now means another Job, whose dependents would take the retry for that Job's.
+pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), String> {
+    if jobs.iter().any(|job| job.uid() == deleted.uid()) {
+        return Ok(());
+    }
+    let is_successor = |job: &&Job| {
+        job.name() == deleted.name() || (job.name() == known_as(deleted) && job.created_at() > deleted.created_at())
+    };
+    if let Some(successor) = jobs.iter().find(is_successor) {
+        let name = successor.name();
+        return Err(format!("it was deleted, and a newer Job is named {name}; retry or delete that one"));
+    }
+    jobs.push(deleted.clone());
+    Ok(())
 }
 
 /// The Jobs to run again with `start`, which comes first, and the uids of those whose results so far are outdated.

@@ -1,0 +1,270 @@
+//! What the history keeps of a Job: a record of bounded size, and a template that equal Jobs share.
+//!
+//! ```text
+//!  Job --split--> record     name, times, result, counts, failures, usage, small labels, annotations and dependsOn
+//!             \-> template   the spec without its generated selector and labels, and metadata too large for the record
+//! ```
+
+use prost::Message;
+use proto::batch_v1::{Job, JobCondition, JobSpec, JobStatus};
+use proto::meta_v1::ObjectMeta;
+use proto::raftsman_v1::JobRecord;
+
+use super::generated::{self, CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
+use super::retry::LAST_APPLIED;
+use super::state::{JobState, ended_at};
+use crate::indexes::Indexes;
+use crate::meta::{self, Object};
+use crate::time::{self, Instant};
+use crate::{condition, cron_run, dependency};
+
+/// The result of a Job that succeeded.
+pub const COMPLETE: &str = "Complete";
+/// The result of a Job that failed.
+pub const FAILED: &str = "Failed";
+/// The result of a Job that was cancelled, or deleted before it finished.
+pub const CANCELLED: &str = "Cancelled";
+/// All results.
+pub const RESULTS: [&str; 3] = [COMPLETE, FAILED, CANCELLED];
+
+/// The entry of `cut` that says that the record has no template.
+pub const CUT_TEMPLATE: &str = "spec.template";
+/// No encoded record is larger. A typical one has 400 bytes.
+pub const RECORD_MAX: usize = 32 << 10;
+/// The maximum size of an encoded template.
+pub const TEMPLATE_MAX: usize = 128 << 10;
+
+const DELETED: &str = "The Job was deleted before it finished";
+const CUT_COMPLETED: &str = "status.completedIndexes";
+const CUT_OUTPUTS: &str = "status.outputs";
+/// Bytes of each of labels, annotations, owners, dependsOn and a condition's message.
+const SMALL: usize = 1 << 10;
+/// Bytes of each list in the status.
+const LARGE: usize = 4 << 10;
+/// Bytes of `status.failures`: enough for all that the Job controller writes.
+const FAILURES: usize = 8 << 10;
+const NAME_MAX: usize = 253;
+
+/// `None` while the Job has not finished.
+pub fn result(job: &Job) -> Option<&'static str> {
+    let status = job.status.as_ref()?;
+    if JobState::Complete.condition(status).is_some() {
+        return Some(COMPLETE);
+    }
+    JobState::Failed.condition(status).map(|failed| if failed.reason == CANCELLED { CANCELLED } else { FAILED })
+}
+
+/// The name of the CronJob that owns the Job.
+pub fn cron_job(job: &Job) -> Option<&str> {
+    job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| meta::cut(&owner.name, NAME_MAX))
+}
+
+/// `cronjob/NAME` if the Job looks like a scheduled run.
+pub fn scheduled_by(job: &Job) -> Option<String> {
+    cron_job(job).filter(|_| !cron_run::is_by_user(job)).map(|name| format!("cronjob/{name}"))
+}
+
+/// `cronjob/NAME` or a user. Empty if the Job's creator is not known.
+pub fn started_by(job: &Job) -> String {
+    match job.status.as_ref().map_or("", |status| &status.created_by) {
+        "" => scheduled_by(job).unwrap_or_default(),
+        creator => meta::cut(creator, SMALL).to_owned(),
+    }
+}
+
+/// The record of a Job that has finished or is deleted at `now`, and its encoded template unless that is larger than
+/// `template_max`. The caller sets `template_hash`.
+pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option<Vec<u8>>) {
+    let mut cut = Vec::new();
+    let mut template = Job { metadata: None, spec: job.spec.clone(), status: None };
+    generated::clear(&mut template);
+    let metadata = split_metadata(job, template.metadata.get_or_insert_default(), &mut cut);
+    let spec = split_spec(template.spec.get_or_insert_default());
+    let fits = template.encoded_len() <= template_max;
+    if !fits {
+        let rest = template.meta();
+        let lost = [
+            (!rest.labels.is_empty(), "metadata.labels"),
+            (!rest.annotations.is_empty(), "metadata.annotations"),
+            (!dependency::of(&template).is_empty(), "spec.dependsOn"),
+            (true, CUT_TEMPLATE),
+        ];
+        cut.extend(lost.into_iter().filter_map(|(is_lost, path)| is_lost.then_some(path)));
+    }
+    let status = reduce_status(job.status.as_ref().unwrap_or(&JobStatus::default()), now, &mut cut);
+    let record = JobRecord {
+        job: Some(Job { metadata: Some(metadata), spec: Some(spec), status: Some(status) }),
+        result: result(job).unwrap_or(CANCELLED).to_owned(),
+        // Whoever may write a status can claim any time. One in the future would outlast the retention.
+        end_time: Some(time::to_time(ended_at(job).map_or(now, |ended| ended.min(now)))),
+        cron_job: cron_job(job).unwrap_or_default().to_owned(),
+        template_hash: String::new(),
+        cut: cut.into_iter().map(str::to_owned).collect(),
+        started_by: started_by(job),
+    };
+    (record, fits.then(|| template.encode_to_vec()))
+}
+
+/// Puts a template back into the Job of a record.
+pub fn join(job: &mut Job, template: Job) {
+    let (rest, mut spec) = (template.metadata.unwrap_or_default(), template.spec.unwrap_or_default());
+    spec.depends_on.extend(job.spec.take().unwrap_or_default().depends_on);
+    let metadata = job.metadata.get_or_insert_default();
+    metadata.labels.extend(rest.labels);
+    metadata.annotations.extend(rest.annotations);
+    let of_pods = spec.template.as_ref().and_then(|template| template.metadata.as_ref());
+    if of_pods.is_some_and(|of_pods| of_pods.labels == metadata.labels) {
+        metadata.labels.clear();
+    }
+    job.spec = Some(spec);
+    generated::selector(job);
+    generated::labels(job);
+}
+
+/// Whether a retry must repeat work that had succeeded, because the record does not say all that it was.
+pub fn loses_progress(record: &JobRecord) -> bool {
+    record.cut.iter().any(|path| path == CUT_COMPLETED || path == CUT_OUTPUTS)
+}
+
+/// The Job from which a retry continues. `record` has been joined with its template.
+///
+/// # Errors
+/// Why it cannot be retried.
+pub fn for_retry(record: JobRecord) -> Result<Job, String> {
+    let is_cut = |path: &str| record.cut.iter().any(|cut| cut == path);
+    let (has_template, has_outputs, has_indexes) = (!is_cut(CUT_TEMPLATE), !is_cut(CUT_OUTPUTS), !is_cut(CUT_COMPLETED));
+    let mut job = record.job.unwrap_or_default();
+    if !has_template {
+        return Err("it was deleted, and its template was too large to keep in the history; submit it again".to_owned());
+    }
+    let status = job.status.get_or_insert_default();
+    if !has_outputs {
+        (status.succeeded, status.outputs_left_out) = (0, 0);
+        status.completed_indexes.clear();
+        status.outputs.clear();
+    } else if !has_indexes {
+        let completed = Indexes::known(&status.completed_indexes, i32::MAX);
+        status.succeeded = i32::try_from(completed.len()).unwrap_or(i32::MAX);
+        status.outputs.retain(|output| output.index.is_none_or(|index| completed.contains(index)));
+    }
+    Ok(job)
+}
+
+/// The record's metadata. Labels and annotations that do not fit go into `rest`.
+fn split_metadata(job: &Job, rest: &mut ObjectMeta, cut: &mut Vec<&'static str>) -> ObjectMeta {
+    let meta = job.meta();
+    let mut kept = ObjectMeta {
+        name: meta.name.clone(),
+        namespace: meta.namespace.clone(),
+        uid: meta.uid.clone(),
+        creation_timestamp: meta.creation_timestamp,
+        owner_references: prefix(&meta.owner_references, SMALL, "metadata.ownerReferences", cut),
+        ..ObjectMeta::default()
+    };
+    let is_manual = job.spec.as_ref().is_some_and(|spec| spec.manual_selector == Some(true));
+    let generated = [JOB_NAME, LEGACY_JOB_NAME, CONTROLLER_UID, LEGACY_CONTROLLER_UID];
+    let maps = [
+        (&meta.labels, if is_manual { &[][..] } else { &generated[..] }, &mut kept.labels, &mut rest.labels),
+        (&meta.annotations, &[LAST_APPLIED][..], &mut kept.annotations, &mut rest.annotations),
+    ];
+    for (all, omitted, small, large) in maps {
+        let mut room = SMALL;
+        for (key, value) in all.iter().filter(|(key, _)| !omitted.contains(&key.as_str())) {
+            match room.checked_sub(key.len() + value.len() + 8) {
+                Some(left) => {
+                    room = left;
+                    small.insert(key.clone(), value.clone());
+                }
+                None => drop(large.insert(key.clone(), value.clone())),
+            }
+        }
+    }
+    kept
+}
+
+/// The record's spec. A short `dependsOn` moves there, because it differs between the runs of a CronJob.
+fn split_spec(spec: &mut JobSpec) -> JobSpec {
+    let is_short = spec.depends_on.iter().map(entry_len).sum::<usize>() <= SMALL;
+    JobSpec {
+        parallelism: spec.parallelism,
+        completions: spec.completions,
+        active_deadline_seconds: spec.active_deadline_seconds,
+        start_deadline_seconds: spec.start_deadline_seconds,
+        backoff_limit: spec.backoff_limit,
+        backoff_limit_per_index: spec.backoff_limit_per_index,
+        max_failed_indexes: spec.max_failed_indexes,
+        completion_mode: spec.completion_mode.clone(),
+        managed_by: spec.managed_by.clone(),
+        depends_on: if is_short { std::mem::take(&mut spec.depends_on) } else { Vec::new() },
+        ..JobSpec::default()
+    }
+}
+
+fn reduce_status(status: &JobStatus, now: Instant, cut: &mut Vec<&'static str>) -> JobStatus {
+    let deleted = condition::job(JobState::Failed.word(), true, CANCELLED, DELETED, now);
+    let end = JobState::Complete.condition(status).or_else(|| JobState::Failed.condition(status)).unwrap_or(&deleted);
+    let conditions = std::iter::once(end).chain(condition::find(&status.conditions, dependency::OUTPUTS_CONDITION));
+    JobStatus {
+        conditions: conditions.map(|condition| reduce_condition(condition, cut)).collect(),
+        start_time: status.start_time,
+        completion_time: status.completion_time,
+        succeeded: status.succeeded,
+        failed: status.failed,
+        completed_indexes: indexes(&status.completed_indexes, CUT_COMPLETED, cut),
+        failed_indexes: status.failed_indexes.as_ref().map(|text| indexes(text, "status.failedIndexes", cut)),
+        dependencies: prefix(&status.dependencies, LARGE, "status.dependencies", cut),
+        retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
+        outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
+        outputs_left_out: status.outputs_left_out,
+        failures: prefix(&status.failures, FAILURES, "status.failures", cut),
+        usage: status.usage,
+        ..JobStatus::default()
+    }
+}
+
+fn reduce_condition(condition: &JobCondition, cut: &mut Vec<&'static str>) -> JobCondition {
+    const PATH: &str = "status.conditions";
+    let (reason, message) = (meta::cut(&condition.reason, 128), meta::cut(&condition.message, SMALL));
+    if (reason != condition.reason || message != condition.message) && !cut.contains(&PATH) {
+        cut.push(PATH);
+    }
+    JobCondition {
+        r#type: condition.r#type.clone(),
+        status: meta::cut(&condition.status, 16).to_owned(),
+        last_probe_time: None,
+        last_transition_time: condition.last_transition_time,
+        reason: reason.to_owned(),
+        message: message.to_owned(),
+    }
+}
+
+/// The first intervals of a list such as `1,3-5`.
+fn indexes(text: &str, path: &'static str, cut: &mut Vec<&'static str>) -> String {
+    if text.len() <= LARGE {
+        return text.to_owned();
+    }
+    cut.push(path);
+    meta::cut(text, LARGE).rsplit_once(',').map_or("", |(whole, _)| whole).to_owned()
+}
+
+/// The first entries that fit into `room` bytes.
+fn prefix<M: Message + Clone>(all: &[M], room: usize, path: &'static str, cut: &mut Vec<&'static str>) -> Vec<M> {
+    let mut used = 0;
+    let fitting = all.iter().take_while(|entry| {
+        used += entry_len(*entry);
+        used <= room
+    });
+    let kept: Vec<M> = fitting.cloned().collect();
+    if kept.len() < all.len() {
+        cut.push(path);
+    }
+    kept
+}
+
+/// With its tag and length.
+fn entry_len(entry: &impl Message) -> usize {
+    entry.encoded_len() + 4
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,22 @@
+//! The records of finished and deleted Jobs.
+
+use http::uri::PathAndQuery;
+use proto::raftsman_v1::{HistoryGetRequest, HistoryListRequest, HistoryListResponse, JobRecord};
+
+use crate::client::Client;
+use crate::error::Error;
+
+impl Client {
+    /// One page of the records that match, newest first.
+    pub async fn job_history(&self, request: HistoryListRequest) -> Result<HistoryListResponse, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.HistoryService/List");
+        self.read(path, request).await
+    }
+
+    /// The record of the Job with this UID or, if `uid` is empty, the newest record of this name.
+    pub async fn job_record(&self, namespace: &str, name: &str, uid: &str) -> Result<JobRecord, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.HistoryService/Get");
+        let request = HistoryGetRequest { namespace: namespace.to_owned(), name: name.to_owned(), uid: uid.to_owned() };
+        self.read(path, request).await
+    }
+}
