@@ -45,6 +45,8 @@ pub use kinds::cron_job::records as cron_records;
 pub use kinds::cron_job::run as cron_run;
 /// How manual runs share a CronJob's concurrency limit.
 pub use kinds::cron_job::slot as cron_slot;
+/// What the history keeps of a Job.
+pub use kinds::job::record as job_record;
 /// How a failed Job is run again.
 pub use kinds::job::retry;
 /// What state a Job is in.

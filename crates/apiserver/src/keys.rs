@@ -8,6 +8,7 @@
 //!  /registry/raftsman.io/version             the cluster version of the API
 //!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports
 //!  /registry/raftsman.io/default-storage-class   the class `local` has been created
+//!  /raftsman.io/history/...                  Job records and their templates (job_record::keys)
 //!  compact_rev_key                           which API server compacts next
 //! ```
 

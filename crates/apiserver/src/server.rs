@@ -51,6 +51,8 @@ pub struct Config {
     pub network: crate::network::Requested,
     /// Where the audit log goes.
     pub audit: audit::Config,
+    /// The retention of Job records.
+    pub history: crate::job_record::Config,
     /// Per-caller limits.
     pub fairness: fairness::Config,
     /// What clients learn of this server; `None` keeps it off the list.
@@ -233,7 +235,9 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         certificates: config.certificates.clone(),
         allow_simulated_nodes: config.allow_simulated_nodes,
     });
+    let history_metrics = crate::job_record::Metrics::register(&mut config.metrics.lock());
     Ok(Arc::new(Registry {
+        records: Arc::new(crate::job_record::Records::new(config.history, storage.clone(), history_metrics)),
         caches: caches.clone(),
         committer: Committer::new(storage, metrics.store.clone()),
         authenticator,
@@ -258,6 +262,8 @@ fn spawn_tasks(registry: &Arc<Registry>, discover_store: bool) -> JoinSet<()> {
     tasks.spawn(discovery::run(storage.clone(), discover_store));
     tasks.spawn(clock::run(storage.clone()));
     tasks.spawn(cache::feed(registry.caches.clone(), storage.clone()));
+    tasks.spawn(crate::job_record::feed(registry.records.clone()));
+    tasks.spawn(crate::history::prune(registry.clone()));
     tasks.spawn(compactor::relieve(storage.clone()));
     tasks.spawn(compactor::run(storage.clone(), compactor::INTERVAL));
     tasks.spawn(auth::rbac::run(registry.clone()));

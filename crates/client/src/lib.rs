@@ -14,6 +14,7 @@ pub mod election;
 mod encryption;
 pub mod error;
 mod foreign;
+mod history;
 pub mod informer;
 mod join;
 pub mod kubeconfig;

@@ -9,6 +9,7 @@ mod election;
 mod encryption;
 mod follow;
 mod health;
+mod history;
 mod join;
 mod kinds;
 mod manifest;
@@ -39,6 +40,7 @@ use proto::raftsman_v1::cluster_service_server::ClusterServiceServer;
 use proto::raftsman_v1::commit_service_server::CommitServiceServer;
 use proto::raftsman_v1::election_service_server::ElectionServiceServer;
 use proto::raftsman_v1::encryption_service_server::EncryptionServiceServer;
+use proto::raftsman_v1::history_service_server::HistoryServiceServer;
 use proto::raftsman_v1::manifest_service_server::ManifestServiceServer;
 use proto::raftsman_v1::output_service_server::OutputServiceServer;
 use proto::raftsman_v1::review_service_server::ReviewServiceServer;
@@ -81,6 +83,7 @@ pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::serv
         .add_service(
             ManifestServiceServer::new(manifest::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX),
         )
+        .add_service(HistoryServiceServer::new(history::Service(registry.clone())).max_decoding_message_size(QUESTION))
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let routes = add_management(routes, registry);
@@ -132,7 +135,7 @@ fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static>
 /// The full names of this port's services.
 fn services(registry: &Registry) -> Vec<String> {
     let kinds = registry.resources().iter().map(|resource| resource.info.kind);
-    let ours = ["Agent", "Commit", "Election", "Manifest", "NetworkView", "Output", "Watch"]
+    let ours = ["Agent", "Commit", "Election", "History", "Manifest", "NetworkView", "Output", "Watch"]
         .into_iter()
         .chain(MANAGEMENT)
         .chain(kinds);

@@ -28,6 +28,7 @@ mod event_lease;
 mod follow;
 mod freshness;
 mod gate;
+mod history;
 mod manifest;
 mod metadata;
 mod options;
@@ -79,6 +80,8 @@ pub struct Registry {
     pub(crate) keys: Arc<ServiceAccountKeys>,
     pub(crate) event_lease: EventLease,
     pub(crate) write_rate: WriteRate,
+    /// The index of the Job history.
+    pub(crate) records: Arc<crate::job_record::Records>,
     /// `--default-unreachable-toleration`; `None` is Kubernetes' 300 seconds.
     pub(crate) unreachable_toleration: Option<api::silence::Stay>,
     pub(crate) certificates: Arc<Certificates>,

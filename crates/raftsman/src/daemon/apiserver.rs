@@ -185,6 +185,7 @@ impl Apiserver {
             network: self.network,
             audit: self.requests.audit,
             fairness: self.requests.fairness,
+            history: self.requests.history,
             advertise: self.advertise,
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,

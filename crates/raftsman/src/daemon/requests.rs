@@ -26,6 +26,8 @@ pub struct RequestFlags {
     #[arg(long, value_name = "N", env = "RAFTSMAN_MAX_WATCHES_PER_USER", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     max_watches_per_user: u32,
+    #[command(flatten)]
+    history: super::history::HistoryFlags,
     /// Additional certificate for the API port, such as one that browsers trust; it is used for the listed DNS names, or else
     /// for those of its own that the cluster's certificate lacks (repeatable)
     #[arg(long, value_name = "CERT,KEY[:NAME,...]", env = "RAFTSMAN_TLS_SNI_CERT_KEY")]
@@ -37,6 +39,7 @@ pub struct RequestFlags {
 pub struct Requests {
     pub audit: audit::Config,
     pub fairness: fairness::Config,
+    pub history: apiserver::job_record::Config,
     pub sni: Vec<SniFiles>,
 }
 
@@ -50,11 +53,11 @@ impl RequestFlags {
             Some(path) => audit::Config::File(audit::Rotation { path, max_size, max_files }),
             None => audit::Config::Stderr,
         };
-        Requests { audit, fairness: fairness::Config { max_watches: self.max_watches_per_user as usize }, sni: self.tls_sni_cert_key.clone() }
+        Requests { history: self.history.config(), audit, fairness: fairness::Config { max_watches: self.max_watches_per_user as usize }, sni: self.tls_sni_cert_key.clone() }
     }
 }
 
-fn size(text: &str) -> Result<u64, &'static str> {
+pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     let bytes = proto::quantity::parse(text).ok().and_then(|(nanos, _)| u64::try_from(nanos / 1_000_000_000).ok());
     bytes.filter(|bytes| (64 << 10..=1 << 40).contains(bytes)).ok_or("expected a size from 64Ki to 1Ti, such as 100Mi")
 }

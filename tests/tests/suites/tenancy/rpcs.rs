@@ -46,6 +46,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("JobService", "Retry" | "Cancel" | "Follow")
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
+        ("HistoryService", "List" | "Get") => Denied(vec![named, json!({"namespace": namespace})]),
         ("NetworkViewService", "Watch") => Denied(vec![json!({"node": name})]),
         ("OutputService", "Read") => Denied(vec![json!({"namespace": namespace, "pod": name})]),
         ("CommitService", "Commit") => Denied(commits(method, namespace, name)),

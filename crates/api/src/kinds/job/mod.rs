@@ -3,6 +3,7 @@
 mod columns;
 mod generated;
 mod policy;
+pub mod record;
 pub mod retry;
 pub mod state;
 mod status;

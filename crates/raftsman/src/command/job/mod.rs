@@ -10,6 +10,7 @@ use crate::failure::Failure;
 
 mod cancel;
 pub mod graph;
+mod history;
 pub mod list;
 mod log_cursor;
 pub mod logs;
@@ -69,10 +70,16 @@ pub enum JobCommand {
     /// Retry failed Jobs, with their handlers and the dependents that failed because of them
     #[command(
         after_help = "A retry is a new Job, such as extract-r1, that runs only the work that has not succeeded. \
+        A deleted Job is retried from its record in `job history`. \
         -l and --all skip Jobs that have not failed or have already been retried.\n\n\
         Examples:\n  raftsman job retry extract\n  raftsman job retry --all --dry-run"
     )]
-    Retry(ActionArgs<Job>),
+    Retry(retry::RetryArgs),
+    /// List the Jobs that have finished or were deleted, newest first
+    #[command(after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
+        work on them too.\n\n\
+        Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide")]
+    History(history::HistoryArgs),
     /// Show the dependency graph (DAG) of Jobs
     #[command(
         after_help = "With names or a selector, shows only the Jobs that are connected to the selected ones.\n\n\
@@ -93,6 +100,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Suspend(args) => steer::suspend(args, true).await,
         JobCommand::Resume(args) => steer::resume(args).await,
         JobCommand::Retry(args) => retry::run(args).await,
+        JobCommand::History(args) => history::run(args).await,
         JobCommand::Graph(args) => graph::run(args).await,
     }
 }
