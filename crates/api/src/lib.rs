@@ -32,12 +32,14 @@ pub mod status;
 pub mod storage;
 pub mod suspension;
 pub mod taint;
+pub mod text;
 pub mod time;
 pub mod unsupported_kinds;
 pub mod validate;
 pub mod version;
 pub mod volumes;
 pub mod warnings;
+pub mod why;
 
 /// The results of a CronJob's runs.
 pub use kinds::cron_job::records as cron_records;

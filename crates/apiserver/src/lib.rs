@@ -23,6 +23,7 @@ mod default_storage_class;
 mod door;
 mod election;
 pub mod encryption;
+mod explain;
 pub mod fairness;
 pub mod grpc;
 mod health;

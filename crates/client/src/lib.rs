@@ -13,6 +13,7 @@ mod discovery;
 pub mod election;
 mod encryption;
 pub mod error;
+mod explain;
 mod foreign;
 mod history;
 pub mod informer;

@@ -129,7 +129,8 @@ pub fn end_quietly_without_reader() {
 
 /// Reports are one line, whatever an error's text brought along.
 fn one_line(message: &str) -> String {
-    message.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
+    let lines: Vec<&str> = message.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    api::text::printable(&lines.join("; ")).into_owned()
 }
 
 impl From<crate::pki::Error> for Failure {

@@ -79,6 +79,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
             return Attributes::Path { verb: "get", path };
         }
         ("History", _) => of_kind("Job", "Get"),
+        ("Explain", _) => of_kind("Job", "Get"),
         ("Manifest", _) => of_kind("Job", "Create"),
         ("Output", _) => Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() }),
         ("Review", _) => review(method),

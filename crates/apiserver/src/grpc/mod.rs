@@ -7,6 +7,7 @@ mod commit;
 mod compression;
 mod election;
 mod encryption;
+pub(crate) mod explain;
 mod follow;
 mod health;
 mod history;
@@ -135,7 +136,7 @@ fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static>
 /// The full names of this port's services.
 fn services(registry: &Registry) -> Vec<String> {
     let kinds = registry.resources().iter().map(|resource| resource.info.kind);
-    let ours = ["Agent", "Commit", "Election", "History", "Manifest", "NetworkView", "Output", "Watch"]
+    let ours = ["Agent", "Commit", "Election", "Explain", "History", "Manifest", "NetworkView", "Output", "Watch"]
         .into_iter()
         .chain(MANAGEMENT)
         .chain(kinds);

@@ -44,6 +44,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ]),
         (_, "Get" | "Delete") if is_kind => Denied(vec![named]),
         ("JobService", "Retry" | "Cancel" | "Follow")
+        | ("ExplainService", "Explain")
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
         ("HistoryService", "List" | "Get") => Denied(vec![named, json!({"namespace": namespace})]),

@@ -23,6 +23,7 @@ pub mod steer;
 pub mod submit;
 mod tries;
 pub mod watch;
+mod why;
 
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
@@ -49,6 +50,8 @@ pub enum JobCommand {
         expires, whichever is first. A selector is evaluated once, at the start.\n\n\
         Examples:\n  raftsman job watch report\n  raftsman job watch extract load --timeout 1h30m")]
     Watch(watch::WatchArgs),
+    /// Explain what a Job waits for or why it failed, and what to do next
+    Why(why::WhyArgs),
     /// Print the logs of the Pods of Jobs
     #[command(after_help = "Examples:\n  raftsman job logs report --follow\n  \
         raftsman job logs -l team=data --since 10m --tail 20")]
@@ -95,6 +98,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::List(args) => list::run(args).await,
         JobCommand::Get(args) => list::run(args.for_get()).await,
         JobCommand::Watch(args) => watch::run(args).await,
+        JobCommand::Why(args) => why::run(args).await,
         JobCommand::Logs(args) => logs::run(args).await,
         JobCommand::Cancel(args) => cancel::run(args).await,
         JobCommand::Suspend(args) => steer::suspend(args, true).await,
