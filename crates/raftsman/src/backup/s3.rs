@@ -1,16 +1,18 @@
-//! Snapshots in a bucket of S3 or a compatible service.
+//! Snapshots in a bucket of S3 or a compatible service. The log archive uses the same settings.
 
 use std::fmt;
 use std::fs::File;
 use std::net::IpAddr;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::Path as Key;
+use object_store::prefix::PrefixStore;
 use object_store::{ClientOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
 use reqwest::Url;
 use rustls::pki_types::CertificateDer;
@@ -151,7 +153,7 @@ impl fmt::Display for S3Url {
 }
 
 /// S3's error code and message if it responded, and otherwise the innermost cause.
-fn reason(error: &object_store::Error) -> String {
+pub fn reason(error: &object_store::Error) -> String {
     let text = error.to_string();
     let element = |name: &str| text.split_once(&format!("<{name}>"))?.1.split_once('<').map(|(value, _)| value);
     // The rest of the body is left out, because a signature error repeats the request with its session token.
@@ -198,6 +200,11 @@ impl Bucket {
             builder = builder.with_endpoint(endpoint);
         }
         builder.build().map(Bucket).map_err(|error| url.error("open", &error))
+    }
+
+    /// The objects below `prefix`, as a store of their own.
+    pub fn below(self, prefix: &S3Url) -> Arc<dyn ObjectStore> {
+        Arc::new(PrefixStore::new(self.0, prefix.key.clone()))
     }
 
     pub async fn list(&self, prefix: &S3Url) -> Result<Vec<Entry>, Error> {

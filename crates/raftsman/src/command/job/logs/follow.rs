@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::console::Console;
 use super::read::{Outage, RETRY_AFTER, read};
 use super::schedule::Schedule;
-use super::{Options, Tally, list_pods, select};
+use super::{Options, Tally, archive, list_pods, select};
 use crate::command::connection::Session;
 use crate::failure::Failure;
 
@@ -25,10 +25,10 @@ type Change = (Pod, bool);
 pub async fn follow(session: &Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {
     let at_once = job.spec.as_ref().and_then(|spec| spec.completions.or(spec.parallelism));
     let has_several_pods = at_once > Some(1) && args.index.is_none();
-    let (mut schedule, notes) =
-        Schedule::new(args.filter(), !has_several_pods, list_pods(session, &job).await?, args.tail());
+    let known = archive::inventory(session, &job, args.index).await?;
+    let mut tally = Tally::new(args, &known);
+    let (mut schedule, notes) = Schedule::new(args.filter(), !has_several_pods, known, args.tail());
     notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
-    let mut tally = Tally::default();
     let (sender, mut changes) = mpsc::unbounded_channel();
     let mut tracking = pin!(track(session, &job, sender));
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
@@ -38,10 +38,10 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         }
         let due = schedule.due();
         due.notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
-        for (key, request) in due.reads {
+        for (key, request, run) in due.reads {
             let request = args.complete(request);
             let writer = console.writer(args.prefix(has_several_pods, &request));
-            reading.push(async move { (key, read(&session.client, request, writer).await) });
+            reading.push(async move { (key, read(&session.client, request, run, writer).await) });
         }
         if let Some(end) = end.take_if(|_| reading.is_empty()) {
             break end;
@@ -60,6 +60,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let has_ttl = job.spec.as_ref().is_some_and(|spec| spec.ttl_seconds_after_finished.is_some());
     match end {
         End::Finished(finished) => tally.conclude(&finished),
+        End::Deleted if JobState::of(&job).is_finished() => tally.conclude(&job),
         End::Deleted if has_ttl => {
             eprintln!("raftsman: Job {} was deleted", job.name());
             tally.conclude(&job)

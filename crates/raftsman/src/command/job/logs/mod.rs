@@ -1,11 +1,13 @@
-//! `raftsman job logs`: the logs of a Job's Pods, oldest Pod first. Notes and warnings go to stderr.
+//! `raftsman job logs`: the logs of a Job's Pods, oldest Pod first, from their nodes or the log archive. Notes and warnings go to stderr.
 
+mod archive;
 mod console;
 mod follow;
 mod read;
 mod schedule;
 mod select;
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use api::job_state::JobState;
@@ -24,9 +26,10 @@ use crate::command::duration;
 use crate::command::failures::Failures;
 use crate::command::select::Selection;
 use crate::failure::Failure;
+use archive::Inventory;
 use console::Console;
 use read::{Outcome, read};
-use select::Filter;
+use select::{Filter, Selected};
 
 /// Each followed Job needs a watch and a stream for each of its running containers.
 const FOLLOWED_JOBS_MAX: usize = 50;
@@ -59,6 +62,9 @@ struct Options {
     /// Read the named Job itself instead of its latest retry
     #[arg(long)]
     exact: bool,
+    /// Read the Job with this UID, such as an earlier Job of the same name; `job history -o wide` shows UIDs
+    #[arg(long, value_name = "UID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    uid: Option<String>,
     /// Print only this many recent lines of each container [default: all lines, also selected by -1]
     #[arg(long, value_name = "LINES", allow_negative_numbers = true)]
     #[arg(value_parser = clap::value_parser!(i64).range(-1..=i64::from(u32::MAX)))]
@@ -111,15 +117,18 @@ impl Options {
 }
 
 pub async fn run(LogsArgs { selection, options: mut args }: LogsArgs) -> Result<(), Failure> {
-    let (targets, mut failures) = (selection.required_targets().await?, Failures::default());
+    if args.uid.is_some() && !selection.is_single_name() {
+        return Err(Failure::Usage("--uid requires exactly one Job name".to_owned()));
+    }
+    let (mut targets, mut failures) = (selection.required_targets().await?, Failures::default());
     let session = targets[0].session.clone();
-    let mut jobs = Vec::new();
-    if args.exact {
-        for target in &targets {
-            jobs.extend(failures.check(target.get().await)?);
-        }
-    } else {
-        jobs = tries::latest_of_each(targets, &mut failures).await?;
+    if !args.exact {
+        tries::drop_superseded(&mut targets);
+    }
+    let (mut jobs, mut seen) = (Vec::new(), HashSet::new());
+    for target in &targets {
+        let job = failures.check(archive::find_job(target, args.exact, args.uid.as_deref()).await)?;
+        jobs.extend(job.filter(|job| seen.insert(job.uid().to_owned())));
     }
     args.prefix |= !selection.is_single_name();
     args.shows_namespace = selection.filter.spans_namespaces();
@@ -161,7 +170,8 @@ async fn print(session: Session, args: &Options, job: Job, console: &Console) ->
 fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
     let pod = job.spec.iter().filter_map(|spec| spec.template.as_ref()?.spec.as_ref());
     let names: Vec<&str> = pod.flat_map(select::containers).map(|container| container.name.as_str()).collect();
-    match name.is_empty() || names.contains(&name) {
+    // A record may lack the template.
+    match name.is_empty() || names.is_empty() || names.contains(&name) {
         true => Ok(()),
         false => {
             let job = job.name();
@@ -171,27 +181,41 @@ fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
 }
 
 async fn print_all(session: &Session, args: &Options, job: &Job, console: &Console) -> Result<(), Failure> {
-    let mut pods = list_pods(session, job).await?;
-    let mut tally = Tally { pods: pods.len(), ..Tally::default() };
+    let known = archive::inventory(session, job, args.index).await?;
+    let (mut tally, mut pods) = (Tally::new(args, &known), known.pods);
     pods.retain(|pod| args.filter().admits(pod));
     for pod in &pods {
         for container in args.filter().containers(pod) {
-            let restarts = container.latest_run().unwrap_or(0);
-            container.note().iter().for_each(|note| eprintln!("raftsman: {note}"));
-            if restarts > 0 && !args.previous {
-                eprintln!("raftsman: {container} has restarted {restarts} time(s); --previous shows the previous run");
-            }
-            let request = OutputRequest {
-                previous: args.previous,
-                run: restarts.checked_sub(1).filter(|_| args.previous),
-                tail_lines: args.tail().map(i64::from),
-                ..args.complete(container.request())
-            };
-            let writer = console.writer(args.prefix(pods.len() > 1, &request));
-            tally.add(read(&session.client, request, writer).await?);
+            let writer = console.writer(args.prefix(pods.len() > 1, &container.request()));
+            tally.add(print_container(session, args, container, writer).await?);
         }
     }
     tally.conclude(job)
+}
+
+async fn print_container(
+    session: &Session,
+    args: &Options,
+    container: Selected<'_>,
+    writer: console::Writer<'_>,
+) -> Result<Outcome, Failure> {
+    let restarts = container.latest_run().unwrap_or(0);
+    container.note().iter().for_each(|note| eprintln!("raftsman: {note}"));
+    if restarts > 0 && !args.previous {
+        eprintln!("raftsman: {container} has restarted {restarts} time(s); --previous shows the previous run");
+    }
+    let number = container.latest_run().and_then(|latest| latest.checked_sub(args.previous.into()));
+    if number.is_none() && !container.pod_exists() {
+        eprintln!("raftsman: no {}run of {container} is archived", if args.previous { "previous " } else { "" });
+        return Ok(Outcome::NoRun);
+    }
+    let request = OutputRequest {
+        previous: args.previous,
+        run: number.filter(|_| args.previous),
+        tail_lines: args.tail().map(i64::from),
+        ..args.complete(container.request())
+    };
+    read(&session.client, request, number.and_then(|number| container.run(number)), writer).await
 }
 
 /// The Pods that this Job controls, oldest first. An earlier Job of the same name has another UID.
@@ -204,15 +228,22 @@ async fn list_pods(session: &Session, job: &Job) -> Result<Vec<Pod>, client::Err
 }
 
 /// What the command has read, which decides its exit code.
-#[derive(Default)]
 struct Tally {
     /// Pods of the Job that were seen, whether wanted or not.
     pods: usize,
     complete: usize,
     incomplete: usize,
+    /// Deleted Pods were listed for one index only, so `pods` may be too low.
+    is_one_index: bool,
+    is_doubtful: bool,
 }
 
 impl Tally {
+    fn new(args: &Options, known: &Inventory) -> Tally {
+        let (is_one_index, is_doubtful) = (args.index.is_some(), known.is_doubtful);
+        Tally { pods: known.pods.len(), complete: 0, incomplete: 0, is_one_index, is_doubtful }
+    }
+
     fn add(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Complete => self.complete += 1,
@@ -222,19 +253,20 @@ impl Tally {
     }
 
     fn conclude(&self, job: &Job) -> Result<(), Failure> {
-        let (name, status) = (job.name(), job.status.clone().unwrap_or_default());
-        // A retry starts with the successes of the Job that it continues.
-        let succeeded = if status.retry_of.is_empty() { status.succeeded } else { 0 };
-        let deleted = usize::try_from(succeeded.saturating_add(status.failed)).unwrap_or(0).saturating_sub(self.pods);
-        if deleted > 0 {
-            eprintln!("raftsman: at least {deleted} Pod(s) of Job {name} were deleted along with their logs");
+        let (name, missing) = (job.name(), api::log_run::counted_pods(job).saturating_sub(self.pods));
+        if missing > 0 && !self.is_one_index && !self.is_doubtful {
+            eprintln!(
+                "raftsman: no logs were found for at least {missing} deleted Pod(s) of Job {name}: they never started, or their \
+                 logs were not archived or have expired"
+            );
         }
         let problem = match self {
             Tally { incomplete: count @ 1.., .. } => {
                 format!("the logs of {count} container(s) of Job {name} are incomplete")
             }
+            Tally { is_doubtful: true, .. } => format!("some logs of Job {name} could not be listed; try again later"),
             Tally { complete: 1.., .. } => return Ok(()),
-            Tally { pods: 0, .. } => format!("Job {name} has no Pods; its status is {}", JobState::of(job).word()),
+            Tally { pods: 0, is_one_index: false, .. } => format!("Job {name} has no Pods; its status is {}", JobState::of(job).word()),
             Tally { .. } => format!("Job {name} has no such logs"),
         };
         Err(Failure::Failed(problem))

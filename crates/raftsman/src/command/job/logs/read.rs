@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use client::Client;
 use client::output::Output;
 use proto::meta_v1::Time;
-use proto::raftsman_v1::OutputRequest;
+use proto::raftsman_v1::{LogRun, OutputRequest};
 
 use super::console::Writer;
 use crate::command::job::log_cursor::Cursor;
@@ -61,22 +61,39 @@ struct Read<'a> {
     has_gap: bool,
 }
 
+/// Opens a log through its Pod, or as `run` if the Pod is gone.
+async fn open(client: &Client, request: OutputRequest, run: Option<&LogRun>) -> Result<Output, client::Error> {
+    let _turn = OPENING.acquire().await;
+    let Some(run) = run else { return client.read_output(request).await };
+    if !run.pod_exists {
+        return client.read_log_run(run.clone(), request).await;
+    }
+    match client.read_output(request.clone()).await {
+        Err(gone) if gone.is_not_found() => {
+            let opened = client.read_log_run(run.clone(), request).await;
+            opened.map_err(|error| if error.is_unimplemented() { gone } else { error })
+        }
+        opened => opened,
+    }
+}
+
 /// Prints a log, and on stderr what is missing of it.
 ///
 /// # Errors
 /// Only what concerns all other logs too: no server, no permission, or no stdout.
-pub async fn read(client: &Client, mut request: OutputRequest, writer: Writer<'_>) -> Result<Outcome, Failure> {
+pub async fn read(
+    client: &Client,
+    mut request: OutputRequest,
+    run: Option<LogRun>,
+    writer: Writer<'_>,
+) -> Result<Outcome, Failure> {
     let cursor = request.follow.then(|| Cursor::new(std::mem::replace(&mut request.timestamps, true)));
     let mut read = Read { request, writer, cursor, position: String::new(), has_printed: false, has_gap: false };
     let (mut outage, mut first_opened, mut attempts) = (Outage::default(), None, 0);
     let error = loop {
         let now = Utc::now();
         let request = OutputRequest { resume: Some(read.position.clone()), ..read.request.clone() };
-        let opened = async {
-            let _turn = OPENING.acquire().await;
-            client.read_output(request).await
-        };
-        let error = match opened.await {
+        let error = match open(client, request, run.as_ref()).await {
             Err(error) => Some(error),
             Ok(output) => {
                 first_opened.get_or_insert(now);

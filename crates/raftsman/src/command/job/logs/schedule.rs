@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::meta::Object;
 use proto::core_v1::Pod;
-use proto::raftsman_v1::OutputRequest;
+use proto::raftsman_v1::{LogRun, OutputRequest};
 
+use super::archive::Inventory;
 use super::select::{self, Filter, Order, Selected};
 
 /// Finished runs that are read at the same time. Running ones are all followed at once.
@@ -17,7 +18,7 @@ pub type Key = (String, String);
 /// What to do now.
 #[derive(Debug, Default)]
 pub struct Due {
-    pub reads: Vec<(Key, OutputRequest)>,
+    pub reads: Vec<(Key, OutputRequest, Option<LogRun>)>,
     pub notes: Vec<String>,
 }
 
@@ -49,8 +50,9 @@ pub struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    /// `pods` exist when the command starts. Their logs start at the oldest run that a node keeps, or at the `tail` of the latest.
-    pub fn new(filter: Filter<'a>, is_serial: bool, pods: Vec<Pod>, tail: Option<u32>) -> (Schedule<'a>, Vec<String>) {
+    /// The logs of the Pods that are `known` at the start begin at the oldest run that is kept, or at the `tail` of the latest.
+    pub fn new(filter: Filter<'a>, is_serial: bool, known: Inventory, tail: Option<u32>) -> (Schedule<'a>, Vec<String>) {
+        let Inventory { pods, first_runs, .. } = known;
         let (entries, seen, reading, last_pod) = Default::default();
         let mut schedule = Schedule { filter, is_serial, pods: entries, seen, reading, last_pod };
         pods.into_iter().for_each(|pod| schedule.update(pod, false));
@@ -58,7 +60,9 @@ impl<'a> Schedule<'a> {
         for Entry { pod, containers, .. } in schedule.pods.values_mut() {
             for container in filter.containers(pod) {
                 let Some(latest) = container.latest_run() else { continue };
-                let next_run = if tail.is_some() { latest } else { latest.saturating_sub(1) };
+                let on_node = if container.pod_exists() { latest.saturating_sub(1) } else { latest };
+                let listed = first_runs.get(&(pod.uid().to_owned(), container.name.to_owned()));
+                let next_run = if tail.is_some() { latest } else { listed.map_or(on_node, |first| on_node.min(*first)) };
                 if tail.is_none() && next_run > 0 {
                     notes.push(format!("the logs of the first {next_run} run(s) of {container} are no longer kept"));
                 }
@@ -109,7 +113,8 @@ impl<'a> Schedule<'a> {
                     if self.is_serial && !previous_pod.is_empty() && previous_pod != pod.name() {
                         due.notes.push(format!("continuing with pod {}", pod.name()));
                     }
-                    due.reads.push((key.clone(), progress.start(&container, latest, &mut due.notes)));
+                    let run = container.run(progress.next_run);
+                    due.reads.push((key.clone(), progress.start(&container, latest, &mut due.notes), run));
                     self.reading.insert(key, is_finished);
                     finished += usize::from(is_finished);
                     must_wait |= is_finished;
@@ -156,7 +161,7 @@ mod tests {
         let (container, container_id) = (Container { name: "c".into(), ..Default::default() }, "id".into());
         let status = ContainerStatus { name: "c".into(), container_id, restart_count, state, ..Default::default() };
         Pod {
-            metadata: Some(ObjectMeta { name: name.into(), uid: name.into(), ..Default::default() }),
+            metadata: Some(ObjectMeta { name: name.into(), uid: name.into(), resource_version: "1".into(), ..Default::default() }),
             spec: Some(PodSpec { containers: vec![container], ..Default::default() }),
             status: Some(PodStatus { phase: phase.into(), container_statuses: vec![status], ..Default::default() }),
         }
@@ -166,13 +171,13 @@ mod tests {
     fn after(schedule: &mut Schedule, pod: &str) -> Vec<String> {
         schedule.finish(&(pod.to_owned(), "c".to_owned()));
         let describe = |read: &OutputRequest| format!("{} {} {:?}", read.pod, read.run.unwrap(), read.tail_lines);
-        schedule.due().reads.iter().map(|(_, read)| describe(read)).collect()
+        schedule.due().reads.iter().map(|(_, read, _)| describe(read)).collect()
     }
 
     #[test]
     fn runs_and_replacement_pods_are_read_once_and_in_order() {
         let pods = vec![pod("a", "Failed", 3), pod("b", "Running", 0)];
-        let (mut schedule, notes) = Schedule::new(Filter::default(), true, pods, None);
+        let (mut schedule, notes) = Schedule::new(Filter::default(), true, Inventory { pods, ..Inventory::default() }, None);
         assert_eq!(notes, ["the logs of the first 2 run(s) of container c in pod a are no longer kept"]);
         assert_eq!(after(&mut schedule, ""), ["a 2 None"]);
         assert_eq!(after(&mut schedule, "a"), ["a 3 None"]);
@@ -186,7 +191,8 @@ mod tests {
 
     #[test]
     fn tail_applies_only_to_what_existed_at_the_start() {
-        let (mut schedule, _) = Schedule::new(Filter::default(), false, vec![pod("a", "Running", 1)], Some(5));
+        let known = Inventory { pods: vec![pod("a", "Running", 1)], ..Inventory::default() };
+        let (mut schedule, _) = Schedule::new(Filter::default(), false, known, Some(5));
         schedule.update(pod("b", "Running", 0), false);
         assert_eq!(after(&mut schedule, ""), ["a 1 Some(5)", "b 0 None"]);
         schedule.update(pod("a", "Running", 2), false);

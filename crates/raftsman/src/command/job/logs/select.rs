@@ -8,12 +8,13 @@ use api::selector::LabelSelector;
 use api::time::Instant;
 use proto::batch_v1::Job;
 use proto::core_v1::{Container, ContainerState, ContainerStatus, Pod, PodSpec};
-use proto::raftsman_v1::OutputRequest;
+use proto::raftsman_v1::{LogRun, OutputRequest};
 
-/// The Job's label selector as text. The server has validated it.
+/// The Job's label selector as text. The server has validated it. A record may lack it.
 pub fn selector(job: &Job) -> String {
-    let selector = LabelSelector::from_meta(job.spec.as_ref().and_then(|spec| spec.selector.as_ref()));
-    selector.map(|selector| selector.to_string()).unwrap_or_default()
+    let selector = job.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    let parsed = selector.and_then(|selector| LabelSelector::from_meta(Some(selector)).ok());
+    parsed.map(|selector| selector.to_string()).unwrap_or_default()
 }
 
 pub fn is_owned(pod: &Pod, job: &Job) -> bool {
@@ -95,7 +96,8 @@ impl Selected<'_> {
     pub fn note(&self) -> Option<String> {
         let ended = self.state().and_then(|state| state.terminated.as_ref());
         if let Some(ended) = ended.filter(|ended| ended.reason == "StartError") {
-            return Some(format!("{self} could not start: {}", ended.message.replace(char::is_control, " ")));
+            let note = format!("{self} could not start: {}", ended.message.replace(char::is_control, " "));
+            return Some(note.trim_end_matches([':', ' ']).to_owned());
         }
         self.blocks_with.map(|code| format!("init {self} failed with exit code {code}"))
     }
@@ -109,6 +111,17 @@ impl Selected<'_> {
     pub fn request(&self) -> OutputRequest {
         let (namespace, pod) = (self.pod.namespace().to_owned(), self.pod.name().to_owned());
         OutputRequest { namespace, pod, container: self.name.to_owned(), ..OutputRequest::default() }
+    }
+
+    /// False for a Pod that was rebuilt from the log archive.
+    pub fn pod_exists(&self) -> bool {
+        !self.pod.resource_version().is_empty()
+    }
+
+    /// How the log archive knows this run.
+    pub fn run(&self, number: u32) -> Option<LogRun> {
+        let run = api::log_run::of(self.pod, self.name, number)?;
+        Some(LogRun { pod_exists: self.pod_exists(), ..run })
     }
 
     fn state(&self) -> Option<&ContainerState> {
