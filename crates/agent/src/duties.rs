@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::containers::Containers;
 use crate::events::Teller;
+use crate::log_spool::{LogSpool, Uploader};
 use crate::monitor::quota;
 use crate::monitor::watcher::Watcher;
 use crate::node::Identity;
@@ -32,7 +33,7 @@ pub async fn run(
     client: &Client,
     identity: &Identity,
     facts: NodeFacts,
-    containers: Containers,
+    (containers, logs): (Containers, Arc<Uploader>),
     watcher: Watcher,
     (heartbeat, lease_file): (Heartbeat<'_>, &Path),
     token: &CancellationToken,
@@ -49,6 +50,7 @@ pub async fn run(
     let shared = Arc::new(Shared {
         containers,
         reporter: reporter.clone(),
+        logs: logs.clone(),
         teller: Teller { recorder: recorder.clone() },
         renewals: renewals.clone(),
         residents: Arc::new(Residents::default()),
@@ -63,7 +65,8 @@ pub async fn run(
         tokio::join!(
             reporter.run(client.clone()),
             Pods::new(client.clone(), shared.clone(), nodes).run(),
-            requests::serve(client, &identity.names, runtime, sandboxes.clone()),
+            requests::serve(client, &identity.names, runtime, sandboxes.clone(), logs.spool.clone()),
+            logs.run(),
             sandboxes.run(recorder, warn),
             follow_network,
             images.keep_clean(),
@@ -79,10 +82,11 @@ pub async fn run(
 }
 
 /// Stops the containers of all Pods, so that the next agent reports them as disrupted.
-pub async fn end_containers(runtime: &dyn Runtime) {
+pub async fn end_containers(runtime: &dyn Runtime, spool: &Arc<LogSpool>) {
     let uids = runtime.recorded().await.unwrap_or_default();
     let ends = uids.iter().map(|uid| runtime::shut_down(runtime, uid, END_GRACE));
     for error in futures::future::join_all(ends).await.into_iter().filter_map(Result::err) {
         tracing::warn!(%error, "cannot stop the containers of a Pod");
     }
+    spool.unblock(LogSpool::collect_all).await;
 }

@@ -28,13 +28,13 @@ pub mod firewall;
 mod folders;
 mod health;
 pub mod launch;
+mod log_spool;
 mod memory;
 mod metrics;
 mod monitor;
 mod netlink;
 pub mod network;
 pub mod node;
-mod output;
 mod pods;
 mod report;
 mod requests;
@@ -59,6 +59,7 @@ use tokio_util::sync::CancellationToken;
 use cdi::Devices;
 use containers::Containers;
 use images::Images;
+use log_spool::{LogSpool, Uploader};
 use metrics::Metrics;
 use monitor::watcher::{Machine, Watcher};
 use node::Identity;
@@ -90,6 +91,8 @@ pub struct Config {
     pub network: network::Options,
     pub dns: dns::Settings,
     pub containers: runtime::Settings,
+    /// The most that is kept of logs which wait for the archive after their Pod or run has been removed.
+    pub log_spool_bytes: u64,
     /// Whether containers run in images, rather than all on the node's own root.
     pub needs_overlay: bool,
     pub max_pods: u32,
@@ -143,13 +146,9 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let client = Client::connect(&client::Config { server_cache, ..config.client.clone() })?;
     let machine = machine(&config);
     let metrics = Metrics::register(&mut config.metrics.lock(), &config.nodes);
-    let (runtime, capacity): (Arc<dyn Runtime>, Capacity) = match config.runtime {
-        RuntimeKind::Process => (
-            Arc::new(process_runtime(&config)?.with_devices(machine.devices.clone())),
-            Capacity::of_this_machine(&config.data_dir, config.max_pods).map_err(failed)?,
-        ),
-        RuntimeKind::Simulated => (Arc::new(SimulatedRuntime::default()), Capacity::simulated(config.max_pods)),
-    };
+    let spool = LogSpool::new(&config.data_dir, config.log_spool_bytes, &mut config.metrics.lock());
+    let logs = Arc::new(Uploader::new(client.clone(), spool));
+    let (runtime, capacity) = open_runtime(&config, &machine)?;
     let ip = node_ip(&config);
     let sandboxes = Arc::new(sandboxes(&config, ip, runtime.clone(), &client).map_err(failed)?);
     let host_roots = config.images.host_roots();
@@ -180,8 +179,8 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         shim::renewal::drop_stale(&lease_file).map_err(failed)?;
         // The receiver may have been dropped.
         let _ = config.ready.map(|ready| ready.send(()));
-        let replaced =
-            duties::run(&client, &identity, facts, containers, watcher, (heartbeat, &lease_file), &token).await;
+        let (services, lease) = ((containers, logs.clone()), (heartbeat, &*lease_file));
+        let replaced = duties::run(&client, &identity, facts, services, watcher, lease, &token).await;
         directory::disown(&config.data_dir);
         Err(Error::from(replaced))
     };
@@ -197,10 +196,22 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     }
     served?;
     if config.end_containers {
-        duties::end_containers(&*runtime).await;
+        duties::end_containers(&*runtime, &logs.spool).await;
         sandboxes.shut_down().await?;
     }
+    logs.flush().await;
     Ok(())
+}
+
+fn open_runtime(config: &Config, machine: &Machine) -> Result<(Arc<dyn Runtime>, Capacity), Error> {
+    let failed = |source| Error::DataDir { path: config.data_dir.clone(), source };
+    Ok(match config.runtime {
+        RuntimeKind::Process => (
+            Arc::new(process_runtime(config)?.with_devices(machine.devices.clone())),
+            Capacity::of_this_machine(&config.data_dir, config.max_pods).map_err(failed)?,
+        ),
+        RuntimeKind::Simulated => (Arc::new(SimulatedRuntime::default()), Capacity::simulated(config.max_pods)),
+    })
 }
 
 fn sandboxes(

@@ -20,6 +20,7 @@ use proto::core_v1::Pod;
 use tokio::task::JoinSet;
 
 use crate::complaint::{Complaint, Throttle};
+use crate::log_spool::LogSpool;
 use crate::report::PodName;
 use crate::runtime;
 use crate::shared::Shared;
@@ -423,8 +424,12 @@ const REMOVE_AGAIN: Duration = Duration::from_secs(10);
 async fn clear_away(shared: &Shared, uid: &str) {
     let (containers, mut complaint) = (&shared.containers, Complaint::default());
     loop {
+        spool_logs(shared, uid, LogSpool::collect_pod).await;
         let cleared = match runtime::end(&*containers.runtime, uid, ORPHAN_GRACE).await {
-            Ok(()) => containers.forget(uid).await,
+            Ok(()) => {
+                spool_logs(shared, uid, LogSpool::release_pod).await;
+                containers.forget(uid).await
+            }
             Err(error) => Err(error.into()),
         };
         let Err(error) = cleared else { return };
@@ -432,6 +437,13 @@ async fn clear_away(shared: &Shared, uid: &str) {
             tracing::warn!(%error, "cannot clean up after a deleted Pod; retrying");
         }
         tokio::time::sleep(REMOVE_AGAIN).await;
+    }
+}
+
+async fn spool_logs(shared: &Shared, uid: &str, step: fn(&LogSpool, &str)) {
+    if !shared.containers.runtime.is_simulated() {
+        let uid = uid.to_owned();
+        shared.logs.spool.unblock(move |spool| step(spool, &uid)).await;
     }
 }
 

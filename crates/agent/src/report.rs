@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::kind::Kind;
 use client::{Client, Group, GroupResult, Write};
@@ -25,6 +25,8 @@ const COMMIT_PODS: usize = GROUP_PODS * client::commit::COMMIT_GROUPS_MAX;
 const LINGER: Duration = Duration::from_millis(8);
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LONGEST: Duration = Duration::from_secs(3);
+/// After a server has refused the usage fields, which need cluster version 2, they are left out for this long.
+const OMIT_USAGE_FOR: Duration = Duration::from_secs(10);
 
 /// The API's answer to a report.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -61,6 +63,7 @@ struct Pending {
 pub struct Reporter {
     pending: Mutex<HashMap<String, Pending>>,
     wake: Notify,
+    usage_refused_at: Mutex<Option<Instant>>,
 }
 
 impl Reporter {
@@ -131,6 +134,8 @@ impl Reporter {
                 _ => chunks.push(vec![report]),
             }
         }
+        let has_usage = self.usage_refused_at.lock().is_none_or(|at| at.elapsed() > OMIT_USAGE_FOR);
+        let write = |pending| write(pending, has_usage);
         let groups = chunks
             .iter()
             .map(|chunk| Group { writes: chunk.iter().map(write).collect(), ..Group::default() })
@@ -144,6 +149,11 @@ impl Reporter {
         for (chunk, result) in chunks.into_iter().zip(results) {
             match result {
                 GroupResult::Committed { .. } => answer(chunk, Answer::Stored),
+                // Asking for the version first would not do: each server learns of a new one at its own time.
+                GroupResult::Refused { status, .. } if has_usage && refuses_usage(&status) => {
+                    *self.usage_refused_at.lock() = Some(Instant::now());
+                    unknown += self.put_back(chunk);
+                }
                 GroupResult::Refused { .. } if chunk.len() > 1 => alone.extend(chunk),
                 GroupResult::Refused { status, .. } => match verdict(&status) {
                     Some(verdict) => {
@@ -200,7 +210,21 @@ fn verdict(status: &proto::meta_v1::Status) -> Option<Answer> {
     }
 }
 
-fn write(pending: &Pending) -> Write {
+fn refuses_usage(status: &proto::meta_v1::Status) -> bool {
+    status.code == 422 && ["peakMemoryBytes", "cpuMilliseconds"].iter().any(|field| status.message.contains(field))
+}
+
+fn without_usage(mut status: PodStatus) -> PodStatus {
+    let containers = status.container_statuses.iter_mut().chain(&mut status.init_container_statuses);
+    let containers = containers.chain(&mut status.ephemeral_container_statuses);
+    let states = containers.flat_map(|container| container.state.iter_mut().chain(&mut container.last_state));
+    for terminated in states.filter_map(|state| state.terminated.as_mut()) {
+        (terminated.peak_memory_bytes, terminated.cpu_milliseconds) = (None, None);
+    }
+    status
+}
+
+fn write(pending: &Pending, has_usage: bool) -> Write {
     let pod = &pending.pod;
     match &pending.report {
         Report::Status(status) => Write::update_status(Pod {
@@ -211,7 +235,7 @@ fn write(pending: &Pending) -> Write {
                 ..ObjectMeta::default()
             }),
             spec: None,
-            status: Some((**status).clone()),
+            status: Some(if has_usage { (**status).clone() } else { without_usage((**status).clone()) }),
         }),
         Report::Over => Write::delete(
             Pod::INFO,

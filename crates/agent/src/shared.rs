@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::containers::Containers;
 use crate::events::Teller;
+use crate::log_spool::Uploader;
 use crate::metrics::Metrics;
 use crate::node::residents::{Residents, Seat};
 use crate::node::state::State;
@@ -19,6 +20,7 @@ use crate::types::is_terminal;
 pub struct Shared {
     pub containers: Containers,
     pub reporter: Arc<Reporter>,
+    pub logs: Arc<Uploader>,
     pub teller: Teller,
     pub metrics: Arc<Metrics>,
     pub renewals: Arc<Renewals>,

@@ -15,6 +15,7 @@
 //! | `termination-log` | container | its last words; like its output, they are durable before `exit` |
 //! | `interruption` | agent | durable before the agent stops the container on its own initiative |
 //! | `exit` | shim | durable, last of all, when no process of the container is left and its persistent volumes are synced |
+//! | `log-run` | agent | after the start, in a Job's Pod: describes the run to the log archive. Renamed to `log-run.done` after the upload |
 //!
 //! Beside them `raftsman-runtime` keeps the container's root (`root`, `work`), and in `run` its own `state`.
 //!
@@ -28,6 +29,7 @@ pub mod control;
 pub mod disk;
 pub mod oom;
 pub mod output;
+pub mod peak;
 pub mod process;
 pub mod record;
 pub mod renewal;

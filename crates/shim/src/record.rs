@@ -32,7 +32,7 @@ pub struct Start {
 }
 
 /// How the container ended.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Exit {
     /// As a container runtime gives it: the program's exit code, or 128 + signal.
     pub code: i32,
@@ -43,6 +43,15 @@ pub struct Exit {
     /// `Completed`, `Error`, `OOMKilled`, `StartError`, `NodeUnreachable`, `NodeShutdown`, `VolumeSyncFailed` or `ContainerStatusUnknown`.
     pub reason: String,
     pub message: String,
+    pub usage: Usage,
+}
+
+/// What a container used. `None`: it was not measured, for example by a shim before 0.2.0.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Usage {
+    /// Without the page cache.
+    pub peak_memory_bytes: Option<u64>,
+    pub cpu_milliseconds: Option<u64>,
 }
 
 /// Why the node stops a container that has not finished. After its stop signal, exit code 0 no longer means that the work is done.
@@ -161,14 +170,20 @@ impl Exit {
     }
 
     pub fn write(&self, dir: &Path) -> io::Result<()> {
-        let Exit { code, signal, started_ns, finished_ns, reason, message } = self;
+        write_durably(dir, "exit", &self.text())
+    }
+
+    /// The content of the file `exit`.
+    pub fn text(&self) -> String {
+        let Exit { code, signal, started_ns, finished_ns, reason, message, usage } = self;
         let message = escaped(message);
         // Agents before 0.2.0 take `code=0` for success, and may read this record after a rollback.
         let code = if *code == 0 && reason == FENCED { "143\nfenced_code=0".to_owned() } else { code.to_string() };
-        let text = format!(
-            "code={code}\nsignal={signal}\nstarted_ns={started_ns}\nfinished_ns={finished_ns}\nreason={reason}\nmessage={message}\n"
-        );
-        write_durably(dir, "exit", &text)
+        let line = |key: &str, value: Option<u64>| value.map(|value| format!("{key}={value}\n")).unwrap_or_default();
+        let usage = line("peak_memory_bytes", usage.peak_memory_bytes) + &line("cpu_ms", usage.cpu_milliseconds);
+        format!(
+            "code={code}\nsignal={signal}\nstarted_ns={started_ns}\nfinished_ns={finished_ns}\nreason={reason}\nmessage={message}\n{usage}"
+        )
     }
 
     /// `None`: it has not ended, or its shim was killed.
@@ -181,6 +196,10 @@ impl Exit {
                 finished_ns: record.number("finished_ns")?,
                 reason: record.text("reason")?,
                 message: record.text("message")?,
+                usage: Usage {
+                    peak_memory_bytes: record.number("peak_memory_bytes"),
+                    cpu_milliseconds: record.number("cpu_ms"),
+                },
             })
         })
     }
@@ -241,7 +260,8 @@ mod tests {
 
     fn exit(message: &str) -> Exit {
         let reason = "Error".to_owned();
-        Exit { code: 137, signal: 9, started_ns: 1, finished_ns: 2, reason, message: message.to_owned() }
+        let usage = Usage { peak_memory_bytes: Some(1 << 40), cpu_milliseconds: None };
+        Exit { code: 137, signal: 9, started_ns: 1, finished_ns: 2, reason, message: message.to_owned(), usage }
     }
 
     #[test]

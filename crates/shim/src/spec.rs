@@ -22,6 +22,8 @@ pub struct Spec {
     pub stop_signal: Option<i32>,
     /// The file in which the kernel counts the processes that it killed for want of memory (a line `oom_kill N`).
     pub memory_events: Option<PathBuf>,
+    /// The file with the CPU time of the container's cgroup: `cpu.stat` (v2) or `cpuacct.usage` (v1).
+    pub cpu_usage: Option<PathBuf>,
     /// Whether an OOM kill of any process ends and fails the whole container. `None`: an agent before 0.2.0 wrote the file.
     pub oom_group: Option<bool>,
     /// None: it may run for ever alone.
@@ -54,6 +56,7 @@ impl Spec {
             grace_ms: 30_000,
             stop_signal: None,
             memory_events: None,
+            cpu_usage: None,
             oom_group: None,
             silence: None,
             sync: Vec::new(),
@@ -79,6 +82,7 @@ impl Spec {
         let paths = [
             ("runtime", Some(&self.runtime)),
             ("memory_events", self.memory_events.as_ref()),
+            ("cpu_usage", self.cpu_usage.as_ref()),
             ("lease", silence.map(|silence| &silence.lease)),
         ];
         for (key, path) in paths.into_iter().chain(self.sync.iter().map(|path| ("sync", Some(path)))) {
@@ -127,6 +131,7 @@ impl Spec {
                 b"grace_ms" => spec.grace_ms = number("grace_ms", value)?,
                 b"stop_signal" => spec.stop_signal = i32::try_from(number("stop_signal", value)?).ok(),
                 b"memory_events" => spec.memory_events = Some(path(value)),
+                b"cpu_usage" => spec.cpu_usage = Some(path(value)),
                 b"oom_group" => spec.oom_group = Some(number("oom_group", value)? != 0),
                 b"sync" => spec.sync.push(path(value)),
                 b"lease" => lease = Some(path(value)),
@@ -171,6 +176,7 @@ mod tests {
             grace_ms: 4,
             stop_signal: Some(3),
             memory_events: Some("/m".into()),
+            cpu_usage: Some("/c".into()),
             oom_group: Some(false),
             silence: Some(silence),
             sync: vec!["/a".into(), "/b=c".into()],

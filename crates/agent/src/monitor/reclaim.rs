@@ -2,7 +2,7 @@
 //!
 //! First go, oldest first, the directories of finished Pods and the logs of earlier runs of a restarted container. Then go the
 //! logs of the other exited containers of unfinished Pods, such as init containers. The records of an unfinished Pod always stay,
-//! because they keep its containers from running twice.
+//! because they keep its containers from running twice. Logs that wait for the archive go only after all others.
 
 use std::fs;
 use std::io;
@@ -12,8 +12,10 @@ use std::path::{Path, PathBuf};
 use images::tree::{self, Size};
 use shim::{output, record};
 
+use crate::log_spool::LogSpool;
 use crate::node::shortage::Shortage;
 use crate::runtime::listing::names;
+use crate::types::StartId;
 
 /// A tenth of the threshold is freed beyond it, so that the next log does not start another round.
 const HEADROOM_PART: u64 = 10;
@@ -51,12 +53,33 @@ enum What {
     Logs(PathBuf),
 }
 
-/// Removes leftovers below `pods` until `needed` is freed or none is left, and returns what was freed. Blocking.
+/// Removes logs until `needed` is freed or none is left, and returns what was freed. Blocking.
+pub fn free(pods: &Path, spool: &LogSpool, needed: Size, is_unfinished: impl Fn(&str) -> bool) -> Size {
+    let archived = |rest| reclaim(pods, rest, &is_unfinished, |id| spool.holds(id));
+    let steps: [&dyn Fn(Size) -> Size; 3] = [&archived, &|rest| spool.shed(rest), &archived];
+    let mut freed = Size::default();
+    for step in steps {
+        if !covers(freed, needed) {
+            let [bytes, files] = [needed.bytes.saturating_sub(freed.bytes), needed.files.saturating_sub(freed.files)];
+            let more = step(Size { bytes, files });
+            freed = Size { bytes: freed.bytes + more.bytes, files: freed.files + more.files };
+        }
+    }
+    freed
+}
+
+/// Removes leftovers below `pods`, except those that the spool has links to.
 ///
 /// It adds up sizes instead of asking the file system, because some free their blocks only later.
-pub fn reclaim(pods: &Path, needed: Size, is_unfinished: impl Fn(&str) -> bool) -> Size {
+fn reclaim(
+    pods: &Path,
+    needed: Size,
+    is_unfinished: impl Fn(&str) -> bool,
+    is_spooled: impl Fn(&StartId) -> bool,
+) -> Size {
     let uids = names(pods).unwrap_or_default();
-    let mut leftovers: Vec<Leftover> = uids.iter().flat_map(|uid| of_pod(pods, uid, is_unfinished(uid))).collect();
+    let mut leftovers: Vec<Leftover> =
+        uids.iter().flat_map(|uid| of_pod(pods, uid, is_unfinished(uid), &is_spooled)).collect();
     leftovers.sort_unstable();
     let mut freed = Size::default();
     for leftover in leftovers {
@@ -78,24 +101,25 @@ pub fn reclaim(pods: &Path, needed: Size, is_unfinished: impl Fn(&str) -> bool) 
     freed
 }
 
-fn of_pod(pods: &Path, uid: &str, is_unfinished: bool) -> Vec<Leftover> {
-    let (mut logs, mut all_exited) = (Vec::new(), true);
-    for container in names(&pods.join(uid)).unwrap_or_default() {
-        let container = pods.join(uid).join(container);
+fn of_pod(pods: &Path, uid: &str, is_unfinished: bool, is_spooled: impl Fn(&StartId) -> bool) -> Vec<Leftover> {
+    let (mut logs, mut all_removable) = (Vec::new(), true);
+    for name in names(&pods.join(uid)).unwrap_or_default() {
+        let container = pods.join(uid).join(&name);
         let runs: Vec<u32> = names(&container).unwrap_or_default().iter().filter_map(|run| run.parse().ok()).collect();
         let latest = runs.iter().copied().max();
         for number in runs {
             let run = container.join(number.to_string());
+            let id = StartId { pod_uid: uid.to_owned(), container: name.clone(), number };
             match record::Exit::read(&run) {
-                Ok(Some(record::Exit { finished_ns, .. })) => {
+                Ok(Some(record::Exit { finished_ns, .. })) if !is_spooled(&id) => {
                     logs.push(Leftover { is_current: Some(number) == latest, finished_ns, what: What::Logs(run) });
                 }
-                _ => all_exited = false,
+                _ => all_removable = false,
             }
         }
     }
     match logs.iter().map(|run| run.finished_ns).max() {
-        Some(finished_ns) if all_exited && !is_unfinished => {
+        Some(finished_ns) if all_removable && !is_unfinished => {
             vec![Leftover { is_current: false, finished_ns, what: What::Pod(uid.to_owned()) }]
         }
         _ => logs,
@@ -131,8 +155,7 @@ mod tests {
         fs::create_dir_all(&run).unwrap();
         fs::write(output::path(&run, 0), [b'x'; 8192]).unwrap();
         if let Some(finished_ns) = finished_ns {
-            let (reason, message) = Default::default();
-            record::Exit { code: 0, signal: 0, started_ns: 0, finished_ns, reason, message }.write(&run).unwrap();
+            record::Exit { finished_ns, ..record::Exit::default() }.write(&run).unwrap();
         }
     }
 
@@ -146,12 +169,13 @@ mod tests {
             run(pods, "live/c/1", None);
             run(pods, "orphan/c/0", None);
             let has_logs = |path: &str| output::path(&pods.join(path), 0).exists();
+            assert_eq!(reclaim(pods, needed, |uid| uid == "live", |_| true), Size::default(), "all are spooled");
             for removed in 1..=order.len() {
-                assert!(covers(reclaim(pods, needed, |uid| uid == "live"), needed));
+                assert!(covers(reclaim(pods, needed, |uid| uid == "live", |_| false), needed));
                 let left: Vec<bool> = order.iter().map(|(path, _)| has_logs(path)).collect();
                 assert_eq!(left, (0..order.len()).map(|index| index >= removed).collect::<Vec<_>>());
             }
-            assert_eq!(reclaim(pods, needed, |uid| uid == "live"), Size::default());
+            assert_eq!(reclaim(pods, needed, |uid| uid == "live", |_| false), Size::default());
             assert!(has_logs("live/c/1") && has_logs("orphan/c/0"), "they are running");
             assert!(pods.join("live/c/0/exit").exists() && pods.join("live/init/0/exit").exists());
             assert!(!pods.join("old").exists());

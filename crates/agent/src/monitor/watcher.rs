@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::reclaim;
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
+use crate::log_spool::LogSpool;
 use crate::network;
 use crate::node::eviction::{Candidate, first_to_go, message};
 use crate::node::residents::Notice;
@@ -141,8 +142,10 @@ impl Watcher {
         }
         let (pods, needed, residents) =
             (self.machine.data.join("pods"), reclaim::needed(&of_disk), shared.residents.clone());
-        let work = move || reclaim::reclaim(&pods, needed, |uid| residents.is_here(uid));
-        let freed = tokio::task::spawn_blocking(work).await.expect("removing files does not panic");
+        let spool = &shared.logs.spool;
+        spool.unblock(LogSpool::collect_all).await;
+        shared.logs.flush().await;
+        let freed = spool.unblock(move |spool| reclaim::free(&pods, spool, needed, |uid| residents.is_here(uid))).await;
         if freed.files > 0 {
             let message =
                 format!("Freed {} bytes and {} inodes by removing logs of exited containers", freed.bytes, freed.files);

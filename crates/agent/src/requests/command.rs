@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use container_log::lines::Selection;
+use container_log::read::{Reader, Request};
 use proto::meta_v1::{Status, StatusCause, StatusDetails};
 use proto::raftsman_v1::agent_message::Message as Answer;
 use proto::raftsman_v1::{AttachRequest, ExecRequest};
@@ -12,8 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::errors::{failure, internal};
 use super::session::{Inlet, Outlet};
-use crate::output::lines::Selection;
-use crate::output::read::{Reader, Request};
 use crate::runtime::Runtime;
 use crate::runtime::exec::{Command, Process};
 

@@ -1,45 +1,67 @@
 //! `kubectl logs`: what a container printed.
 
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use chrono::Utc;
 use client::Client;
+use container_log::bookmark::Bookmark;
+use container_log::options::{self, resume, warning};
+use container_log::packed::PENDING_RUNS_MAX;
+use container_log::read::{Chunk, Loss, Reader};
 use prost::Message;
 use proto::core_v1::Pod;
 use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Answer;
-use proto::raftsman_v1::{AgentOutputRequest, OutputChunk, OutputRequest};
+use proto::raftsman_v1::{AgentOutputRequest, OutputChunk, OutputRequest, PendingLogsRequest};
 
 use super::errors::{bad_request, failure, internal};
 use super::session::Outlet;
-use crate::output::bookmark::Bookmark;
-use crate::output::lines::Selection;
-use crate::output::read::{Chunk, Loss, Reader, Request};
-use crate::runtime::Runtime;
-use crate::types::{StartId, container_statuses};
+use crate::log_spool::LogSpool;
+use crate::runtime::{Runtime, simulated};
+use crate::types::{StartId, container_statuses, uid};
+
+/// Lists the runs of a Job that the archive does not have yet.
+pub async fn pending(request: &PendingLogsRequest, spool: &LogSpool, outlet: &Outlet) -> Result<(), Status> {
+    let pending = spool.pending(&request.namespace, &request.job_uid, PENDING_RUNS_MAX);
+    outlet.send(Answer::Output(pending.encode_to_vec())).await;
+    Ok(())
+}
 
 pub async fn answer(
     request: AgentOutputRequest,
     runtime: &dyn Runtime,
+    spool: &LogSpool,
     client: &Client,
     outlet: &Outlet,
 ) -> Result<(), Status> {
-    if runtime.is_simulated() {
-        return Ok(());
-    }
     let AgentOutputRequest { pod_uid, request, chunks, inline_warnings, .. } = request;
     let asked = request.unwrap_or_default();
     let resume = resume(&asked).map_err(|why| bad_request(why.to_owned()))?;
     let number = match resume.map(|(number, _)| number).or(asked.run) {
         Some(number) => number,
+        // All runs print the same.
+        None if runtime.is_simulated() => 0,
         None => select_run(&asked, &pod_uid, runtime, client).await?,
     };
-    let container = &asked.container;
-    let id = format!("{}://{pod_uid}/{container}/{number}", runtime.name());
-    let dir = runtime.output(&StartId { pod_uid, container: container.clone(), number });
-    let dir = dir.ok_or_else(|| bad_request(format!("container {container:?} has no logs")))?;
+    let (container, bookmark) = (&asked.container, resume.map(|(_, bookmark)| bookmark));
+    let id = StartId { pod_uid, container: container.clone(), number };
     let failed = |error| internal(format!("cannot read the logs of container {container:?}: {error}"));
-    let Some(mut reader) = open(dir, &asked, resume.map(|(_, bookmark)| bookmark)).await.map_err(failed)? else {
+    let mut reader = match runtime.output(&id) {
+        Some(dir) => open(dir, &asked, bookmark).await.map_err(failed)?,
+        None if runtime.is_simulated() => match get_pod(client, &asked).await {
+            Ok(pod) if uid(&pod) == id.pod_uid => Some(open_simulated(&pod, &asked, bookmark).await.map_err(failed)?),
+            _ => None,
+        },
+        None => return Err(bad_request(format!("container {container:?} has no logs"))),
+    };
+    if let (None, Some(dir)) = (&reader, spool.find(&asked.namespace, &id)) {
+        reader = open(dir, &asked, bookmark).await.map_err(failed)?;
+    }
+    let Some(mut reader) = reader else {
+        let id = format!("{}://{}/{container}/{number}", runtime.name(), id.pod_uid);
         let message = format!("unable to retrieve container logs for {id}: they were reclaimed or lost by the node");
         if !chunks {
             // An older server turns an error into an empty log.
@@ -71,21 +93,6 @@ pub async fn answer(
     }
 }
 
-fn warning(asked: &OutputRequest, losses: &[Loss]) -> String {
-    if losses.is_empty() {
-        return String::new();
-    }
-    let losses: Vec<String> = losses.iter().map(Loss::to_string).collect();
-    format!("the log of container {} in pod {} is incomplete: {}", asked.container, asked.pod, losses.join("; "))
-}
-
-/// The run and the place in it at which an interrupted read continues.
-fn resume(asked: &OutputRequest) -> Result<Option<(u32, Bookmark)>, &'static str> {
-    let Some(text) = asked.resume.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
-    let parsed = text.split_once('.').and_then(|(number, rest)| number.parse().ok().zip(Bookmark::parse(rest)));
-    parsed.map(Some).ok_or("invalid resume: expected the position of a log chunk")
-}
-
 /// The run that a request without a run number means.
 async fn select_run(
     asked: &OutputRequest,
@@ -114,45 +121,50 @@ async fn select_run(
 
 /// The number of the container's latest run according to the API, for a Pod whose directory is gone.
 async fn reported(client: &Client, asked: &OutputRequest) -> Result<Option<u32>, Status> {
-    let status = match client.get::<Pod>(&asked.namespace, &asked.pod).await {
-        Ok(pod) => pod.status.unwrap_or_default(),
-        Err(client::Error::Api { status }) => return Err(*status),
-        Err(error) => return Err(failure(503, "ServiceUnavailable", format!("the agent cannot get the Pod: {error}"))),
-    };
+    let status = get_pod(client, asked).await?.status.unwrap_or_default();
     let mut containers = container_statuses(&status);
     let container = containers.find(|status| status.name == asked.container && !status.container_id.is_empty());
     Ok(container.and_then(|container| u32::try_from(container.restart_count).ok()))
 }
 
-/// `None`: the log has been deleted.
-async fn open(dir: PathBuf, asked: &OutputRequest, resume: Option<Bookmark>) -> std::io::Result<Option<Reader>> {
-    let request = Request {
-        selection: Selection {
-            timestamps: asked.timestamps,
-            since: since(asked, Utc::now()),
-            limit: asked.limit_bytes.and_then(|limit| u64::try_from(limit).ok()),
-            stream: None,
-        },
-        tail: asked.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0)),
-        follow: asked.follow,
+async fn get_pod(client: &Client, asked: &OutputRequest) -> Result<Pod, Status> {
+    client.get::<Pod>(&asked.namespace, &asked.pod).await.map_err(|error| match error {
+        client::Error::Api { status } => *status,
+        error => failure(503, "ServiceUnavailable", format!("the agent cannot get the Pod: {error}")),
+    })
+}
+
+/// Passes the Pod's annotation through a temporary file, so that all options work as for a real container.
+async fn open_simulated(pod: &Pod, asked: &OutputRequest, resume: Option<Bookmark>) -> io::Result<Reader> {
+    let mut statuses = pod.status.iter().flat_map(container_statuses);
+    let state = statuses.find(|status| status.name == asked.container).and_then(|status| status.state.clone());
+    let state = state.unwrap_or_default();
+    let started_at = state.running.and_then(|running| running.started_at).or(state.terminated.and_then(|ended| ended.started_at));
+    let log = simulated::log(pod, api::time::opt(&started_at).unwrap_or_default()).unwrap_or_default();
+    let request = options::request(asked, Utc::now());
+    let open = move || {
+        let dir = std::env::temp_dir().join(format!("raftsman-simulated-{:016x}", rand::random::<u64>()));
+        DirBuilder::new().mode(0o700).create(&dir)?;
+        let written = fs::write(shim::output::path(&dir, 0), log);
+        let reader = written.and_then(|()| Reader::open_at(dir.clone(), request, resume));
+        fs::remove_dir_all(&dir).and(reader)
     };
+    tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?
+}
+
+/// `None`: the log has been deleted.
+async fn open(dir: PathBuf, asked: &OutputRequest, resume: Option<Bookmark>) -> io::Result<Option<Reader>> {
+    let request = options::request(asked, Utc::now());
     let open = move || {
         let reader = Reader::open_at(dir.clone(), request, resume)?;
         // Afterward, so that a deletion in between does not look like an empty log.
         Ok((!is_reclaimed(&dir)).then_some(reader))
     };
-    tokio::task::spawn_blocking(open).await.map_err(std::io::Error::other)?
+    tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?
 }
 
 /// A shim creates its first log file before the record `start`, so a run that has the record and no log file has lost it.
 fn is_reclaimed(run: &Path) -> bool {
     let has_no_logs = || shim::output::numbers(run).is_ok_and(|files| files.is_empty());
     !run.exists() || (run.join("start").exists() && has_no_logs())
-}
-
-/// The time before which lines are left out, as output files write it.
-fn since(asked: &OutputRequest, now: DateTime<Utc>) -> Option<String> {
-    let by_age = asked.since_seconds.and_then(TimeDelta::try_seconds).and_then(|age| now.checked_sub_signed(age));
-    let at = by_age.or_else(|| api::time::opt(&asked.since_time))?;
-    Some(at.to_rfc3339_opts(SecondsFormat::Nanos, true))
 }

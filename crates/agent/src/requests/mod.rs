@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  API server ══ stream ══▶ Requests ──┬── log::answer       reads output files
+//!                                      ├── log::pending      lists what the log spool has of a Job
 //!                                      ├── command::exec     raftsman-runtime exec
 //!                                      ├── command::attach   output files, and the container's stdin
 //!                                      ├── forward::answer   a TCP connection to a port of the Pod
@@ -34,6 +35,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::log_spool::LogSpool;
 use crate::runtime::Runtime;
 use crate::sandbox::Sandboxes;
 use session::{Feed, Inlet, Outlet, input};
@@ -48,11 +50,18 @@ const MESSAGES: usize = 16;
 struct Backends {
     runtime: Arc<dyn Runtime>,
     sandboxes: Arc<Sandboxes>,
+    spool: Arc<LogSpool>,
 }
 
 /// Serves every API server, including those that the client learns of later, until it is cancelled.
-pub async fn serve(client: &Client, nodes: &[String], runtime: Arc<dyn Runtime>, sandboxes: Arc<Sandboxes>) {
-    let pods = Backends { runtime, sandboxes };
+pub async fn serve(
+    client: &Client,
+    nodes: &[String],
+    runtime: Arc<dyn Runtime>,
+    sandboxes: Arc<Sandboxes>,
+    spool: Arc<LogSpool>,
+) {
+    let pods = Backends { runtime, sandboxes, spool };
     let mut changes = client.server_changes();
     let (mut served, mut streams) = (Vec::<Server>::new(), FuturesUnordered::new());
     loop {
@@ -84,7 +93,8 @@ async fn stay_connected(client: &Client, server: Server, nodes: &[String], pods:
 
 async fn connect(client: &Client, server: &Server, nodes: &[String], pods: &Backends) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
-    let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true });
+    let pending_logs = !pods.runtime.is_simulated();
+    let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true, pending_logs });
     let _ = sender.send(AgentMessage { id: 0, message: Some(hello) }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(receiver));
     server.authorize(&mut request);
@@ -114,13 +124,16 @@ struct Running {
 
 impl Requests {
     fn take(&mut self, id: u64, asked: Asked) {
-        let Backends { runtime, sandboxes } = self.pods.clone();
+        let Backends { runtime, sandboxes, spool } = self.pods.clone();
         match asked {
             Asked::ReadOutput(request) => {
                 let client = self.client.clone();
                 self.begin(id, request.window, |outlet| async move {
-                    log::answer(request, &*runtime, &client, &outlet).await
+                    log::answer(request, &*runtime, &spool, &client, &outlet).await
                 });
+            }
+            Asked::PendingLogs(request) => {
+                self.begin(id, 1, |outlet| async move { log::pending(&request, &spool, &outlet).await });
             }
             Asked::Exec(request) => self.session(id, request.window, |outlet, inlet| async move {
                 command::exec(request, &*runtime, &outlet, inlet).await

@@ -33,6 +33,14 @@ pub fn memory_events(id: &StartId) -> PathBuf {
     }
 }
 
+/// The file with the CPU time that this group has used.
+pub fn cpu_usage(id: &StartId) -> PathBuf {
+    match is_unified() {
+        true => PathBuf::from(format!("{TREES}{}/cpu.stat", path(id))),
+        false => PathBuf::from(format!("{TREES}/cpuacct{}/cpuacct.usage", path(id))),
+    }
+}
+
 /// Gives all containers together as much weight as the node has processors, as a kubelet does: a busy node leaves them something, and
 /// they leave something to the node. Where it can't be set, the kernel's default holds.
 pub fn give_weight() {

@@ -47,8 +47,7 @@ mod tests {
         fs::write(&events, "oom 1\noom_kill 1\n").unwrap();
         let code = |oom_group, single_process_oom_kill| {
             Spec { oom_group, memory_events: Some(events.clone()), ..Spec::new("/r".into()) }.write(dir).unwrap();
-            let (reason, message) = ("Completed".to_owned(), String::new());
-            Exit { code: 0, signal: 0, started_ns: 1, finished_ns: 2, reason, message }.write(dir).unwrap();
+            Exit { reason: "Completed".to_owned(), ..Exit::default() }.write(dir).unwrap();
             read(dir, Settings { single_process_oom_kill, ..Settings::DEFAULT }).unwrap().unwrap().code
         };
         assert_eq!([code(None, true), code(Some(false), false), code(None, false)], [0, 0, 137]);

@@ -5,11 +5,11 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use container_log::read::{Reader, Request};
 use proto::core_v1::Container;
 use shim::output::LAST_WORDS;
 
 use super::interface::Runtime;
-use crate::output::read::{Reader, Request};
 use crate::types::{Exit, StartId};
 
 /// Of either, the end counts: so many bytes of the file, and so many bytes and lines of the output.
@@ -76,13 +76,10 @@ async fn printed(folder: &Path) -> String {
 mod tests {
     use std::fs;
 
-    use chrono::DateTime;
-
     use super::*;
 
     async fn message(folder: &Path, code: i32, policy: &str, before: &str) -> String {
-        let at = DateTime::default();
-        let mut exit = Exit { code, reason: String::new(), message: before.into(), started_at: at, finished_at: at };
+        let mut exit = Exit { code, message: before.into(), ..Exit::default() };
         let container = Container { termination_message_policy: policy.into(), ..Container::default() };
         add_from(folder, &mut exit, &container).await;
         exit.message

@@ -21,7 +21,11 @@ use crate::types::StartId;
 pub const RUN: &str = "run";
 /// In `RUN`: the container has `poststop` hooks that have not run yet.
 pub const POSTSTOP: &str = "poststop";
-const KEPT: [&str; 6] = ["lock", "start", "interruption", "exit", RUN, LAST_WORDS];
+/// In the directory of a run of a Job's Pod: its description for the log archive.
+pub const LOG_RUN: &str = "log-run";
+/// What [`LOG_RUN`] is renamed to when the run needs no further upload.
+pub const LOG_RUN_DONE: &str = "log-run.done";
+const KEPT: [&str; 8] = ["lock", "start", "interruption", "exit", RUN, LAST_WORDS, LOG_RUN, LOG_RUN_DONE];
 /// The kernel makes this file for an overlay that is never synced.
 const OVERLAY_MARK: &str = "work/work/incompat/volatile/dirty";
 

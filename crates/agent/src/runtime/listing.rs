@@ -6,6 +6,11 @@ use std::path::Path;
 
 use super::error::RuntimeError;
 
+/// Uids and names become paths: whoever can write a Pod must not choose one.
+pub(crate) fn is_plain(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
 /// The folders in a folder; none where it does not exist.
 pub(crate) fn names(dir: &Path) -> Result<Vec<String>, RuntimeError> {
     let failed = RuntimeError::at(dir);

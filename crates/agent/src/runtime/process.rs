@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use super::beginning::Beginning;
 use super::folder::SIDECAR;
 use super::leftovers::{self, Trash};
-use super::listing::names;
+use super::listing::{is_plain, names};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined};
 use super::programs::{Helpers, Programs};
@@ -175,6 +175,7 @@ impl ProcessRuntime {
         let spec = Spec {
             silence,
             memory_events: Some(cgroup::memory_events(id)),
+            cpu_usage: Some(cgroup::cpu_usage(id)),
             oom_group: Some(!self.settings.single_process_oom_kill),
             output_bytes_max: self.settings.log_max_bytes,
             output_files_max: self.settings.log_max_files,
@@ -374,11 +375,6 @@ impl Runtime for ProcessRuntime {
     }
 }
 
-/// Uids and names become paths: whoever can write a Pod must not choose one.
-fn is_plain(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-}
-
 /// What became of a start that a former agent made; `None`: it was never made.
 async fn recover_start(
     dir: &Path,
@@ -436,6 +432,7 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
         finished_ns: clock::wall_ns(),
         reason: reason.to_owned(),
         message: message.to_owned(),
+        usage: record::Usage::default(),
     };
     exit.write(dir)?;
     Ok(exit.into())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, Utc};
 use proto::core_v1::ContainerStateTerminated;
-use shim::record::SHUTDOWN;
+use shim::record::{SHUTDOWN, Usage};
 
 /// The reason of a container that exited with 0 after it was stopped for a failed probe or postStart hook.
 pub const UNHEALTHY: &str = "Unhealthy";
@@ -29,7 +29,7 @@ pub struct StartId {
 }
 
 /// How one start of a container ended.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Exit {
     /// The exit code, or 128 + signal.
     pub code: i32,
@@ -38,6 +38,7 @@ pub struct Exit {
     pub message: String,
     pub started_at: DateTime<Utc>,
     pub finished_at: DateTime<Utc>,
+    pub usage: Usage,
 }
 
 impl Exit {
@@ -49,12 +50,16 @@ impl Exit {
             message: terminated.message.clone(),
             started_at: api::time::opt(&terminated.started_at).unwrap_or(now),
             finished_at: api::time::opt(&terminated.finished_at).unwrap_or(now),
+            usage: Usage {
+                peak_memory_bytes: terminated.peak_memory_bytes.map(i64::unsigned_abs),
+                cpu_milliseconds: terminated.cpu_milliseconds.map(i64::unsigned_abs),
+            },
         }
     }
 
     /// Of a container that could not begin.
     pub fn never_began(message: String, now: DateTime<Utc>) -> Exit {
-        Exit { code: 128, reason: CANNOT_RUN.to_owned(), message, started_at: now, finished_at: now }
+        Exit { code: 128, reason: CANNOT_RUN.to_owned(), message, started_at: now, finished_at: now, ..Exit::default() }
     }
 
     /// The node stopped it because its Lease expired. That is a failure of the whole Pod, whatever the exit code.
@@ -81,6 +86,7 @@ impl Exit {
             message: "The container could not be located when the pod was terminated".to_owned(),
             started_at: now,
             finished_at: now,
+            usage: Usage::default(),
         }
     }
 }
@@ -93,6 +99,7 @@ impl From<shim::record::Exit> for Exit {
             message: exit.message,
             started_at: DateTime::from_timestamp_nanos(exit.started_ns),
             finished_at: DateTime::from_timestamp_nanos(exit.finished_ns),
+            usage: exit.usage,
         }
     }
 }

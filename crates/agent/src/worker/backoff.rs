@@ -52,7 +52,7 @@ mod tests {
     fn a_long_run_forgets_it() {
         let at = |s| DateTime::from_timestamp(s, 0).unwrap();
         let exit =
-            |s| Exit { code: 1, reason: "Error".into(), message: String::new(), started_at: at(0), finished_at: at(s) };
+            |s| Exit { code: 1, reason: "Error".into(), started_at: at(0), finished_at: at(s), ..Exit::default() };
         assert_eq!(restart_at(4, &exit(599)), at(599 + 80));
         assert_eq!(restart_at(4, &exit(600)), at(600));
         assert_eq!((crashes_after(4, &exit(599)), crashes_after(4, &exit(600))), (5, 1));

@@ -43,7 +43,7 @@ fn running() -> Life {
 }
 
 fn exited(code: i32) -> Life {
-    let exit = Exit { code, reason: String::new(), message: String::new(), started_at: at(0), finished_at: at(5) };
+    let exit = Exit { code, reason: String::new(), started_at: at(0), finished_at: at(5), ..Exit::default() };
     Life { starts: 1, current: Some(Run::Exited(exit)), ..NEW }
 }
 

@@ -10,6 +10,7 @@
 //! What happened before this process began comes from the runtime's records, so a worker does not know whether it is the
 //! Pod's first.
 
+mod archive;
 pub mod backoff;
 pub mod conditions;
 pub mod decide;
@@ -338,11 +339,15 @@ impl Worker {
         let shared = self.shared.clone();
         // Of thousands of simulated ones it would be too much memory, and they say nothing.
         let container = (!shared.containers.runtime.is_simulated()).then(|| self.member(index).container.clone());
+        let collector = self.log_collector(index, &id);
         self.ends.push(Box::pin(async move {
             let runtime = &*shared.containers.runtime;
             let mut exit = runtime.wait(&id).await;
             if let Some(container) = container {
                 last_words::add(&mut exit, runtime, &id, &container).await;
+            }
+            if let Some((collector, exit)) = collector.map(|collector| (collector, exit.clone())) {
+                Box::pin(shared.logs.spool.unblock(move |spool| collector.collect(spool, &exit))).await;
             }
             (index, exit)
         }));

@@ -87,6 +87,7 @@ impl Worker {
     async fn adopt(&mut self, found: Vec<(StartId, Run)>) {
         let names: Vec<String> = members(spec(&self.pod)).map(|member| member.container.name.clone()).collect();
         for (id, mut run) in found {
+            Box::pin(self.track_log(&id)).await;
             let Some(index) = names.iter().position(|name| *name == id.container) else {
                 // An ephemeral container that a restore has made the API forget. Nothing else would end it with its Pod.
                 if matches!(run, Run::Running { .. }) {

@@ -65,6 +65,8 @@ impl Worker {
         };
         match connected {
             Ok(given) => {
+                let blocked = self.lives.iter_mut().filter_map(|life| life.blocked.as_mut());
+                blocked.filter(|blocked| blocked.reason.is_empty()).for_each(|blocked| blocked.message.clear());
                 given
                     .warnings
                     .iter()
@@ -116,7 +118,9 @@ impl Worker {
             Ok(launch) => Launch { files, ..launch },
             // As with an engine, which finds this out when it runs the container.
             Err(cannot) if cannot.reason == CANNOT_RUN => {
-                return self.started(index, id, image, Run::Exited(Exit::never_began(cannot.message, Utc::now())));
+                let exit = Exit::never_began(cannot.message, Utc::now());
+                self.spool_failed_start(&id, &exit).await;
+                return self.started(index, id, image, Run::Exited(exit));
             }
             Err(cannot) => return self.block(index, cannot.reason, cannot.message),
         };
@@ -127,7 +131,10 @@ impl Worker {
             deadline: self.ends_after.map(|after| Deadline { after, grace: self.fence_grace, tenure }),
         };
         match self.shared.containers.runtime.start(start).await {
-            Ok(run) => self.started(index, id, image, run),
+            Ok(run) => {
+                self.track_log(&id).await;
+                self.started(index, id, image, run);
+            }
             Err(error) => self.block(index, "RunContainerError", error.to_string()),
         }
     }
@@ -146,13 +153,13 @@ impl Worker {
         }
     }
 
-    /// Nothing of the Pod can start without its sandbox. To the outside it is still being created.
+    /// Nothing of the Pod can start without its sandbox. Its containers are still being created, and their message says why.
     fn wait_for_sandbox(&mut self, error: &sandbox::Error) -> ControlFlow<(), Files> {
         let (reason, message) = error.event();
         self.shared.teller.of_pod(&self.pod, reason, &message);
         let until = Utc::now() + self.sandbox.back_off(error);
         for life in self.lives.iter_mut().filter(|life| !life.is_running()) {
-            life.blocked = Some(Blocked { reason: String::new(), message: String::new(), until });
+            life.blocked = Some(Blocked { reason: String::new(), message: format!("{reason}: {message}"), until });
         }
         Break(())
     }

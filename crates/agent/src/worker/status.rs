@@ -223,13 +223,15 @@ impl Context<'_> {
                 }),
                 ..ContainerState::default()
             },
-            None => match &life.blocked {
-                Some(blocked) if !blocked.reason.is_empty() => waiting(&blocked.reason, blocked.message.clone()),
-                _ if member.role == Role::Ephemeral => waiting("ContainerCreating", String::new()),
-                _ if self.has_init() && member.role == Role::Main => waiting("PodInitializing", String::new()),
-                _ if self.has_init() && member.index > 0 => waiting("PodInitializing", String::new()),
-                _ => waiting("ContainerCreating", String::new()),
-            },
+            None => {
+                let reason = match &life.blocked {
+                    Some(blocked) if !blocked.reason.is_empty() => &blocked.reason,
+                    _ if member.role == Role::Ephemeral => "ContainerCreating",
+                    _ if self.has_init() && (member.role == Role::Main || member.index > 0) => "PodInitializing",
+                    _ => "ContainerCreating",
+                };
+                waiting(reason, life.blocked.as_ref().map(|blocked| blocked.message.clone()).unwrap_or_default())
+            }
         }
     }
 
@@ -247,6 +249,8 @@ impl Context<'_> {
             started_at: Some(to_time(exit.started_at)),
             finished_at: Some(to_time(exit.finished_at)),
             container_id: self.container_id(member, number),
+            peak_memory_bytes: exit.usage.peak_memory_bytes.and_then(|bytes| bytes.try_into().ok()),
+            cpu_milliseconds: exit.usage.cpu_milliseconds.and_then(|milliseconds| milliseconds.try_into().ok()),
         }
     }
 

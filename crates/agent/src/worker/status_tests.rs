@@ -41,7 +41,7 @@ fn pod(policy: &str, init: &[&str], main: &[&str]) -> Pod {
 
 fn exit(code: i32) -> Exit {
     let reason = if code == 0 { "Completed" } else { "Error" };
-    Exit { code, reason: reason.into(), message: String::new(), started_at: at(1), finished_at: at(5) }
+    Exit { code, reason: reason.into(), started_at: at(1), finished_at: at(5), ..Exit::default() }
 }
 
 fn exited(code: i32) -> Life {

@@ -9,6 +9,7 @@
 //! Everything that the agent knows of a container it reads from these files, never from memory.
 
 mod launch;
+mod meter;
 mod oom_watch;
 mod reaper;
 mod shutdown;
@@ -29,6 +30,7 @@ use shim::spec::Spec;
 use shim::{clock, control, oom};
 
 use launch::Waiting;
+use meter::Meter;
 use silence::Deadline;
 use supervise::{Rules, Sources};
 
@@ -91,9 +93,10 @@ fn own(dir: &Path) -> Result<(), String> {
             let rules = Rules { first_pid, stop_signal, deadline };
             let orders = control.try_clone().map_err(during("control"))?;
             let sources = Sources { stdout, stderr, input, control, signals };
-            let outcome = supervise::supervise(sources, rules, &mut files).map_err(during("supervise"))?;
+            let mut meter = Meter::new(&spec, first_pid);
+            let outcome = supervise::supervise(sources, rules, &mut files, &mut meter).map_err(during("supervise"))?;
             let exit = exit_of(&outcome, start.started_ns, &spec, files.lost_bytes);
-            volumes.sync(exit, outcome.kill_at, orders)
+            volumes.sync(Exit { usage: meter.finish(&outcome.ended), ..exit }, outcome.kill_at, orders)
         }
     };
     if let Err(error) = files.sync() {
@@ -167,7 +170,7 @@ fn open_gate(waiting: Waiting, deadline: &mut Option<Deadline>) -> io::Result<Re
 
 fn never_ran(code: i32, reason: &str, message: String) -> Exit {
     let now = clock::wall_ns();
-    Exit { code, signal: 0, started_ns: now, finished_ns: now, reason: reason.to_owned(), message }
+    Exit { code, started_ns: now, finished_ns: now, reason: reason.to_owned(), message, ..Exit::default() }
 }
 
 fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64) -> Exit {
@@ -194,6 +197,7 @@ fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64
         finished_ns: outcome.finished_ns,
         reason: reason.to_owned(),
         message,
+        ..Exit::default()
     };
     if is_oom && spec.oom_group == Some(true) {
         exit.oom_killed()

@@ -8,6 +8,10 @@ pub struct Ended {
     pub code: i32,
     /// 0: it left by itself.
     pub signal: i32,
+    /// Its CPU time, with that of the descendants that were waited for.
+    pub cpu_ns: u64,
+    /// The peak resident size of the largest of these processes.
+    pub resident_bytes: u64,
 }
 
 /// Takes every child that has ended; says how the first process did, where it was among them.
@@ -15,23 +19,24 @@ pub fn reap(first_pid: i32) -> Option<Ended> {
     let mut first = None;
     loop {
         let mut status = 0;
-        // SAFETY: `status` takes the result.
-        match unsafe { libc::waitpid(-1, &mut status, libc::WNOHANG) } {
+        // SAFETY: an all-zero rusage is valid.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: `status` and `usage` take the result.
+        match unsafe { libc::wait4(-1, &mut status, libc::WNOHANG, &mut usage) } {
             0 | -1 => return first,
-            pid if pid == first_pid => first = Some(ended(status)),
+            pid if pid == first_pid => first = Some(ended(status, &usage)),
             // It helped to make the container.
             _ => {}
         }
     }
 }
 
-fn ended(status: i32) -> Ended {
-    if libc::WIFSIGNALED(status) {
-        let signal = libc::WTERMSIG(status);
-        Ended { code: 128 + signal, signal }
-    } else {
-        Ended { code: libc::WEXITSTATUS(status), signal: 0 }
-    }
+fn ended(status: i32, usage: &libc::rusage) -> Ended {
+    let signal = if libc::WIFSIGNALED(status) { libc::WTERMSIG(status) } else { 0 };
+    let code = if signal > 0 { 128 + signal } else { libc::WEXITSTATUS(status) };
+    let ns = |time: libc::timeval| time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_usec.unsigned_abs() * 1000;
+    let resident_bytes = usage.ru_maxrss.unsigned_abs() * 1024;
+    Ended { code, signal, cpu_ns: ns(usage.ru_utime) + ns(usage.ru_stime), resident_bytes }
 }
 
 /// Signals the first process, which must not have been reaped.

@@ -17,6 +17,7 @@ use shim::clock;
 use shim::control::{self, Order};
 use shim::output::{Files, Stream, Timestamps};
 
+use crate::meter::Meter;
 use crate::reaper::{self, Ended};
 use crate::silence::Deadline;
 
@@ -95,7 +96,7 @@ struct Loop<'a> {
 }
 
 /// Runs until the container is over and its output is stored.
-pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Result<Outcome> {
+pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut Meter) -> io::Result<Outcome> {
     for file in [&sources.stdout, &sources.stderr] {
         set_nonblocking(file)?;
     }
@@ -128,7 +129,11 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files) -> io::Resul
         if let Some(outcome) = state.outcome() {
             return Ok(outcome);
         }
-        state.wait(control.as_raw_fd(), signals.as_raw_fd())?;
+        let sample_at = state.ended.is_none().then(|| {
+            meter.tick(clock::boot_ns());
+            meter.due_ns
+        });
+        state.wait(control.as_raw_fd(), signals.as_raw_fd(), sample_at)?;
     }
 }
 
@@ -247,7 +252,7 @@ impl Loop<'_> {
     }
 
     /// Sleeps until a source has something or the next moment that matters.
-    fn wait(&self, control: i32, signals: i32) -> io::Result<()> {
+    fn wait(&self, control: i32, signals: i32, sample_at: Option<u64>) -> io::Result<()> {
         let mut polled: Vec<libc::pollfd> = self
             .streams
             .iter()
@@ -255,7 +260,7 @@ impl Loop<'_> {
             .chain([control, signals])
             .map(|fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 })
             .collect();
-        let timeout_ms = self.timeout_ms(clock::boot_ns());
+        let timeout_ms = self.timeout_ms(clock::boot_ns(), sample_at);
         // SAFETY: the list is valid for its length.
         let result = unsafe { libc::poll(polled.as_mut_ptr(), polled.len() as libc::nfds_t, timeout_ms) };
         match io::Error::last_os_error() {
@@ -266,11 +271,11 @@ impl Loop<'_> {
 
     /// -1: nothing is due. Sleeps are cut short so that a suspended machine, whose poll does not
     /// count the sleep, is late by no more than this after it wakes.
-    fn timeout_ms(&self, now_ns: u64) -> i32 {
+    fn timeout_ms(&self, now_ns: u64, sample_at: Option<u64>) -> i32 {
         const LONGEST_MS: u64 = 5_000;
         let kill_at = self.kill_at.filter(|_| !self.killing);
         let flush_at = self.streams.iter().map(|pipe| pipe.flush_at);
-        let due = [kill_at, self.silence_at, self.drained_by].into_iter().chain(flush_at).flatten().min();
+        let due = [kill_at, self.silence_at, self.drained_by, sample_at].into_iter().chain(flush_at).flatten().min();
         match due {
             None => -1,
             Some(at) => {

@@ -1,0 +1,137 @@
+//! One run in the spool, and its files. All functions block.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use api::time::to_time;
+use images::tree::Size;
+use prost::Message;
+use proto::raftsman_v1::LogRun;
+use shim::output;
+use shim::record::{self, Interruption};
+
+use crate::runtime::{LOG_RUN, LOG_RUN_DONE};
+use crate::types::{Exit, StartId};
+
+/// A run counts as at least this much, so that the spool's size also bounds its number of entries, and so the agent's memory.
+const BYTES_MIN: u64 = 32 << 10;
+
+#[derive(Clone)]
+pub struct Entry {
+    pub run: LogRun,
+    /// In the spool, or the run's own directory if the disk had no room for links.
+    pub dir: PathBuf,
+    pub size: Size,
+    pub finished_ns: i64,
+    pub is_success: bool,
+    /// Uploads that have failed.
+    pub attempts: u32,
+}
+
+impl Entry {
+    /// `None`: the run in `dir` has not ended.
+    pub fn read(dir: &Path, run: LogRun) -> io::Result<Option<Entry>> {
+        let Some(mut exit) = record::Exit::read(dir)? else { return Ok(None) };
+        if let Some(interruption) = Interruption::read(dir)? {
+            exit = exit.interrupted(&interruption.reason);
+        }
+        let mut size = Size { bytes: 0, files: 3 };
+        for number in output::numbers(dir)? {
+            size = Size { bytes: size.bytes + fs::metadata(output::path(dir, number))?.len(), files: size.files + 1 };
+        }
+        let (finished_ns, exit) = (exit.finished_ns, Exit::from(exit));
+        let is_success = exit.is_success();
+        let run = LogRun {
+            started_at: Some(to_time(exit.started_at)),
+            finished_at: Some(to_time(exit.finished_at)),
+            exit_code: Some(exit.code),
+            reason: exit.reason,
+            ..run
+        };
+        Ok(Some(Entry { run, dir: dir.to_owned(), size, finished_ns, is_success, attempts: 0 }))
+    }
+
+    pub fn id(&self) -> StartId {
+        id_of(&self.run)
+    }
+
+    /// What it counts toward the spool's size.
+    pub fn weight(&self) -> u64 {
+        self.size.bytes.max(BYTES_MIN)
+    }
+
+    /// Whether only the spool still has its files, so that dropping it frees space.
+    pub fn is_orphan(&self) -> bool {
+        fs::metadata(output::path(&self.dir, self.last_file())).ok().is_none_or(|file| file.nlink() == 1)
+    }
+
+    fn last_file(&self) -> u64 {
+        output::numbers(&self.dir).ok().and_then(|numbers| numbers.last().copied()).unwrap_or(0)
+    }
+
+    /// Links its files into `target`. The exit record comes last, so an entry that has one is complete.
+    pub fn link(&mut self, target: PathBuf) -> io::Result<()> {
+        create(&target)?;
+        let link = |name: &str| fs::hard_link(self.dir.join(name), target.join(name));
+        for number in output::numbers(&self.dir)? {
+            fs::hard_link(output::path(&self.dir, number), output::path(&target, number))?;
+        }
+        if self.dir.join("interruption").exists() {
+            link("interruption")?;
+        }
+        link(LOG_RUN)?;
+        link("exit")?;
+        self.dir = target;
+        Ok(())
+    }
+}
+
+pub fn id_of(run: &LogRun) -> StartId {
+    StartId { pod_uid: run.pod_uid.clone(), container: run.container.clone(), number: run.run }
+}
+
+/// Creates an empty directory, in place of what a crash may have left.
+fn create(dir: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(dir) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => fs::remove_dir_all(dir)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        created => return created,
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
+/// Writes the entry of a run that had no shim. `log` is in the shim's format.
+pub fn write(dir: &Path, run: &LogRun, exit: &Exit, log: &[u8]) -> io::Result<()> {
+    let exit = record::Exit {
+        code: exit.code,
+        started_ns: exit.started_at.timestamp_nanos_opt().unwrap_or_default(),
+        finished_ns: exit.finished_at.timestamp_nanos_opt().unwrap_or_default(),
+        reason: exit.reason.clone(),
+        ..record::Exit::default()
+    };
+    create(dir)?;
+    fs::write(output::path(dir, 0), log)?;
+    describe(dir, run)?;
+    fs::write(dir.join("exit"), exit.text())
+}
+
+pub fn describe(dir: &Path, run: &LogRun) -> io::Result<()> {
+    fs::write(dir.join(LOG_RUN), run.encode_to_vec())
+}
+
+/// `None`: it is missing, or was not on disk when the node lost power.
+pub fn description(dir: &Path) -> Option<LogRun> {
+    LogRun::decode(&*fs::read(dir.join(LOG_RUN)).ok()?).ok().filter(|run| !run.pod_uid.is_empty())
+}
+
+/// Whether the run in a Pod's directory has been uploaded or dropped, or has no log any more.
+pub fn is_done(run_dir: &Path) -> bool {
+    run_dir.join(LOG_RUN_DONE).exists() || output::numbers(run_dir).is_ok_and(|files| files.is_empty())
+}
+
+/// Without this mark, the next agent would upload the run again. That is harmless, so errors are ignored.
+pub fn mark_done(run_dir: &Path) {
+    let _ = fs::rename(run_dir.join(LOG_RUN), run_dir.join(LOG_RUN_DONE));
+}

@@ -1,0 +1,122 @@
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use images::tree::Size;
+use prometheus_client::registry::Registry;
+use proto::raftsman_v1::LogRun;
+use shim::record::Exit;
+use tempfile::TempDir;
+
+use super::LogSpool;
+use super::entry::id_of;
+
+const LOG_BYTES: u64 = 100_000;
+
+struct Node(TempDir);
+
+impl Node {
+    fn new() -> Node {
+        Node(tempfile::tempdir().unwrap())
+    }
+
+    fn agent(&self, runs_max: u64) -> Arc<LogSpool> {
+        let spool = LogSpool::new(self.0.path(), runs_max * LOG_BYTES, &mut Registry::default());
+        spool.load();
+        spool
+    }
+
+    fn dir(&self, pod: &str) -> PathBuf {
+        self.0.path().join("pods").join(pod).join("c/0")
+    }
+
+    fn start(&self, spool: &LogSpool, pod: &str) {
+        fs::create_dir_all(self.dir(pod)).unwrap();
+        fs::write(self.dir(pod).join("output.0"), vec![b'x'; LOG_BYTES as usize]).unwrap();
+        spool.track(run(pod));
+    }
+
+    fn end(&self, pod: &str, code: i32, finished_ns: i64) {
+        Exit { code, finished_ns, ..Exit::default() }.write(&self.dir(pod)).unwrap();
+    }
+
+    fn delete(&self, spool: &LogSpool, pod: &str) {
+        spool.release_pod(pod);
+        fs::remove_dir_all(self.0.path().join("pods").join(pod)).unwrap();
+    }
+
+    /// `kept` succeeded first and still exists. Then `failed`, `old` and `new` ended and were deleted.
+    fn with_four_runs(&self, runs_max: u64) -> Arc<LogSpool> {
+        let spool = self.agent(runs_max);
+        for (finished_ns, (pod, code)) in (0..).zip([("kept", 0), ("failed", 1), ("old", 0), ("new", 0)]) {
+            self.start(&spool, pod);
+            self.end(pod, code, finished_ns);
+            spool.collect_pod(pod);
+        }
+        ["failed", "old", "new"].iter().for_each(|pod| self.delete(&spool, pod));
+        spool
+    }
+}
+
+fn run(pod: &str) -> LogRun {
+    let [namespace, job_uid, pod_uid, container] = ["n", "j", pod, "c"].map(str::to_owned);
+    LogRun { namespace, job_uid, pod_uid, container, ..LogRun::default() }
+}
+
+fn waiting(spool: &LogSpool) -> Vec<String> {
+    spool.next(10).into_iter().map(|entry| entry.run.pod_uid).collect()
+}
+
+#[test]
+fn a_log_outlives_its_pod_and_two_agents() {
+    let node = Node::new();
+    let first = node.agent(10);
+    node.start(&first, "p");
+    assert_eq!((waiting(&first).len(), first.pending("n", "j", 10).runs), (0, vec![run("p")]));
+    node.end("p", 3, 1);
+    node.delete(&node.agent(10), "p");
+    let third = node.agent(10);
+    assert_eq!(third.pending("n", "j", 10).runs[0].exit_code, Some(3));
+    let id = id_of(&run("p"));
+    assert_eq!(fs::metadata(third.find("n", &id).unwrap().join("output.0")).unwrap().len(), LOG_BYTES);
+    assert!(third.find("other", &id).is_none() && third.pending("other", "j", 10).runs.is_empty());
+    assert!(third.remove(&id));
+    assert_eq!(fs::read_dir(node.0.path().join("log-spool")).unwrap().count(), 0);
+}
+
+#[test]
+fn an_uploaded_run_is_not_spooled_again_and_a_damaged_entry_is() {
+    let node = Node::new();
+    let first = node.agent(10);
+    for pod in ["uploaded", "damaged"] {
+        node.start(&first, pod);
+        node.end(pod, 0, 1);
+        first.collect_pod(pod);
+    }
+    first.remove(&id_of(&run("uploaded")));
+    fs::write(node.dir("damaged").join("log-run"), "").unwrap();
+    let second = node.agent(10);
+    assert!(waiting(&second).is_empty());
+    ["uploaded", "damaged"].iter().for_each(|pod| second.track(run(pod)));
+    assert_eq!(waiting(&second), ["damaged"]);
+}
+
+#[test]
+fn the_bound_drops_old_successes_that_only_the_spool_has() {
+    let node = Node::new();
+    let spool = node.with_four_runs(2);
+    spool.trim();
+    assert_eq!(waiting(&spool), ["kept", "failed", "new"]);
+    assert_eq!((spool.metrics.dropped_for_size.get(), spool.metrics.bytes.get()), (1, 300_000));
+}
+
+#[test]
+fn disk_pressure_drops_what_frees_space_first() {
+    let node = Node::new();
+    let spool = node.with_four_runs(10);
+    assert_eq!(spool.shed(Size { bytes: LOG_BYTES + 1, files: 0 }).bytes, 2 * LOG_BYTES);
+    assert_eq!(waiting(&spool), ["kept", "failed"]);
+    assert_eq!(spool.shed(Size { bytes: u64::MAX, files: 0 }).bytes, LOG_BYTES, "the Pod still has the other");
+    spool.collect_pod("kept");
+    assert_eq!((waiting(&spool).len(), spool.metrics.dropped_for_disk.get()), (0, 4));
+}

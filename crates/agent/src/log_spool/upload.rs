@@ -1,0 +1,187 @@
+//! Uploads the spool's entries in batches, one request at a time.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Client;
+use container_log::packed::{self, UPLOAD_RUNS_MAX};
+use prost::Message;
+use proto::raftsman_v1::{LogUpload, PackedLog};
+use tokio::sync::Mutex;
+
+use super::entry::Entry;
+use super::spool::LogSpool;
+use crate::types::StartId;
+
+/// A batch ends with the log that reaches this size.
+const BATCH_BYTES: usize = 1 << 20;
+/// After a batch that emptied the spool, so that a busy node sends a few large requests and not one per container.
+const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+const RETRY_LONGEST: Duration = Duration::from_secs(15);
+const RETRY_OLD_SERVER: Duration = Duration::from_secs(60);
+const TRIM_EVERY: Duration = Duration::from_secs(1);
+/// How long a stop of the agent, or the reclaiming of disk space, waits for uploads.
+const FLUSH_WITHIN: Duration = Duration::from_secs(3);
+/// A log that cannot be read is tried this often, because the node may only be out of file descriptors.
+const READ_ATTEMPTS: u32 = 5;
+
+/// The outcome of one batch.
+#[derive(PartialEq)]
+enum Sent {
+    /// Nothing else was waiting.
+    All,
+    More,
+    /// No run was acknowledged, for this reason.
+    Failed(String),
+    /// The servers are of a release without the archive.
+    Unsupported,
+}
+
+pub struct Uploader {
+    client: Client,
+    pub spool: Arc<LogSpool>,
+    sending: Mutex<()>,
+}
+
+impl Uploader {
+    pub fn new(client: Client, spool: Arc<LogSpool>) -> Uploader {
+        Uploader { client, spool, sending: Mutex::new(()) }
+    }
+
+    /// Never ends.
+    pub async fn run(&self) {
+        self.spool.unblock(LogSpool::load).await;
+        tokio::join!(self.keep_uploading(), self.keep_trimming());
+    }
+
+    /// Uploads what is waiting, but gives up after a few seconds or at the first failure.
+    pub async fn flush(&self) {
+        let drain = async { while self.send_batch().await == Sent::More {} };
+        // What is left stays in the spool.
+        let _ = tokio::time::timeout(FLUSH_WITHIN, drain).await;
+    }
+
+    async fn keep_uploading(&self) {
+        // An outage is logged once, and only if it lasts.
+        let (mut delay, mut is_logged) = (RETRY_FIRST, false);
+        loop {
+            match self.send_batch().await {
+                Sent::Failed(cause) => {
+                    if delay == RETRY_LONGEST && !std::mem::replace(&mut is_logged, true) {
+                        tracing::warn!(cause, "cannot upload container logs to the archive; keeping them and retrying");
+                    }
+                    tokio::time::sleep(delay).await;
+                    delay = (delay * 2).min(RETRY_LONGEST);
+                }
+                Sent::Unsupported => {
+                    if !std::mem::replace(&mut is_logged, true) {
+                        tracing::info!("the servers have no log archive; keeping container logs until they are upgraded");
+                    }
+                    tokio::time::sleep(RETRY_OLD_SERVER).await;
+                }
+                sent => {
+                    delay = RETRY_FIRST;
+                    if std::mem::take(&mut is_logged) {
+                        tracing::info!("container logs no longer wait for the archive");
+                    }
+                    if sent == Sent::All {
+                        tokio::join!(self.spool.added.notified(), tokio::time::sleep(PAUSE));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Beside the uploads, because one of them may hang until its timeout.
+    async fn keep_trimming(&self) {
+        loop {
+            tokio::time::sleep(TRIM_EVERY).await;
+            if self.spool.may_be_full() {
+                self.spool.unblock(LogSpool::trim).await;
+            }
+        }
+    }
+
+    async fn send_batch(&self) -> Sent {
+        let _sending = self.sending.lock().await;
+        let entries = self.spool.next(UPLOAD_RUNS_MAX);
+        let waiting = entries.len();
+        if waiting == 0 {
+            return Sent::All;
+        }
+        let (ids, uploads) = self.spool.unblock(move |spool| pack_batch(spool, entries)).await;
+        if ids.is_empty() {
+            return Sent::Failed("the logs cannot be read".to_owned());
+        }
+        let is_all = ids.len() == waiting && waiting < UPLOAD_RUNS_MAX;
+        let (results, mut sent) = match self.client.upload_logs(uploads).await {
+            Ok(results) => (results, Sent::Failed("the server sent no result".to_owned())),
+            Err(error) if error.is_unimplemented() => return Sent::Unsupported,
+            Err(error) => (Vec::new(), Sent::Failed(error.to_string())),
+        };
+        let (count, metrics, mut acknowledged) = (ids.len(), &self.spool.metrics, Vec::new());
+        let mut results = results.into_iter();
+        for id in ids {
+            match results.next() {
+                Some(result) if !result.retry => {
+                    if result.message.is_empty() {
+                        metrics.stored.inc();
+                    } else {
+                        metrics.discarded.inc();
+                        tracing::debug!(pod = id.pod_uid, cause = result.message, "the server discarded a log");
+                    }
+                    acknowledged.push(id);
+                }
+                result => {
+                    metrics.failed.inc();
+                    self.spool.note_attempt(&id);
+                    sent = result.map_or(sent, |result| Sent::Failed(result.message));
+                }
+            }
+        }
+        if !acknowledged.is_empty() {
+            sent = if is_all && acknowledged.len() == count { Sent::All } else { Sent::More };
+            self.spool.unblock(move |spool| acknowledged.iter().for_each(|id| _ = spool.remove(id))).await;
+        }
+        sent
+    }
+}
+
+/// Blocking.
+fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<StartId>, Vec<LogUpload>) {
+    let (mut ids, mut uploads, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for entry in entries {
+        let id = entry.id();
+        match pack(&entry) {
+            Ok(log) => {
+                let upload = LogUpload { run: Some(entry.run), log: Some(log) };
+                bytes += upload.encoded_len();
+                ids.push(id);
+                uploads.push(upload);
+            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound && entry.attempts < READ_ATTEMPTS => {
+                spool.note_attempt(&id);
+            }
+            Err(error) => {
+                if spool.remove(&id) {
+                    spool.count_error(&error);
+                }
+            }
+        }
+        if bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    (ids, uploads)
+}
+
+fn pack(entry: &Entry) -> io::Result<PackedLog> {
+    let files = shim::output::numbers(&entry.dir)?;
+    let log = packed::pack(&entry.dir)?;
+    // Afterward, so that a log which was deleted meanwhile is not archived as an empty one.
+    let is_whole =
+        !files.is_empty() && shim::output::numbers(&entry.dir)? == files && entry.dir.join("exit").exists();
+    is_whole.then_some(log).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the log has been deleted"))
+}

@@ -1,0 +1,56 @@
+//! Hands the runs of a Job's Pod to the log spool.
+
+use proto::raftsman_v1::LogRun;
+
+use super::Worker;
+use crate::log_spool::LogSpool;
+use crate::runtime::simulated;
+use crate::types::{Exit, Run, StartId};
+
+impl Worker {
+    /// `None`: no Job controls the Pod.
+    fn log_run(&self, id: &StartId) -> Option<LogRun> {
+        api::log_run::of(&self.pod, &id.container, id.number)
+    }
+
+    /// For a run that has just started, or that an earlier agent started.
+    pub(super) async fn track_log(&mut self, id: &StartId) {
+        if !self.shared.containers.runtime.is_simulated()
+            && let Some(run) = self.log_run(id)
+        {
+            self.shared.logs.spool.unblock(move |spool| spool.track(run)).await;
+        }
+    }
+
+    /// For a container that could not be created, so that the archive lists its Pod too.
+    pub(super) async fn spool_failed_start(&mut self, id: &StartId, exit: &Exit) {
+        if let Some((run, exit)) = self.log_run(id).map(|run| (run, exit.clone())) {
+            self.shared.logs.spool.unblock(move |spool| spool.add(run, &exit, &[])).await;
+        }
+    }
+
+    /// Spools the log of a running container when it ends, before that is reported and the Pod can be deleted for it.
+    pub(super) fn log_collector(&self, index: usize, id: &StartId) -> Option<Box<LogCollector>> {
+        if !self.shared.containers.runtime.is_simulated() {
+            return self.log_run(id).map(|_| Box::new(LogCollector::Files(id.clone())));
+        }
+        let Some(Run::Running { started_at }) = self.lives[index].current else { return None };
+        let log = simulated::log(&self.pod, started_at)?;
+        Some(Box::new(LogCollector::Simulated(Box::new(self.log_run(id)?), log)))
+    }
+}
+
+pub(super) enum LogCollector {
+    Files(StartId),
+    Simulated(Box<LogRun>, Vec<u8>),
+}
+
+impl LogCollector {
+    /// Blocking.
+    pub(super) fn collect(self, spool: &LogSpool, exit: &Exit) {
+        match self {
+            LogCollector::Files(id) => spool.collect(&id),
+            LogCollector::Simulated(run, log) => spool.add(*run, exit, &log),
+        }
+    }
+}
