@@ -16,6 +16,7 @@ pub mod fields;
 pub mod indexes;
 pub mod kind;
 pub mod kinds;
+pub mod log_run;
 pub mod meta;
 pub mod names;
 pub mod network;

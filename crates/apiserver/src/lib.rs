@@ -33,6 +33,7 @@ pub mod job_record;
 pub mod join;
 mod keys;
 mod lasting;
+pub mod log_archive;
 mod managed;
 mod metrics;
 pub mod network;

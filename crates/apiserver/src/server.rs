@@ -53,6 +53,8 @@ pub struct Config {
     pub audit: audit::Config,
     /// The retention of Job records.
     pub history: crate::job_record::Config,
+    /// Where the logs of Jobs are archived.
+    pub log_archive: crate::log_archive::Config,
     /// Per-caller limits.
     pub fairness: fairness::Config,
     /// What clients learn of this server; `None` keeps it off the list.
@@ -172,6 +174,8 @@ pub async fn run(
     let metrics = Metrics::register(&mut config.metrics.lock());
     let registry = registry(&config, &metrics)?;
     config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(&registry))));
+    let archive = crate::log_archive::LogArchive::new(registry.clone(), config.log_archive.clone(), &mut config.metrics.lock());
+    registry.agents.fall_back_to(&archive);
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
     let router = rest::router(registry.clone(), metrics.requests, config.metrics.clone());
     let router = router.merge(grpc::router(&registry)?.layer(counted));
@@ -179,6 +183,7 @@ pub async fn run(
     let router = router.merge(crate::console::router(&registry, config.console, tls.is_some(), console_api));
 
     let mut tasks = spawn_tasks(&registry, config.store.discover);
+    tasks.spawn(crate::log_archive::run(archive));
     let audit = audit::Log::start(config.audit.clone(), &mut config.metrics.lock());
     let fairness = Fairness::new(config.fairness, registry.clone(), &mut config.metrics.lock());
     let port = Port::new(connection::Listen {

@@ -6,7 +6,7 @@ use crate::registry::is_component;
 use crate::request_info::RequestInfo;
 
 /// The resources of Raftsman's own group that are not about management. Components use them all the time.
-const ROUTINE: [&str; 3] = ["commits", "claims", "agents"];
+const ROUTINE: [&str; 4] = ["commits", "claims", "agents", "logarchives"];
 
 /// Whether a request with this outcome is logged. `user` is `None` if authentication failed.
 pub(super) fn is_logged(user: Option<&Identity>, request: &RequestInfo, code: u16) -> bool {

@@ -30,6 +30,9 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("JoinToken", "Create", "create", "jointokens"),
     ("JoinToken", "List", "list", "jointokens"),
     ("JoinToken", "Revoke", "delete", "jointokens"),
+    ("LogArchive", "Upload", "create", "agents"),
+    ("LogPeer", "Fetch", "get", "logarchives"),
+    ("LogPeer", "List", "list", "logarchives"),
     ("Member", "List", "list", "members"),
     ("Member", "Remove", "delete", "members"),
     ("NetworkView", "Watch", "watch", "networkviews"),
@@ -81,7 +84,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         ("History", _) => of_kind("Job", "Get"),
         ("Explain", _) => of_kind("Job", "Get"),
         ("Manifest", _) => of_kind("Job", "Create"),
-        ("Output", _) => Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() }),
+        ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() }),
         ("Review", _) => review(method),
         _ => own(service, method).or_else(|| of_kind(service, method)),
     };
@@ -93,7 +96,7 @@ fn own(service: &str, method: &str) -> Option<Deed<'static>> {
     let (_, _, verb, resource) = OWN.iter().find(|row| (row.0, row.1) == (service, method))?;
     let deed = Deed::cluster_wide(verb, OWN_GROUP, resource);
     // An agent names its nodes in its first message.
-    Some(if matches!(service, "Agent" | "NetworkView") { Deed { name: None, ..deed } } else { deed })
+    Some(if matches!(service, "Agent" | "LogArchive" | "NetworkView") { Deed { name: None, ..deed } } else { deed })
 }
 
 fn review(method: &str) -> Option<Deed<'static>> {

@@ -136,7 +136,7 @@ fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static>
 /// The full names of this port's services.
 fn services(registry: &Registry) -> Vec<String> {
     let kinds = registry.resources().iter().map(|resource| resource.info.kind);
-    let ours = ["Agent", "Commit", "Election", "Explain", "History", "Manifest", "NetworkView", "Output", "Watch"]
+    let ours = ["Agent", "Commit", "Election", "Explain", "History", "LogArchive", "LogPeer", "Manifest", "NetworkView", "Output", "Watch"]
         .into_iter()
         .chain(MANAGEMENT)
         .chain(kinds);

@@ -63,6 +63,10 @@ pub struct ApiserverArgs {
     version: VersionFlags,
     #[command(flatten)]
     requests: RequestFlags,
+    #[command(flatten)]
+    log_archive: super::log_archive::LogArchiveFlags,
+    #[command(flatten)]
+    s3: crate::backup::s3::S3Flags,
     /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -77,6 +81,8 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
     let files = group::credentials(args.pki_dir.as_ref(), args.insecure)?;
     let store = args.store.endpoint(files.as_ref())?;
     let port = listen::bind("--listen-api", &args.listen_api, !args.insecure).await?;
+    let log_archive = args.log_archive.config(None, &args.s3, files.as_ref())?;
+    let log_archive = apiserver::log_archive::Config { name: port.url.clone(), url: port.url.clone(), ..log_archive };
     let ready = Ready::default().with("api", &port.url);
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let renewal = renewal::server::Config {
@@ -93,6 +99,7 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
         files,
         certificates: renewal::server::start(components, renewal).await?,
         requests: args.requests.resolve(None),
+        log_archive,
         advertise: None,
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
@@ -144,6 +151,7 @@ pub struct Apiserver {
     pub files: Option<MemberFiles>,
     pub certificates: Arc<Certificates>,
     pub requests: Requests,
+    pub log_archive: apiserver::log_archive::Config,
     pub advertise: Option<Advertisement>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
@@ -186,6 +194,7 @@ impl Apiserver {
             audit: self.requests.audit,
             fairness: self.requests.fairness,
             history: self.requests.history,
+            log_archive: self.log_archive,
             advertise: self.advertise,
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,

@@ -46,6 +46,10 @@ pub struct DevArgs {
     #[command(flatten)]
     requests: RequestFlags,
     #[command(flatten)]
+    log_archive: super::log_archive::LogArchiveFlags,
+    #[command(flatten)]
+    s3: crate::backup::s3::S3Flags,
+    #[command(flatten)]
     certificates: CertificateFlags,
     #[command(flatten)]
     node: NodeArgs,
@@ -89,6 +93,7 @@ pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready
     let data = args.data_dir()?;
     components.hold(data_dir::lock(&data)?);
     let files = cluster::ensure_dev(&data, Utc::now())?;
+    let log_archive = args.log_archive.config(Some(&data), &args.s3, Some(&files))?;
     let api = listen::bind("--listen-api", &args.listen_api, true).await?;
     let client = listen::bind("--listen-client", &args.listen_client, true).await?;
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
@@ -116,6 +121,7 @@ pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready
         local_kubeconfigs: vec![node_kubeconfig.clone()],
         requests: args.requests.resolve(Some(&data)),
         snapshots: None,
+        log_archive,
         encrypt_new_cluster: false,
         allow_simulated_nodes: args.node.is_simulated(),
         pod_defaults: PodDefaults { fallback_storage_class: true, ..args.pod_defaults },

@@ -35,6 +35,7 @@ pub struct Member {
     /// Further kubeconfigs on this machine that the member renews.
     pub local_kubeconfigs: Vec<PathBuf>,
     pub requests: Requests,
+    pub log_archive: apiserver::log_archive::Config,
     pub snapshots: Option<snapshots::Settings>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
@@ -82,6 +83,12 @@ impl Member {
             files: files.clone(),
             certificates,
             requests: self.requests,
+            log_archive: apiserver::log_archive::Config {
+                name: name.clone(),
+                url: self.advertise_api.clone().unwrap_or_else(|| url.clone()),
+                is_member: home.is_some(),
+                ..self.log_archive
+            },
             // Without TLS a client could not tell this cluster from another one at the same loopback address.
             advertise: self.advertise_api.filter(|_| files.is_some()).map(|url| Advertisement {
                 name: name.clone(),

@@ -29,6 +29,7 @@ pub mod history;
 mod join;
 pub mod known_members;
 mod listen;
+mod log_archive;
 mod member;
 mod metrics;
 pub mod needs;

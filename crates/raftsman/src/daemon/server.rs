@@ -54,6 +54,8 @@ pub struct ServerArgs {
     snapshots: SnapshotFlags,
     #[command(flatten)]
     requests: RequestFlags,
+    #[command(flatten)]
+    log_archive: super::log_archive::LogArchiveFlags,
     /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -124,6 +126,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         files.require(&["control-plane.kubeconfig"])?;
     }
     let snapshots = args.snapshots.settings(&data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
+    let log_archive = args.log_archive.config(Some(&data_dir), &args.snapshots.s3, files.as_ref())?;
     components.hold(data_dir::lock(&data_dir)?);
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     // Last, because a join changes the cluster.
@@ -148,6 +151,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         certificates: args.certificates,
         local_kubeconfigs: Vec::new(),
         snapshots,
+        log_archive,
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,

@@ -28,7 +28,7 @@ pub struct SnapshotFlags {
     #[arg(long, value_name = "N", env = "RAFTSMAN_SNAPSHOT_RETENTION", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     snapshot_retention: Option<u16>,
     #[command(flatten)]
-    s3: S3Flags,
+    pub s3: S3Flags,
 }
 
 #[derive(Clone, Debug)]
