@@ -1,0 +1,100 @@
+//! `raftsman job history`, the records behind it, and retries of deleted Jobs.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod access;
+mod records;
+mod retention;
+
+use client::commit::{Group, GroupResult, Write};
+use proto::batch_v1::Job;
+use serde_json::{Value, json};
+use tests::cluster::Client;
+use tests::patience::{eventually, seconds};
+use tests::store_client::block_on;
+
+/// The records that `job history ARGS` lists.
+#[track_caller]
+fn history(client: &Client, args: &[&str]) -> Vec<Value> {
+    let text = client.raftsman(&[&["job", "history", "-o", "json"], args].concat()).ok();
+    serde_json::from_str::<Value>(&text).unwrap()["items"].as_array().unwrap().clone()
+}
+
+/// `NAME RESULT` of each.
+#[track_caller]
+fn results(client: &Client, args: &[&str]) -> Vec<String> {
+    let line = |record: &Value| format!("{} {}", record["name"].as_str().unwrap(), record["result"].as_str().unwrap());
+    history(client, args).iter().map(line).collect()
+}
+
+#[track_caller]
+fn wait_for_results(client: &Client, args: &[&str], expected: &[&str]) {
+    eventually(seconds(120), || match results(client, args) {
+        found if found == expected => Ok(()),
+        found => Err(format!("{found:?}, not {expected:?}")),
+    });
+}
+
+#[track_caller]
+fn wait_until_gone(client: &Client, kind: &str, name: &str) {
+    eventually(seconds(120), || match client.kubectl(&["get", kind, name, "--ignore-not-found"]).ok() {
+        found if found.is_empty() => Ok(()),
+        found => Err(found),
+    });
+}
+
+/// A Job that no controller runs, so that the test decides how it ends.
+fn idle_job(name: &str) -> Value {
+    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {
+        "managedBy": "example.com/test",
+        "template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "none"}]}},
+    }})
+}
+
+/// Makes a Job fail, with these further fields in its status.
+#[track_caller]
+fn fail(client: &Client, name: &str, mut status: Value) {
+    let condition = |kind| json!({"type": kind, "status": "True", "reason": "BackoffLimitExceeded"});
+    status["conditions"] = json!(["FailureTarget", "Failed"].map(condition));
+    status["startTime"] = json!("2026-01-01T00:00:00Z");
+    let patch = json!({"status": status}).to_string();
+    client.kubectl_with(&["patch", "job", name, "--subresource=status", "--type=merge", "--patch-file=/dev/stdin"], &patch).ok();
+}
+
+/// Creates the Jobs and deletes them again over gRPC, `per_group` in each atomic group.
+fn create_and_delete(admin: &Client, jobs: &[Value], per_group: usize) {
+    let decode = |job: &Value| {
+        let mut job = job.clone();
+        job["metadata"]["namespace"] = json!(admin.namespace);
+        proto::json::decode::<Job>(job.to_string().as_bytes()).unwrap().value
+    };
+    let options = proto::meta_v1::DeleteOptions { propagation_policy: Some("Background".into()), ..Default::default() };
+    let delete = |job: &Value| {
+        let name = job["metadata"]["name"].as_str().unwrap();
+        Write::delete(<Job as client::api::kind::Kind>::INFO, &admin.namespace, name, options.clone())
+    };
+    let steps: [Vec<Write>; 2] = [jobs.iter().map(decode).map(Write::create).collect(), jobs.iter().map(delete).collect()];
+    let config = client::Config::from_kubeconfigs(&[admin.kubeconfig().into()], None).unwrap();
+    block_on(async {
+        let client = client::Client::connect(&config).unwrap();
+        for writes in steps {
+            let groups = writes.chunks(per_group).map(|writes| Group { writes: writes.to_vec(), ..Default::default() });
+            for result in client.commit(groups.collect()).await.unwrap() {
+                assert!(matches!(result, GroupResult::Committed { .. }), "{result:?}");
+            }
+        }
+    });
+}
+
+fn idle_jobs(prefix: &str, count: usize) -> Vec<Value> {
+    (0..count).map(|number| idle_job(&format!("{prefix}-{number}"))).collect()
+}
+
+/// A suspended CronJob, and a reference to it.
+fn owner(client: &Client, name: &str) -> Value {
+    client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": {
+        "schedule": "0 2 * * *", "suspend": true, "jobTemplate": {"spec": idle_job("")["spec"]},
+    }}));
+    let uid = &client.get("cronjob", name)["metadata"]["uid"];
+    json!([{"apiVersion": "batch/v1", "kind": "CronJob", "name": name, "uid": uid, "controller": true}])
+}
