@@ -52,9 +52,9 @@ fn a_job_says_what_it_waits_for() {
     let condition = condition::job(dependency::CONDITION, false, "", "Waiting for b (Finished)", at(1_000));
     let status = JobStatus { conditions: vec![condition], dependencies: vec![waiting], ..Default::default() };
     let job = Job { metadata: meta("c"), spec: Some(spec), status: Some(status) };
-    assert_eq!(texts(job)[8..], ["a,b=Finished", "b (Finished)"]);
+    assert_eq!(texts(job)[8..], ["a,b=Finished", "b (Finished)", "waits for b"]);
     let free = Job { metadata: meta("free"), ..Default::default() };
-    assert_eq!(texts(free)[8..], ["<none>", "<none>"]);
+    assert_eq!(texts(free)[8..], ["<none>", "<none>", "<none>"]);
 }
 
 fn pod(phase: &str, state: ContainerState, ready: bool) -> Pod {

@@ -7,7 +7,7 @@ use super::state::{self, JobState};
 use crate::columns::{self, AGE, Column, NAME, column, wide};
 use crate::meta::Object;
 use crate::time::{self, Instant};
-use crate::{condition, cron_slot, dependency};
+use crate::{condition, cron_slot, dependency, text, why};
 
 pub const COLUMNS: &[Column] = &[
     NAME,
@@ -20,6 +20,7 @@ pub const COLUMNS: &[Column] = &[
     wide("Selector", "The label selector of the Job's Pods."),
     wide("Depends On", "The Jobs that this Job depends on."),
     wide("Waits For", "Dependencies that are not met yet, with their required conditions."),
+    wide("Why", "What the Job waits for, or why it failed."),
 ];
 
 pub fn cells(job: &Job, now: Instant) -> Vec<Value> {
@@ -36,7 +37,8 @@ pub fn cells(job: &Job, now: Instant) -> Vec<Value> {
         json!(images),
         json!(columns::selector(&selector)),
         json!(columns::or_none(&dependency::text(job))),
-        json!(waits_for(job)),
+        json!(text::printable(waits_for(job))),
+        json!(columns::or_none(&why::of(job, now).line)),
     ]
 }
 

@@ -27,6 +27,30 @@ pub(super) fn status(new: &Job, old: &Job, errors: &mut Errors) {
     more_ready_than_active(&after, &before, errors);
     indexes(new, &after, &before, errors);
     never_back(new, &after, &before, errors);
+    causes(&after, errors);
+}
+
+/// Bounds `waiting` and `failures`, which are copied into records, events and tables.
+fn causes(status: &JobStatus, errors: &mut Errors) {
+    const TEXT_MAX: usize = 1024;
+    const FAILURES_MAX: usize = crate::why::failure::GROUPS_MAX + 1;
+    let mut check = |at: &Path<'_>, pods: i32, texts: &[(&str, &String)]| {
+        non_negative(Some(i64::from(pods)), &at.child("pods"), errors);
+        let too_long = texts.iter().filter(|(_, text)| text.len() > TEXT_MAX);
+        errors.extend(too_long.map(|(name, _)| Error::too_long(&at.child(name), TEXT_MAX)));
+    };
+    if let Some(it) = &status.waiting {
+        check(&Path::new("status.waiting"), it.pods, &[("reason", &it.reason), ("message", &it.message)]);
+    }
+    let at = Path::new("status.failures");
+    for (i, it) in status.failures.iter().take(FAILURES_MAX).enumerate() {
+        let cause = [("reason", &it.reason), ("container", &it.container), ("message", &it.message)];
+        let place = [("lastPod", &it.last_pod), ("lastNode", &it.last_node)];
+        check(&at.index(i), it.pods, &[&cause[..], &place[..]].concat());
+    }
+    if status.failures.len() > FAILURES_MAX {
+        errors.push(Error::too_many(&at, status.failures.len(), FAILURES_MAX));
+    }
 }
 
 fn counters(status: &JobStatus, errors: &mut Errors) {

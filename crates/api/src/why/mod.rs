@@ -1,0 +1,120 @@
+//! Why a Job waits or why it failed, in one line, and what to do next.
+//!
+//! ```text
+//!  Pods --pod--> Job controller --> status.waiting, status.failures --of--> kubectl, job list, job watch, webhooks
+//!                                                  |
+//!                          last log lines --> explanation --> job why, console
+//! ```
+//!
+//! [`of`] needs only the Job, so it also works after the Pods are gone, and on a record without a Pod template.
+
+pub mod explanation;
+pub mod failure;
+pub mod pod;
+pub mod reason;
+mod result;
+#[cfg(test)]
+mod tests;
+mod waiting;
+
+use proto::batch_v1::{Job, JobStatus};
+use proto::core_v1::PodSpec;
+
+pub use failure::{describe, signal_name};
+
+use crate::job_state::JobState;
+use crate::meta::Object;
+use crate::text;
+use crate::time::Instant;
+use waiting::Obstacle;
+
+/// Bytes of a line or a next step.
+const TEXT_MAX: usize = 700;
+/// Bytes of a reason.
+pub const REASON_MAX: usize = 64;
+
+/// The state of a Job and its cause. The texts contain no control characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Why {
+    /// Like [`JobState::of`], but Waiting wherever no Pod runs for a known cause.
+    pub state: JobState,
+    /// The cause in one word. Empty if nothing is wrong.
+    pub reason: String,
+    /// The cause in one line. Empty if nothing is wrong.
+    pub line: String,
+    /// What to do about it, with commands in backticks. Empty if nothing needs to be done.
+    pub next_step: String,
+    /// The active Pods, without those that are known to wait.
+    pub running: i32,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Cause {
+    reason: String,
+    line: String,
+    next_step: String,
+}
+
+impl Cause {
+    fn new(reason: &str, line: impl Into<String>, next_step: impl Into<String>) -> Cause {
+        Cause { reason: reason.to_owned(), line: line.into(), next_step: next_step.into() }
+    }
+}
+
+/// Explains a Job.
+pub fn of(job: &Job, now: Instant) -> Why {
+    let total = failure::total(job);
+    let causes = failure::ranked(job).into_iter().filter(|failure| !failure::is_consequence(failure));
+    let lead = causes.map(|cause| failure::cause(job, cause, failure::summary(job, cause, total))).next();
+    with_lead(job, now, lead)
+}
+
+/// `lead`: the most relevant failure of the Job's Pods.
+fn with_lead(job: &Job, now: Instant, lead: Option<Cause>) -> Why {
+    let cause = match JobState::of(job) {
+        JobState::Complete | JobState::Succeeding => Cause::default(),
+        state @ (JobState::Failed | JobState::Failing) => result::failed(job, state, lead),
+        JobState::Terminating => result::terminating(job),
+        JobState::Suspended => waiting::suspended(job),
+        JobState::Waiting => waiting::not_started(job),
+        JobState::Running => match Obstacle::of(job, now) {
+            Some(obstacle) => obstacle.cause(job, lead),
+            None => lead.map(|lead| Cause { line: format!("failed earlier: {}", lead.line), ..lead }).unwrap_or_default(),
+        },
+    };
+    Why {
+        state: state(job, now),
+        reason: text::line(&cause.reason, REASON_MAX),
+        line: text::line(&cause.line, TEXT_MAX),
+        next_step: text::line(&cause.next_step, TEXT_MAX),
+        running: running(job),
+    }
+}
+
+/// The state that [`of`] returns, without the cost of its texts.
+pub fn state(job: &Job, now: Instant) -> JobState {
+    match JobState::of(job) {
+        JobState::Running if running(job) == 0 && Obstacle::of(job, now).is_some() => JobState::Waiting,
+        state => state,
+    }
+}
+
+fn running(job: &Job) -> i32 {
+    let waiting = |status: &JobStatus| status.waiting.as_ref().map_or(0, |waiting| waiting.pods.max(0));
+    job.status.as_ref().map_or(0, |status| status.active.saturating_sub(waiting(status)).max(0))
+}
+
+/// A record has no template.
+fn pod_spec(job: &Job) -> Option<&PodSpec> {
+    job.spec.as_ref()?.template.as_ref()?.spec.as_ref()
+}
+
+/// A `raftsman job` command for this Job, in backticks.
+fn command(job: &Job, verb: &str) -> String {
+    format!("`raftsman job {verb} {} -n {}`", job.name(), job.namespace())
+}
+
+/// The command that shows the events of the Job's Pods, in backticks.
+fn describe_pods(job: &Job) -> String {
+    format!("`kubectl describe pods -l job-name={} -n {}`", job.name(), job.namespace())
+}

@@ -1,0 +1,189 @@
+//! What one Pod contributes to the status of its Job: why it waits, how it failed and what it used.
+
+use chrono::TimeDelta;
+use proto::batch_v1::{JobFailure, JobUsage};
+use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
+
+use super::{REASON_MAX, failure, reason};
+use crate::resources::is_sidecar;
+use crate::time::{self, Instant};
+use crate::{condition, text};
+
+/// Bytes of `status.waiting.message`.
+pub const WAIT_MESSAGE_MAX: usize = 512;
+/// How long a Pod may meet an obstacle before its Job reports that. Most pass by themselves.
+pub const OBSTACLE_GRACE: TimeDelta = TimeDelta::seconds(2);
+/// The same for an ordinary step, such as an image pull.
+const STEP_GRACE: TimeDelta = TimeDelta::seconds(10);
+
+/// Why a Pod does not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wait {
+    pub reason: String,
+    pub message: String,
+    /// How long it must last to be worth reporting.
+    pub grace: TimeDelta,
+}
+
+impl Wait {
+    pub fn obstacle(reason: &str, message: &str) -> Wait {
+        let (reason, message) = (text::line(reason, REASON_MAX), text::line(message, WAIT_MESSAGE_MAX));
+        Wait { reason, message, grace: OBSTACLE_GRACE }
+    }
+
+    fn step(reason: &str, message: &str) -> Wait {
+        Wait { grace: STEP_GRACE, ..Wait::obstacle(reason, message) }
+    }
+}
+
+/// How a Pod has failed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Failure {
+    /// Only the fields that describe the cause are set.
+    pub cause: JobFailure,
+    /// The container has been restarted since, or is a sidecar. So this may not be why the Pod ends.
+    pub is_past: bool,
+}
+
+/// Why a Pod that has not ended does not run, and since when. Without a time, it has waited since its creation.
+pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>)> {
+    let scheduled = condition::find(&status.conditions, "PodScheduled");
+    if spec.node_name.is_empty() {
+        let gates: Vec<&str> = spec.scheduling_gates.iter().map(|gate| gate.name.as_str()).collect();
+        let refusal = scheduled.filter(|it| it.status == "False" && it.reason != reason::SCHEDULING_GATED);
+        let wait = match (refusal, spec.scheduler_name.as_str()) {
+            _ if !gates.is_empty() => Wait::obstacle(reason::SCHEDULING_GATED, &gates.join(", ")),
+            (Some(refusal), _) => Wait::obstacle(reason::UNSCHEDULABLE, &refusal.message),
+            (None, "" | "default-scheduler") => Wait::step(reason::NOT_SCHEDULED, ""),
+            (None, scheduler) => Wait::obstacle(reason::OTHER_SCHEDULER, scheduler),
+        };
+        return Some((wait, None));
+    }
+    let bound = scheduled.and_then(|scheduled| time::opt(&scheduled.last_transition_time));
+    if status.container_statuses.is_empty() {
+        return (status.phase != "Running").then(|| (Wait::step(reason::NOT_STARTED, &spec.node_name), bound));
+    }
+    if let Some(wait) = containers(status).find_map(|container| obstacle(spec, container)) {
+        return Some((wait, bound));
+    }
+    let is_running = containers(status).any(|it| it.state.as_ref().is_some_and(|state| state.running.is_some()));
+    let next = containers(status).find(|it| it.state.as_ref().is_some_and(|state| state.waiting.is_some()));
+    let next = next.filter(|_| !is_running)?;
+    let last_exit = containers(status).filter_map(|container| time::opt(&ended(container)?.finished_at)).max();
+    Some((Wait::step(reason::CONTAINER_CREATING, &format!("image {:?}", next.image)), last_exit.or(bound)))
+}
+
+/// What has kept a container from starting.
+fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Wait> {
+    let waiting = container.state.as_ref()?.waiting.as_ref()?;
+    let message = waiting.message.as_str();
+    Some(match waiting.reason.as_str() {
+        reason::CONTAINER_CREATING | "PodInitializing" | "" => {
+            let (reason, message) = message.split_once(": ")?;
+            Wait::obstacle(reason, message)
+        }
+        // These two alternate, and the second repeats the message of the first.
+        "ErrImagePull" | reason::IMAGE_PULL => {
+            let problem = message.split_once("ErrImagePull: ").map_or(message, |(_, problem)| problem);
+            Wait::obstacle(reason::IMAGE_PULL, &format!("{:?}: {problem}", container.image))
+        }
+        reason::CRASH_LOOP => {
+            // With restartPolicy Always, a container that has succeeded is restarted too.
+            let cause = failure::describe(&of_container(spec, container, previous(container)?));
+            Wait::obstacle(reason::CRASH_LOOP, &cause)
+        }
+        reason => Wait::obstacle(reason, message),
+    })
+}
+
+/// How a Pod has failed, if it has. `interrupted`: it was deleted before it had finished.
+///
+/// The Pod's own reason comes first: a container that is killed at a deadline or by an eviction exits with 137 too.
+pub fn failure(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Option<Failure> {
+    let of_pod = |reason: &str, message: &str| {
+        let (reason, message) = (text::line(reason, REASON_MAX), text::line(message, failure::MESSAGE_MAX));
+        Some(Failure { cause: JobFailure { reason, message, ..JobFailure::default() }, is_past: false })
+    };
+    match status.reason.as_str() {
+        "" => {}
+        // Its message repeats that of a container, which may end with log text.
+        "VolumeSyncFailed" if spec.containers.iter().chain(&spec.init_containers).any(falls_back_to_logs) => {
+            return of_pod(&status.reason, "");
+        }
+        reason => return of_pod(reason, &status.message),
+    }
+    if interrupted {
+        return match condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True") {
+            Some(disruption) => of_pod(reason::EVICTED, &disruption.message),
+            None => of_pod(reason::DELETED, ""),
+        };
+    }
+    let exits = containers(status).filter_map(|container| {
+        let exit = ended(container).or_else(|| previous(container)).filter(|exit| is_failure(exit))?;
+        let runs = container.state.as_ref().is_some_and(|state| state.running.is_some());
+        let is_sidecar = spec.init_containers.iter().any(|init| init.name == container.name && is_sidecar(init));
+        Some((container, exit, runs || is_sidecar))
+    });
+    let (container, exit, is_past) = exits
+        .min_by_key(|(_, exit, is_past)| (*is_past, exit.reason != reason::OOM_KILLED, time::opt(&exit.finished_at)))?;
+    Some(Failure { cause: of_container(spec, container, exit), is_past })
+}
+
+fn of_container(spec: &PodSpec, status: &ContainerStatus, exit: &ContainerStateTerminated) -> JobFailure {
+    let init = spec.init_containers.iter().find(|container| container.name == status.name);
+    let container = init.or_else(|| spec.containers.iter().find(|container| container.name == status.name));
+    let message = match exit.reason.as_str() {
+        reason::OOM_KILLED => {
+            let limit = container.and_then(|container| container.resources.as_ref()?.limits.get("memory"));
+            limit.map(|limit| format!("limit {}", limit.string)).unwrap_or_default()
+        }
+        // The container never ran, so it has no log.
+        reason::START_ERROR => exit.message.clone(),
+        _ if container.is_none_or(falls_back_to_logs) => String::new(),
+        _ => exit.message.trim_end().lines().next_back().unwrap_or_default().to_owned(),
+    };
+    JobFailure {
+        reason: text::line(if exit.reason.is_empty() { reason::ERROR } else { &exit.reason }, REASON_MAX),
+        container: text::line(&status.name, REASON_MAX),
+        init: init.is_some(),
+        exit_code: Some(exit.exit_code),
+        message: text::line(&message, failure::MESSAGE_MAX),
+        ..JobFailure::default()
+    }
+}
+
+/// What the finished runs of the Pod's containers have used. A status has the last two runs of each container.
+pub fn usage(status: &PodStatus) -> JobUsage {
+    let mut usage = JobUsage::default();
+    for exit in containers(status).flat_map(|container| [ended(container), previous(container)]).flatten() {
+        let (peak_memory_bytes, cpu_milliseconds) = (exit.peak_memory_bytes(), exit.cpu_milliseconds());
+        add_usage(&mut usage, &JobUsage { peak_memory_bytes, cpu_milliseconds });
+    }
+    usage
+}
+
+pub fn add_usage(total: &mut JobUsage, more: &JobUsage) {
+    total.peak_memory_bytes = total.peak_memory_bytes.max(more.peak_memory_bytes);
+    total.cpu_milliseconds = total.cpu_milliseconds.saturating_add(more.cpu_milliseconds.max(0));
+}
+
+fn falls_back_to_logs(container: &Container) -> bool {
+    container.termination_message_policy == "FallbackToLogsOnError"
+}
+
+/// A container that the node has stopped can exit with 0. Its reason tells.
+fn is_failure(exit: &ContainerStateTerminated) -> bool {
+    exit.exit_code != 0 || !matches!(exit.reason.as_str(), "" | "Completed")
+}
+
+fn containers(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
+    status.init_container_statuses.iter().chain(&status.container_statuses)
+}
+
+fn ended(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.state.as_ref()?.terminated.as_ref()
+}
+
+fn previous(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.last_state.as_ref()?.terminated.as_ref()
+}

@@ -1,0 +1,35 @@
+//! The reasons that Raftsman itself writes to `status.waiting` and `status.failures`, or treats specially. Nodes report others.
+
+// Waiting.
+pub const UNSCHEDULABLE: &str = "Unschedulable";
+pub const SCHEDULING_GATED: &str = "SchedulingGated";
+/// The message is the name of the scheduler.
+pub const OTHER_SCHEDULER: &str = "OtherScheduler";
+/// The scheduler has neither placed the Pod nor said why not.
+pub const NOT_SCHEDULED: &str = "NotScheduled";
+/// The Pod's node has not reported on it. For this reason and the next two, the message is the name of the node.
+pub const NOT_STARTED: &str = "NotStarted";
+pub const NODE_NOT_FOUND: &str = "NodeNotFound";
+pub const NODE_UNREACHABLE: &str = crate::silence::NODE_UNREACHABLE;
+pub const CONTAINER_CREATING: &str = "ContainerCreating";
+pub const FAILED_MOUNT: &str = "FailedMount";
+pub const FAILED_SANDBOX: &str = "FailedCreatePodSandBox";
+pub const IMAGE_PULL: &str = "ImagePullBackOff";
+pub const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// The API server rejects the Job's Pods.
+pub const FAILED_CREATE: &str = "FailedCreate";
+/// Failed Pods are replaced after a delay.
+pub const BACK_OFF: &str = "BackOff";
+
+// Failures.
+pub const ERROR: &str = "Error";
+pub const OOM_KILLED: &str = "OOMKilled";
+pub const START_ERROR: &str = "StartError";
+pub const EVICTED: &str = "Evicted";
+pub const DELETED: &str = "Deleted";
+/// With a message, the deadline is the Pod's; without, the Job's.
+pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
+/// The Pod was stopped because its Job had failed.
+pub const STOPPED: &str = "Stopped";
+/// The failures for which `status.failures` has no room.
+pub const OTHER: &str = "Other";

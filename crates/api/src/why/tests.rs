@@ -1,0 +1,141 @@
+use proptest::prelude::*;
+use proto::batch_v1::{Job, JobFailure};
+use proto::core_v1::Pod;
+use proto::raftsman_v1::LogRun;
+use serde_json::{Value, json};
+
+use super::explanation::{self, Evidence, LogTail};
+use super::{failure, of, pod, state};
+use crate::job_state::JobState;
+use crate::time::Instant;
+
+const NOW: Instant = Instant::UNIX_EPOCH;
+
+fn job(spec: Value, status: Value) -> Job {
+    let job = json!({"metadata": {"name": "j", "namespace": "ns"}, "spec": spec, "status": status});
+    proto::json::decode::<Job>(job.to_string().as_bytes()).unwrap().value
+}
+
+/// It has no template, like a record.
+fn failed(reason: &str, message: &str, failures: Value) -> Job {
+    let condition = |kind| json!({"type": kind, "status": "True", "reason": reason, "message": message});
+    job(json!({}), json!({"conditions": [condition("FailureTarget"), condition("Failed")], "failures": failures}))
+}
+
+/// How a Pod with the containers `main` and `other` and the sidecar `proxy` has failed.
+fn failure_of(policy: &str, status: Value) -> String {
+    let container = |name| json!({"name": name, "terminationMessagePolicy": policy});
+    let sidecar = json!({"name": "proxy", "restartPolicy": "Always"});
+    let spec = json!({"containers": [container("main"), container("other")], "initContainers": [sidecar]});
+    let pod = proto::json::decode::<Pod>(json!({"spec": spec, "status": status}).to_string().as_bytes()).unwrap().value;
+    failure::describe(&pod::failure(&pod.spec.unwrap(), &pod.status.unwrap(), false).unwrap().cause)
+}
+
+fn exited(name: &str, code: i32, reason: &str, message: &str) -> Value {
+    json!({"name": name, "state": {"terminated": {"exitCode": code, "reason": reason, "message": message}}})
+}
+
+#[test]
+fn only_the_reason_of_the_node_means_out_of_memory() {
+    let killed = json!([exited("main", 137, "Error", "")]);
+    assert_eq!(failure_of("File", json!({"containerStatuses": killed})), "exit 137 (SIGKILL)");
+    let late = json!({"reason": "DeadlineExceeded", "message": "too long", "containerStatuses": killed});
+    assert_eq!(failure_of("File", late), "exceeded the Pod's deadline (activeDeadlineSeconds)");
+    let both = json!([exited("main", 1, "Error", ""), exited("other", 137, "OOMKilled", "")]);
+    assert_eq!(failure_of("File", json!({"containerStatuses": both})), "out of memory (OOMKilled)");
+}
+
+#[test]
+fn a_stopped_sidecar_is_not_the_cause_and_log_text_is_not_kept() {
+    let status = json!({
+        "initContainerStatuses": [exited("proxy", 143, "Error", "")],
+        "containerStatuses": [exited("main", 2, "Error", "Traceback\nbad input\n")],
+    });
+    assert_eq!(failure_of("File", status.clone()), "exit 2, bad input");
+    assert_eq!(failure_of("FallbackToLogsOnError", status), "exit 2");
+    let unsynced = json!({"reason": "VolumeSyncFailed", "message": "I/O error: a log line"});
+    assert_eq!(failure_of("FallbackToLogsOnError", unsynced), "VolumeSyncFailed");
+}
+
+#[test]
+fn signals_have_their_names() {
+    let names = [128, 129, 134, 137, 143, 159, 160, i32::MIN].map(failure::signal_name);
+    let expected = [None, Some("SIGHUP"), Some("SIGABRT"), Some("SIGKILL"), Some("SIGTERM"), Some("SIGSYS"), None, None];
+    assert_eq!(names, expected);
+}
+
+#[test]
+fn the_failure_that_matched_the_policy_leads_however_rare() {
+    let failures = json!([
+        {"reason": "Error", "exitCode": 1, "pods": 9, "lastPod": "j-a"},
+        {"reason": "Error", "exitCode": 42, "pods": 1, "lastPod": "j-b"},
+    ]);
+    let message = "Container main for pod ns/j-b failed with exit code 42 matching FailJob rule at index 1";
+    let line = |reason| of(&failed(reason, message, failures.clone()), NOW).line;
+    assert_eq!(line("PodFailurePolicy"), "1 of 10 Pods: exit 42; podFailurePolicy rule 1 failed the Job");
+    assert_eq!(line("BackoffLimitExceeded"), "9 of 10 Pods: exit 1");
+    assert_eq!(of(&failed("BackoffLimitExceeded", "the limit", json!([])), NOW).line, "the limit", "from release 0.1");
+}
+
+#[test]
+fn a_back_off_ends_at_its_time_and_a_healthy_job_says_nothing() {
+    let waiting = job(json!({}), json!({"backOff": {"failures": 1, "until": "1970-01-01T00:00:10.000000Z"}}));
+    assert_eq!((state(&waiting, NOW), of(&waiting, NOW).reason.as_str()), (JobState::Waiting, "BackOff"));
+    assert_eq!(state(&waiting, crate::time::later(NOW, 10)), JobState::Running);
+    for healthy in [Job::default(), job(json!({"parallelism": 2}), json!({"active": 2}))] {
+        let why = of(&healthy, NOW);
+        assert_eq!((why.state, why.reason + &why.line + &why.next_step), (JobState::Running, String::new()));
+    }
+}
+
+#[test]
+fn each_objection_of_the_scheduler_gets_a_remedy() {
+    let message = "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient nvidia.com/gpu.";
+    let status = json!({"active": 1, "waiting": {"reason": "Unschedulable", "message": message, "pods": 1}});
+    let why = of(&job(json!({}), status), NOW);
+    assert_eq!((why.state, why.running), (JobState::Waiting, 0));
+    assert!(why.next_step.contains("request for nvidia.com/gpu with") && why.next_step.contains("toleration"), "{why:?}");
+}
+
+#[test]
+fn text_that_another_controller_wrote_is_made_printable() {
+    let hostile = "\x1b[2J\n".repeat(200);
+    let failures = json!([{"reason": hostile, "message": hostile, "lastPod": hostile, "pods": 1}]);
+    let job = failed(&hostile, &hostile, failures);
+    let explained = explanation::to_json(&explanation::of(&job, NOW, explanation::evidence(&job))).to_string();
+    assert!(!explained.contains("\\u001b") && !explained.contains("\\n"), "{explained}");
+    assert!(of(&job, NOW).line.len() <= super::TEXT_MAX);
+}
+
+/// The summaries for so many Pods with exit code 1, of which logs with these last lines were read.
+fn summaries(pods: i32, lines: &[&str]) -> Vec<String> {
+    let job = failed("BackoffLimitExceeded", "", json!([{"reason": "Error", "exitCode": 1, "pods": pods}]));
+    let tail = |line: &&str| LogTail::new(&LogRun::default(), &[(*line).to_owned(), String::new()]);
+    let evidence = Evidence { logs: lines.iter().map(tail).collect(), ..explanation::evidence(&job).remove(0) };
+    explanation::of(&job, NOW, vec![evidence]).failures.into_iter().map(|group| group.summary).collect()
+}
+
+#[test]
+fn a_log_line_is_counted_only_for_the_logs_that_were_read() {
+    let lines = ["10:01 no route to 10.0.0.1 yet", "10:02 no route to 10.0.0.2 yet", "disk full"];
+    assert_eq!(summaries(3, &lines), ["2 of 3 Pods: exit 1, no route to * yet", "1 of 3 Pods: exit 1, disk full"]);
+    assert_eq!(summaries(40, &lines), ["40 of 40 Pods: exit 1 (last line in 2 of 3 sampled logs: no route to * yet)"]);
+    let statuses = ["HTTP 500", "HTTP 404", "HTTP 500", "HTTP 500"];
+    assert_eq!(summaries(4, &statuses), ["3 of 4 Pods: exit 1, HTTP 500", "1 of 4 Pods: exit 1, HTTP 404"]);
+    let distinct = summaries(7, &["a", "b", "c", "d", "f", "g", "h"]);
+    assert_eq!((distinct.len(), &*distinct[0]), (5, "3 of 7 Pods: exit 1 (last line in 1 of 3 logs: f)"));
+}
+
+proptest! {
+    #[test]
+    fn groups_are_bounded_and_add_up(codes in prop::collection::vec(1..30i32, 1..200)) {
+        let mut groups = Vec::new();
+        for code in &codes {
+            let new = JobFailure { reason: "Error".into(), exit_code: Some(*code), pods: 1, ..Default::default() };
+            failure::record(&mut groups, new);
+            prop_assert!(groups.len() <= failure::GROUPS_MAX + 1);
+            prop_assert!(groups.iter().any(|group| group.exit_code == Some(*code)), "the latest cause is kept");
+        }
+        prop_assert_eq!(groups.iter().map(|group| group.pods).sum::<i32>(), i32::try_from(codes.len()).unwrap());
+    }
+}

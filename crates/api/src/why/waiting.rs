@@ -1,0 +1,298 @@
+//! Why a Job that has not finished makes no progress.
+
+use proto::batch_v1::{Job, JobWaiting};
+
+use super::{Cause, command, describe_pods, pod_spec, reason, running};
+use crate::cron_slot;
+use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
+use crate::job_state::{self, JobState};
+use crate::meta::Object;
+use crate::quantity::Quantity;
+use crate::time::{self, Instant};
+
+/// A Job's Pod template is immutable.
+const RESUBMIT: &str = "and submit the Job again";
+/// Remedies that are offered for a Pod that nodes refuse for different reasons.
+const STEPS_MAX: usize = 3;
+
+/// What holds up a Job that Kubernetes calls Running.
+pub(super) enum Obstacle<'a> {
+    /// The Job controller has written it to `status.waiting`. The others can be read from the Job as it is.
+    Reported(&'a JobWaiting),
+    Suspended,
+    Manager(&'a str),
+    ZeroParallelism,
+    BackOff(Instant),
+    /// The Job replaces Pods only when they have terminated.
+    TerminatingPods,
+    /// Its remaining indexes depend on those of this Job.
+    Indexes(&'a str),
+}
+
+impl<'a> Obstacle<'a> {
+    pub(super) fn of(job: &'a Job, now: Instant) -> Option<Obstacle<'a>> {
+        let (spec, status) = (job.spec.as_ref()?, job.status.as_ref());
+        if let Some(waiting) = status.and_then(|status| status.waiting.as_ref()) {
+            return Some(Obstacle::Reported(waiting));
+        }
+        if status.is_some_and(|status| status.active > 0) {
+            return None;
+        }
+        if spec.suspend == Some(true) {
+            return Some(Obstacle::Suspended);
+        }
+        if let Some(manager) = job_state::other_manager(spec) {
+            return Some(Obstacle::Manager(manager));
+        }
+        if spec.parallelism == Some(0) {
+            return Some(Obstacle::ZeroParallelism);
+        }
+        let status = status?;
+        let until = status.back_off.and_then(|back_off| time::from_micro_time(&back_off.until?));
+        if let Some(until) = until.filter(|until| now < *until) {
+            return Some(Obstacle::BackOff(until));
+        }
+        if status.terminating > Some(0) {
+            return Some(Obstacle::TerminatingPods);
+        }
+        let partial = status.dependencies.iter().find(|known| known.state == STATE_PARTIAL);
+        partial.map(|known| Obstacle::Indexes(&known.name))
+    }
+
+    /// `lead`: the most relevant failure of the Job's Pods.
+    pub(super) fn cause(&self, job: &Job, lead: Option<Cause>) -> Cause {
+        let (name, namespace) = (job.name(), job.namespace());
+        match self {
+            Obstacle::Reported(waiting) => {
+                let (mut cause, running) = (reported(job, waiting, lead), running(job));
+                if running > 0 && waiting.pods > 0 {
+                    cause.line = format!("{} of {} Pods: {}", waiting.pods, running + waiting.pods, cause.line);
+                }
+                if cause.next_step.starts_with("Create ") {
+                    cause.next_step += " The Job then continues by itself.";
+                }
+                cause
+            }
+            Obstacle::Suspended => suspended(job),
+            Obstacle::Manager(manager) => Cause::new(
+                "ManagedExternally",
+                format!("waits for the controller {manager} (spec.managedBy)"),
+                format!("Start that controller, or remove spec.managedBy {RESUBMIT}."),
+            ),
+            Obstacle::ZeroParallelism => Cause::new(
+                "ZeroParallelism",
+                "starts no Pods because its parallelism is 0",
+                format!(r#"Raise it: `kubectl patch job {name} -n {namespace} -p '{{"spec":{{"parallelism":1}}}}'`."#),
+            ),
+            Obstacle::BackOff(until) => back_off(job, Some(*until), lead),
+            Obstacle::TerminatingPods => Cause::new(
+                "PodsTerminating",
+                "waits for deleted Pods to terminate",
+                format!("If they outlast their grace period, check their nodes: {}.", describe_pods(job)),
+            ),
+            Obstacle::Indexes(other) => {
+                Cause::new("WaitingForDependencies", format!("waits for more indexes of {other}"), follow(job, other))
+            }
+        }
+    }
+}
+
+pub(super) fn suspended(job: &Job) -> Cause {
+    let condition = job.status.as_ref().and_then(|status| JobState::Suspended.condition(status));
+    let line = condition.map_or("Job suspended", |condition| &condition.message);
+    Cause::new("Suspended", line, format!("Resume it: {}.", command(job, "resume")))
+}
+
+/// A Job that waits for its dependencies or for a slot of its CronJob.
+pub(super) fn not_started(job: &Job) -> Cause {
+    let Some(status) = &job.status else { return Cause::default() };
+    let (line, namespace) = (job_state::waits_for(job, status), job.namespace());
+    let note = |note: &str| {
+        let (_, names) = line.split_once(&format!("{}{note}: ", dependency::NOTE))?;
+        names.split([',', ';', ' ']).next()
+    };
+    let Some(awaited) = status.dependencies.iter().find(|known| known.state == STATE_WAITING) else {
+        let cron_job = cron_slot::needed_from(job).unwrap_or_default();
+        let step = format!(
+            "It starts when a running Job of the CronJob finishes; see `raftsman job list -n {namespace}`. To allow \
+             more at once, raise maxConcurrentRuns: `kubectl edit cronjob {cron_job} -n {namespace}`."
+        );
+        return Cause::new("WaitingForSlot", line, step);
+    };
+    let step = match (note("not found"), note("failed")) {
+        (Some(name), _) => format!("Create the Job {name}, or correct spec.dependsOn if the name is misspelled."),
+        (None, Some(name)) => format!("Retry the failed dependency: `raftsman job retry {name} -n {namespace}`."),
+        (None, None) => follow(job, &awaited.name),
+    };
+    Cause::new("WaitingForDependencies", line, step)
+}
+
+fn follow(job: &Job, other: &str) -> String {
+    format!("See what that Job is doing: `raftsman job why {other} -n {}`.", job.namespace())
+}
+
+fn back_off(job: &Job, until: Option<Instant>, lead: Option<Cause>) -> Cause {
+    let until = until.map(|until| format!(" until {}", time::rfc3339(until))).unwrap_or_default();
+    let lead = lead.unwrap_or_else(|| Cause::new("", "a failure", read_logs(job)));
+    Cause::new(reason::BACK_OFF, format!("waits to retry (back-off{until}) after {}", lead.line), lead.next_step)
+}
+
+fn read_logs(job: &Job) -> String {
+    format!("Read the logs and fix the cause: {}.", command(job, "logs"))
+}
+
+/// Words `status.waiting`.
+pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> Cause {
+    let message = waiting.message.as_str();
+    let agent = format!("Check that the agent on {message} runs and reaches a server: `raftsman node list`.");
+    let (line, step) = match waiting.reason.as_str() {
+        reason::UNSCHEDULABLE => (format!("waits for a node: {message}"), scheduling_step(job, message)),
+        reason::SCHEDULING_GATED => (
+            format!("waits for its scheduling gates to be removed: {message}"),
+            format!(
+                r#"Remove them from each Pod: `kubectl patch pod POD -n {} --type=merge -p '{{"spec":{{"schedulingGates":null}}}}'`."#,
+                job.namespace()
+            ),
+        ),
+        reason::OTHER_SCHEDULER => (
+            format!("waits for the scheduler {message} (schedulerName)"),
+            format!("Start that scheduler, or remove schedulerName from the Pod template {RESUBMIT}."),
+        ),
+        reason::NOT_SCHEDULED => (
+            "waits for the scheduler, which has not considered the Pod yet".to_owned(),
+            "If this lasts, check that a scheduler runs: `raftsman status`.".to_owned(),
+        ),
+        reason::NODE_NOT_FOUND => (
+            format!("waits for node {message}, which does not exist"),
+            format!("Join that node, or correct nodeName in the Pod template {RESUBMIT}. See `raftsman node list`."),
+        ),
+        reason::NODE_UNREACHABLE => (
+            format!("waits for node {message}, which is unreachable"),
+            format!("{agent} Its Pods are replaced when their toleration for that expires, by default in 5 minutes."),
+        ),
+        reason::NOT_STARTED => (format!("waits for node {message} to start the Pod"), agent),
+        reason::CONTAINER_CREATING => (
+            format!("waits for its container to be created ({message})"),
+            format!("A large image takes time to pull. The Pod's events show each step: {}.", describe_pods(job)),
+        ),
+        reason::FAILED_CREATE => (format!("cannot create Pods: {message}"), creation_step(job, message)),
+        reason::IMAGE_PULL => (format!("cannot pull the image {message} (ImagePullBackOff)"), image_step()),
+        "ErrImageNeverPull" | "InvalidImageName" => (format!("cannot get the image: {message}"), image_step()),
+        reason::FAILED_MOUNT => (format!("cannot mount a volume: {message}"), container_step(job, message)),
+        reason::FAILED_SANDBOX => (message.to_owned(), container_step(job, message)),
+        reason::CRASH_LOOP => (format!("waits to restart (CrashLoopBackOff) after {message}"), read_logs(job)),
+        reason::BACK_OFF => {
+            let latest = Some(Cause::new("", message, read_logs(job))).filter(|_| !message.is_empty());
+            return back_off(job, time::opt(&waiting.until), latest.or(lead));
+        }
+        _ => (format!("cannot start a container: {message}"), container_step(job, message)),
+    };
+    Cause::new(&waiting.reason, line, step)
+}
+
+fn scheduling_step(job: &Job, message: &str) -> String {
+    let namespace = job.namespace();
+    if let Some(claim) = missing(message, "persistentvolumeclaim") {
+        format!("Create the PersistentVolumeClaim {claim} in the namespace {namespace}.")
+    } else if let Some(class) = missing(message, "storageclass.storage.k8s.io") {
+        format!("Create the StorageClass: `raftsman storage-class create {class} --local`.")
+    } else if message.to_lowercase().contains("persistent") {
+        format!("Check the Pod's claims and their volumes: `kubectl describe pvc -n {namespace}`.")
+    } else if message.contains("no nodes available") {
+        "Add a node: run `raftsman agent` on a machine. `raftsman node list` shows it when it has joined.".to_owned()
+    } else {
+        let steps = node_steps(job, message);
+        let steps = steps.into_iter().flatten().take(STEPS_MAX).collect::<Vec<_>>().join(" For other nodes: ");
+        if steps.is_empty() { "Check the nodes: `raftsman node list -o wide`.".to_owned() } else { steps }
+    }
+}
+
+/// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
+fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
+    let has = |text: &str| message.contains(text);
+    let resource = message.split_once("Insufficient ").and_then(|(_, rest)| rest.split([',', ' ']).next());
+    [
+        (has("affinity rules") || has("topology spread"))
+            .then(|| format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")),
+        resource.map(|resource| resource_step(job, resource.trim_end_matches('.'))),
+        (has("Too many pods") || has("free ports"))
+            .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
+        has("are unreachable")
+            .then(|| "Start the agents of the nodes that `raftsman node list` shows as NotReady.".to_owned()),
+        has("node affinity/selector").then(|| selector_step(job)),
+        has("untolerated taint").then(|| {
+            format!(
+                "Find the taint with `kubectl describe nodes`. Remove it (`kubectl taint node NODE KEY-`), or add a \
+                 toleration {RESUBMIT}."
+            )
+        }),
+        has("were unschedulable").then(|| {
+            "Find the cordoned nodes with `raftsman node list`, and run `raftsman node uncordon NODE`.".to_owned()
+        }),
+    ]
+}
+
+fn selector_step(job: &Job) -> String {
+    let labels = pod_spec(job).into_iter().flat_map(|spec| &spec.node_selector);
+    let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={value}")).collect();
+    let labels = if labels.is_empty() { "KEY=VALUE".to_owned() } else { labels.join(" ") };
+    format!("Label a node (`kubectl label node NODE {labels}`), or correct nodeSelector or affinity {RESUBMIT}.")
+}
+
+fn resource_step(job: &Job, resource: &str) -> String {
+    let requested = pod_spec(job).and_then(|spec| {
+        // A request defaults to the limit in the Pod, but not yet in its template.
+        let amounts = spec.containers.iter().filter_map(|container| {
+            let resources = container.resources.as_ref()?;
+            Quantity::parse(&resources.requests.get(resource).or_else(|| resources.limits.get(resource))?.string).ok()
+        });
+        amounts.reduce(Quantity::plus)
+    });
+    let requested = requested.map(|amount| format!(" ({amount})")).unwrap_or_default();
+    format!(
+        "Compare the Pod's request for {resource}{requested} with `kubectl describe nodes`. If a node has that much, \
+         the Pod starts when others finish. Otherwise add such a node, or lower the request {RESUBMIT}."
+    )
+}
+
+fn creation_step(job: &Job, message: &str) -> String {
+    let (name, namespace) = (job.name(), job.namespace());
+    if let Some(account) = missing(message, "serviceaccount") {
+        format!("Create the ServiceAccount: `kubectl create serviceaccount {account} -n {namespace}`.")
+    } else if message.contains("PodSecurity") {
+        format!(
+            "Remove what the policy forbids from the Pod template {RESUBMIT}, or have an administrator change the \
+             label pod-security.kubernetes.io/enforce of the namespace {namespace}."
+        )
+    } else {
+        format!("Remove the cause; the Job keeps trying. See `kubectl describe job {name} -n {namespace}`.")
+    }
+}
+
+fn image_step() -> String {
+    "Check the image's name and tag, and the Pod's imagePullSecrets. On a node without access to the registry, use \
+     `raftsman image import`."
+        .to_owned()
+}
+
+/// For a message of a node that cannot start a container.
+pub(super) fn container_step(job: &Job, message: &str) -> String {
+    let namespace = job.namespace();
+    if let Some(name) = missing(message, "secret") {
+        format!("Create the Secret: `kubectl create secret generic {name} -n {namespace} --from-literal=KEY=VALUE`.")
+    } else if let Some(name) = missing(message, "configmap") {
+        format!("Create the ConfigMap: `kubectl create configmap {name} -n {namespace} --from-literal=KEY=VALUE`.")
+    } else if message.contains("couldn't find key") || message.contains("references non-existent") {
+        "Add the key to the Secret or ConfigMap.".to_owned()
+    } else if message.contains("ErrImage") || message.contains(reason::IMAGE_PULL) {
+        image_step()
+    } else {
+        format!("Fix the cause on the node, or correct the Pod template {RESUBMIT}. See {}.", describe_pods(job))
+    }
+}
+
+/// The name in `KIND "NAME" not found`.
+fn missing<'a>(message: &'a str, kind: &str) -> Option<&'a str> {
+    let (name, rest) = message.split_once(&format!("{kind} \""))?.1.split_once('"')?;
+    rest.starts_with(" not found").then_some(name)
+}
