@@ -47,6 +47,7 @@ mod images;
 mod input;
 mod inquiry;
 mod install;
+mod job_history;
 mod job_kills;
 mod job_policies;
 mod job_run;
