@@ -64,6 +64,11 @@ fn only(parsed: Vec<tree::Parsed>) -> Result<Document, Error> {
     }
 }
 
+/// Decodes any text file as a manifest's is decoded: UTF-8, or UTF-16 with a byte order mark.
+pub fn decode_text(bytes: &[u8]) -> Result<String, Error> {
+    encoding::decode(bytes, |text| Ok(text.to_owned()))
+}
+
 fn parse(bytes: &[u8], scalars: Scalars) -> Result<Vec<tree::Parsed>, Error> {
     if bytes.len() > MAX_BYTES {
         return Err(Error { position: None, problem: Problem::TooLarge });

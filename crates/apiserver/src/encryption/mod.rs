@@ -33,7 +33,7 @@ pub(crate) use keyring::Keyring;
 pub use record::{DATA_KEYS, DataKeys, PREFIX};
 pub use recovery::{RECOVERY_KEY, proof};
 pub(crate) use rewrite::PROGRESS;
-pub(crate) use servers::announcement;
+pub(crate) use servers::{announcement, shared_cluster_key};
 pub(crate) use task::{initialize, run};
 pub use value::is_encrypted;
 pub(crate) use write::{delete_unreadable_with_namespace, encrypt_secrets};
@@ -55,6 +55,10 @@ impl Encryption {
             keyring: RwLock::new(Arc::new(Keyring::new(None, None))),
             changed_here: Notify::new(),
         }
+    }
+
+    pub(crate) fn cluster_key(&self) -> Option<&ClusterKey> {
+        self.cluster_key.as_deref()
     }
 
     pub(crate) fn keyring(&self) -> Arc<Keyring> {

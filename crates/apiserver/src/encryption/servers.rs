@@ -1,5 +1,6 @@
 //! Which cluster key each running API server has, so that encryption is enabled only if all can decrypt.
 
+use pki::seal::ClusterKey;
 use serde::{Deserialize, Serialize};
 
 use crate::cache::Caches;
@@ -34,6 +35,11 @@ pub(crate) fn announcement(caches: &Caches, id: &str, lease: i64) -> Change {
     };
     let value = serde_json::to_vec(&server).expect("it has no maps");
     Change::Put { key: format!("{PREFIX}{id}"), value: value.into(), lease }
+}
+
+/// This server's cluster key, if every running server has the same.
+pub(crate) fn shared_cluster_key(caches: &Caches) -> Option<&ClusterKey> {
+    caches.encryption.cluster_key().filter(|key| mismatches(caches, &key.fingerprint()).is_empty())
 }
 
 /// The servers whose cluster key does not have this fingerprint.

@@ -1,6 +1,7 @@
 //! CronJobs.
 
 mod columns;
+pub mod lateness;
 pub mod records;
 pub mod run;
 pub mod slot;
@@ -77,7 +78,7 @@ impl Kind for CronJob {
     }
 
     fn warnings(&self, old: Option<&Self>) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = lateness::warnings(self);
         if old.is_none() {
             job::warn_of_name(self.name(), &mut warnings);
         }

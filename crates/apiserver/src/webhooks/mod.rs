@@ -1,0 +1,27 @@
+//! Webhooks: their management, and the delivery of their events.
+//!
+//! ```text
+//!  Commit that ends a Job, or gives up a scheduled time --(webhook_event)--+
+//!                                                                          v
+//!  CronJobs in the watch cache --(late)--------------------------------> outbox in the store
+//!                                                                          |
+//!  the server that holds the leader lock (dispatch):  one queue per receiver --(format, send)--> HTTP POST
+//! ```
+//!
+//! An event leaves the outbox only after its receivers have accepted it or it is counted as dropped. So a new leader may send
+//! an event again, with the same id, but loses none.
+
+mod credentials;
+mod dispatch;
+mod format;
+mod late;
+mod leader;
+pub(crate) mod manage;
+mod metrics;
+mod outbox;
+mod queue;
+mod send;
+mod settings;
+
+pub(crate) use leader::run;
+pub(crate) use metrics::Metrics;
