@@ -15,6 +15,7 @@
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
 # make test-dns-outage  test DNS and connections with the agent stopped for two minutes
+# make test-webhook-outage  test a webhook receiver that is down for a minute, across a leader change
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
 # make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
 # make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
@@ -40,7 +41,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -98,6 +99,11 @@ test-cgroup2: rocksdb peers
 test-nfs: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/vm/nfs.sh "$(TARGET)/debug"
+
+test-webhook-outage: rocksdb peers
+	scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_WEBHOOK_OUTAGE_SECONDS=60 cargo test --locked --workspace --test suites -- webhooks::failover
 
 test-dns-outage: rocksdb peers
 	scripts/needs.sh test

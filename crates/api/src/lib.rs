@@ -42,6 +42,8 @@ pub mod volumes;
 pub mod warnings;
 pub mod why;
 
+/// A CronJob's thresholds for `late` alerts.
+pub use kinds::cron_job::lateness as cron_lateness;
 /// The results of a CronJob's runs.
 pub use kinds::cron_job::records as cron_records;
 /// The Jobs of a CronJob.

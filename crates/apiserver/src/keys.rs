@@ -9,6 +9,8 @@
 //!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports
 //!  /registry/raftsman.io/default-storage-class   the class `local` has been created
 //!  /raftsman.io/history/...                  Job records and their templates (job_record::keys)
+//!  /registry/raftsman.io/webhooks/NAME       a webhook
+//!  /raftsman.io/webhooks/...                 undelivered events and delivery state (webhooks::outbox)
 //!  compact_rev_key                           which API server compacts next
 //! ```
 

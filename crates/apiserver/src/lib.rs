@@ -56,6 +56,8 @@ mod token_bucket;
 mod token_controller;
 mod users;
 mod version;
+mod webhook_event;
+mod webhooks;
 
 pub use api_servers::{Advertisement, ENDPOINTS};
 pub use connection::Inside;

@@ -184,6 +184,8 @@ pub async fn run(
 
     let mut tasks = spawn_tasks(&registry, config.store.discover);
     tasks.spawn(crate::log_archive::run(archive));
+    let webhook_metrics = crate::webhooks::Metrics::register(&mut config.metrics.lock());
+    tasks.spawn(crate::webhooks::run(registry.clone(), webhook_metrics));
     let audit = audit::Log::start(config.audit.clone(), &mut config.metrics.lock());
     let fairness = Fairness::new(config.fairness, registry.clone(), &mut config.metrics.lock());
     let port = Port::new(connection::Listen {

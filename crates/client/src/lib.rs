@@ -34,6 +34,7 @@ mod token;
 mod users;
 pub mod version;
 pub mod watch;
+mod webhooks;
 mod wire;
 
 pub use api;

@@ -128,6 +128,7 @@ const NEWER: &[&str] = &[
     "CronJobStatus.nextScheduleTimes",
     "CronJobStatus.counts",
     "CronJobStatus.runs",
+    "CronJobStatus.resumedTime",
     "PodSpec.startDeadlineSeconds",
     "PodSpec.requiredNodeFeatures",
     "ContainerStatus.failedRestarts",

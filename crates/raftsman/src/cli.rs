@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use crate::command::connection::Connection;
 use crate::command::{
     bench, certificate, completion, cron, doctor, encryption, generate, image, job, join_token, member, node, pki,
-    recovery_key, snapshot, status, storage_class, token, ui, user, version,
+    recovery_key, snapshot, status, storage_class, token, ui, user, version, webhook,
 };
 use crate::daemon::needs::Needs;
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
@@ -75,6 +75,9 @@ pub enum Command {
     /// Give people access to the cluster, and revoke it
     #[command(subcommand, visible_alias = "users")]
     User(user::UserCommand),
+    /// Send alerts about Jobs and CronJobs to Slack or any URL
+    #[command(subcommand, alias = "webhooks")]
+    Webhook(webhook::WebhookCommand),
     /// Map storage class names to local or shared directories
     #[command(subcommand, alias = "storageclass")]
     StorageClass(storage_class::StorageClassCommand),
@@ -200,6 +203,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Version(args) => person(version::run(args)),
         Command::Status(args) => person(status::run(args)),
         Command::User(command) => person(user::run(command)),
+        Command::Webhook(command) => person(webhook::run(command)),
         Command::StorageClass(command) => person(storage_class::run(command)),
         Command::JoinToken(command) => person(join_token::run(command)),
         Command::Certificate(command) => person(certificate::run(command)),

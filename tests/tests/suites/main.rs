@@ -87,5 +87,6 @@ mod tenancy;
 mod users;
 mod versions;
 mod volumes;
+mod webhooks;
 mod workflows;
 mod workload;

@@ -41,6 +41,11 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("User", "ListTokens", "list", "usertokens"),
     ("User", "RevokeTokens", "delete", "usertokens"),
     ("User", "Tenancy", "get", "tenancy"),
+    ("Webhook", "Create", "create", "webhooks"),
+    ("Webhook", "Delete", "delete", "webhooks"),
+    ("Webhook", "List", "list", "webhooks"),
+    ("Webhook", "Test", "update", "webhooks"),
+    ("Webhook", "Update", "update", "webhooks"),
 ];
 
 /// Method, group and resource of `ReviewService`.

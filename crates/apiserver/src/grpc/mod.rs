@@ -26,6 +26,7 @@ mod unknown;
 mod user;
 mod warnings;
 mod watch;
+mod webhook;
 
 use std::sync::Arc;
 
@@ -66,8 +67,8 @@ const MESSAGE_MAX: usize = 4 << 20;
 /// Bytes of objects in one message. The rest is for what surrounds them.
 const OBJECTS_MAX: usize = MESSAGE_MAX - (16 << 10);
 
-const MANAGEMENT: [&str; 9] =
-    ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Review", "Status", "User"];
+const MANAGEMENT: [&str; 10] =
+    ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Review", "Status", "User", "Webhook"];
 
 /// All gRPC services as routes of the API port.
 ///
@@ -107,7 +108,7 @@ fn add_management(routes: Routes, registry: &Arc<Registry>) -> Routes {
             StatusServiceServer::new(encryption::Service(registry.clone())).max_decoding_message_size(QUESTION),
         )
         .add_service(UserServiceServer::new(user::Service(registry.clone())).max_decoding_message_size(SMALL_MAX));
-    join::add_to(routes, registry)
+    join::add_to(routes.add_service(webhook::server(registry)), registry)
 }
 
 /// Sends away who may not call this method at all, before the call's message is read.

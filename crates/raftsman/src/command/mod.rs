@@ -32,4 +32,5 @@ pub mod token;
 pub mod ui;
 pub mod user;
 pub mod version;
+pub mod webhook;
 pub mod workload;

@@ -68,6 +68,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("JoinTokenService", "Create" | "List" | "Revoke")
         | ("MemberService", "List" | "Remove")
         | ("StatusService", "Get")
+        | ("WebhookService", "Create" | "Update" | "List" | "Delete" | "Test")
         | ("UserService", "CreateToken" | "ListTokens" | "RevokeTokens" | "Tenancy") => Denied(vec![json!({})]),
         ("ReviewService", "SelfSubjectReview")
         | ("CertificateService", "Check" | "Renew" | "Readmit")
