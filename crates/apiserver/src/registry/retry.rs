@@ -96,13 +96,17 @@ impl Registry {
 
     /// The latest attempt of a deleted Job, from the history.
     async fn recorded(&self, ctx: &RequestContext, target: Target<'_>, uid: &str) -> Result<Job, StatusError> {
-        let not_found = || status::not_found(target.resource.info, target.name);
+        let not_found = move || status::not_found(target.resource.info, target.name);
         self.records.reached(self.caches.revision()).await?;
         let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
         let named = self.records.entry(&namespace_uid, target.name, uid, ctx.now).ok_or_else(not_found)?;
         let latest = self.records.index().namespace(&namespace_uid).map(|all| all.latest_attempt(&named).clone());
         let latest = latest.ok_or_else(not_found)?;
-        self.permit(ctx, "get", Target { name: &latest.name, ..target }, "")?;
+        let target = Target { name: &latest.name, ..target };
+        self.permit(ctx, "get", target, "")?;
+        if let Some(live) = self.cached(target).filter(|live| live.uid() == *latest.uid) {
+            return Ok(live.decode().downcast::<Job>().unwrap_or_default());
+        }
         let record = self.records.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
         let mut job =
             job_record::for_retry(record).map_err(|why| status::conflict(target.resource.info, &latest.name, &why))?;
