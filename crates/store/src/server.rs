@@ -348,10 +348,10 @@ async fn announce(context: &Context, config: &Config) -> Result<(), Error> {
             Err(Unanswered::Stopped) => return Err(Error::Stopped(Unanswered::Stopped.to_string())),
             Err(_) => {}
         }
-        let members = context.node.members();
-        let others = members.iter().filter(|member| member.id != context.node.id());
-        let others: Vec<&str> = others.map(|member| member.name.as_str()).collect();
-        tracing::info!("waiting for a leader; the other members are: {}", others.join(", "));
+        let members = members::change::listed(context, context.node.members());
+        let others = members.into_iter().filter(|member| member.id != context.node.id());
+        let others = others.map(|member| if member.name.is_empty() { format!("{:x}", member.id) } else { member.name });
+        tracing::info!("waiting for a leader; the other members are: {}", others.collect::<Vec<_>>().join(", "));
     }
 }
 

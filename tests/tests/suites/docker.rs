@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
@@ -37,13 +38,15 @@ struct Composed {
     /// Where each server's API is published.
     ports: [u16; 3],
     begun: Instant,
+    /// Repeated after the containers' logs if the test fails.
+    steps: RefCell<Vec<String>>,
 }
 
 impl Composed {
     /// Packs the image of the binaries under test and brings everything up.
     fn up() -> Composed {
-        let begun = Instant::now();
         let docker = Docker::get();
+        let begun = Instant::now();
         let project = format!("raftsman-test-{}", std::process::id());
         let mut images = Command::new(top().join("scripts/images.sh"));
         images.arg("--no-pull").arg(binary("raftsman")).arg(&project);
@@ -55,6 +58,7 @@ impl Composed {
             project,
             ports: [free_port(), free_port(), free_port()],
             begun,
+            steps: RefCell::default(),
         };
         composed.say("the image is made");
         composed.compose(&["up", "--detach"]).ok();
@@ -65,7 +69,9 @@ impl Composed {
     }
 
     fn say(&self, what: &str) {
-        eprintln!("{:6.1} s  {what}", self.begun.elapsed().as_secs_f64());
+        let step = format!("{:6.1} s  {what}", self.begun.elapsed().as_secs_f64());
+        eprintln!("{step}");
+        self.steps.borrow_mut().push(step);
     }
 
     fn compose(&self, args: &[&str]) -> Ran {
@@ -243,6 +249,8 @@ impl Drop for Composed {
         if std::thread::panicking() {
             let logs = self.compose(&["logs", "--no-color", "--tail", "25"]);
             eprintln!("{}", logs.stdout);
+            let load = ["/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io"].map(std::fs::read_to_string);
+            eprintln!("{}\nload of this machine: {load:?}", self.steps.borrow().join("\n"));
         }
         self.compose(&["down", "--volumes", "--timeout", "10"]);
         self.docker.run(&["image", "rm", &self.project]);
