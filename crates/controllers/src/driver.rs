@@ -33,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use crate::footing::{Doubts, Footing};
 use crate::informers::Informers;
 use crate::metrics::Metrics;
+use crate::pacer::Pacer;
 use crate::plan::Plan;
 use crate::rejected::{Rejected, Rejections, Target, Verdict};
 use crate::rush::Rush;
@@ -80,6 +81,7 @@ pub struct Driver {
     pub rush: Arc<Rush>,
     pub(crate) doubts: Doubts,
     pub(crate) rejections: Mutex<Rejections>,
+    pub(crate) pacer: Mutex<Pacer>,
 }
 
 /// A Plan that was sent, and what is known of its writes. They may be a megabyte, so they are not kept.
@@ -235,6 +237,13 @@ impl Driver {
                 self.retry(&key, "refused", begun);
                 continue;
             }
+            if plan.deferrable
+                && let Some(delay) = self.pacer.lock().delay(begun)
+            {
+                plan.writes.clear();
+                plan.events.clear();
+                plan.look_again(delay);
+            }
             if !plan.writes.is_empty() {
                 decided.push((key, plan));
                 continue;
@@ -328,6 +337,9 @@ impl Driver {
         match target.map(failed) {
             Some(Verdict::LeftOut { attempts }) => {
                 tracing::warn!(controller, key, why, code, attempts, error, "a write was rejected and will be retried");
+                if let Some(target) = target {
+                    self.rejections.lock().note_error(key, target, error);
+                }
                 self.report(key, status, target);
                 self.metrics.ended(controller, "refused", taken.elapsed());
                 self.give_back(key, Some(Duration::ZERO));

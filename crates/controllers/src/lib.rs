@@ -22,6 +22,7 @@ mod metrics;
 pub mod namespace;
 pub mod node;
 pub mod object_view;
+mod pacer;
 pub mod packed;
 pub mod plan;
 pub mod pod_address;
@@ -112,6 +113,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
             rush: rush.clone(),
             doubts: Default::default(),
             rejections: Default::default(),
+            pacer: Default::default(),
         };
         drivers.spawn(driver::run(driver, stop.clone()));
     };

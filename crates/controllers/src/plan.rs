@@ -18,6 +18,8 @@ pub struct Plan {
     pub preconditions: Vec<Precondition>,
     /// The group is made ready now, and committed at this time, which is a few seconds ahead.
     pub not_before: Option<DateTime<Utc>>,
+    /// The writes only inform users, so the driver may drop them under load and reconcile the key again later.
+    pub deferrable: bool,
     /// Told when, and only when, the group has been committed.
     pub events: Vec<EventDraft>,
     /// Look again after this time even if nothing changes; zero: as soon as the informers know what was committed.

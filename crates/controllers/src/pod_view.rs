@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use api::job_state::INTERRUPTED;
 use api::kind::Kind;
+use api::proto::batch_v1::JobUsage;
 use api::proto::core_v1::{ContainerStatus, Pod, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
 use api::resources::is_sidecar;
 use api::time::{self, Instant};
-use api::{condition, indexes, meta};
+use api::why::pod::{Failure, Wait};
+use api::{condition, indexes, meta, why};
 use parking_lot::Mutex;
 
 use crate::object_view::{ObjectView, View};
@@ -98,6 +100,14 @@ pub struct PodView {
     pub interrupted: bool,
     /// When its last container ended; else when it stopped being ready, or was asked to end.
     pub finished: Option<Instant>,
+    /// Why it does not run. This field and `failure` are set only until its Job has counted it.
+    pub wait: Option<Arc<Wait>>,
+    /// When that wait began, if not at its creation.
+    pub waits_since: Option<Instant>,
+    /// How it or one of its containers has failed.
+    pub failure: Option<Box<Failure>>,
+    /// What its finished containers have used.
+    pub usage: JobUsage,
 }
 
 /// Failures of one index of a Job.
@@ -152,7 +162,13 @@ impl PodView {
         let message = message(&status).filter(|_| object.has_finalizer(JOB_TRACKING));
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
+        let is_tracked = object.has_finalizer(JOB_TRACKING);
+        let (wait, waits_since) = wait(&spec, &status, is_tracked).unzip();
         PodView {
+            wait,
+            waits_since: waits_since.flatten(),
+            failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
+            usage: why::pod::usage(&status),
             claims: pod_claims::of(&meta.name, &spec),
             address: PodAddress::of(&meta.labels, &spec, &status),
             created: time::opt(&meta.creation_timestamp),
@@ -257,6 +273,13 @@ fn labels(mut labels: BTreeMap<String, String>) -> Arc<BTreeMap<String, String>>
 fn conditions(status: PodStatus) -> Arc<Vec<(String, String)>> {
     static LATEST: Common<Vec<(String, String)>> = Common::new();
     LATEST.share(status.conditions.into_iter().map(|condition| (condition.r#type, condition.status)).collect())
+}
+
+fn wait(spec: &PodSpec, status: &PodStatus, is_tracked: bool) -> Option<(Arc<Wait>, Option<Instant>)> {
+    static LATEST: Common<Wait> = Common::new();
+    let has_ended = matches!(Phase::of(&status.phase), Phase::Succeeded | Phase::Failed);
+    let (wait, since) = (is_tracked && !has_ended).then(|| why::pod::wait(spec, status))??;
+    Some((LATEST.share(wait), since))
 }
 
 fn exits(status: &PodStatus) -> Vec<(String, i32)> {

@@ -26,6 +26,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// A conflict normally ends when the informers catch up. A write that conflicts more often than this in a row is treated as
 /// rejected: for example, the name of a new object is taken.
 const CONFLICTS_MAX: u32 = 7;
+/// After this many rejections in a row, the cause is not a momentary one and is worth showing.
+const LASTING: u32 = 3;
 
 /// What a write changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -70,11 +72,14 @@ impl Target {
 
 /// The writes that a Plan must leave out, because the API rejected them and their back-off has not ended.
 #[derive(Clone, Debug, Default)]
-pub struct Rejected(HashSet<Target>);
+pub struct Rejected {
+    targets: HashSet<Target>,
+    create_error: Option<String>,
+}
 
 impl FromIterator<Target> for Rejected {
     fn from_iter<T: IntoIterator<Item = Target>>(targets: T) -> Self {
-        Rejected(targets.into_iter().collect())
+        Rejected { targets: targets.into_iter().collect(), create_error: None }
     }
 }
 
@@ -84,11 +89,16 @@ impl Rejected {
     }
 
     pub fn allows_named(&self, kind: &KindInfo, namespace: &str, name: &str) -> bool {
-        self.0.is_empty() || !self.0.contains(&Target::object(kind, namespace, name))
+        self.targets.is_empty() || !self.targets.contains(&Target::object(kind, namespace, name))
     }
 
     pub fn allows_create(&self, kind: &KindInfo) -> bool {
-        !self.0.contains(&Target::create(kind))
+        !self.targets.contains(&Target::create(kind))
+    }
+
+    /// Why the API rejects new objects, once it has done so repeatedly.
+    pub fn create_error(&self) -> Option<&str> {
+        self.create_error.as_deref()
     }
 }
 
@@ -97,6 +107,8 @@ struct Failure {
     conflicts: u32,
     rejections: u32,
     retry_at: Instant,
+    /// The API's latest message.
+    error: String,
 }
 
 /// What a failed write means for its key.
@@ -117,14 +129,25 @@ pub(crate) struct Rejections(HashMap<String, HashMap<Target, Failure>>);
 impl Rejections {
     /// What a Plan that is made at `now` must leave out.
     pub fn of(&self, key: &str, now: Instant) -> Rejected {
-        let failures = self.0.get(key).into_iter().flatten();
-        failures.filter(|(_, failure)| failure.retry_at > now).map(|(target, _)| target.clone()).collect()
+        let failures = || self.0.get(key).into_iter().flatten().filter(|(_, failure)| failure.retry_at > now);
+        let lasting = failures().find(|(target, failure)| target.is_create() && failure.rejections >= LASTING);
+        Rejected {
+            targets: failures().map(|(target, _)| target.clone()).collect(),
+            create_error: lasting.map(|(_, failure)| failure.error.clone()),
+        }
+    }
+
+    /// Records why a write that is left out was rejected.
+    pub fn note_error(&mut self, key: &str, target: &Target, error: &str) {
+        if let Some(failure) = self.0.get_mut(key).and_then(|failures| failures.get_mut(target)) {
+            error.clone_into(&mut failure.error);
+        }
     }
 
     /// Records that a write failed in a Plan that was made at `planned`.
     pub fn failed(&mut self, key: &str, target: &Target, is_conflict: bool, planned: Instant, now: Instant) -> Verdict {
         let failure = self.0.entry(key.to_owned()).or_default().entry(target.clone());
-        let failure = failure.or_insert(Failure { conflicts: 0, rejections: 0, retry_at: planned });
+        let failure = failure.or_insert(Failure { conflicts: 0, rejections: 0, retry_at: planned, error: String::new() });
         if failure.retry_at > planned {
             return Verdict::Needed;
         }
@@ -180,6 +203,17 @@ mod tests {
         assert_eq!(delays, [250, 500, 1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000]);
         assert_eq!(rejections.succeeded("key", now), None);
         assert!(rejections.0.is_empty());
+    }
+
+    #[test]
+    fn the_error_of_a_create_is_shown_once_it_lasts() {
+        let (mut rejections, mut now, create) = (Rejections::default(), Instant::now(), Target::create(Pod::INFO));
+        for expected in [None, None, Some("forbidden")] {
+            rejections.failed("key", &create, false, now, now);
+            rejections.note_error("key", &create, "forbidden");
+            assert_eq!(rejections.of("key", now).create_error(), expected);
+            now = rejections.succeeded("key", now).unwrap();
+        }
     }
 
     #[test]

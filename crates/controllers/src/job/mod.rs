@@ -5,6 +5,7 @@
 //! ```
 
 pub mod decide;
+mod nodes;
 mod observe;
 mod outputs;
 mod template;
@@ -33,6 +34,7 @@ use crate::rejected::Rejected;
 /// Runs Jobs to their end.
 pub struct JobController {
     informers: Arc<Informers>,
+    nodes: nodes::Nodes,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
 }
@@ -41,7 +43,8 @@ impl JobController {
     /// Puts into `queue` the Jobs that there are, and from now on those that change or whose Pods do.
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
         observe::enqueue_changes(informers, &queue);
-        JobController { informers: informers.clone(), group_max: GROUP_OPS_MAX.into() }
+        let nodes = nodes::Nodes::follow(informers, &queue);
+        JobController { informers: informers.clone(), nodes, group_max: GROUP_OPS_MAX.into() }
     }
 }
 
@@ -70,6 +73,7 @@ impl Controller for JobController {
             seed,
             group_max,
             job,
+            nodes: self.nodes.problems(&pods),
             pods,
             unowned,
             failed,

@@ -40,6 +40,8 @@ const SELECTING_JOBS: &str = "manual selector";
 
 /// What happens to Pods is looked at no more often than this, in batches; Kubernetes gathers for a second.
 const POD_PACE: Duration = Duration::from_millis(30);
+/// A Pod passes through several waits on its way to running, and only the last one may need reporting.
+const WAIT_PACE: Duration = Duration::from_millis(500);
 
 /// Stands for the name of a Job in the keys of Pods that are held for none; no Job can have it.
 const NO_JOB: &str = ":none";
@@ -274,6 +276,9 @@ fn pod_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<PodView>) 
         (life, pod.labels.clone(), pods_by_job(pod), unowned(pod))
     };
     if old.map(matters) == new.map(matters) {
+        if let Some(pod) = new.filter(|new| old.is_some_and(|old| old.wait != new.wait)) {
+            pod.job_key().into_iter().for_each(|key| queue.add_after(&key, WAIT_PACE));
+        }
         return;
     }
     let keys = [old, new].into_iter().flatten().flat_map(pods_by_job);

@@ -35,6 +35,7 @@ mod backoff;
 mod belong;
 mod by_index;
 pub(super) mod dependencies;
+mod failures;
 mod fate;
 mod gate;
 mod index_failures;
@@ -44,7 +45,10 @@ mod scale;
 mod slots;
 mod turn;
 mod verdict;
+mod waiting;
 
+#[cfg(test)]
+mod cause_tests;
 #[cfg(test)]
 mod golden_tests;
 #[cfg(test)]
@@ -70,6 +74,7 @@ use scale::Predecessors;
 use slots::Slots;
 use turn::Turn;
 use verdict::Facts;
+pub use waiting::NodeProblems;
 
 /// Everything that a decision depends on.
 #[derive(Clone, Debug)]
@@ -82,6 +87,7 @@ pub struct Snapshot {
     pub job: Arc<Job>,
     /// The Pods that this Job (by uid) controls, but for those that are counted and have ended.
     pub pods: Vec<Arc<PodView>>,
+    pub nodes: NodeProblems,
     /// Pods that nobody owns, and that the Job may select.
     pub unowned: Vec<Arc<PodView>>,
     /// Where the Job says how many to keep: its failed Pods that are counted.
@@ -139,7 +145,8 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     pods.ended.iter().for_each(|ended| all.add(ended));
     let stops_pods = spec.suspend == Some(true) && !turn.is_paused_by_restore();
     let facts = Facts { spec, now, started: turn.started(), stops_pods, gate: &gate, pods: &pods, all: &all };
-    let end = decided_end(&turn.snapshot.job).or_else(|| {
+    let decided = decided_end(&turn.snapshot.job);
+    let end = decided.or_else(|| {
         let end = verdict::judge(&facts)?;
         // Recorded before the last Pods are gone.
         turn.set_condition(end.state.word(), true, end.reason, &end.message);
@@ -152,6 +159,9 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
         None => JobState::Running,
     };
     turn.start(state);
+    if state != JobState::Running {
+        turn.stop_waiting(&pods.active, decided.is_none());
+    }
     if state == JobState::Failing {
         pods.fail_all(spec);
     }
@@ -172,11 +182,15 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     if state == JobState::Succeeding {
         scale::release_leaving(&mut turn, &pods);
     }
+    let mut unmade = None;
     if !slots.missing.is_empty() {
         match all.back_off().left(now) {
             Some(left) => turn.back_off(left),
-            None => scale::create(&mut turn, &slots.missing, predecessors, is_taken),
+            None => unmade = scale::create(&mut turn, &slots.missing, predecessors, is_taken),
         }
+    }
+    if state == JobState::Running && turn.records_causes() {
+        waiting::update(&mut turn, &pods.active, unmade);
     }
     let started = time::opt(&turn.status.start_time).filter(|_| state == JobState::Running);
     if let Some(left) = started.and_then(|started| verdict::time_left(spec, started, now)) {

@@ -18,6 +18,10 @@ enum Step {
     Die(usize),
     /// The nth Pod gets this phase.
     Report(usize, Phase),
+    /// The nth Pod fails with this exit code.
+    Exit(usize, i32),
+    /// The nth Pod cannot be scheduled on so many nodes.
+    Unschedulable(usize, u8),
     Delete(usize),
     Wait(i64),
     Parallelism(i32),
@@ -35,6 +39,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => (0..40usize).prop_map(|n| Step::Report(n, Phase::Running)),
         4 => (0..40usize).prop_map(|n| Step::Report(n, Phase::Succeeded)),
         3 => (0..40usize).prop_map(|n| Step::Report(n, Phase::Failed)),
+        3 => (0..40usize, 1..20i32).prop_map(|(n, code)| Step::Exit(n, code)),
+        2 => (0..40usize, any::<u8>()).prop_map(|(n, nodes)| Step::Unschedulable(n, nodes)),
         1 => (0..40usize).prop_map(Step::Delete),
         2 => (1..700i64).prop_map(Step::Wait),
         1 => (0..6i32).prop_map(Step::Parallelism),
@@ -100,6 +106,8 @@ impl Course {
                     world.report(&name, *phase);
                 }
             }
+            Step::Exit(n, code) => nth(*n).into_iter().for_each(|name| world.exit(&name, *code)),
+            Step::Unschedulable(n, nodes) => nth(*n).into_iter().for_each(|name| world.unschedulable(&name, *nodes)),
             Step::Delete(n) => {
                 if let Some(name) = nth(*n) {
                     world.delete(&name);
@@ -177,6 +185,12 @@ impl Course {
             .iter()
             .filter(|pod| pod.phase == Phase::Failed && (!is_indexed(&spec) || pod.index < spec.completions));
         prop_assert!(ended || failed >= count(certain.count()));
+        let grouped: i32 = new.failures.iter().map(|group| group.pods).sum();
+        prop_assert_eq!(grouped, new.failed, "each failed Pod is in one group");
+        let added = new.usage.unwrap_or_default().cpu_milliseconds - old.usage.unwrap_or_default().cpu_milliseconds;
+        let released_cpu: i64 = other.iter().map(|pod| pod.usage.cpu_milliseconds).sum();
+        prop_assert_eq!(added, if ended { 0 } else { released_cpu }, "usage is added when a Pod is released");
+        prop_assert!(new.waiting.is_none() || JobState::of(&world.job) == JobState::Running, "{new:?}");
         prop_assert!(new.ready.unwrap_or_default() <= new.active && new.active >= 0);
         let mut owned = world.pods.values().filter(|pod| pod.controller().is_some());
         prop_assert!(ended || !JobState::of(&world.job).is_finished() || owned.all(|pod| pod.is_terminal()));

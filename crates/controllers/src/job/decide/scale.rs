@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, HashSet};
 
 use api::kind::Kind;
+use api::proto::batch_v1::JobWaiting;
 use api::proto::core_v1::Pod;
 use api::proto::meta_v1::DeleteOptions;
 use api::{dependency, meta};
 
-use super::backoff;
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
+use super::{backoff, waiting};
 use crate::job::{outputs, template};
 use crate::plan::Write;
 use crate::pod_view::{Failures, JOB_TRACKING, PodView};
@@ -74,32 +75,46 @@ pub(super) fn hold_predecessors<'a>(pods: &mut Pods<'a>, all: &Ledger) -> Predec
     latest
 }
 
-/// Creates what is missing, as far as the back-off and the group's room allow.
+/// Creates what is missing, as far as the back-off and the group's room allow. Returns what holds up the others.
 pub(super) fn create(
     turn: &mut Turn<'_>,
     missing: &[Option<i32>],
-    mut predecessors: Predecessors<'_>,
+    predecessors: Predecessors<'_>,
     is_taken: &dyn Fn(&str) -> bool,
-) {
+) -> Option<JobWaiting> {
     let now = turn.snapshot.now;
     let waits = |index: &Option<i32>| {
         let before = predecessors.get(index.as_ref()?)?;
         backoff::of_index(before.pod.index_failures.all().saturating_add(1), before.at(), now)
     };
-    let (due, waiting): (Vec<_>, Vec<_>) =
+    let (due, delayed): (Vec<_>, Vec<_>) =
         missing.iter().map(|index| (*index, waits(index))).partition(|(_, left)| left.is_none());
-    if let Some(left) = waiting.into_iter().filter_map(|(_, left)| left).min() {
+    let mut unmade = None;
+    if let Some((left, index)) = delayed.into_iter().filter_map(|(index, left)| left.zip(index)).min() {
         turn.back_off(left);
+        unmade = predecessors.get(&index).map(|before| waiting::index_back_off(turn, before.pod, now + left));
     }
     if due.is_empty() {
-        return;
+        return unmade;
     }
     if !turn.snapshot.rejected.allows_create(Pod::INFO) {
-        return turn.why("waiting to retry the rejected Pods");
+        turn.why("waiting to retry the rejected Pods");
+        return waiting::rejected(turn);
     }
+    let due: Vec<Option<i32>> = due.into_iter().map(|(index, _)| index).collect();
+    create_due(turn, &due, predecessors, is_taken);
+    unmade
+}
+
+fn create_due(
+    turn: &mut Turn<'_>,
+    due: &[Option<i32>],
+    mut predecessors: Predecessors<'_>,
+    is_taken: &dyn Fn(&str) -> bool,
+) {
     let dependencies = dependency::of(&turn.snapshot.job);
     let (mut random, mut bytes, mut names) = (turn.snapshot.seed, 0, HashSet::new());
-    for (created, (index, _)) in due.iter().enumerate() {
+    for (created, index) in due.iter().enumerate() {
         let before = index.and_then(|index| predecessors.remove(&index));
         if before.as_ref().is_some_and(|before| !turn.may_write(before.pod)) {
             continue;

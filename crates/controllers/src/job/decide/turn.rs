@@ -13,7 +13,7 @@ use super::Snapshot;
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
-use super::scale;
+use super::{failures, scale, waiting};
 use crate::job::outputs;
 use crate::plan::{EventDraft, Plan, Write};
 use crate::pod_view::{Phase, PodView};
@@ -71,7 +71,22 @@ impl<'a> Turn<'a> {
         time::opt(&self.status.start_time).filter(|_| self.spec.suspend != Some(true) && !self.resumes())
     }
 
+    /// Whether the cluster stores `status.waiting`, `status.failures` and `status.usage`.
+    pub(super) fn records_causes(&self) -> bool {
+        self.snapshot.cluster_version >= failures::SINCE
+    }
+
     // What is decided.
+
+    /// The Job is not running, so its Pods wait for nothing. But what they waited for may explain a missed deadline.
+    pub(super) fn stop_waiting(&mut self, active: &[&PodView], is_new_state: bool) {
+        let failing = JobState::Failing.condition(&self.status);
+        if failing.is_none_or(|failing| failing.reason != api::why::reason::DEADLINE_EXCEEDED) {
+            self.status.waiting = None;
+        } else if is_new_state && self.records_causes() {
+            waiting::freeze(self, active);
+        }
+    }
 
     /// How many more Pods this group can write.
     pub(super) fn room(&self) -> usize {
@@ -99,6 +114,9 @@ impl<'a> Turn<'a> {
     pub(super) fn count(&mut self, ended: &Ended<'_>) {
         scale::release(self, ended.pod);
         self.counted.add(ended);
+        if self.records_causes() {
+            failures::count(&mut self.status, ended, self.snapshot.now);
+        }
         self.keep_output(ended);
         self.report_interruption(ended);
         if ended.outcome == Outcome::Void {
@@ -318,8 +336,13 @@ impl<'a> Turn<'a> {
     pub(super) fn plan(mut self, why: &str) -> Plan {
         self.plan.why.insert_str(0, why);
         let before = &*self.snapshot.job;
-        let unchanged = before.status.as_ref().unwrap_or(&JobStatus::default()) == &self.status;
-        if !unchanged || self.finalizers != before.meta().finalizers || self.has_writes() {
+        let none = JobStatus::default();
+        let old = before.status.as_ref().unwrap_or(&none);
+        let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
+        let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();
+        self.plan.deferrable = !must_write && waiting::is_news(old.waiting.as_ref(), waiting.as_ref());
+        self.status.waiting = waiting;
+        if must_write || self.plan.deferrable {
             let mut job = before.clone();
             job.metadata.get_or_insert_default().finalizers = self.finalizers;
             job.status = Some(self.status);

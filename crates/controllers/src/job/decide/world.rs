@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use api::indexes::INDEXED;
 use api::meta::Object;
-use api::proto::batch_v1::{Job, JobSpec};
+use api::proto::batch_v1::{Job, JobFailure, JobSpec, JobUsage};
 use api::proto::core_v1::{PodSpec, PodTemplateSpec};
 use api::proto::meta_v1::{LabelSelector, ObjectMeta};
 use api::proto::raftsman_v1::object::Object as Kind;
 use api::proto::raftsman_v1::write::Op;
 use api::time::{Instant, to_time};
+use api::why::pod::{Failure, Wait};
 use chrono::DateTime;
 use client::commit::GROUP_OPS_ETCD;
 
-use crate::job::decide::{Snapshot, decide};
+use crate::job::decide::{NodeProblems, Snapshot, decide};
 use crate::job::observe::{failed_by_job, pods_by_job};
 use crate::plan::Plan;
 use crate::pod_view::{Phase, PodView};
@@ -28,6 +29,8 @@ pub(super) struct World {
     pub parents: BTreeMap<String, Arc<Job>>,
     pub waited_for: bool,
     pub rejected: Rejected,
+    pub nodes: NodeProblems,
+    pub cluster_version: u32,
     /// The names of all Pods that were ever created, in order.
     pub created: Vec<String>,
     revision: u64,
@@ -62,6 +65,8 @@ impl World {
             parents,
             waited_for: false,
             rejected: Rejected::default(),
+            nodes: NodeProblems::default(),
+            cluster_version: api::proto::CLUSTER_VERSION,
             created: Vec::new(),
             revision: 1,
             seed: 0,
@@ -83,7 +88,8 @@ impl World {
             parents: self.parents.clone(),
             waited_for: self.waited_for,
             has_slot: true,
-            cluster_version: api::proto::CLUSTER_VERSION,
+            nodes: self.nodes.clone(),
+            cluster_version: self.cluster_version,
             rejected: self.rejected.clone(),
         }
     }
@@ -171,7 +177,8 @@ impl World {
                 meta.uid = format!("uid-{}", meta.name);
                 meta.resource_version = version;
                 meta.creation_timestamp = Some(to_time(self.now));
-                let view = PodView::of(*pod);
+                // A Pod waits only where a test says so.
+                let view = PodView { wait: None, ..PodView::of(*pod) };
                 self.created.push(view.name.clone());
                 self.pods.insert(view.name.clone(), view);
             }
@@ -215,6 +222,7 @@ impl World {
         }
         pod.node = "n1".into();
         pod.phase = phase;
+        pod.wait = None;
         pod.ready = phase == Phase::Running;
         pod.ready_since = Some(now);
         pod.object.resource_version = self.revision.to_string();
@@ -222,6 +230,23 @@ impl World {
             pod.finished = Some(now);
         }
         self.sweep(name);
+    }
+
+    /// A Pod that has not ended fails with this exit code, after 7 ms of CPU time.
+    pub(super) fn exit(&mut self, name: &str, code: i32) {
+        let Some(pod) = self.pods.get_mut(name).filter(|pod| !pod.is_terminal()) else { return };
+        let cause = JobFailure { reason: "Error".into(), exit_code: Some(code), ..Default::default() };
+        pod.failure = Some(Box::new(Failure { cause, is_past: false }));
+        pod.usage = JobUsage { peak_memory_bytes: code.into(), cpu_milliseconds: 7 };
+        self.report(name, Phase::Failed);
+    }
+
+    /// The scheduler finds no room for a Pod on so many nodes.
+    pub(super) fn unschedulable(&mut self, name: &str, nodes: u8) {
+        let message = format!("0/{nodes} nodes are available: {nodes} Insufficient cpu.");
+        if let Some(pod) = self.pods.get_mut(name).filter(|pod| pod.node.is_empty()) {
+            pod.wait = Some(Arc::new(Wait::obstacle("Unschedulable", &message)));
+        }
     }
 
     /// A Pod that is being deleted goes when it has ended (or was never bound) and nobody holds it.

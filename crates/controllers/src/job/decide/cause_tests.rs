@@ -1,0 +1,148 @@
+//! `status.waiting`, `status.failures` and `status.usage`: what they say, and which writes they cause.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::indexes::INDEXED;
+use api::job_state::JobState;
+use api::proto::batch_v1::{JobFailure, JobSpec, JobStatus, JobUsage};
+use api::proto::core_v1::{PodSpec, PodTemplateSpec};
+use api::why::pod::{Failure, Wait};
+use chrono::TimeDelta;
+
+use super::world::World;
+use crate::pod_view::Phase;
+
+/// A Job whose Pods have been created.
+fn started(pods: i32, spec: JobSpec) -> World {
+    let mut world = World::new(JobSpec { parallelism: Some(pods), completions: Some(pods), ..spec });
+    world.settle();
+    world
+}
+
+fn pass(world: &mut World, seconds: i64) {
+    world.now += TimeDelta::seconds(seconds);
+    world.settle();
+}
+
+fn status(world: &World) -> JobStatus {
+    world.job.status.clone().unwrap()
+}
+
+fn line(world: &World) -> String {
+    api::why::of(&world.job, world.now).line
+}
+
+#[test]
+fn a_wait_is_written_once_it_lasts_and_not_again_for_other_counts() {
+    let mut world = started(1, JobSpec::default());
+    let pod = world.created[0].clone();
+    world.unschedulable(&pod, 3);
+    let early = world.look();
+    assert_eq!((early.writes.len(), early.requeue_after), (0, Some(Duration::from_secs(2))));
+
+    world.now += TimeDelta::seconds(2);
+    let due = world.look();
+    assert_eq!((due.writes.len(), due.deferrable), (1, true));
+    assert_eq!(line(&world), "waits for a node: 0/3 nodes are available: 3 Insufficient cpu.");
+
+    world.unschedulable(&pod, 12);
+    assert!(world.look().writes.is_empty());
+    let tainted = Wait::obstacle("Unschedulable", "0/1 nodes are available: 1 node(s) had untolerated taint(s).");
+    world.pods.get_mut(&pod).unwrap().wait = Some(Arc::new(tainted));
+    world.nodes.unreachable = 1;
+    assert!(world.look().deferrable);
+    assert!(line(&world).ends_with("taint(s). 1 node(s) are unreachable."), "{}", line(&world));
+
+    world.report(&pod, Phase::Running);
+    assert!(!world.look().deferrable, "the ready count changes too");
+    assert_eq!(status(&world).waiting, None);
+
+    world.nodes.reasons.insert("n1".into(), "NodeUnreachable");
+    world.settle();
+    assert_eq!(line(&world), "waits for node n1, which is unreachable");
+}
+
+#[test]
+fn a_job_runs_while_some_of_its_pods_do() {
+    let mut world = started(3, JobSpec::default());
+    let pods = world.created.clone();
+    world.report(&pods[0], Phase::Running);
+    pods[1..].iter().for_each(|pod| world.unschedulable(pod, 1));
+    pass(&mut world, 2);
+    let why = api::why::of(&world.job, world.now);
+    assert_eq!((why.state, why.running), (JobState::Running, 1));
+    assert!(why.line.starts_with("2 of 3 Pods: waits for a node"), "{why:?}");
+}
+
+#[test]
+fn a_deadline_keeps_what_the_pods_waited_for() {
+    let mut world = started(1, JobSpec { active_deadline_seconds: Some(1), ..Default::default() });
+    let pod = world.created[0].clone();
+    world.unschedulable(&pod, 1);
+    pass(&mut world, 1);
+    assert!(world.pods.is_empty() && JobState::of(&world.job) == JobState::Failed);
+    assert_eq!(
+        line(&world),
+        "exceeded its deadline of 1s (activeDeadlineSeconds); at that time: waits for a node: 0/1 nodes are available: 1 \
+         Insufficient cpu."
+    );
+}
+
+#[test]
+fn an_earlier_crash_explains_the_backoff_limit_but_not_a_deadline() {
+    for (restarts, expected) in [(2, "exit 3"), (1, "exceeded its deadline of 5s (activeDeadlineSeconds)")] {
+        let spec = Some(PodSpec { restart_policy: "OnFailure".into(), ..Default::default() });
+        let template = Some(PodTemplateSpec { spec, ..Default::default() });
+        let spec = JobSpec { template, backoff_limit: Some(2), active_deadline_seconds: Some(5), ..Default::default() };
+        let mut world = started(1, spec);
+        let name = world.created[0].clone();
+        world.report(&name, Phase::Running);
+        let cause = JobFailure { reason: "Error".into(), exit_code: Some(3), ..Default::default() };
+        let pod = world.pods.get_mut(&name).unwrap();
+        (pod.restarts, pod.failure) = (restarts, Some(Box::new(Failure { cause, is_past: true })));
+        pass(&mut world, 5);
+        world.exit(&name, 137);
+        world.settle();
+        assert!(world.pods.is_empty() && JobState::of(&world.job) == JobState::Failed);
+        assert_eq!(line(&world), expected);
+    }
+}
+
+#[test]
+fn pods_that_the_failure_stops_are_not_its_cause() {
+    let mut world = started(5, JobSpec { backoff_limit: Some(1), ..Default::default() });
+    let pods = world.created.clone();
+    pods[..2].iter().for_each(|pod| world.exit(pod, 9));
+    world.settle();
+    assert_eq!(line(&world), "2 of 5 Pods: exit 9");
+    assert_eq!(status(&world).usage, Some(JobUsage { peak_memory_bytes: 9, cpu_milliseconds: 14 }));
+}
+
+#[test]
+fn the_back_off_of_an_index_names_the_failure() {
+    let mode = Some(INDEXED.to_owned());
+    let mut world = started(1, JobSpec { completion_mode: mode, backoff_limit_per_index: Some(1), ..Default::default() });
+    world.exit(&world.created[0].clone(), 4);
+    world.settle();
+    assert_eq!(line(&world), "waits to retry (back-off until 1970-01-01T00:00:10Z) after exit 4");
+    pass(&mut world, 10);
+    world.exit(&world.created[1].clone(), 4);
+    world.settle();
+    assert_eq!(line(&world), "2 of 2 Pods: exit 4; failed indexes: 0");
+}
+
+#[test]
+fn nothing_is_written_below_cluster_version_2() {
+    let mut world = started(2, JobSpec { active_deadline_seconds: Some(9), ..Default::default() });
+    world.cluster_version = 1;
+    let pods = world.created.clone();
+    world.exit(&pods[0], 1);
+    world.unschedulable(&pods[1], 1);
+    for seconds in [5, 5] {
+        pass(&mut world, seconds);
+        let status = status(&world);
+        assert_eq!((status.waiting, status.failures, status.usage), (None, Vec::new(), None));
+    }
+    assert_eq!(status(&world).failed, 2);
+}

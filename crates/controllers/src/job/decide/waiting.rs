@@ -1,0 +1,126 @@
+//! Keeps `status.waiting`: the most common cause for which Pods of the Job do not run.
+//!
+//! Three rules keep it from adding writes. A wait is reported only after its grace period. A change of the numbers in a
+//! message is written only together with something else. And the driver paces the writes that change nothing but this field.
+
+use std::collections::BTreeMap;
+
+use api::proto::batch_v1::JobWaiting;
+use api::time::{self, Instant, to_time};
+use api::why::pod::{OBSTACLE_GRACE, Wait};
+use api::why::reason;
+use chrono::TimeDelta;
+
+use super::turn::Turn;
+use crate::pod_view::PodView;
+
+/// What is wrong with the nodes of a Job's Pods.
+#[derive(Clone, Debug, Default)]
+pub struct NodeProblems {
+    /// The reason, NodeNotFound or NodeUnreachable, by the name of the node.
+    pub reasons: BTreeMap<String, &'static str>,
+    /// The number of unreachable nodes in the cluster.
+    pub unreachable: usize,
+}
+
+/// One Pod's wait.
+#[derive(Clone, Copy)]
+struct Seen<'a> {
+    reason: &'a str,
+    message: &'a str,
+    since: Instant,
+    grace: TimeDelta,
+}
+
+impl<'a> Seen<'a> {
+    fn of(pod: &'a PodView, nodes: &NodeProblems, now: Instant) -> Option<Seen<'a>> {
+        let since = pod.waits_since.or(pod.created).unwrap_or(now);
+        if let Some(reason) = nodes.reasons.get(&pod.node).copied() {
+            return Some(Seen { reason, message: &pod.node, since, grace: OBSTACLE_GRACE });
+        }
+        let wait = pod.wait.as_deref()?;
+        Some(Seen { reason: &wait.reason, message: &wait.message, since, grace: wait.grace })
+    }
+}
+
+/// For a running Job. `unmade`: why its missing Pods were not created.
+pub(super) fn update(turn: &mut Turn<'_>, active: &[&PodView], unmade: Option<JobWaiting>) {
+    let mut waiting = of_pods(turn, active, TimeDelta::zero()).or(unmade);
+    if let Some(new) = &mut waiting {
+        let old = turn.status.waiting.as_ref().filter(|old| old.reason == new.reason);
+        new.since = old.and_then(|old| old.since).or(new.since).or(Some(to_time(turn.snapshot.now)));
+    }
+    turn.status.waiting = waiting;
+}
+
+/// The deadline has just passed and the Pods are about to be deleted. What they waited for stays in the status.
+pub(super) fn freeze(turn: &mut Turn<'_>, active: &[&PodView]) {
+    let unmade = turn.status.waiting.take().filter(|waiting| waiting.pods == 0);
+    turn.status.waiting = of_pods(turn, active, OBSTACLE_GRACE).or(unmade);
+}
+
+/// The Job's Pods are rejected. `error` is unset until that has lasted, also after a change of leader.
+pub(super) fn rejected(turn: &Turn<'_>) -> Option<JobWaiting> {
+    let Some(error) = turn.snapshot.rejected.create_error() else {
+        return turn.status.waiting.clone().filter(|waiting| waiting.reason == reason::FAILED_CREATE);
+    };
+    // The prefix names a Pod that never existed.
+    let error = error.split_once(" is forbidden: ").map_or(error, |(_, cause)| cause);
+    let Wait { reason, message, .. } = Wait::obstacle(reason::FAILED_CREATE, error);
+    Some(JobWaiting { reason, message, ..JobWaiting::default() })
+}
+
+/// An index is retried at `until`. Its failed Pod is not counted before then, so the message describes that failure.
+pub(super) fn index_back_off(turn: &Turn<'_>, failed: &PodView, until: Instant) -> JobWaiting {
+    let cause = api::why::describe(&super::failures::cause(&turn.status, failed));
+    let Wait { reason, message, .. } = Wait::obstacle(reason::BACK_OFF, &cause);
+    JobWaiting { reason, message, pods: 0, since: failed.finished.map(to_time), until: Some(to_time(until)) }
+}
+
+/// `head_start` shortens the grace periods.
+fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> Option<JobWaiting> {
+    let (now, nodes) = (turn.snapshot.now, &turn.snapshot.nodes);
+    // For each reason: the number of Pods, and the one that has waited longest.
+    let mut reasons: BTreeMap<&str, (i32, Seen<'_>)> = BTreeMap::new();
+    let (mut all, mut next_due) = (0, None::<TimeDelta>);
+    for seen in active.iter().filter_map(|pod| Seen::of(pod, nodes, now)) {
+        all += 1;
+        let left = seen.grace - head_start - (now - seen.since);
+        if left > TimeDelta::zero() {
+            next_due = Some(next_due.map_or(left, |due| due.min(left)));
+            continue;
+        }
+        let (pods, longest) = reasons.entry(seen.reason).or_insert((0, seen));
+        *pods += 1;
+        if (seen.since, seen.message) < (longest.since, longest.message) {
+            *longest = seen;
+        }
+    }
+    if let Some(left) = next_due.and_then(|left| left.to_std().ok()) {
+        turn.look_again(left);
+    }
+    let (_, seen) = reasons.into_values().max_by_key(|(pods, _)| *pods)?;
+    let mut message = seen.message.to_owned();
+    if nodes.unreachable > 0 && seen.reason == reason::UNSCHEDULABLE && message.contains("untolerated taint") {
+        // The scheduler sees only their taints.
+        message += &format!(" {} node(s) are unreachable.", nodes.unreachable);
+    }
+    let since = if seen.reason == reason::NODE_UNREACHABLE { now } else { seen.since };
+    Some(JobWaiting { reason: seen.reason.to_owned(), message, pods: all, since: Some(to_time(since)), until: None })
+}
+
+/// Whether a change of `status.waiting` is worth a write of its own. The scheduler's counts of nodes are not.
+pub(super) fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
+    let (Some(old), Some(new)) = (old, new) else { return old != new };
+    let is_same_message = old.message == new.message
+        || (new.reason == reason::UNSCHEDULABLE && objections(&old.message) == objections(&new.message));
+    (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same_message
+}
+
+/// The parts of a scheduler's message without their counts, by which it also sorts them.
+fn objections(message: &str) -> Vec<&str> {
+    let is_count = |c: char| c.is_ascii_digit() || c == ' ' || c == '/';
+    let mut parts: Vec<&str> = message.split([':', ',', '.']).map(|part| part.trim_start_matches(is_count)).collect();
+    parts.sort_unstable();
+    parts
+}

@@ -1,0 +1,56 @@
+//! The nodes that hold up a Job's Pods: those that do not exist or are unreachable.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use api::condition;
+use api::proto::core_v1::Node;
+use api::why::reason;
+use client::{Informer, WorkQueue};
+
+use super::decide::NodeProblems;
+use crate::informers::{Informers, NODE};
+use crate::pod_view::PodView;
+
+pub(super) struct Nodes {
+    informer: Informer<Node>,
+    unreachable: Arc<AtomicUsize>,
+}
+
+impl Nodes {
+    /// Queues the Jobs that have Pods on a node when it appears, disappears or changes its reachability.
+    pub(super) fn follow(informers: &Informers, queue: &WorkQueue) -> Nodes {
+        let unreachable = Arc::new(AtomicUsize::new(0));
+        let (count, pods, queue) = (unreachable.clone(), informers.pods.clone(), queue.clone());
+        informers.nodes.on_change(move |delta| {
+            let (old, new) = (problem(delta.old.as_deref()), problem(delta.new.as_deref()));
+            if old == new {
+                return;
+            }
+            if new == Some(reason::NODE_UNREACHABLE) {
+                count.fetch_add(1, Ordering::Relaxed);
+            } else if old == Some(reason::NODE_UNREACHABLE) {
+                count.fetch_sub(1, Ordering::Relaxed);
+            }
+            pods.visit_index(NODE, &delta.key, |pod| {
+                pod.job_key().filter(|_| !pod.is_terminal()).into_iter().for_each(|key| queue.add(key));
+            });
+        });
+        Nodes { informer: informers.nodes.clone(), unreachable }
+    }
+
+    pub(super) fn problems(&self, pods: &[Arc<PodView>]) -> NodeProblems {
+        let bound = pods.iter().filter(|pod| !pod.node.is_empty() && !pod.is_terminal());
+        let names: HashSet<&str> = bound.map(|pod| pod.node.as_str()).collect();
+        let of = |name: &str| problem(self.informer.get_key(name).as_deref()).map(|reason| (name.to_owned(), reason));
+        let reasons = names.into_iter().filter_map(of).collect();
+        NodeProblems { reasons, unreachable: self.unreachable.load(Ordering::Relaxed) }
+    }
+}
+
+fn problem(node: Option<&Node>) -> Option<&'static str> {
+    let Some(node) = node else { return Some(reason::NODE_NOT_FOUND) };
+    let ready = condition::find(&node.status.as_ref()?.conditions, "Ready")?;
+    (ready.status == "Unknown").then_some(reason::NODE_UNREACHABLE)
+}

@@ -1,0 +1,55 @@
+//! Limits the rate of writes that only inform users, so that 30,000 Jobs that start to wait do not flood the store.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// 200 writes per second.
+const INTERVAL: Duration = Duration::from_millis(5);
+/// After a pause, the writes of this much time pass at once.
+const BURST: Duration = Duration::from_secs(1);
+/// Postponed keys return at half the rate, so that a new key need not wait behind them.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+const DELAY_MAX: Duration = Duration::from_secs(300);
+
+/// A token bucket.
+#[derive(Debug, Default)]
+pub(crate) struct Pacer {
+    /// When the bucket is full again.
+    full_at: Option<Instant>,
+    /// When the latest postponed key returns.
+    last_retry: Option<Instant>,
+}
+
+impl Pacer {
+    /// Takes a token, or returns when to try again.
+    pub fn delay(&mut self, now: Instant) -> Option<Duration> {
+        let not_past = |at: Option<Instant>| at.map_or(now, |at| at.max(now));
+        let full_at = not_past(self.full_at) + INTERVAL;
+        if full_at <= now + BURST {
+            self.full_at = Some(full_at);
+            return None;
+        }
+        let retry = (not_past(self.last_retry) + RETRY_INTERVAL).min(now + DELAY_MAX);
+        self.last_retry = Some(retry);
+        Some(retry - now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_is_spread_out_and_leaves_room_for_newcomers() {
+        let (mut pacer, start) = (Pacer::default(), Instant::now());
+        let delays: Vec<Duration> = (0..30_000).filter_map(|_| pacer.delay(start)).collect();
+        assert_eq!(delays.len(), 29_800);
+        for (number, delay) in delays.into_iter().enumerate() {
+            assert_eq!(pacer.delay(start + delay), None, "each key is postponed once");
+            if number % 100 == 99 {
+                assert_eq!(pacer.delay(start + delay), None, "a new key passes");
+            }
+        }
+    }
+}
