@@ -62,7 +62,7 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
     let (line, step) = match (&status.waiting, lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);
-            let step = format!("{} To run the same Job again, use {}.", cause.next_step, command(job, "retry"));
+            let step = format!("{} Then run {}, or raise {raise}.", cause.next_step, command(job, "retry"));
             (format!("{line}; at that time: {}", cause.line), step)
         }
         (None, Some(lead)) => {

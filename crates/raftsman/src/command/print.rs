@@ -1,5 +1,6 @@
 //! What commands print: tables for people; JSON, YAML and names for programs.
 
+use api::text::printable;
 use serde_json::Value;
 
 use crate::failure::Failure;
@@ -53,9 +54,11 @@ impl Table {
         self.rows.remove(0);
     }
 
+    /// Cells may hold what users wrote, so control characters are shown as escapes.
     pub fn render(&self) -> String {
+        let rows: Vec<Vec<_>> = self.rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
         let mut widths: Vec<usize> = Vec::new();
-        for row in &self.rows {
+        for row in &rows {
             for (column, cell) in row.iter().enumerate() {
                 let width = cell.chars().count();
                 match widths.get_mut(column) {
@@ -65,7 +68,7 @@ impl Table {
             }
         }
         let mut text = String::new();
-        for row in &self.rows {
+        for row in &rows {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(&widths) {
                 line.push_str(cell);
@@ -148,5 +151,12 @@ mod tests {
         table.row(["pi".into(), "Complete".into()]);
         table.row(["a-long-name".into(), String::new()]);
         assert_eq!(table.render(), "NAME          STATUS\npi            Complete\na-long-name\n");
+    }
+
+    #[test]
+    fn a_cell_cannot_clear_the_screen_or_forge_a_row() {
+        let mut table = Table::new(&["A", "B"]);
+        table.row(["\x1b[2J".into(), "x\ny".into()]);
+        assert_eq!(table.render(), "A         B\n\\x1b[2J   x\\ny\n");
     }
 }

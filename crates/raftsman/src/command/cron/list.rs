@@ -8,7 +8,7 @@ use api::time::{self, Instant};
 use api::{cron_run, duration, schedule};
 use chrono::Utc;
 use client::ListOptions;
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, CronJobRun, Job};
 
 use super::pause::NOTE;
 use crate::command::failures::Failures;
@@ -35,21 +35,45 @@ struct Run {
     /// A retry or a manual run, whose start says nothing about the schedule.
     is_by_user: bool,
     state: JobState,
+    why: String,
 }
 
 /// By the uid of the CronJob.
 fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
-    let mut latest: HashMap<String, Run> = HashMap::new();
+    let (mut latest, now) = (HashMap::<String, Run>::new(), Utc::now());
     for job in jobs {
         let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(&job), job.controller()) else { continue };
         let created = job.created_at();
         if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
             let is_by_user = cron_run::is_by_user(&job);
-            let run = Run { scheduled, created, is_by_user, state: JobState::of(&job) };
+            let why = api::why::of(&job, now);
+            let run = Run { scheduled, created, is_by_user, state: why.state, why: why.line };
             latest.insert(owner.uid.clone(), run);
         }
     }
     latest
+}
+
+/// The latest run that the CronJob has recorded, with its scheduled time. It outlives a TTL and the history limits.
+fn last_recorded(cron: &CronJob) -> Option<(Instant, &CronJobRun)> {
+    let scheduled = |run: &CronJobRun| {
+        run.manual_time.as_ref().and_then(time::from_micro_time).or_else(|| cron_run::time_of(cron, &run.name))
+    };
+    let runs = cron.status.iter().flat_map(|status| &status.runs);
+    runs.filter_map(|run| Some((scheduled(run)?, run))).max_by_key(|(at, _)| *at)
+}
+
+/// The result of the latest run and why it waits or failed. `run` is the latest one whose Job exists.
+fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
+    match (run, last_recorded(cron)) {
+        (Some(run), recorded) if recorded.is_none_or(|(at, _)| at <= run.scheduled) => {
+            (run.state.word().to_owned(), run.why.clone())
+        }
+        (_, Some((_, recorded))) if recorded.result == JobState::Failed.word() => {
+            (recorded.result.clone(), format!("see `raftsman job why {} -n {}`", recorded.name, cron.namespace()))
+        }
+        (_, recorded) => (recorded.map_or(NONE, |(_, recorded)| &recorded.result).to_owned(), String::new()),
+    }
 }
 
 fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
@@ -67,7 +91,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
         "AGE",
     ];
     if wide {
-        header.extend(["CONCURRENCY", "LAST SUCCESS", "MISSED", "SKIPPED", "NOTE"]);
+        header.extend(["CONCURRENCY", "LAST SUCCESS", "MISSED", "SKIPPED", "NOTE", "WHY"]);
     }
     let mut table = Table::new(&header);
     for cron in crons {
@@ -75,6 +99,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
         let status = cron.status.clone().unwrap_or_default();
         let since = |at: Option<Instant>| at.map_or_else(|| NONE.to_owned(), |at| duration::human(now - at));
         let run = runs.get(cron.uid());
+        let (result, why) = last_result(cron, run);
         let started = run.filter(|run| !run.is_by_user);
         let late = started.and_then(|run| Some(run.created? - run.scheduled - schedule::jitter(cron)));
         let next = status.next_schedule_times.first().and_then(time::from_time);
@@ -85,7 +110,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
             if spec.suspend.unwrap_or(false) { "True" } else { "False" }.to_owned(),
             status.active.len().to_string(),
             since(time::opt(&status.last_schedule_time)),
-            run.map_or(NONE, |run| run.state.word()).to_owned(),
+            result,
             late.map_or_else(|| NONE.to_owned(), duration::human),
             next.map_or_else(|| NONE.to_owned(), |next| format!("in {}", duration::human(next - now))),
             since(cron.created_at()),
@@ -95,7 +120,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
             let last_success = since(time::opt(&status.last_successful_time));
             let note = cron.annotation(NOTE).unwrap_or_default().to_owned();
             let counted = [counts.missed, counts.skipped].map(|count| count.to_string());
-            row.extend([spec.concurrency_policy, last_success].into_iter().chain(counted).chain([note]));
+            row.extend([spec.concurrency_policy, last_success].into_iter().chain(counted).chain([note, why]));
         }
         table.row(row);
     }
@@ -124,5 +149,21 @@ mod tests {
         };
         let latest = latest(vec![run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
         assert_eq!((latest[""].state, latest[""].is_by_user), (JobState::Complete, true));
+    }
+
+    #[test]
+    fn the_result_of_a_deleted_run_comes_from_the_status() {
+        let mut cron = CronJob::default();
+        assert_eq!(last_result(&cron, None).0, NONE);
+        cron.metadata.get_or_insert_default().name = "c".into();
+        let recorded = |name: &str, result: &str| CronJobRun { name: name.into(), result: result.into(), ..Default::default() };
+        cron.status.get_or_insert_default().runs = vec![recorded("c-20", "Failed"), recorded("c-10", "Complete")];
+        let existing = |minute: i64| {
+            let scheduled = Instant::from_timestamp(minute * 60, 0).unwrap();
+            Run { scheduled, created: None, is_by_user: false, state: JobState::Running, why: String::new() }
+        };
+        assert_eq!(last_result(&cron, None).0, "Failed");
+        assert_eq!(last_result(&cron, Some(&existing(10))).0, "Failed");
+        assert_eq!(last_result(&cron, Some(&existing(20))).0, "Running", "its retry");
     }
 }

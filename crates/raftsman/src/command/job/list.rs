@@ -26,14 +26,16 @@ pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
 fn table(jobs: &[Job], wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec!["NAME", "STATUS", "COMPLETIONS", "DURATION", "AGE"];
+    let progress: Vec<Progress> = jobs.iter().map(Progress::of).collect();
+    let has_messages = wide || progress.iter().any(|progress| !progress.message.is_empty());
     if wide {
-        header.extend(["RUNNING", "FAILED", "MESSAGE"]);
+        header.extend(["RUNNING", "FAILED"]);
     }
+    header.extend(has_messages.then_some("MESSAGE"));
     let has_times = wide && jobs.iter().any(|job| job.annotation(SCHEDULED_TIMESTAMP).is_some());
     header.extend(has_times.then_some("SCHEDULED"));
     let mut table = Table::new(&header);
-    for job in jobs {
-        let progress = Progress::of(job);
+    for (job, progress) in jobs.iter().zip(progress) {
         let mut row = vec![
             job.name().to_owned(),
             progress.state.word().to_owned(),
@@ -42,8 +44,10 @@ fn table(jobs: &[Job], wide: bool) -> Table {
             job.created_at().map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
         ];
         if wide {
-            let message = progress.warning.filter(|_| progress.message.is_empty()).unwrap_or(progress.message);
-            row.extend([progress.running.to_string(), progress.failed.to_string(), message]);
+            row.extend([progress.running.to_string(), progress.failed.to_string()]);
+        }
+        if has_messages {
+            row.push(progress.warning.filter(|_| progress.message.is_empty()).unwrap_or(progress.message));
         }
         row.extend(job.annotation(SCHEDULED_TIMESTAMP).filter(|_| has_times).map(str::to_owned));
         table.row(row);

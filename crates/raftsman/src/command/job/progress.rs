@@ -1,14 +1,18 @@
 //! How far a Job is: read from its object alone.
 
 use api::job_state::{self, JobState};
+use api::text::printable;
 use api::time::{self, Instant};
+use api::why::{self, Why};
 use api::{condition, dependency};
-use proto::batch_v1::Job;
+use chrono::Utc;
+use proto::batch_v1::{Job, JobStatus};
 
 /// Counts of a Job's Pods and what they add up to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub state: JobState,
+    /// The active Pods, without those that are known to wait.
     pub running: i32,
     pub succeeded: i32,
     pub failed: i32,
@@ -24,23 +28,24 @@ pub struct Progress {
 
 impl Progress {
     pub fn of(job: &Job) -> Progress {
-        let spec = job.spec.clone().unwrap_or_default();
-        let status = job.status.clone().unwrap_or_default();
-        let state = JobState::of(job);
-        let message = match state {
-            JobState::Waiting => job_state::waits_for(job, &status),
-            JobState::Succeeding | JobState::Complete => String::new(),
-            _ => state.condition(&status).map_or_else(String::new, |why| format!("{}: {}", why.reason, why.message)),
+        let none = JobStatus::default();
+        let status = job.status.as_ref().unwrap_or(&none);
+        let Why { state, line, running, .. } = why::of(job, Utc::now());
+        // Scripts look for the condition's reason, such as BackoffLimitExceeded.
+        let message = match state.condition(status).filter(|_| !line.is_empty()) {
+            Some(condition) => format!("{}: {line}", printable(&condition.reason)),
+            None => line,
         };
+        let warning = condition::find(&status.conditions, dependency::OUTPUTS_CONDITION);
         Progress {
             state,
-            running: status.active,
+            running,
             succeeded: status.succeeded,
             failed: status.failed,
-            wanted: spec.completions.unwrap_or(1),
+            wanted: job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or(1),
             completions: job_state::completions(job),
             message,
-            warning: condition::find(&status.conditions, dependency::OUTPUTS_CONDITION).map(|why| why.message.clone()),
+            warning: warning.map(|warning| printable(&warning.message).into_owned()),
         }
     }
 
@@ -69,7 +74,7 @@ pub fn duration(job: &Job, now: Instant) -> Option<chrono::TimeDelta> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::batch_v1::{JobCondition, JobDependencyStatus, JobSpec, JobStatus};
+    use proto::batch_v1::{JobCondition, JobDependencyStatus, JobSpec};
 
     fn job(spec: JobSpec, status: JobStatus) -> Job {
         Job { metadata: None, spec: Some(spec), status: Some(status) }

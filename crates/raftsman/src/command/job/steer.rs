@@ -2,7 +2,7 @@
 
 use api::job_state::JobState;
 use api::meta::Object;
-use api::restore;
+use api::{restore, suspension};
 use proto::batch_v1::Job;
 
 use super::tries;
@@ -21,7 +21,7 @@ pub async fn resume(args: ResumeArgs<Job>) -> Result<(), Failure> {
 
 fn resume_if_paused(job: &mut Job) -> bool {
     let suspend = job.spec.as_ref().and_then(|spec| spec.suspend);
-    restore::is_paused(job.meta(), suspend) && !JobState::of(job).is_finished() && set_suspend(job, false)
+    restore::is_paused(job.meta(), suspend) && !JobState::of(job).is_finished() && suspension::set_job(job, false)
 }
 
 /// Sets `spec.suspend` of the Jobs that have not finished.
@@ -37,7 +37,7 @@ pub async fn suspend(args: ActionArgs<Job>, suspend: bool) -> Result<(), Failure
 
 async fn suspend_one(target: &Target<Job>, suspend: bool, report: &mut Report<Job>) -> Result<(), Failure> {
     let latest = tries::latest_of(target).await?;
-    let set = |job: &mut Job| !JobState::of(job).is_finished() && set_suspend(job, suspend);
+    let set = |job: &mut Job| !JobState::of(job).is_finished() && suspension::set_job(job, suspend);
     let (job, changed) = target.session.change(latest.name(), report.is_dry_run, set).await?;
     let (state, word) = (JobState::of(&job), if suspend { "suspended" } else { "resumed" });
     if changed {
@@ -52,11 +52,4 @@ async fn suspend_one(target: &Target<Job>, suspend: bool, report: &mut Report<Jo
         report.unchanged(job, &why);
     }
     Ok(())
-}
-
-/// Returns whether the Job changed. Suspending a Job that a restore has paused makes it an ordinary suspension.
-fn set_suspend(job: &mut Job, suspend: bool) -> bool {
-    let before = job.spec.get_or_insert_default().suspend.replace(suspend).unwrap_or(false);
-    let was_paused = job.metadata.get_or_insert_default().annotations.remove(restore::PAUSED).is_some();
-    before != suspend || was_paused
 }

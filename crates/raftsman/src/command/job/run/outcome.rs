@@ -41,7 +41,9 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
         }
         "DeadlineExceeded" => {
             let seconds = spec.active_deadline_seconds.unwrap_or_default();
-            return Code::Timeout.failure(format!("Job {name} timed out after {seconds}s"));
+            let waited = status.waiting.map(|waiting| format!(" ({}: {})", waiting.reason, waiting.message));
+            let waited = waited.unwrap_or_default();
+            return Code::Timeout.failure(format!("Job {name} timed out after {seconds}s{waited}"));
         }
         _ => {}
     }
@@ -55,7 +57,11 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
         None if !status.dependencies.is_empty() && status.failed == 0 => {
             (Code::DependencyFailed as u8, "it failed in a dependency".to_owned())
         }
-        None => (Code::Other as u8, format!("its Pod was deleted or evicted ({})", condition.reason)),
+        None => {
+            let recorded = status.failures.iter().max_by_key(|failure| api::time::opt(&failure.last_time));
+            let recorded = recorded.map(|failure| format!(": {}", api::why::describe(failure))).unwrap_or_default();
+            (Code::Other as u8, format!("its Pod was deleted or evicted ({}){recorded}", condition.reason))
+        }
     };
     let scope = index.map(|index| format!("failed indexes: {failed_indexes}; index {index}: ")).unwrap_or_default();
     let tries = if attempts.len() > 1 { format!(" ({} attempts)", attempts.len()) } else { String::new() };
@@ -87,7 +93,8 @@ fn of_pod(pod: &Pod) -> (u8, String) {
         "StartError" => (start_error(&ended.message) as u8, ended.message.clone()),
         "OOMKilled" => (137, "the command ran out of memory (OOMKilled); raise --memory".to_owned()),
         "Error" if (129..=192).contains(&code) => {
-            (code, format!("the command exited with code {code}, which usually means signal {}", code - 128))
+            let name = api::why::signal_name(code.into()).map(|name| format!(" ({name})")).unwrap_or_default();
+            (code, format!("the command exited with code {code}, which usually means signal {}{name}", code - 128))
         }
         "Error" => (code, format!("the command exited with code {code}")),
         reason => (Code::Other as u8, format!("{reason}: {}", ended.message)),

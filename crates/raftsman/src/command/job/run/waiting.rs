@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use api::job_state::{self, CONTROLLER_UID, JobState};
+use api::job_state::{CONTROLLER_UID, JobState};
 use api::meta::Object;
+use api::why::{self, reason};
+use chrono::Utc;
 use client::ListOptions;
 use proto::batch_v1::Job;
 use proto::core_v1::{Event, Pod};
@@ -97,9 +99,9 @@ async fn observe(session: &Session, job: &Job) -> Result<Option<Wait>, client::E
 /// `pending`: the Job's Pods that have not started.
 fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
     let (spec, status) = (job.spec.as_ref()?, job.status.as_ref()?);
-    let state = JobState::of(job);
+    let (state, why) = (JobState::of(job), why::of(job, Utc::now()));
     match state {
-        JobState::Waiting => return Some(Wait::Reason(job_state::waits_for(job, status))),
+        JobState::Waiting => return Some(Wait::Reason(why.line)),
         JobState::Suspended => return Some(Wait::Reason("is suspended".to_owned())),
         JobState::Failing => return Some(Wait::Routine(format!("is stopping ({})", state.condition(status)?.reason))),
         JobState::Running => {}
@@ -124,14 +126,17 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
     if !is_idle {
         return None;
     }
+    // The events that `observe` adds say more about a container that is being created.
+    if why.state == JobState::Waiting && why.reason != reason::CONTAINER_CREATING {
+        return Some(Wait::Reason(why.line));
+    }
+    // Below cluster version 2, only the Pods say why they wait.
     let mut conditions = pending.iter().flat_map(|pod| &pod.status).flat_map(|status| &status.conditions);
     if let Some(unscheduled) = conditions.find(|it| it.r#type == "PodScheduled" && it.status == "False") {
         return Some(Wait::Reason(format!("waits for a node: {}", unscheduled.message)));
     }
     Some(match pending.first() {
         Some(pod) => Wait::Routine(format!("waits for Pod {} to start", pod.name())),
-        None if status.failed > 0 => Wait::Routine(format!("waits to retry after {} failed attempt(s)", status.failed)),
-        None if status.dependencies.is_empty() => Wait::Routine("waits for a Pod to be created".to_owned()),
-        None => Wait::Routine("waits for more indexes of its dependencies".to_owned()),
+        None => Wait::Routine("waits for a Pod to be created".to_owned()),
     })
 }

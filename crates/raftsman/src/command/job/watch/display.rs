@@ -43,11 +43,12 @@ impl Display {
         }
         match &row.bar {
             Some(bar) => {
-                let Progress { running, succeeded, failed, .. } = progress;
+                let Progress { running, succeeded, failed, message, .. } = progress;
                 let state = progress.state.word();
                 bar.set_length(u64::try_from(progress.wanted).unwrap_or(0));
                 bar.set_position(u64::try_from(*succeeded).unwrap_or(0));
-                bar.set_message(format!("{state}: running {running}, succeeded {succeeded}, failed {failed}"));
+                let why = if message.is_empty() { String::new() } else { format!("; {message}") };
+                bar.set_message(format!("{state}: running {running}, succeeded {succeeded}, failed {failed}{why}"));
             }
             None => println!("{line}"),
         }

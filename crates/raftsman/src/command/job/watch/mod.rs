@@ -220,12 +220,15 @@ impl Watcher {
     /// The message for a timeout.
     fn waiting(&self) -> String {
         let first = self.unfinished.values().min().map(|index| &self.jobs[*index]);
+        let why = first.map(|one| &one.progress.message).filter(|message| !message.is_empty());
+        let why = why.map(|message| format!(": {message}")).unwrap_or_default();
         let first = first.map(|one| format!("{} ({})", one.label, one.progress.state.word())).unwrap_or_default();
         let others = match self.unfinished.len() {
             0 | 1 => String::new(),
             count => format!(" and {} more", count - 1),
         };
         let outage = self.outage.as_ref().map(|(_, error)| format!("; the API server is unreachable: {error}"));
-        format!("timed out waiting for Job {first}{others}{}", outage.unwrap_or_default())
+        let why = if others.is_empty() { why } else { String::new() };
+        format!("timed out waiting for Job {first}{others}{why}{}", outage.unwrap_or_default())
     }
 }
