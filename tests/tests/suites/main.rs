@@ -88,5 +88,6 @@ mod users;
 mod versions;
 mod volumes;
 mod webhooks;
+mod why;
 mod workflows;
 mod workload;
