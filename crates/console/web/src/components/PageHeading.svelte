@@ -1,0 +1,34 @@
+<!-- The title of a list, with its filters. -->
+<script lang="ts">
+  import type { Snippet } from 'svelte';
+
+  const { title, about, children }: { title: string; about?: string; children: Snippet } = $props();
+</script>
+
+<svelte:head><title>{title} · Raftsman</title></svelte:head>
+
+<div class="cluster">
+  <div class="title">
+    <h1>{title}</h1>
+    {#if about}<p class="muted wide-only">{about}</p>{/if}
+  </div>
+  {@render children()}
+</div>
+
+<style>
+  .title {
+    display: flex;
+    flex: 1 0 auto;
+    align-items: baseline;
+    gap: var(--s3);
+  }
+  @media (width < 760px) {
+    .cluster > :global(div:not(.title)) {
+      flex: 1 1 60%;
+    }
+    .title {
+      flex: none;
+      margin-right: var(--s2);
+    }
+  }
+</style>

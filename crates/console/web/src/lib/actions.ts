@@ -1,0 +1,88 @@
+// What each action is called, what it does, and the commands that do the same.
+import type { Action, Actions } from '../api/types.ts';
+import { shellWord } from './text.ts';
+
+export interface Target {
+  ns?: string;
+  name: string;
+  uid: string;
+  deleted?: true;
+  actions: Actions;
+}
+
+interface Description {
+  label: string;
+  noun: 'Job' | 'CronJob' | 'node';
+  effect: string;
+  key?: string;
+  danger?: true;
+}
+
+export const ACTIONS: Record<Action, Description> = {
+  retry: {
+    label: 'Retry',
+    noun: 'Job',
+    key: 'r',
+    effect: 'Creates a new Job from the same template. Jobs that failed because of it are retried too.',
+  },
+  resume: { label: 'Resume', noun: 'Job', effect: 'Starts Pods again for the work that remains.' },
+  suspend: { label: 'Suspend', noun: 'Job', effect: 'Stops the running Pods until you resume the Job.' },
+  cancel: { label: 'Cancel', noun: 'Job', danger: true, effect: 'Stops the Pods and ends the Job as cancelled.' },
+  run: {
+    label: 'Run now',
+    noun: 'CronJob',
+    key: 'r',
+    effect: 'Starts a Job now, or as soon as the concurrency limit allows. The schedule does not change.',
+  },
+  pause: { label: 'Pause', noun: 'CronJob', effect: 'Schedules no new runs until you resume it. Running Jobs go on.' },
+  unpause: { label: 'Resume', noun: 'CronJob', effect: 'Schedules runs again. Missed runs follow its catchUp policy.' },
+  cordon: { label: 'Cordon', noun: 'node', effect: 'Schedules no new Pods on this node. Running Pods go on.' },
+  uncordon: { label: 'Uncordon', noun: 'node', effect: 'Schedules Pods on this node again.' },
+  drain: {
+    label: 'Drain',
+    noun: 'node',
+    danger: true,
+    effect: 'Cordons the node and evicts its Pods. Their Jobs create replacements elsewhere.',
+  },
+};
+
+/** The actions that apply to `target`, the most useful first. */
+export function actionsOf(target: Target): Action[] {
+  return (Object.keys(ACTIONS) as Action[]).filter((action) => action in target.actions);
+}
+
+/** The `raftsman` and `kubectl` commands that have the same effect, where they exist. */
+export function commands(action: Action, target: Target): string[] {
+  const name = shellWord(target.name);
+  const object = target.ns ? `${name} -n ${shellWord(target.ns)}` : name;
+  const url = `/apis/batch/v1/namespaces/${target.ns}/jobs/${target.name}/${action}`;
+  const post = `kubectl create --raw ${shellWord(url)} -f /dev/null`;
+  const patch = (kind: string, suspend: boolean) =>
+    `kubectl patch ${kind} ${object} -p '{"spec":{"suspend":${suspend}}}'`;
+  switch (action) {
+    case 'retry':
+      if (target.deleted) return [`raftsman job retry ${object} --uid ${shellWord(target.uid)}`];
+      return [`raftsman job retry ${object}`, post];
+    case 'cancel':
+      return [post];
+    case 'suspend':
+    case 'resume':
+      return [`raftsman job ${action} ${object}`, patch('job', action === 'suspend')];
+    case 'run':
+      return [`raftsman cron run ${object}`];
+    case 'pause':
+      return [`raftsman cron pause ${object}`, patch('cronjob', true)];
+    case 'unpause':
+      return [`raftsman cron resume ${object}`, patch('cronjob', false)];
+    case 'cordon':
+    case 'uncordon':
+      return [`raftsman node ${action} ${name}`, `kubectl ${action} ${name}`];
+    case 'drain':
+      return [`raftsman node drain ${name}`, `kubectl drain ${name} --force --delete-emptydir-data`];
+  }
+}
+
+/** One command a line, for an action on several objects. */
+export function bulkCommand(action: Action, targets: Target[]): string {
+  return targets.map((target) => commands(action, target)[0]).join('\n');
+}

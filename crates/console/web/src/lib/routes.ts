@@ -1,0 +1,59 @@
+// The URL is the only state of a view. This module reads and writes it.
+
+export type ListName = 'jobs' | 'history' | 'crons' | 'nodes';
+export type JobTab = 'overview' | 'logs' | 'graph';
+export type Route = { view: ListName | 'unknown' } | { view: 'job'; ns: string; name: string; tab: JobTab };
+export type Params = Record<string, string | number | boolean | undefined>;
+
+const LISTS = ['jobs', 'history', 'crons', 'nodes'] as const;
+const TABS = new Map<string, JobTab>([
+  ['', 'overview'],
+  ['logs', 'logs'],
+  ['graph', 'graph'],
+]);
+
+export function parseRoute(pathname: string): Route {
+  let segments: string[];
+  try {
+    segments = pathname.split('/').filter(Boolean).slice(1).map(decodeURIComponent);
+  } catch {
+    return { view: 'unknown' };
+  }
+  const [list = 'jobs', ns, name, suffix = '', ...rest] = segments;
+  if (ns === undefined) return { view: oneOf(list, LISTS) ?? 'unknown' };
+  const tab = TABS.get(suffix);
+  return list === 'jobs' && name && tab && rest.length === 0 ? { view: 'job', ns, name, tab } : { view: 'unknown' };
+}
+
+/** Applies `params` to the query of `url`. An empty or undefined value removes its parameter. */
+export function withParams(url: string, params: Params): string {
+  const start = url.includes('?') ? url.indexOf('?') : url.length;
+  const query = new URLSearchParams(url.slice(start));
+  for (const [key, value] of Object.entries(params)) {
+    if (value === undefined || value === '') query.delete(key);
+    else query.set(key, String(value));
+  }
+  const text = query.toString();
+  return url.slice(0, start) + (text && `?${text}`);
+}
+
+export function listHref(list: ListName, params: Params = {}): string {
+  return withParams(`/ui/${list}`, params);
+}
+
+/** With a UID, the link keeps meaning this attempt after the name has been reused. */
+export function jobHref(job: { ns: string; name: string; uid?: string }, tab: JobTab = 'overview', params?: Params) {
+  const path = `/ui/jobs/${encodeURIComponent(job.ns)}/${encodeURIComponent(job.name)}`;
+  return withParams(tab === 'overview' ? path : `${path}/${tab}`, { uid: job.uid, ...params });
+}
+
+export function oneOf<T extends string>(value: string, allowed: readonly T[]): T | undefined {
+  return allowed.find((candidate) => candidate === value);
+}
+
+/** Reads an age such as `90m`, `24h` or `7d`, in milliseconds. */
+export function parseAge(text: string): number | undefined {
+  const match = /^(\d{1,4})([mhd])$/.exec(text);
+  if (!match) return undefined;
+  return Number(match[1]) * { m: 60_000, h: 3_600_000, d: 86_400_000 }[match[2] as 'm' | 'h' | 'd'];
+}

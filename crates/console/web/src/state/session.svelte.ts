@@ -1,0 +1,123 @@
+// Signing in and out, and what the signed-in user may see.
+import { ApiError, json, KEY_ITEM } from '../api/http.ts';
+import type { Me } from '../api/types.ts';
+import { clock } from './clock.svelte.ts';
+
+const SESSION = '/ui/auth/session';
+
+interface Whoami {
+  user: string;
+  /** Null if the server knows the user without a session. */
+  expires: string | null;
+}
+
+class Session {
+  phase = $state<'starting' | 'unreachable' | 'signed-out' | 'signed-in'>('starting');
+  /** Why the user is not signed in. */
+  notice = $state('');
+  whoami = $state.raw<Whoami>();
+  me = $state.raw<Me>();
+  #code: string | undefined;
+  #retry: ReturnType<typeof setTimeout> | undefined;
+
+  /** Signs in with the code in the URL, or continues the session that exists. Keeps trying while no server responds. */
+  async start(): Promise<void> {
+    clearTimeout(this.#retry);
+    const code = /^#code=(.+)$/.exec(location.hash)?.[1];
+    if (code) {
+      this.#code = code;
+      history.replaceState(history.state, '', location.pathname + location.search);
+    }
+    try {
+      await this.#enter((await this.#redeem()) ?? (await this.#resume()));
+    } catch (thrown) {
+      const error = ApiError.from(thrown);
+      if (error.code !== 401) this.notice = error.message;
+      this.#leave(error.transient ? 'unreachable' : 'signed-out');
+      if (error.transient) this.#retry = setTimeout(() => void this.start(), 2000);
+    }
+  }
+
+  /** Trades a token for a session. The token is not kept. */
+  async signIn(token: string): Promise<void> {
+    await this.#enter(await this.#create({}, { Authorization: `Bearer ${token}` }));
+  }
+
+  async signOut(): Promise<void> {
+    try {
+      await json(SESSION, { method: 'DELETE' });
+    } catch (error) {
+      if (ApiError.from(error).code !== 401) throw error;
+    }
+    localStorage.removeItem(KEY_ITEM);
+    this.notice = 'You have signed out.';
+    this.#leave('signed-out');
+  }
+
+  ended(): void {
+    if (this.phase !== 'signed-in') return;
+    this.notice = 'Your session has ended. Sign in again to return to this page.';
+    this.#leave('signed-out');
+  }
+
+  /** Reads the user's namespaces and the server's clock again. A failure keeps the known values. */
+  async refresh(): Promise<void> {
+    await this.#loadMe().catch(() => undefined);
+  }
+
+  async #loadMe(): Promise<void> {
+    this.me = await json<Me>('/ui/api/me');
+    clock.now = this.me.now;
+  }
+
+  async #create(body: object, headers: Record<string, string> = {}): Promise<Whoami> {
+    const { key, ...whoami } = await json<Whoami & { key: string }>(SESSION, {
+      method: 'POST',
+      headers: { 'Content-Type': 'application/json', ...headers },
+      body: JSON.stringify(body),
+    });
+    localStorage.setItem(KEY_ITEM, key);
+    return whoami;
+  }
+
+  /** A link that is opened twice fails here, and the session that it made the first time continues. */
+  async #redeem(): Promise<Whoami | undefined> {
+    if (!this.#code) return undefined;
+    let whoami;
+    try {
+      whoami = await this.#create({ code: this.#code });
+    } catch (thrown) {
+      const error = ApiError.from(thrown);
+      if (error.transient && error.code !== 429) throw error;
+      this.notice = error.message;
+    }
+    this.#code = undefined;
+    return whoami;
+  }
+
+  async #resume(): Promise<Whoami> {
+    const key = localStorage.getItem(KEY_ITEM);
+    try {
+      return await json<Whoami>(SESSION);
+    } catch (error) {
+      if (!key || ApiError.from(error).code !== 401) throw error;
+      if (key === localStorage.getItem(KEY_ITEM)) localStorage.removeItem(KEY_ITEM);
+      this.notice ||= 'Your session has ended. Sign in again to return to this page.';
+      return json<Whoami>(SESSION);
+    }
+  }
+
+  async #enter(whoami: Whoami): Promise<void> {
+    await this.#loadMe();
+    this.whoami = whoami;
+    this.notice = '';
+    this.phase = 'signed-in';
+  }
+
+  #leave(phase: 'unreachable' | 'signed-out'): void {
+    this.phase = phase;
+    this.whoami = this.me = undefined;
+  }
+}
+
+export const session = new Session();

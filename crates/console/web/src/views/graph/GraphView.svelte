@@ -1,0 +1,54 @@
+<script lang="ts">
+  import type { Graph, JobRow } from '../../api/types.ts';
+  import Notice from '../../components/Notice.svelte';
+  import StateLabel from '../../components/StateLabel.svelte';
+  import { count, plural } from '../../lib/format.ts';
+
+  import Diagram from './Diagram.svelte';
+
+  const { job, graph, busy }: { job: JobRow; graph?: Graph; busy: boolean } = $props();
+
+  const ORDER = ['failed', 'waiting', 'running', 'suspended', 'missing', 'cancelled', 'succeeded'] as const;
+  const states = $derived(graph?.nodes.map((node) => node.job?.state ?? 'missing') ?? []);
+  const engine = import('../../lib/graphLayout.ts');
+</script>
+
+{#snippet loading()}<Notice title="Loading the graph…" />{/snippet}
+
+{#if !graph && busy}{@render loading()}{:else if !graph}<Notice
+    title="The graph needs a role that allows listing Jobs"
+  />
+{:else if graph.edges.length === 0}
+  <Notice title="No dependencies">
+    <p class="muted">This Job depends on no other, and none depends on it. <code>spec.dependsOn</code> links Jobs.</p>
+  </Notice>
+{:else}
+  <div class="cluster spread">
+    <ul class="cluster">
+      {#each ORDER.filter((state) => states.includes(state)) as state (state)}
+        <li><StateLabel {state} /> <strong>{count(states.filter((other) => other === state).length)}</strong></li>
+      {/each}
+    </ul>
+    <p class="muted">
+      {#if graph.total > graph.nodes.length}
+        {plural(graph.total, 'Job')} are connected, so only direct neighbours are shown.
+      {/if}
+      Solid arrows are dependencies that are met.
+    </p>
+  </div>
+  {#await engine}
+    {@render loading()}
+  {:then { layout }}
+    <Diagram {job} {graph} {layout} />
+  {:catch}
+    <Notice title="Could not load the graph">
+      <button class="button" onclick={() => location.reload()}>Reload the page</button>
+    </Notice>
+  {/await}
+{/if}
+
+<style>
+  ul {
+    column-gap: var(--s4);
+  }
+</style>

@@ -1,0 +1,95 @@
+<script lang="ts">
+  import type { JobPage } from '../../api/types.ts';
+  import ActionButton from '../../components/ActionButton.svelte';
+  import StateLabel from '../../components/StateLabel.svelte';
+  import { actionsOf } from '../../lib/actions.ts';
+  import { jobHref, listHref, type JobTab } from '../../lib/routes.ts';
+  import { STATES } from '../../lib/states.ts';
+  import { printable } from '../../lib/text.ts';
+
+  const { ns, name, uid, tab, page }: { ns: string; name: string; uid: string; tab: JobTab; page?: JobPage } = $props();
+
+  const TABS = [
+    ['overview', 'Overview', 'i'],
+    ['logs', 'Logs', 'o'],
+    ['graph', 'Graph', 'g'],
+  ] as const;
+  const job = $derived(page?.job);
+  const list = $derived(job?.deleted ? 'history' : 'jobs');
+</script>
+
+<div class="heading">
+  <nav class="crumbs muted" aria-label="Breadcrumb">
+    <a href={listHref(list)}>{job?.deleted ? 'All past runs' : 'All Jobs'}</a> /
+    <a href={listHref(list, { ns })}>{printable(ns)}</a>
+    {#if job?.cron}/ <a href={listHref('history', { ns, cron: job.cron })}>Runs of {job.cron}</a>{/if}
+  </nav>
+  <div class="cluster spread">
+    <div class="cluster title">
+      <h1>{printable(name)}</h1>
+      {#if job}
+        <span class="badge" data-tone={STATES[job.state].tone} role="status"><StateLabel state={job.state} /></span>
+        {#if job.deleted}<span class="tag" title="The Job was deleted. This page shows its record.">deleted</span>{/if}
+      {/if}
+    </div>
+    {#if job}
+      <div class="cluster">
+        {#each actionsOf(job) as action (action)}
+          {const leads = $derived(action === 'resume' || (action === 'retry' && !job.retriedAs))}
+          <ActionButton {action} target={job} look={leads ? 'primary' : ''} />
+        {/each}
+      </div>
+    {/if}
+  </div>
+  <nav class="tabs" aria-label="Views of the Job">
+    {#each TABS as [id, label, key] (id)}
+      <a href={jobHref({ ns, name, uid }, id)} aria-current={id === tab ? 'page' : undefined} aria-keyshortcuts={key}>
+        {label}
+      </a>
+    {/each}
+  </nav>
+</div>
+
+<style>
+  .heading {
+    margin-top: calc(var(--gutter) / -3);
+  }
+  .crumbs a {
+    display: inline-block;
+    padding: 2px 0 3px;
+    color: inherit;
+    text-decoration-color: var(--line-strong);
+  }
+  .title {
+    min-height: var(--control);
+    column-gap: var(--s3);
+  }
+  .badge {
+    padding: 2px 10px 2px 6px;
+    border: 1px solid color-mix(in srgb, var(--fill) 40%, transparent);
+    border-radius: 1rem;
+    background: var(--tint);
+  }
+  .tabs {
+    display: flex;
+    gap: var(--s5);
+    margin-top: var(--s1);
+    border-bottom: 1px solid var(--line);
+  }
+  .tabs a {
+    min-width: 2rem;
+    margin-bottom: -1px;
+    padding: var(--s2) 0;
+    border-bottom: 2px solid transparent;
+    color: var(--muted);
+    font-weight: 500;
+    text-decoration: none;
+  }
+  .tabs a:hover,
+  .tabs [aria-current] {
+    color: var(--text);
+  }
+  .tabs [aria-current] {
+    border-color: var(--text);
+  }
+</style>

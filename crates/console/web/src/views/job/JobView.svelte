@@ -1,0 +1,53 @@
+<!-- One Job, live or deleted, with its tabs. -->
+<script lang="ts">
+  import type { JobPage } from '../../api/types.ts';
+  import Unavailable from '../../components/Unavailable.svelte';
+  import { listHref, type JobTab } from '../../lib/routes.ts';
+  import { printable } from '../../lib/text.ts';
+  import { FIRST_RANGE } from '../../lib/window.ts';
+  import { Live } from '../../state/feed.svelte.ts';
+  import { router } from '../../state/router.svelte.ts';
+  import GraphView from '../graph/GraphView.svelte';
+  import LogsView from '../logs/LogsView.svelte';
+  import Attempts from './Attempts.svelte';
+  import Events from './Events.svelte';
+  import Facts from './Facts.svelte';
+  import JobHeading from './JobHeading.svelte';
+  import Pods from './Pods.svelte';
+  import Why from './Why.svelte';
+
+  const { ns, name, uid, tab }: { ns: string; name: string; uid: string; tab: JobTab } = $props();
+
+  let range = $state.raw(FIRST_RANGE);
+  const live = new Live<JobPage>(
+    'job',
+    () => ({ ns, name, uid, ...(tab === 'overview' ? router.params('state', 'q') : {}) }),
+    () => (tab === 'overview' ? { ...range } : { rows: 0, graph: tab === 'graph' || undefined }),
+  );
+  const page = $derived(live.value);
+</script>
+
+<svelte:head><title>{printable(name)}{tab === 'overview' ? '' : ` ${tab}`} · Raftsman</title></svelte:head>
+
+<JobHeading {ns} {name} {uid} {tab} {page} />
+{#if !page}
+  <Unavailable feed={live} what="this Job">
+    {#if live.error?.code === 404}
+      <p>Its record may have expired. <a href={listHref('history', { ns, q: name })}>Search the history</a></p>
+    {/if}
+  </Unavailable>
+{:else}
+  {#key page.job.uid}
+    {#if tab === 'logs'}
+      <LogsView {page} />
+    {:else if tab === 'graph'}
+      <GraphView job={page.job} graph={page.graph} busy={live.busy} />
+    {:else}
+      <Why {page} />
+      <Facts {page} />
+      {#if page.attempts.length > 1}<Attempts attempts={page.attempts} current={page.job.uid} />{/if}
+      <Events events={page.events} deleted={page.job.deleted} />
+      <Pods {page} filters={live.filters} bind:range />
+    {/if}
+  {/key}
+{/if}

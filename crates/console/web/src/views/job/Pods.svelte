@@ -1,0 +1,192 @@
+<!-- The Gantt chart of a Job's Pods: all of them in a strip, and a bar for each visible row. -->
+<script lang="ts">
+  import type { JobPage, PodRow } from '../../api/types.ts';
+  import Notice from '../../components/Notice.svelte';
+  import RunTime from '../../components/RunTime.svelte';
+  import SearchBox from '../../components/SearchBox.svelte';
+  import StateFilter from '../../components/StateFilter.svelte';
+  import StateLabel from '../../components/StateLabel.svelte';
+  import VirtualTable from '../../components/VirtualTable.svelte';
+  import { bytes, duration, plural, UNKNOWN } from '../../lib/format.ts';
+  import { jobHref } from '../../lib/routes.ts';
+  import { position, ticks } from '../../lib/scale.ts';
+  import { hasEnded } from '../../lib/states.ts';
+  import { printable } from '../../lib/text.ts';
+  import type { Range } from '../../lib/window.ts';
+  import { clock } from '../../state/clock.svelte.ts';
+  import { router } from '../../state/router.svelte.ts';
+  import PodBar from './PodBar.svelte';
+  import Strip from './Strip.svelte';
+
+  let { page, filters, range = $bindable() }: { page: JobPage; filters: string; range: Range } = $props();
+
+  const { job, pods, strip } = $derived(page);
+  const filtered = $derived(Boolean(router.param('state') || router.param('q')));
+  const many = $derived(filtered || (pods?.total ?? 0) > 10);
+  const span = $derived.by(() => {
+    const from = strip?.start ?? job.started ?? job.created;
+    const last = Math.max(from + 1000, ...(pods?.rows.map((pod) => pod.ended ?? pod.created) ?? []));
+    return { from, to: Math.max(last, hasEnded(job.state) ? (job.ended ?? 0) : clock.now) };
+  });
+  const details = (pod: PodRow) =>
+    printable([pod.reason, pod.restarts > 0 && plural(pod.restarts, 'restart')].filter(Boolean).join(', '));
+</script>
+
+<section class="stack" aria-labelledby="pods">
+  <div class="cluster">
+    <h2 id="pods">Pods</h2>
+    {#if many}
+      <StateFilter
+        states={['failed', 'waiting', 'starting', 'running', 'succeeded']}
+        counts={pods?.counts}
+        look="chips"
+      />
+      <SearchBox placeholder="Filter Pods" />
+    {/if}
+  </div>
+  {#if page.notice}<p class="muted">{printable(page.notice)}</p>{/if}
+  {#if !pods}
+    <Notice title="Your role does not allow listing Pods" />
+  {:else if pods.total === 0}
+    <Notice title={filtered ? 'No Pods match these filters' : hasEnded(job.state) ? 'No Pods remain' : 'No Pods yet'} />
+  {:else}
+    {#if strip && many}<Strip {strip} {span} />{/if}
+    <VirtualTable
+      label="Pods"
+      page={pods}
+      {filters}
+      bind:range
+      key={(pod) => pod.name}
+      heights={{ wide: 2, narrow: 4.25 }}
+    >
+      {#snippet head()}
+        <div role="columnheader">State</div>
+        <div role="columnheader">Pod</div>
+        <div role="columnheader">Cause</div>
+        <div role="columnheader" class="roomy">Node</div>
+        <div role="columnheader" class="roomy end">Memory</div>
+        <div role="columnheader" class="end">Duration</div>
+        <div role="columnheader" class="axis">
+          <span class="hidden">Timeline</span>
+          {#each ticks(span, 5).filter((tick) => position(span, span.from + tick) < 90) as tick (tick)}
+            <span class="tick number" aria-hidden="true" style:left="{position(span, span.from + tick)}%">
+              {tick ? duration(tick) : '0'}
+            </span>
+          {/each}
+        </div>
+      {/snippet}
+      {#snippet cells(pod: PodRow)}
+        <div role="cell" class="state"><StateLabel state={pod.state} /></div>
+        <div role="cell" class="pod">
+          <a
+            class="name clip"
+            href={jobHref(job, 'logs', { pod: pod.name })}
+            title="Logs of {pod.name}"
+            aria-keyshortcuts="o"
+          >
+            <bdi>{pod.name}</bdi>
+          </a>
+        </div>
+        <div role="cell" class="cause clip" title={details(pod)}>{details(pod)}</div>
+        <div role="cell" class="roomy muted clip" title={pod.node}>{pod.node ?? UNKNOWN}</div>
+        <div role="cell" class="roomy muted end number">
+          {pod.peakMemoryBytes === undefined ? UNKNOWN : bytes(pod.peakMemoryBytes)}
+        </div>
+        <div role="cell" class="duration end"><RunTime run={pod} /></div>
+        <div role="cell" class="bar"><PodBar {pod} {span} /></div>
+      {/snippet}
+    </VirtualTable>
+    <p class="legend caption cluster" aria-hidden="true">
+      <span data-tone="plain" class="thin">Waiting for a node</span>
+      <span data-tone="warn" class="medium">Starting</span>
+      <span data-tone="busy">Running</span>
+      <span data-tone="good">Succeeded</span>
+      <span data-tone="bad">Failed</span>
+    </p>
+  {/if}
+</section>
+
+<style>
+  section {
+    --timeline: 36%;
+    --columns: 6rem minmax(0, 5fr) minmax(0, 3fr) minmax(0, 2fr) 4rem 4rem var(--timeline);
+  }
+  h2 {
+    margin-right: auto;
+  }
+  .pod {
+    display: flex;
+    min-width: 0;
+  }
+  /* Pod names differ at their end, so their start is cut. */
+  .name {
+    direction: rtl;
+    font-weight: 400;
+  }
+  .axis {
+    position: relative;
+    height: 1.125rem;
+  }
+  .tick {
+    position: absolute;
+    padding-left: var(--s1);
+    border-left: 1px solid var(--line-strong);
+    white-space: nowrap;
+  }
+  .legend {
+    justify-content: end;
+    column-gap: var(--s4);
+  }
+  .legend span::before {
+    content: '';
+    display: inline-block;
+    width: 14px;
+    height: 10px;
+    margin-right: 6px;
+    background: var(--fill);
+    vertical-align: middle;
+  }
+  .legend .thin::before {
+    height: 2px;
+  }
+  .legend .medium::before {
+    height: 6px;
+  }
+  @media (width < 1100px) {
+    section {
+      --columns: 6rem minmax(0, 5fr) minmax(0, 3fr) 4rem var(--timeline);
+    }
+    .roomy {
+      display: none;
+    }
+  }
+  @media (width < 760px) {
+    section {
+      --columns: minmax(0, 1fr) auto;
+      --areas: 'pod state' 'cause duration' 'bar bar';
+    }
+    .state {
+      grid-area: state;
+    }
+    .pod {
+      grid-area: pod;
+    }
+    .cause {
+      grid-area: cause;
+    }
+    .duration {
+      grid-area: duration;
+    }
+    .cause,
+    .duration {
+      color: var(--muted);
+      font-size: var(--text-s);
+    }
+    .bar {
+      grid-area: bar;
+    }
+    .legend {
+      justify-content: start;
+    }
+  }
+</style>

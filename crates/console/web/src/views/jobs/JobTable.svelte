@@ -1,0 +1,158 @@
+<script lang="ts">
+  import type { JobRow, JobsWindow } from '../../api/types.ts';
+  import ActionButton from '../../components/ActionButton.svelte';
+  import Ago from '../../components/Ago.svelte';
+  import RunTime from '../../components/RunTime.svelte';
+  import StateLabel from '../../components/StateLabel.svelte';
+  import VirtualTable from '../../components/VirtualTable.svelte';
+  import { jobHref } from '../../lib/routes.ts';
+  import { STATES } from '../../lib/states.ts';
+  import { printable } from '../../lib/text.ts';
+  import type { Range } from '../../lib/window.ts';
+  import { router } from '../../state/router.svelte.ts';
+  import { narrow } from '../../state/screen.ts';
+  import Progress from './Progress.svelte';
+
+  interface Props {
+    page: JobsWindow;
+    filters: string;
+    range: Range;
+    /** The order of live Jobs. The history has none to choose: it is by end time. */
+    sort?: string;
+  }
+  let { page, filters, range = $bindable(), sort }: Props = $props();
+</script>
+
+{#snippet sortable(label: string, first: string, align = '')}
+  {const field = $derived(first.replace('-', ''))}
+  {const order = $derived(sort === field ? 'ascending' : sort === `-${field}` ? 'descending' : undefined)}
+  {const next = $derived(order ? (order === 'ascending' ? `-${field}` : field) : first)}
+  <div role="columnheader" class={align} aria-sort={order}>
+    {#if sort && !narrow.current}<a class="sort" href={router.with({ sort: next })}>{label}</a>{:else}{label}{/if}
+  </div>
+{/snippet}
+
+<div class="jobs">
+  <VirtualTable label="Jobs" {page} {filters} bind:range key={(job) => job.uid} heights={{ wide: 2.375, narrow: 4.75 }}>
+    {#snippet head()}
+      {@render sortable('State', 'state')}
+      {@render sortable('Job', 'name')}
+      <div role="columnheader" class="roomy">Namespace</div>
+      <div role="columnheader">Why</div>
+      <div role="columnheader" class="roomy">Progress</div>
+      {@render sortable('Duration', '-duration', 'end')}
+      {@render sortable(sort ? 'Created' : 'Ended', '-created', 'end')}
+      <div role="columnheader"><span class="hidden">Actions</span></div>
+    {/snippet}
+    {#snippet cells(job: JobRow)}
+      <div role="cell" class="state"><StateLabel state={job.state} /></div>
+      <div role="cell" class="job">
+        <a class="name clip" href={jobHref(job)} title="{job.ns}/{job.name}">{job.name}</a>
+        {#if job.deleted}<span class="tag">deleted</span>{/if}
+      </div>
+      <div role="cell" class="ns muted clip roomy">{job.ns}</div>
+      <div role="cell" class={['why clip', { muted: !job.why || job.retriedAs }]} title={printable(job.why)}>
+        {#if job.retriedAs}
+          <a class="toned" data-tone={STATES[job.retriedAs.state].tone} href={jobHref({ ...job, ...job.retriedAs })}>
+            Retry {STATES[job.retriedAs.state].word.toLowerCase()}
+          </a> ·
+        {/if}
+        {printable(job.why || (job.retryOf ? `Retry of ${job.retryOf}` : job.cron ? `Run of ${job.cron}` : ''))}
+      </div>
+      <div role="cell" class="progress roomy"><Progress {job} /></div>
+      <div role="cell" class="duration end"><RunTime run={job} /></div>
+      <div role="cell" class="age muted end"><Ago time={sort ? job.created : job.ended} /></div>
+      <div role="cell" class="actions">
+        {#if job.actions.retry}<ActionButton action="retry" target={job} look="small" />{/if}
+        <a class="button small quiet" href={jobHref(job, 'logs')} aria-keyshortcuts="o">Logs</a>
+      </div>
+    {/snippet}
+  </VirtualTable>
+</div>
+
+<style>
+  .jobs {
+    --columns: 6rem minmax(0, 3fr) 6rem minmax(0, 5fr) 7rem 4rem 4rem 6rem;
+  }
+  .sort {
+    color: inherit;
+    text-decoration: none;
+  }
+  .sort:hover,
+  [aria-sort] {
+    color: var(--text);
+  }
+  [aria-sort='ascending'] a::after {
+    content: ' ↑' / '';
+  }
+  [aria-sort='descending'] a::after {
+    content: ' ↓' / '';
+  }
+  [role='columnheader'] {
+    white-space: nowrap;
+  }
+  .job,
+  .actions {
+    display: flex;
+    align-items: center;
+    gap: 6px;
+    min-width: 0;
+  }
+  .actions {
+    justify-content: end;
+    gap: var(--s1);
+  }
+  @media (760px <= width < 1100px) {
+    .jobs {
+      --columns: 6rem minmax(0, 3fr) minmax(0, 4fr) 4rem 4rem 6rem;
+    }
+    .roomy {
+      display: none;
+    }
+  }
+  @media (width < 760px) {
+    .jobs {
+      --columns: auto minmax(0, 1fr) auto auto;
+      --areas: 'job job job state' 'why why why why' 'ns progress duration age';
+    }
+    .state {
+      grid-area: state;
+      text-align: right;
+    }
+    .job {
+      grid-area: job;
+    }
+    .why {
+      grid-area: why;
+    }
+    .ns {
+      grid-area: ns;
+      max-width: 6rem;
+    }
+    .progress {
+      grid-area: progress;
+    }
+    .duration {
+      grid-area: duration;
+    }
+    .age {
+      grid-area: age;
+    }
+    .ns,
+    .progress,
+    .duration,
+    .age {
+      color: var(--muted);
+      font-size: var(--text-s);
+    }
+    .actions {
+      display: none;
+    }
+    /* The whole row is the link. */
+    .name::after {
+      content: '';
+      position: absolute;
+      inset: 0;
+    }
+  }
+</style>

@@ -1,0 +1,41 @@
+<!-- Succeeded and active Pods, out of the completions that the Job needs. -->
+<script lang="ts">
+  import type { JobRow } from '../../api/types.ts';
+  import { count } from '../../lib/format.ts';
+
+  const { job }: { job: JobRow } = $props();
+
+  const whole = $derived(Math.max(1, job.completions ?? job.succeeded + job.active));
+  const rest = $derived(job.state === 'failed' ? job.failed : job.active);
+  const tone = $derived(job.state === 'failed' ? 'bad' : job.state === 'running' ? 'busy' : 'warn');
+</script>
+
+<span class="progress">
+  <span class="track">
+    <span data-tone="good" style:width="{(job.succeeded / whole) * 100}%"></span>
+    <span data-tone={tone} style:width="{(Math.min(rest, Math.max(0, whole - job.succeeded)) / whole) * 100}%"></span>
+  </span>
+  <span class="number clip">
+    {count(job.succeeded)}{job.completions === undefined ? '' : `/${count(job.completions)}`}
+  </span>
+</span>
+
+<style>
+  .progress {
+    display: flex;
+    align-items: center;
+    gap: var(--s2);
+  }
+  .track {
+    display: flex;
+    flex: none;
+    width: 2.5rem;
+    height: 5px;
+    overflow: hidden;
+    border-radius: 3px;
+    background: var(--line);
+  }
+  .track span {
+    background: var(--fill);
+  }
+</style>

@@ -1,0 +1,64 @@
+<script lang="ts">
+  import type { NodesWindow } from '../../api/types.ts';
+  import NoMatches from '../../components/NoMatches.svelte';
+  import PageHeading from '../../components/PageHeading.svelte';
+  import SearchBox from '../../components/SearchBox.svelte';
+  import StateFilter from '../../components/StateFilter.svelte';
+  import Unavailable from '../../components/Unavailable.svelte';
+  import UpdateOrder from '../../components/UpdateOrder.svelte';
+  import { count } from '../../lib/format.ts';
+  import { Live } from '../../state/feed.svelte.ts';
+  import { HeldOrder } from '../../state/heldOrder.svelte.ts';
+  import { router } from '../../state/router.svelte.ts';
+  import NodeCard from './NodeCard.svelte';
+
+  const ROWS = 60;
+  const toTop = () => scrollTo(0, 0);
+
+  const live = new Live<NodesWindow>('nodes', () => ({ ...router.params('state', 'q', 'from'), rows: ROWS }));
+  const page = $derived(live.value);
+  const order = new HeldOrder(
+    () => ({ page, filters: live.filters }),
+    (node) => node.uid,
+  );
+</script>
+
+<PageHeading title="Nodes"><SearchBox placeholder="Filter by name" /></PageHeading>
+<StateFilter states={['down', 'cordoned', 'ready']} counts={page?.counts} />
+{#if !page}
+  <Unavailable feed={live} what="the nodes" />
+{:else if page.rows.length > 0}
+  <ul aria-label="Nodes" {@attach order.attach}>
+    {#each order.slots as slot (slot.key)}
+      <li class={{ departed: slot.departed }} tabindex="-1" data-row><NodeCard node={slot.row} /></li>
+    {/each}
+  </ul>
+  <UpdateOrder {order} />
+  {#if page.total > page.rows.length}
+    <nav class="cluster" aria-label="Pages">
+      <p class="muted">{count(page.from + 1)} to {count(page.from + page.rows.length)} of {count(page.total)}</p>
+      {#if page.from > 0}
+        <a class="button" href={router.with({ from: Math.max(0, page.from - ROWS) || '' })} onclick={toTop}>Previous</a>
+      {/if}
+      {#if page.from + ROWS < page.total}
+        <a class="button" href={router.with({ from: page.from + ROWS })} onclick={toTop}>Next</a>
+      {/if}
+    </nav>
+  {/if}
+{:else}
+  <NoMatches what="nodes" hint="Jobs wait until a machine joins the cluster." command="raftsman join-token create" />
+{/if}
+
+<style>
+  ul {
+    display: grid;
+    grid-template-columns: repeat(auto-fill, minmax(18rem, 1fr));
+    gap: var(--s3);
+  }
+  li {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    border-radius: var(--radius);
+    scroll-margin: var(--s5);
+  }
+</style>
