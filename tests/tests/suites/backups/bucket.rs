@@ -1,6 +1,6 @@
 //! One S3 bucket on a loopback port, with the requests that `object_store` makes and switches for faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -78,9 +78,16 @@ async fn serve(
     };
     match (method, query.get("partNumber")) {
         (Method::GET, _) if key.is_empty() => respond(list(&contents, &query).into()),
-        (Method::GET, _) => {
-            contents.objects.get(&key).cloned().map_or_else(|| error(StatusCode::NOT_FOUND, "NoSuchKey"), respond)
-        }
+        (Method::GET, _) => match (contents.objects.get(&key), headers.get(header::RANGE)) {
+            (None, _) => error(StatusCode::NOT_FOUND, "NoSuchKey"),
+            (Some(bytes), None) => respond(bytes.clone()),
+            (Some(bytes), Some(range)) => {
+                let last = range.to_str().unwrap().strip_prefix("bytes=0-").unwrap().parse::<usize>().unwrap();
+                let last = last.min(bytes.len() - 1);
+                let range = [(header::CONTENT_RANGE, format!("bytes 0-{last}/{}", bytes.len()))];
+                (StatusCode::PARTIAL_CONTENT, range, respond(bytes[..=last].to_vec())).into_response()
+            }
+        },
         (Method::PUT, Some(number)) => {
             contents.parts.insert((key, number.parse().unwrap()), body);
             respond(Vec::new())
@@ -116,15 +123,20 @@ impl Contents {
 
 fn list(contents: &Contents, query: &BTreeMap<String, String>) -> String {
     let parameter = |name: &str| query.get(name).map_or("", String::as_str);
+    let (prefix, is_recursive) = (parameter("prefix"), parameter("delimiter").is_empty());
     let is_listed = |key: &str| {
         key > parameter("continuation-token")
-            && key.strip_prefix(parameter("prefix")).is_some_and(|rest| !rest.contains('/'))
+            && key.strip_prefix(prefix).is_some_and(|rest| is_recursive || !rest.contains('/'))
     };
     let page: Vec<_> = contents.objects.iter().filter(|(key, _)| is_listed(key)).take(PAGE).collect();
     let mut xml = "<ListBucketResult>".to_owned();
     for (key, bytes) in &page {
         let (size, time) = (bytes.len(), "2026-01-01T00:00:00Z");
         xml += &format!("<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{time}</LastModified></Contents>");
+    }
+    let directories = contents.objects.keys().filter_map(|key| Some(key.strip_prefix(prefix)?.split_once('/')?.0));
+    for name in directories.filter(|_| !is_recursive).collect::<BTreeSet<_>>() {
+        xml += &format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>");
     }
     if let Some((last, _)) = page.get(PAGE - 1) {
         xml += &format!("<NextContinuationToken>{last}</NextContinuationToken>");

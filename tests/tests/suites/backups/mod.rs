@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod bucket;
+pub(crate) mod bucket;
 mod recovery;
 mod schedule;
 

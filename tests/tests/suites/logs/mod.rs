@@ -1,11 +1,15 @@
 //! Container logs are complete, or say that they are not.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod archive;
+mod archive_servers;
+mod bucket;
 mod content;
 mod errors;
 mod jobs;
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -62,6 +66,16 @@ impl Site {
 
     fn job_logs(&self, args: &[&str]) -> Ran {
         self.client.raftsman(&[&["job", "logs"], args].concat())
+    }
+
+    /// Deletes a Job, and waits until its Pods are gone too.
+    fn delete(&self, job: &str) {
+        self.client.kubectl(&["delete", "job", job]).ok();
+        self.wait_for_no_pods(job);
+    }
+
+    fn wait_for_no_pods(&self, job: &str) {
+        until(|| self.client.list("pods", &format!("job-name={job}")), Vec::is_empty);
     }
 
     fn kubectl_logs(&self, args: &[&str]) -> Ran {
@@ -129,4 +143,24 @@ impl Follower<'_> {
 #[track_caller]
 fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
+}
+
+/// Polls until a value is as wanted, and returns it.
+#[track_caller]
+fn until<T: std::fmt::Debug>(get: impl Fn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
+    eventually(seconds(120), || match get() {
+        value if is_wanted(&value) => Ok(value),
+        value => Err(format!("{value:?}")),
+    })
+}
+
+/// The logs that a server has archived in its data directory under a namespace's or a Job's UID.
+fn archived(data_dir: &Path, uid: &str) -> Vec<PathBuf> {
+    let paths = walkdir::WalkDir::new(data_dir.join("log-archive")).into_iter().flatten().map(|entry| entry.into_path());
+    let is_log = |path: &PathBuf| path.extension().is_some_and(|result| result == "ok" || result == "failed");
+    paths.filter(|path| is_log(path) && path.iter().any(|part| part == uid)).collect()
+}
+
+fn uid_of(object: &Value) -> String {
+    object["metadata"]["uid"].as_str().unwrap().to_owned()
 }
