@@ -6,6 +6,7 @@
 # make verify          check formatting, lints and structure; changes nothing
 # make fix             fix what the formatter and the linter can
 # make docs            regenerate the CLI, metrics and gRPC references
+# make test-s3         test the log archive against SeaweedFS
 # make peers           build the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
@@ -41,7 +42,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates docs verify fix bench peers images rocksdb
+.PHONY: help demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -126,6 +127,11 @@ test-pod-security: rocksdb
 	python3 crates/apiserver/tests/oracle/pod_security.py 5000 >"$(TARGET)/pod-security.jsonl"
 	RAFTSMAN_RECORDED_POD_SECURITY="$(abspath $(TARGET))/pod-security.jsonl" \
 		cargo test --locked --workspace --test suite -- --nocapture oracle::pod_security
+
+test-s3: rocksdb peers
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_WEED="$$(scripts/seaweedfs.sh)" cargo test --locked --workspace --test suites -- logs::bucket
 
 test-certificates: rocksdb peers
 	@scripts/needs.sh test

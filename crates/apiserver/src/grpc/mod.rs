@@ -70,11 +70,11 @@ const OBJECTS_MAX: usize = MESSAGE_MAX - (16 << 10);
 const MANAGEMENT: [&str; 10] =
     ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Review", "Status", "User", "Webhook"];
 
-/// All gRPC services as routes of the API port.
+/// All gRPC services as routes of the API port. `others` are those that need more than the registry.
 ///
 /// # Errors
 /// When the descriptors of reflection are damaged, which is a fault of the build.
-pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::server::Error> {
+pub fn router(registry: &Arc<Registry>, others: Router) -> Result<Router, tonic_reflection::server::Error> {
     let health = HealthServer::new(health::Service::new(registry.clone(), services(registry)));
     let routes = Routes::new(health.max_decoding_message_size(QUESTION))
         .add_service(reflection(registry).build_v1()?.max_decoding_message_size(QUESTION))
@@ -91,7 +91,7 @@ pub fn router(registry: &Arc<Registry>) -> Result<Router, tonic_reflection::serv
     let routes = add_management(routes, registry);
     let router =
         routes.into_axum_router().reset_fallback().merge(kinds::router(registry)).merge(network_view::router(registry));
-    Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
+    Ok(router.merge(others).layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
 }
 
 /// Adds the services for servers, credentials and keys.
