@@ -182,18 +182,19 @@ pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
         cron_job: params.cron.clone(),
         results: wanted.map(str::to_owned).collect(),
         since_time: params.since.and_then(Instant::from_timestamp_millis).map(time::to_time),
-        name_contains: params.words.join(" "),
+        search: params.words.join(" "),
+        skip: params.from as u64,
         // A limit of 0 would mean the default.
         limit: params.rows.max(1) as u32,
         ..HistoryListRequest::default()
     };
-    let mut page = history::list_from(call.registry(), &call.ctx, &request, params.from).await?;
+    let mut page = history::list(call.registry(), &call.ctx, &request).await?;
     if request.results.is_empty() && !params.states.is_empty() {
         page = Default::default();
     }
     let mut total = params.from as u64 + page.records.len() as u64 + page.remaining;
     if page.records.is_empty() && params.from > 0 {
-        let first = history::list(call.registry(), &call.ctx, &HistoryListRequest { limit: 1, ..request }).await?;
+        let first = history::list(call.registry(), &call.ctx, &HistoryListRequest { skip: 0, limit: 1, ..request }).await?;
         total = total.min(first.records.len() as u64 + first.remaining);
     }
     let jobs = page.records.iter().filter_map(|record| record.job.as_ref()).take(params.rows);

@@ -79,12 +79,8 @@ struct Summaries {
 }
 
 /// Requests must carry an authenticated [`RequestContext`] in their extensions.
-pub(crate) fn router(
-    registry: Arc<Registry>,
-    archive: Arc<LogArchive>,
-    explainer: Explainer,
-    requests: Requests,
-) -> Router {
+pub(crate) fn router(registry: Arc<Registry>, archive: Arc<LogArchive>, requests: Requests) -> Router {
+    let explainer = Explainer::new(registry.clone(), archive.clone());
     let server = Server { sources: Arc::new(Sources { registry, archive, explainer }), summaries: Arc::default(), requests };
     let paths = WATCHES.iter().chain(&GETS).map(|(path, _)| *path).chain(["/ui/api/actions/{action}"]);
     paths.fold(Router::new(), |router, path| router.route(path, any(handle))).with_state(server)

@@ -49,9 +49,16 @@ export interface Window<Row, State extends string = never> {
  * `drain` cordons the node and evicts its Pods, without waiting for them.
  */
 export type Action =
-  | 'retry' | 'cancel' | 'suspend' | 'resume' // Jobs
-  | 'run' | 'pause' | 'unpause' // CronJobs
-  | 'cordon' | 'uncordon' | 'drain'; // nodes
+  | 'retry'
+  | 'cancel'
+  | 'suspend'
+  | 'resume' // Jobs
+  | 'run'
+  | 'pause'
+  | 'unpause' // CronJobs
+  | 'cordon'
+  | 'uncordon'
+  | 'drain'; // nodes
 
 /** The actions that apply to an object in its current state. `false`: the caller lacks the permission. */
 export type Actions = Partial<Record<Action, boolean>>;
@@ -110,7 +117,7 @@ export type JobsWindow = Window<JobRow, JobState>;
 
 /**
  * `GET /ui/rows/history?ns=&state=&q=&cron=&since=&from=&rows=`: the records of Jobs that have ended, deleted or not,
- * newest first. `since` is a `Time`. `q` is a part of the name. `counts` is empty.
+ * newest first. `since` is a `Time`. `q` does not search `why`. `counts` is empty.
  */
 export type HistoryWindow = Window<JobRow, JobState>;
 

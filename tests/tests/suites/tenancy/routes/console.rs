@@ -1,0 +1,39 @@
+//! The console's data endpoints and actions.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::Walk;
+use crate::tenancy::victim::{Address, NAME, anonymized};
+
+const OBJECTS: [&str; 5] = ["rows/job?", "rows/job?graph=true&", "api/explain?", "api/logs?", "api/download?"];
+const LISTS: [&str; 3] = ["rows/jobs?", "rows/history?", "rows/crons?"];
+const ACTIONS: [&str; 10] =
+    ["retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain"];
+
+pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
+    let reads = OBJECTS.iter().chain(&LISTS).chain(&["rows/nodes?"]).map(|path| ("GET", format!("/ui/{path}")));
+    let writes = ACTIONS.iter().map(|action| ("POST", format!("/ui/api/actions/{action}?")));
+    for (method, path) in reads.chain(writes) {
+        let mut denials = BTreeSet::new();
+        for address in addresses {
+            let path = format!("{path}ns={}&name={}&follow=false", address.0, address.1);
+            denials.insert(anonymized(&walk.denied(method, &path, &Value::Null).await, address));
+        }
+        assert_eq!(denials.len(), 1, "{denials:#?}");
+    }
+    let (own, other) = (walk.own, &addresses[0].0);
+    for path in OBJECTS {
+        for query in [format!("ns={own}&name={NAME}"), format!("ns={own}&name=..%2F{other}%2F{NAME}"), format!("name={other}%2F{NAME}")] {
+            walk.fails("GET", &format!("/ui/{path}{query}&follow=false"), &Value::Null).await;
+        }
+    }
+    // Without a namespace, a list covers those that the caller may list.
+    for path in LISTS {
+        let window = walk.get(&format!("/ui/{path}follow=false")).await;
+        assert_eq!(window, json!({"total": 0, "from": 0, "rows": [], "counts": {}}), "{path}");
+    }
+    let me = walk.get("/ui/api/me").await;
+    assert_eq!((&me["namespaces"], &me["nodes"]), (&json!([own]), &json!(false)));
+}
