@@ -26,8 +26,11 @@ use crate::registry::{Registry, StatusError, Target, pods};
 const LOGS_MAX: usize = 100;
 const READS_AT_ONCE: usize = 16;
 const LINES: usize = 10;
-/// For listing the runs, and again for reading their logs.
-const TIMEOUT: Duration = Duration::from_secs(4);
+/// For listing the failed runs. After that, a node may still have the latest Pod of each group.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// For choosing the runs, which includes that list.
+const CHOOSE_TIMEOUT: Duration = Duration::from_secs(6);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 const NOTICE_MAX: usize = 300;
 
 #[derive(Clone)]
@@ -72,8 +75,7 @@ impl Explainer {
         if self.registry.permit(ctx, "get", target, "log").is_err() {
             return Err("log lines are not shown, because you lack the permission to get pods/log".to_owned());
         }
-        let timed_out = || format!("some logs could not be read within {} seconds", TIMEOUT.as_secs());
-        let chosen = tokio::time::timeout(TIMEOUT, self.choose(ctx, job, evidence)).await;
+        let chosen = tokio::time::timeout(CHOOSE_TIMEOUT, self.choose(ctx, job, evidence)).await;
         let (chosen, mut problem) = chosen.map_err(|_| timed_out())??;
         let read = |(group, run): (usize, LogRun)| async move {
             let lines = self.archive.last_lines(ctx, &run, LINES).await;
@@ -81,7 +83,7 @@ impl Explainer {
         };
         let reads: Vec<_> = chosen.into_iter().map(read).collect();
         let mut reads = futures::stream::iter(reads).buffer_unordered(READS_AT_ONCE);
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        let deadline = tokio::time::Instant::now() + READ_TIMEOUT;
         while let Some((group, tail)) = tokio::time::timeout_at(deadline, reads.next()).await.map_err(|_| timed_out())? {
             match tail {
                 Ok(tail) => evidence[group].logs.push(tail),
@@ -98,7 +100,9 @@ impl Explainer {
         job: &Job,
         evidence: &mut Vec<Evidence>,
     ) -> Result<(Vec<(usize, LogRun)>, Option<String>), String> {
-        let (failed, mut problem) = self.runs(ctx, job, LogRunFilter { failed: true, ..Default::default() }).await?;
+        let failed = self.runs(ctx, job, LogRunFilter { failed: true, ..Default::default() });
+        let failed = tokio::time::timeout(LIST_TIMEOUT, failed).await;
+        let (failed, mut problem) = failed.unwrap_or_else(|_| Ok((Vec::new(), Some(timed_out()))))?;
         if has_unrecorded_failures(job) {
             add_unrecorded(evidence, &failed);
         }
@@ -130,6 +134,10 @@ impl Explainer {
         listed.runs.sort_by_key(|run| Reverse((time::opt(&run.started_at), run.run)));
         Ok((listed.runs, listed.warnings.first().map(|warning| format!("some logs may be missing: {warning}"))))
     }
+}
+
+fn timed_out() -> String {
+    "some logs could not be read in time; a node or the log archive is slow or unreachable".to_owned()
 }
 
 fn unreadable(error: &StatusError) -> String {
