@@ -7,10 +7,13 @@
 # make fix             fix what the formatter and the linter can
 # make docs            regenerate the CLI, metrics and gRPC references
 # make test-s3         test the log archive against SeaweedFS
+# make console         rebuild the web console in crates/console/dist; needs Node
+# make screenshots     save every view of the console, with sample data, to dist/screenshots
 # make peers           build the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
+# make test-console    test the console in Chromium with 10,000 Jobs
 # make test-chaos      inject random faults for 30 minutes
 # make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
 # make test-cgroup2    test container limits in an emulated Debian
@@ -42,7 +45,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench peers images rocksdb
+.PHONY: help console screenshots test-console demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -69,6 +72,7 @@ demo: rocksdb
 test: rocksdb peers
 	@scripts/needs.sh test
 	@scripts/python.sh
+	scripts/console.sh unit
 	cargo build --locked --workspace --bins
 	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests
 	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites
@@ -82,6 +86,21 @@ test-upgrade: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
 	  cargo test --locked --workspace --test suites -- --nocapture three_servers_and_an_agent_are_upgraded
+
+console:
+	scripts/console.sh build
+
+screenshots: rocksdb
+	@scripts/needs.sh browser
+	@scripts/console.sh install
+	cargo build --locked --workspace --bins
+	RAFTSMAN="$(abspath $(TARGET))/debug/raftsman" scripts/console.sh run screenshots.ts "$(CURDIR)/dist/screenshots"
+
+test-console: rocksdb
+	@scripts/needs.sh browser
+	@scripts/console.sh install
+	cargo build --locked --workspace --bins
+	RAFTSMAN_CONSOLE_JOBS=10000 cargo test --locked --workspace --test suites -- --nocapture console::browser
 
 test-chaos: rocksdb peers
 	@scripts/needs.sh test
@@ -145,6 +164,7 @@ docs: rocksdb peers
 verify: rocksdb
 	@scripts/needs.sh verify
 	scripts/lint.sh
+	scripts/console.sh verify
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets --test suites -- -D warnings
 	cargo test --locked --package tidy

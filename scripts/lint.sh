@@ -21,7 +21,7 @@ if [ ! -x "$venv/actionlint-$actionlint/actionlint" ]; then
 fi
 "$venv/actionlint-$actionlint/actionlint" .github/workflows/*.yml
 
-checked() { find crates deploy scripts tests -name "*.$1" | grep -vxFf scripts/lint-exempt.txt; }
+checked() { find crates deploy scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
 checked sh | xargs shellcheck --external-sources deploy/debian/*
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet
 checked py | grep -vE '(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null

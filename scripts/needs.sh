@@ -5,6 +5,7 @@
 #   needs.sh test    python with venv, for the suite of the Python client; docker, for that of the containers; ip, to cut
 #                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark;
 #                    jq and curl, for the guides; musl-gcc, for its resolver; the system's Python, for Pods; and what demo needs
+#   needs.sh browser Chromium, and python with venv to get Node, for the console; part of test
 #   needs.sh verify  shellcheck, and python with venv for the other linters
 #   needs.sh ecosystem  python with venv, a JDK with Maven, and Node with npm, for tests/ecosystem
 #   needs.sh images  what `make images` needs where no docker registry is reached
@@ -59,14 +60,19 @@ venv() {
   python3 -c 'import venv, ensurepip' 2>/dev/null || want python3-venv
 }
 
+browser() {
+  [ -n "${CHROMIUM:-}" ] || command -v chromium >/dev/null || command -v chromium-browser >/dev/null || want chromium
+}
+
 case "${1:-}" in
+  browser) browser; venv ;;
   build) build ;;
   demo) build; demo ;;
-  test) build; demo; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
+  test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
   ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|test|verify|ecosystem|images" >&2; exit 2 ;;
+  *) echo "usage: needs.sh build|demo|test|browser|verify|ecosystem|images" >&2; exit 2 ;;
 esac
 
 [ ${#packages[@]} -gt 0 ] || exit 0

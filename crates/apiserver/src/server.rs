@@ -178,9 +178,9 @@ pub async fn run(
     registry.agents.fall_back_to(&archive);
     let explainer = crate::explain::Explainer::new(registry.clone(), archive.clone());
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
-    let router = rest::router(registry.clone(), metrics.requests, config.metrics.clone());
+    let router = rest::router(registry.clone(), metrics.requests.clone(), config.metrics.clone());
     let router = router.merge(grpc::router(&registry, crate::log_archive::router(&archive))?.merge(grpc::explain::router(&registry, explainer.clone())).layer(counted));
-    let console_api = crate::console::api::router(registry.clone());
+    let console_api = crate::console::api::router(registry.clone(), archive.clone(), metrics.requests);
     let router = router.merge(crate::console::router(&registry, config.console, tls.is_some(), console_api));
 
     let mut tasks = spawn_tasks(&registry, config.store.discover);

@@ -16,6 +16,7 @@ mod client_protocols;
 mod clients;
 mod command_line;
 mod compatibility;
+mod console;
 mod containers;
 mod control_plane;
 mod cron;

@@ -1,5 +1,7 @@
 //! Every REST route that discovery or OpenAPI lists, with every method.
 
+mod console;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
@@ -77,6 +79,7 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
     }
     walk.denied("GET", "/metrics", &Value::Null).await;
     walk.sign_in().await;
+    console::walk(&walk, addresses).await;
     walk.get(&format!("/api/v1/namespaces/{}/serviceaccounts/tenant", walk.own)).await;
     walk.sent.get()
 }
