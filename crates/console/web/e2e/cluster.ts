@@ -1,5 +1,6 @@
-// A real `raftsman dev` cluster in a temporary directory. RAFTSMAN names the executable.
+// A real cluster of one server and its agents, in a temporary directory. RAFTSMAN names the executable.
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { Agent, request } from 'node:https';
@@ -41,15 +42,14 @@ export class Cluster {
     XDG_CACHE_HOME: this.directory,
   };
   readonly #children = new Map<string, ChildProcess>();
-  #api = `https://127.0.0.1:${process.env.RAFTSMAN_E2E_PORT ?? 0}`;
+  /** A loopback address of its own, so that the server can use the standard ports. */
+  readonly #host = `127.255.${randomInt(1, 255)}.${randomInt(1, 255)}`;
+  readonly #api = `https://${this.#host}:6443`;
+  adminToken = '';
   #agent?: Agent;
 
   constructor() {
     process.on('exit', () => this.#children.forEach((child) => child.kill('SIGKILL')));
-  }
-
-  get adminToken(): string {
-    return readFileSync(join(this.#data, 'admin.token'), 'utf8').trim();
   }
 
   /** Starts a process, and returns the first match of `ready` in its stdout. */
@@ -69,15 +69,14 @@ export class Cluster {
     });
   }
 
-  /** Starts the server with its node, or starts it again on the same port and data. */
-  async start(nodeName = 'node-1'): Promise<void> {
-    const listen = [
-      `--listen-api=${new URL(this.#api).host}`,
-      '--listen-client=127.0.0.1:0',
-      '--listen-ui=127.0.0.1:0',
-    ];
-    const args = ['dev', `--data-dir=${this.#data}`, `--node-name=${nodeName}`, ...listen, ...NODE_FLAGS];
-    this.#api = await this.#start('dev', args, /^ready .*api=(\S+)\s/m);
+  /** Starts the server, or starts it again on the same data. */
+  async start(): Promise<void> {
+    const listen = Object.entries({ api: 6443, client: 2379, peer: 2380 }).map(
+      ([name, port]) => `--listen-${name}=${this.#host}:${port}`,
+    );
+    const own = [`--data-dir=${this.#data}`, '--name=server', `--advertise-address=${this.#host}`, ...listen];
+    await this.#start('server', ['server', '--init', '--pod-network=false', ...own], /^(ready)/m);
+    this.adminToken ||= this.addUser('alice', '--admin');
     this.#agent = new Agent({ ca: readFileSync(join(this.#data, 'pki/ca.crt')), keepAlive: true, maxSockets: 16 });
   }
 
@@ -96,7 +95,7 @@ export class Cluster {
     return this.#start('ui', ['ui', '--no-browser', '--listen=127.0.0.1:0'], /^(http\S+)\n/m);
   }
 
-  /** Ends `dev`, `ui` or the agent of a node. */
+  /** Ends `server`, `ui` or the agent of a node. */
   async kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const child = this.#children.get(name);
     if (child?.exitCode === null && child.kill(signal)) await once(child, 'exit');
@@ -108,9 +107,9 @@ export class Cluster {
     return execFileSync(this.#executable, args, { env: this.#env, encoding: 'utf8', stdio: 'pipe' });
   }
 
-  /** Creates a user with a role in one namespace, and returns their token. */
-  addUser(name: string, namespace: string, role: string): string {
-    const kubeconfig = this.raftsman('user', 'add', name, '--namespace', namespace, '--role', role, '--out', '-');
+  /** Returns the new user's token. */
+  addUser(name: string, ...flags: string[]): string {
+    const kubeconfig = this.raftsman('user', 'add', name, ...flags, '--out', '-');
     const token = /token"?: "?([^"\s]+)/.exec(kubeconfig)?.[1];
     if (!token) throw new Error(`the kubeconfig of ${name} has no token`);
     return token;
@@ -152,9 +151,9 @@ export class Cluster {
   async stop(): Promise<void> {
     this.#agent?.destroy();
     await Promise.all(
-      [...this.#children.keys()].filter((name) => name !== 'dev').map((name) => this.kill(name, 'SIGTERM')),
+      [...this.#children.keys()].filter((name) => name !== 'server').map((name) => this.kill(name, 'SIGTERM')),
     );
-    await this.kill('dev', 'SIGTERM');
+    await this.kill('server', 'SIGTERM');
     rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 });
   }
 }

@@ -32,6 +32,7 @@ async function visit(path: string): Promise<void> {
 
 before(async () => {
   await cluster.start();
+  await cluster.addNode('node-1');
   await Promise.all(['team-a', 'team-b'].map((name) => cluster.createNamespace(name)));
   const failsOnce = 'case $POD in *-r1-*) echo imported ;; *) echo "connection refused" >&2; exit 3 ;; esac';
   // A Job without completions succeeds without a Pod.
@@ -169,7 +170,7 @@ test('a viewer of one namespace sees nothing of another', async () => {
   await viewer.goto(`${origin}/ui/`);
   await viewer.getByLabel('Token').waitFor();
   assert.deepEqual(await violations(viewer), []);
-  await signIn(viewer, `${origin}/ui/`, cluster.addUser('viewer', 'team-b', 'view'));
+  await signIn(viewer, `${origin}/ui/`, cluster.addUser('viewer', '--namespace=team-b', '--role=view'));
   await viewer.getByRole('link', { name: 'markup', exact: true }).waitFor();
   await viewer.getByRole('link', { name: /^All\s+3$/ }).waitFor();
   assert.equal(await viewer.getByRole('link', { name: 'Nodes' }).count(), 0);
@@ -191,7 +192,7 @@ test('the page says when its server has died, and recovers without a reload', as
   await page.keyboard.type('after');
   await page.waitForURL(/q=after/);
   await page.evaluate('window.wasNotReloaded = true');
-  await cluster.kill('dev');
+  await cluster.kill('server');
   const notice = page.getByRole('status').getByText('Reconnecting');
   await notice.waitFor();
   await cluster.start();

@@ -47,7 +47,7 @@ async function addNodes(cluster: Cluster): Promise<void> {
   const devices = ['0', '1'].map((name) => ({ name, containerEdits: { env: [`GPU_${name}=present`] } }));
   mkdirSync(cdi);
   writeFileSync(join(cdi, 'gpu.json'), JSON.stringify({ cdiVersion: '0.6.0', kind: 'nvidia.com/gpu', devices }));
-  await Promise.all(['node-2', 'node-3', 'node-4', 'node-5'].map((name) => cluster.addNode(name)));
+  await Promise.all(['node-1', 'node-2', 'node-3', 'node-4', 'node-5'].map((name) => cluster.addNode(name)));
   await cluster.addNode('gpu-1', `--cdi-spec-dir=${cdi}`);
   cluster.raftsman('node', 'cordon', 'node-4', 'node-5');
   await cluster.kill('node-5');

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use tests::process::{binary, free_port, top};
+use tests::process::{binary, top};
 use tests::turn::HEAVY;
 
 #[test]
@@ -10,7 +10,7 @@ fn the_console_works_in_chromium() {
     let _turn = HEAVY.take();
     let mut command = Command::new(top().join("scripts/console.sh"));
     command.args(["run", "console.test.ts"]).env("RAFTSMAN", binary("raftsman"));
-    let output = command.env("RAFTSMAN_E2E_PORT", free_port().to_string()).output().unwrap();
+    let output = command.output().unwrap();
     let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("{report}");
     assert!(output.status.success() && report.contains("pass 6"), "the browser tests failed");
