@@ -8,6 +8,10 @@
 global:
   scrape_interval: 15s
 
+rule_files:
+  - alerts.yml
+#  - mixin-rules.yml   # for the Job alerts of the kubernetes-mixin
+
 scrape_configs:
   - job_name: raftsman
     static_configs:

@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn the_next_time_follows_the_last_run_unless_the_cron_job_was_paused_or_has_ended() {
-        let hour = |hours: i64| Some(Time { seconds: hours * 3600, ..Time::default() });
+        let hour = |hours: i64| Some(Time { seconds: Some(hours * 3600), nanos: None });
         let next = |suspend, stop_after, resumed_time| {
             let spec = CronJobSpec { schedule: "@hourly".into(), suspend, stop_after, ..CronJobSpec::default() };
             let status = CronJobStatus { last_schedule_time: hour(1), resumed_time, ..CronJobStatus::default() };

@@ -23,8 +23,8 @@ pub fn select(jobs: &[Arc<Job>]) -> Selection<'_, Job> {
     for job in jobs.iter().map(|job| &**job) {
         let has = |kind| condition(job, kind).filter(|condition| condition.status == "True");
         if let Some(failure) = has("Failed") {
-            let failed_at = failure.last_transition_time.as_ref().map_or(0, |time| time.seconds);
-            failed.add(job.namespace(), (false, -failed_at, job.name()), job);
+            let failed_at = failure.last_transition_time.as_ref().and_then(|time| time.seconds).unwrap_or(0);
+            failed.add(job.namespace(), (false, failed_at.saturating_neg(), job.name()), job);
         } else if has("Complete").is_none() {
             // The oldest that have Pods are the ones that may be stuck.
             let is_idle = job.status.as_ref().is_none_or(|status| status.active == 0);
@@ -45,7 +45,7 @@ pub fn select(jobs: &[Arc<Job>]) -> Selection<'_, Job> {
 }
 
 fn created(job: &Job) -> i64 {
-    job.meta().creation_timestamp.as_ref().map_or(0, |time| time.seconds)
+    job.meta().creation_timestamp.as_ref().and_then(|time| time.seconds).unwrap_or(0)
 }
 
 fn newest_first(job: &Job) -> (bool, i64, &str) {
@@ -177,7 +177,7 @@ mod tests {
         };
         let metadata = ObjectMeta {
             name: name.into(),
-            creation_timestamp: Some(Time { seconds, ..Time::default() }),
+            creation_timestamp: Some(Time { seconds: Some(seconds), nanos: None }),
             owner_references: cron_job.map(owner).into_iter().collect(),
             ..ObjectMeta::default()
         };

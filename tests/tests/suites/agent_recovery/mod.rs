@@ -3,6 +3,7 @@
 
 mod disk;
 mod identity;
+mod log_spool;
 mod releases;
 mod restore;
 

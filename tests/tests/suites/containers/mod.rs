@@ -7,6 +7,7 @@ mod limits;
 mod process;
 mod settings;
 mod stopping;
+mod usage;
 
 use serde_json::{Value, json};
 use tests::cluster::Client;

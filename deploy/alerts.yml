@@ -1,0 +1,120 @@
+# Prometheus alerting rules for Raftsman. docs/operations/monitoring.md explains them.
+#
+# Every server exports the series of Jobs and CronJobs. `max by` merges them, so an alert fires once and outlasts the loss of a
+# server. `max_over_time` bridges the restart of a single one.
+
+groups:
+  - name: raftsman-jobs
+    rules:
+      - alert: RaftsmanJobFailed
+        expr: |
+          max by (cluster, namespace, job_name) (max_over_time(kube_job_failed{condition="true"}[2m])) > 0
+          unless on (cluster, namespace, job_name) max_over_time(kube_job_owner{owner_kind="CronJob"}[2m])
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed."
+          description: "Run: raftsman job why -n {{ $labels.namespace }} {{ $labels.job_name }}. Deleting the Job resolves this alert."
+
+      - alert: RaftsmanJobNotCompleted
+        expr: |
+          time() - max by (cluster, namespace, job_name) (max_over_time(kube_job_status_start_time[2m])) > 12 * 3600
+          and on (cluster, namespace, job_name) max_over_time(kube_job_status_active[2m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has been active for more than 12 hours."
+
+      - alert: RaftsmanCronJobFailed
+        expr: max by (cluster, namespace, cronjob) (max_over_time(raftsman_cronjob_last_run_failed[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The latest run of CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has failed."
+          description: "Run: raftsman job history -n {{ $labels.namespace }} --cron {{ $labels.cronjob }} --failed"
+
+      - alert: RaftsmanCronJobLate
+        expr: time() - max by (cluster, namespace, cronjob) (max_over_time(kube_cronjob_next_schedule_time[2m])) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} is more than 15 minutes late."
+
+      # Runs that fell into a pause are counted as missed when the CronJob is resumed.
+      - alert: RaftsmanCronJobMissed
+        expr: |
+          max by (cluster, namespace, cronjob) (max_over_time(raftsman_cronjob_scheduled_runs_total{outcome="missed"}[2m]))
+            > min by (cluster, namespace, cronjob) (min_over_time(raftsman_cronjob_scheduled_runs_total{outcome="missed"}[1h]))
+          unless on (cluster, namespace, cronjob) max_over_time(kube_cronjob_spec_suspend[70m]) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has missed a run in the last hour."
+
+      - alert: RaftsmanFailuresOmitted
+        expr: max by (cluster, class) (max_over_time(raftsman_state_metrics_omitted{class=~"fail.*"}[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} objects of the class {{ $labels.class }} have no series, so they raise no alert."
+
+  - name: raftsman-data-loss
+    rules:
+      - alert: RaftsmanLogsDropped
+        expr: sum by (cluster, instance) (increase(raftsman_agent_logs_dropped_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Agent {{ $labels.instance }} has dropped container logs that were not archived."
+
+      - alert: RaftsmanLogUploadsFailing
+        expr: sum by (cluster) (increase(raftsman_agent_log_uploads_total{result="failed"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents cannot upload container logs to the archive."
+
+      - alert: RaftsmanHistoryDropped
+        expr: sum by (cluster) (increase(raftsman_history_dropped_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Jobs have ended without a record in the history."
+
+      - alert: RaftsmanWebhookEventsDropped
+        expr: sum by (cluster, webhook) (increase(raftsman_webhook_dropped_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Events for the webhook {{ $labels.webhook }} were dropped."
+
+      - alert: RaftsmanWebhookFailing
+        expr: |
+          sum by (cluster, webhook) (max_over_time(raftsman_webhook_backlog[2m])) > 0
+          unless sum by (cluster, webhook) (increase(raftsman_webhook_deliveries_total{result="success"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The webhook {{ $labels.webhook }} takes no events. Run: raftsman webhook list"
+
+  - name: raftsman-cluster
+    rules:
+      - alert: RaftsmanNoLeader
+        expr: etcd_server_has_leader == 0 and on (job, instance) raftsman_store_alarms
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Member {{ $labels.instance }} is partitioned, or the store has no quorum."
+
+      - alert: RaftsmanStoreAlarm
+        expr: max by (cluster) (raftsman_store_alarms) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The store has an alarm. Run: raftsman status"
+
+      - alert: RaftsmanControllersNotLeading
+        expr: max by (cluster) (raftsman_controllers_leading) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No controller is running Jobs."
+
+      - alert: RaftsmanNodeNotReady
+        expr: max by (cluster) (sum without (ready) (raftsman_nodes{ready!="true"})) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} nodes are not ready. Run: raftsman node list"

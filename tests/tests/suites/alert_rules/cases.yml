@@ -1,0 +1,144 @@
+# Input for `promtool test rules`. Each sample is one minute.
+
+rule_files:
+  - ../../../../deploy/alerts.yml
+  - ../../../../deploy/mixin-rules.yml
+evaluation_interval: 1m
+
+tests:
+  - name: a failed Job raises one alert while servers come and go
+    interval: 1m
+    input_series:
+      # Server a dies at 5m and is back at 15m. All servers are away at 10m. The Job is deleted at 20m.
+      - series: kube_job_failed{job="raftsman", instance="a", namespace="n", job_name="report", condition="true"}
+        values: 1x4 stale _x9 1x4 stale
+      - series: kube_job_failed{job="raftsman", instance="b", namespace="n", job_name="report", condition="true"}
+        values: 1x9 stale 1x8 stale
+      - series: kube_job_failed{job="raftsman", instance="c", namespace="n", job_name="report", condition="true"}
+        values: 1x9 stale 1x8 stale
+      - series: kube_job_failed{job="raftsman", instance="b", namespace="n", job_name="report", condition="false"}
+        values: 0x19 stale
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: RaftsmanJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, job_name: report}
+            exp_annotations:
+              summary: Job n/report has failed.
+              description: "Run: raftsman job why -n n report. Deleting the Job resolves this alert."
+      - {eval_time: 26m, alertname: RaftsmanJobFailed, exp_alerts: []}
+    promql_expr_test:
+      # One series, firing at each of the last 15 evaluations.
+      - expr: count_over_time(ALERTS{alertstate="firing"}[14m30s])
+        eval_time: 19m
+        exp_samples:
+          - labels: '{alertname="RaftsmanJobFailed", alertstate="firing", severity="warning", namespace="n", job_name="report"}'
+            value: 15
+      # The expression of KubeJobFailed, likewise.
+      - expr: count_over_time((kube_job_failed{job="kube-state-metrics"} > 0)[14m30s:1m])
+        eval_time: 19m
+        exp_samples:
+          - labels: '{job="kube-state-metrics", namespace="n", job_name="report", condition="true"}'
+            value: 15
+      - {expr: 'kube_job_failed{job="kube-state-metrics"}', eval_time: 26m, exp_samples: []}
+
+  - name: a CronJob raises one alert, with or without its failed Job, until a run succeeds
+    interval: 1m
+    input_series:
+      - {series: 'kube_job_failed{instance="a", namespace="n", job_name="sweep-1", condition="true"}', values: 1x2 stale}
+      - {series: 'kube_job_failed{instance="b", namespace="n", job_name="sweep-1", condition="true"}', values: 1x2 stale}
+      - {series: 'kube_job_owner{instance="a", namespace="n", job_name="sweep-1", owner_kind="CronJob"}', values: 1x2 stale}
+      - {series: 'kube_job_owner{instance="b", namespace="n", job_name="sweep-1", owner_kind="CronJob"}', values: 1x2 stale}
+      - {series: 'raftsman_cronjob_last_run_failed{instance="a", namespace="n", cronjob="sweep"}', values: 1x4 stale}
+      - {series: 'raftsman_cronjob_last_run_failed{instance="b", namespace="n", cronjob="sweep"}', values: 1x9 0x9}
+    promql_expr_test:
+      - expr: sum by (alertname) (count_over_time(ALERTS{alertname=~".*Job.*", job_name=""}[9m30s]))
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="RaftsmanCronJobFailed"}', value: 10}]
+      - {expr: 'ALERTS{job_name!=""}', eval_time: 2m, exp_samples: []}
+      - {expr: ALERTS, eval_time: 13m, exp_samples: []}
+
+  - name: only a Job that is still active after 12 hours is not completed
+    interval: 1m
+    input_series:
+      - {series: 'kube_job_status_start_time{instance="a", namespace="n", job_name="slow"}', values: -43000x10}
+      - {series: 'kube_job_status_start_time{instance="b", namespace="n", job_name="slow"}', values: -43000x10}
+      - {series: 'kube_job_status_active{instance="a", namespace="n", job_name="slow"}', values: 2x10}
+      - {series: 'kube_job_status_active{instance="b", namespace="n", job_name="slow"}', values: 2x10}
+      - {series: 'kube_job_status_start_time{instance="a", namespace="n", job_name="done"}', values: -43000x10}
+      - {series: 'kube_job_status_active{instance="a", namespace="n", job_name="done"}', values: 0x10}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 2m, exp_samples: []}
+      - expr: count by (alertname, job_name) (ALERTS)
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="RaftsmanJobNotCompleted", job_name="slow"}', value: 1}]
+      # The expression of KubeJobNotCompleted.
+      - expr: |
+          time() - max by (namespace, job_name, cluster) (kube_job_status_start_time{job="kube-state-metrics"}
+            and kube_job_status_active{job="kube-state-metrics"} > 0) > 43200
+        eval_time: 5m
+        exp_samples: [{labels: '{namespace="n", job_name="slow"}', value: 43300}]
+
+  - name: late and missed runs, but not because of a pause or a server that is behind
+    interval: 1m
+    input_series:
+      - {series: 'kube_cronjob_next_schedule_time{instance="a", namespace="n", cronjob="blocked"}', values: 60x30}
+      - {series: 'kube_cronjob_next_schedule_time{instance="b", namespace="n", cronjob="blocked"}', values: 60x30}
+      - {series: 'kube_cronjob_next_schedule_time{instance="a", namespace="n", cronjob="fine"}', values: 60x30}
+      - {series: 'kube_cronjob_next_schedule_time{instance="b", namespace="n", cronjob="fine"}', values: 60+60x30}
+      - {series: 'raftsman_cronjob_scheduled_runs_total{instance="a", namespace="n", cronjob="fine", outcome="missed"}', values: 3x90}
+      # The servers were down from 5m to 20m.
+      - series: raftsman_cronjob_scheduled_runs_total{instance="a", namespace="n", cronjob="outage", outcome="missed"}
+        values: 0x4 stale _x14 2x70
+      - series: raftsman_cronjob_scheduled_runs_total{instance="b", namespace="n", cronjob="outage", outcome="missed"}
+        values: _x20 2x70
+      - series: raftsman_cronjob_scheduled_runs_total{instance="a", namespace="n", cronjob="paused", outcome="missed"}
+        values: 0x9 359x80
+      - {series: 'kube_cronjob_spec_suspend{instance="a", namespace="n", cronjob="paused"}', values: 1x9 0x80}
+    promql_expr_test:
+      - expr: count by (alertname, cronjob) (count_over_time(ALERTS{alertstate="firing"}[90m]))
+        eval_time: 89m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanCronJobLate", cronjob="blocked"}', value: 1}
+          - {labels: '{alertname="RaftsmanCronJobMissed", cronjob="outage"}', value: 1}
+      - {expr: ALERTS, eval_time: 70m, exp_samples: []}
+
+  - name: each fault of the cluster raises one alert
+    interval: 1m
+    input_series:
+      - {series: 'raftsman_state_metrics_omitted{instance="a", class="failed_jobs"}', values: 0x9 5x30}
+      - {series: 'raftsman_state_metrics_omitted{instance="b", class="failed_jobs"}', values: 0x9 5x30}
+      - {series: 'raftsman_state_metrics_omitted{instance="a", class="other_complete_jobs"}', values: 5x40}
+      - {series: 'raftsman_agent_logs_dropped_total{instance="n1", reason="size"}', values: 0x9 1+1x30}
+      - {series: 'raftsman_agent_log_uploads_total{instance="n1", result="failed"}', values: 0x9 1+1x30}
+      - {series: 'raftsman_agent_log_uploads_total{instance="n2", result="failed"}', values: 0x9 1+1x30}
+      - {series: 'raftsman_history_dropped_total{instance="a", reason="full"}', values: 0x9 1+1x30}
+      - {series: 'raftsman_webhook_dropped_total{instance="a", webhook="w", reason="expired"}', values: 0x9 1+1x30}
+      # The delivering server changes at 20m.
+      - {series: 'raftsman_webhook_backlog{instance="a", webhook="w"}', values: 0x9 4x9 stale}
+      - {series: 'raftsman_webhook_backlog{instance="b", webhook="w"}', values: _x21 4x20}
+      - {series: 'raftsman_webhook_backlog{instance="b", webhook="busy"}', values: 4x40}
+      - {series: 'raftsman_webhook_deliveries_total{instance="b", webhook="busy", result="success"}', values: 0+9x40}
+      - {series: 'etcd_server_has_leader{job="raftsman", instance="a"}', values: 1x9 0x30}
+      - {series: 'etcd_server_has_leader{job="another-etcd", instance="e"}', values: 0x40}
+      - {series: 'raftsman_store_alarms{job="raftsman", instance="a"}', values: 0x9 1x30}
+      - {series: 'raftsman_store_alarms{job="raftsman", instance="b"}', values: 0x9 1x30}
+      - {series: 'raftsman_controllers_leading{instance="a"}', values: 1x4 0x35}
+      - {series: 'raftsman_controllers_leading{instance="b"}', values: 0x5 1x3 0x30}
+      - {series: 'raftsman_nodes{instance="a", ready="unknown"}', values: 0x9 1x30}
+      - {series: 'raftsman_nodes{instance="b", ready="unknown"}', values: 0x9 1x30}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 9m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanFailuresOmitted"}', value: 1}
+          - {labels: '{alertname="RaftsmanLogsDropped"}', value: 1}
+          - {labels: '{alertname="RaftsmanLogUploadsFailing"}', value: 1}
+          - {labels: '{alertname="RaftsmanHistoryDropped"}', value: 1}
+          - {labels: '{alertname="RaftsmanWebhookEventsDropped"}', value: 1}
+          - {labels: '{alertname="RaftsmanWebhookFailing"}', value: 1}
+          - {labels: '{alertname="RaftsmanNoLeader"}', value: 1}
+          - {labels: '{alertname="RaftsmanStoreAlarm"}', value: 1}
+          - {labels: '{alertname="RaftsmanControllersNotLeading"}', value: 1}
+          - {labels: '{alertname="RaftsmanNodeNotReady"}', value: 1}
