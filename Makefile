@@ -72,6 +72,7 @@ demo: rocksdb
 test: rocksdb peers
 	@scripts/needs.sh test
 	@scripts/python.sh
+	@scripts/promtool.sh
 	scripts/console.sh unit
 	cargo build --locked --workspace --bins
 	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests

@@ -5,6 +5,7 @@
 
 mod access;
 mod agent_recovery;
+mod alert_rules;
 mod apply;
 mod audit;
 mod backups;

@@ -10,12 +10,12 @@ const AGENT: &str = "crates/agent/src/";
 /// From the bottom. A module may import only from lower rows.
 const LAYERS: [&[&str]; 13] = [
     &["types", "complaint", "directory", "folders", "memory", "netlink"],
-    &["launch", "metrics", "output", "cdi", "silence", "conntrack"],
+    &["launch", "metrics", "cdi", "silence", "conntrack"],
     &["runtime", "sources"],
     &["cluster_view"],
     &["firewall", "dns", "network", "volumes"],
     &["sandbox"],
-    &["containers", "events", "report", "node"],
+    &["containers", "events", "report", "node", "log_spool"],
     &["shared"],
     &["health"],
     &["worker"],

@@ -104,6 +104,9 @@ pub struct ContainerArgs {
     /// Number of log files kept for each run of a container, including the current one, from 2 to 1000
     #[arg(long, value_name = "N", env = "RAFTSMAN_CONTAINER_LOG_MAX_FILES", default_value_t = Settings::DEFAULT.log_max_files, value_parser = clap::value_parser!(u64).range(2..=1000))]
     container_log_max_files: u64,
+    /// Size up to which the logs of deleted Pods are kept while they wait for the log archive, from 1Ki to 1Ti
+    #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_LOG_SPOOL_SIZE", default_value = "1Gi", value_parser = log_size)]
+    log_spool_size: u64,
 }
 
 impl ContainerArgs {
@@ -354,6 +357,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         network,
         dns: node.args.dns.settings()?,
         containers: node.args.containers.settings(),
+        log_spool_bytes: node.args.containers.log_spool_size,
         needs_overlay: node.args.mounts_overlays(),
         max_pods: node.args.max_pods,
         reserved: node.args.reserve,

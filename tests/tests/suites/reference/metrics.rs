@@ -6,12 +6,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use tests::cluster::{Daemon, job};
+use serde_json::{Value, json};
+use tests::cluster::Daemon;
 use tests::exposition::{Exposition, Family, scrape};
 use tests::generated::assert_current;
 use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::{Ran, binary, free_port, top};
+use tests::simulated::job;
 use tests::turn::LIGHT;
 
 const INTRODUCTION: &str = "\
@@ -33,8 +35,8 @@ const COMPONENTS: [(&str, &str); 6] = [
     ("Certificates and snapshots", "servers and agents that use TLS, and by servers with a snapshot schedule"),
 ];
 
-const PREFIXES: [&str; 8] =
-    ["apiserver_", "etcd_", "grpc_", "kubelet_", "process_", "raftsman_", "scheduler_", "workqueue_"];
+const PREFIXES: [&str; 9] =
+    ["apiserver_", "etcd_", "grpc_", "kube_", "kubelet_", "process_", "raftsman_", "scheduler_", "workqueue_"];
 
 /// The names that the sources register. A family without samples is not scraped, and must not go missing from the page.
 fn registered(directory: &Path, names: &mut BTreeSet<String>) {
@@ -43,7 +45,9 @@ fn registered(directory: &Path, names: &mut BTreeSet<String>) {
             registered(&path, names);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let source = std::fs::read_to_string(&path).unwrap();
-            let code = source.split("#[cfg(test)]").next().filter(|code| code.contains("prometheus_client::"));
+            let code = source.split("#[cfg(test)]").next().filter(|code| {
+                ["prometheus_client::", "const FAMILIES: &[Family<"].iter().any(|sign| code.contains(sign))
+            });
             let is_name = |text: &&str| {
                 PREFIXES.iter().any(|prefix| text.starts_with(prefix))
                     && text.chars().all(|c| c.is_ascii_lowercase() || c == '_')
@@ -86,11 +90,24 @@ fn start(directory: &Path, daemons: &mut Vec<Daemon>) -> [String; 6] {
         format!("server --init --pod-network=false --name=m --data-dir=m {ports} --listen-metrics={}", addresses[5]);
     daemons.push(launch("managed", managed));
     daemons.last_mut().unwrap().wait_ready();
-    let mut kubectl = Command::new(peer("kubectl"));
-    kubectl.args(["--server", &format!("http://{api}"), "create", "--raw", "/apis/batch/v1/namespaces/default/jobs"]);
-    let kubectl = kubectl.args(["-f", "-"]).env("KUBECONFIG", "/dev/null").env("HOME", directory);
-    Ran::with_input(kubectl, job("counted", "true", "").as_bytes()).ok();
+    create_workloads(directory, &api);
     addresses
+}
+
+/// Enough for a sample in every family about Jobs and CronJobs.
+fn create_workloads(directory: &Path, api: &str) {
+    let create = |resource: &str, object: Value| {
+        let mut kubectl = Command::new(peer("kubectl"));
+        let path = format!("/apis/batch/v1/namespaces/default/{resource}");
+        kubectl.args(["--server", &format!("http://{api}"), "create", "--raw", &path, "-f", "-"]);
+        Ran::with_input(kubectl.env("KUBECONFIG", "/dev/null").env("HOME", directory), object.to_string().as_bytes()).ok();
+    };
+    create("jobs", job("suspended", "", json!({"suspend": true, "activeDeadlineSeconds": 600})));
+    for (name, simulate) in [("succeeds", "exit=0"), ("fails", "exit=1")] {
+        let run = json!({"spec": job(name, simulate, json!({"backoffLimit": 0}))["spec"]});
+        let spec = json!({"schedule": "@every 2s", "startingDeadlineSeconds": 600, "jobTemplate": run});
+        create("cronjobs", json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}));
+    }
 }
 
 fn table<'a>(families: impl Iterator<Item = (&'a String, &'a Family)>) -> String {
