@@ -179,7 +179,8 @@ pub async fn run(
     let explainer = crate::explain::Explainer::new(registry.clone(), archive.clone());
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
     let router = rest::router(registry.clone(), metrics.requests.clone(), config.metrics.clone());
-    let router = router.merge(grpc::router(&registry, crate::log_archive::router(&archive))?.merge(grpc::explain::router(&registry, explainer.clone())).layer(counted));
+    let services = crate::log_archive::router(&archive).merge(grpc::explain::router(explainer.clone()));
+    let router = router.merge(grpc::router(&registry, services)?.layer(counted));
     let console_api = crate::console::api::router(registry.clone(), archive.clone(), metrics.requests);
     let router = router.merge(crate::console::router(&registry, config.console, tls.is_some(), console_api));
 
