@@ -31,6 +31,7 @@ pub mod pod_view;
 pub mod rejected;
 pub mod rush;
 mod standby;
+mod state_metrics;
 mod storage;
 mod storage_informers;
 pub mod ttl;

@@ -51,6 +51,7 @@ impl Metrics {
         let help = "Time from dequeuing a key to the response to its writes";
         registry.register("raftsman_reconcile_duration_seconds", help, metrics.took.clone());
         registry.register_collector(Box::new(Census { informers: Arc::downgrade(informers), fence }));
+        registry.register_collector(Box::new(crate::state_metrics::StateMetrics::new(informers)));
         metrics
     }
 

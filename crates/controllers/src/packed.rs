@@ -64,6 +64,8 @@ pub struct PackedCronJob {
     pub view: ObjectView,
     /// The keys of the CronJobs on whose runs its own depend.
     pub awaits: Box<[String]>,
+    /// The run that finished last has failed.
+    pub last_run_failed: bool,
     message: Box<[u8]>,
 }
 
@@ -73,8 +75,11 @@ impl PackedCronJob {
         let metadata = cron_job.metadata.get_or_insert_default();
         metadata.managed_fields = Vec::new();
         let view = ObjectView::new(CronJob::INFO, metadata);
-        let mut packed = PackedCronJob { view, awaits: Box::default(), message: cron_job.encode_to_vec().into() };
-        packed.awaits = packed.read().awaits().iter().map(|name| key_of(&packed.view.namespace, name)).collect();
+        let message = cron_job.encode_to_vec().into();
+        let mut packed = PackedCronJob { view, awaits: Box::default(), last_run_failed: false, message };
+        let read = packed.read();
+        packed.awaits = read.awaits().iter().map(|name| key_of(&packed.view.namespace, name)).collect();
+        packed.last_run_failed = read.status.is_some_and(|it| it.runs.last().is_some_and(|run| run.result == "Failed"));
         packed
     }
 
