@@ -1,23 +1,20 @@
 //! `ExplainService/Explain`: why a Job waits or why it failed.
 
-use std::sync::Arc;
-
 use axum::Router;
 use proto::raftsman_v1::explain_service_server::{ExplainService, ExplainServiceServer};
 use proto::raftsman_v1::{ExplainRequest, JobExplanation};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use super::{QUESTION, context, enter, grpc, namespace};
+use super::{QUESTION, context, grpc, namespace};
 use crate::explain::Explainer;
-use crate::registry::{Registry, pods};
+use crate::registry::pods;
 
 struct Service(Explainer);
 
-pub(crate) fn router(registry: &Arc<Registry>, explainer: Explainer) -> Router {
+pub(crate) fn router(explainer: Explainer) -> Router {
     let service = ExplainServiceServer::new(Service(explainer)).max_decoding_message_size(QUESTION);
-    let router = Routes::new(service).into_axum_router().reset_fallback();
-    router.route_layer(axum::middleware::from_fn_with_state(registry.clone(), enter))
+    Routes::new(service).into_axum_router().reset_fallback()
 }
 
 #[tonic::async_trait]
