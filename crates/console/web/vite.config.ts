@@ -12,6 +12,7 @@ export default defineConfig({
     target: 'es2022',
     cssCodeSplit: false,
     modulePreload: false,
+    license: { fileName: 'licenses.txt' },
     // The content security policy allows no data: URLs.
     assetsInlineLimit: 0,
     rolldownOptions: {

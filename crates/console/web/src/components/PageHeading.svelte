@@ -23,12 +23,8 @@
     gap: var(--s3);
   }
   @media (width < 760px) {
-    .cluster > :global(div:not(.title)) {
-      flex: 1 1 60%;
-    }
     .title {
-      flex: none;
-      margin-right: var(--s2);
+      flex-basis: 100%;
     }
   }
 </style>

@@ -32,7 +32,7 @@
   }
   @media (width < 760px) {
     select {
-      flex: 1 1 6rem;
+      flex: 1 1 8rem;
       max-width: none;
     }
   }

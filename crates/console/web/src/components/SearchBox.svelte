@@ -68,7 +68,7 @@
   }
   @media (width < 760px) {
     div {
-      flex: 1 1 100%;
+      flex: 1 1 10rem;
     }
   }
 </style>

@@ -99,7 +99,16 @@
     }
   }
   @media (width < 760px) {
+    nav {
+      flex-wrap: nowrap;
+      max-width: 100vw;
+      margin: -3px calc(-1 * var(--gutter));
+      padding: 3px var(--gutter);
+      overflow-x: auto;
+      scrollbar-width: none;
+    }
     a {
+      flex: none;
       gap: var(--s1);
       padding: 0 var(--s2);
       font-size: var(--text-s);

@@ -36,22 +36,34 @@
   const slots = $derived(order.slots);
   const total = $derived(Math.max(page.total, slots.length && page.from + slots.length));
 
+  // Only the rows near the screen are drawn, a few more with each scroll event.
+  const MARGIN = 8;
+  let first = $state(0);
+  let visible = $state(Math.ceil(innerHeight / (2 * rem)));
+  const skipped = $derived(Math.max(0, first - MARGIN - page.from));
+  const drawn = $derived(slots.slice(skipped, Math.max(0, first + visible + MARGIN - page.from)));
   let timer: ReturnType<typeof setTimeout> | undefined;
-  function measure() {
+
+  function request() {
     timer = undefined;
-    const next = rangeFor(Math.max(0, -body.getBoundingClientRect().top) / height, innerHeight / height);
+    const next = rangeFor(first, visible);
     if (next.from !== range.from || next.rows !== range.rows) range = next;
   }
-  const schedule = () => (timer ??= setTimeout(measure, 60));
+
+  function measure() {
+    first = Math.floor(Math.max(0, -body.getBoundingClientRect().top) / height);
+    visible = Math.ceil(innerHeight / height);
+    timer ??= setTimeout(request, 60);
+  }
 
   $effect(() => {
-    void [total, height];
-    schedule();
+    void total;
+    measure();
   });
   $effect(() => () => clearTimeout(timer));
 </script>
 
-<svelte:window onscroll={schedule} onresize={schedule} />
+<svelte:window onscroll={measure} onresize={measure} />
 
 <div class="table card" role="table" aria-label={label} aria-rowcount={total + 1} style:--row="{height}px">
   <div class="head" role="rowgroup">
@@ -62,14 +74,14 @@
     class="body"
     role="rowgroup"
     style:height="{total * height}px"
-    style:padding-top="{Math.min(page.from, total) * height}px"
+    style:padding-top="{Math.min(page.from + skipped, total) * height}px"
     {@attach order.attach}
   >
-    {#each slots as slot, index (slot.key)}
+    {#each drawn as slot, index (slot.key)}
       <div
         class={['row', { departed: slot.departed }]}
         role="row"
-        aria-rowindex={page.from + index + 2}
+        aria-rowindex={page.from + skipped + index + 2}
         title={slot.departed ? 'This row has moved or left the list, and may be out of date' : undefined}
         tabindex="-1"
         data-row

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { jobHref, parseAge, parseRoute, withParams } from './routes.ts';
+import { jobHref, parseAge, parseRoute, redirect, withParams } from './routes.ts';
 
 test('each view has a path', () => {
   assert.deepEqual(parseRoute('/ui/'), { view: 'jobs' });
@@ -34,6 +34,11 @@ test('a link to a Job names its attempt, and a name cannot change the path', () 
 test('changing one filter keeps the others', () => {
   assert.equal(withParams('/ui/jobs?ns=a&q=x', { q: 'b&c=d', from: 0 }), '/ui/jobs?ns=a&q=b%26c%3Dd&from=0');
   assert.equal(withParams('/ui/jobs?ns=a&q=x', { ns: '', q: undefined }), '/ui/jobs');
+});
+
+test('the link of an alert leads to its CronJob', () => {
+  assert.equal(redirect('/ui/cronjobs/data/nightly'), '/ui/crons?ns=data&q=nightly');
+  assert.equal(redirect('/ui/jobs/data/nightly'), undefined);
 });
 
 test('ages', () => {

@@ -9,6 +9,7 @@ const LISTS = ['jobs', 'history', 'crons', 'nodes'] as const;
 const TABS = new Map<string, JobTab>([
   ['', 'overview'],
   ['logs', 'logs'],
+  ['output', 'logs'],
   ['graph', 'graph'],
 ]);
 
@@ -23,6 +24,12 @@ export function parseRoute(pathname: string): Route {
   if (ns === undefined) return { view: oneOf(list, LISTS) ?? 'unknown' };
   const tab = TABS.get(suffix);
   return list === 'jobs' && name && tab && rest.length === 0 ? { view: 'job', ns, name, tab } : { view: 'unknown' };
+}
+
+/** Where a path of other tools leads. Alerts link to a CronJob, which is a row of the schedules. */
+export function redirect(pathname: string): string | undefined {
+  const [, ns, name] = /^\/ui\/cronjobs\/([\w.-]+)\/([\w.-]+)\/?$/.exec(pathname) ?? [];
+  return name && listHref('crons', { ns, q: name });
 }
 
 /** Applies `params` to the query of `url`. An empty or undefined value removes its parameter. */

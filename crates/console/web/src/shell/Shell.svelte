@@ -31,7 +31,8 @@
     if (connection.busy) return;
     if (router.savedScroll) scrollTo(0, router.savedScroll);
     router.savedScroll = 0;
-    if (keys.wantsRow) untrack(() => moveFocus(null, 1));
+    // The log view draws its rows after it has measured itself.
+    if (keys.wantsRow && !untrack(() => moveFocus(null, 1))) setTimeout(() => moveFocus(null, 1), 200);
     keys.wantsRow = false;
   });
   $effect(() => () => (overlay.proposal = overlay.toast = undefined));

@@ -73,9 +73,6 @@
     padding: var(--gutter) var(--gutter) 12dvh;
     background: var(--bar);
   }
-  :global(html):has(main) {
-    scrollbar-gutter: auto;
-  }
   .card {
     display: grid;
     grid-template-columns: minmax(0, 1fr);

@@ -108,6 +108,7 @@
   }
   .skip {
     position: absolute;
+    top: 0;
     padding: 0 var(--s4);
     background: var(--bar);
   }

@@ -39,8 +39,8 @@ class Keys {
   }
 }
 
-/** Focuses the neighbour of `current`, or else the first row on the screen. */
-export function moveFocus(current: Element | null, step: number): void {
+/** Focuses the neighbour of `current`, or else the first row on the screen. Returns whether there was one. */
+export function moveFocus(current: Element | null, step: number): boolean {
   const rows = [...document.querySelectorAll<HTMLElement>('[data-row]')];
   const onScreen = (row: HTMLElement) => {
     const top = Math.max(0, row.closest('[role="log"]')?.getBoundingClientRect().top ?? 0);
@@ -49,6 +49,7 @@ export function moveFocus(current: Element | null, step: number): void {
   const row = current ? rows[rows.indexOf(current as HTMLElement) + step] : rows.find(onScreen);
   (row?.querySelector<HTMLElement>('a.name') ?? row)?.focus({ preventScroll: true });
   row?.scrollIntoView({ block: 'nearest', inline: 'nearest' });
+  return row?.contains(document.activeElement) ?? false;
 }
 
 export const keys = new Keys();

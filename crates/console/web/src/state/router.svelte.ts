@@ -1,5 +1,8 @@
 // The current URL, and navigation without page loads.
-import { parseRoute, withParams, type Params } from '../lib/routes.ts';
+import { parseRoute, redirect, withParams, type Params } from '../lib/routes.ts';
+
+const target = redirect(location.pathname);
+if (target) history.replaceState(null, '', target + location.hash);
 
 class Router {
   pathname = $state(location.pathname);

@@ -50,8 +50,8 @@
       <div role="columnheader">Last 30 runs</div>
       <div role="columnheader" class="end">Next run</div>
       <div role="columnheader" class="day axis">
-        <span class="hidden">Next 24 hours</span>
-        {#each quarters.filter((time) => position(day, time) < 92) as time (time)}
+        Next 24 hours
+        {#each quarters.filter((time) => Math.abs(position(day, time) - 50) < 45) as time (time)}
           <span class="tick number" aria-hidden="true" style:left="{position(day, time)}%">
             {timeOfDay(time, 'minute')}
           </span>
@@ -124,11 +124,16 @@
   }
   .axis {
     position: relative;
-    height: 1.125rem;
+    height: 2rem;
+    line-height: 1.125rem;
   }
   .tick {
     position: absolute;
+    bottom: 0;
     translate: -50%;
+    font-size: 0.625rem;
+    font-weight: 400;
+    line-height: 1rem;
   }
   svg {
     display: block;

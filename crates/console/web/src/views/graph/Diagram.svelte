@@ -14,7 +14,7 @@
   const LABELS: Record<string, string> = { Failed: 'if failed', Finished: 'always', IndexComplete: 'by index' };
   const TONES = { Met: 'plain', Partial: 'busy', Waiting: 'plain', Failed: 'bad' };
 
-  const box = $derived({ width: narrow.current ? 150 : 190, height: 72 });
+  const box = $derived({ width: narrow.current ? 164 : 190, height: 72 });
   // As text, so that the layout is computed again only when the shape of the graph changes, and not with each state.
   const topology = $derived(
     JSON.stringify({
@@ -163,6 +163,7 @@
   p {
     display: flex;
     justify-content: space-between;
+    white-space: nowrap;
     font-size: var(--text-s);
   }
 </style>

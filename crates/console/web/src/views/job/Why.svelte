@@ -106,4 +106,13 @@
   pre {
     white-space: pre-wrap;
   }
+  @media (width < 760px) {
+    h2 {
+      font-size: 0.875rem;
+    }
+    .lead,
+    .failure {
+      padding: var(--s3);
+    }
+  }
 </style>

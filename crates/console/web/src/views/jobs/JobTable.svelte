@@ -33,7 +33,7 @@
 {/snippet}
 
 <div class="jobs">
-  <VirtualTable label="Jobs" {page} {filters} bind:range key={(job) => job.uid} heights={{ wide: 2.375, narrow: 4.75 }}>
+  <VirtualTable label="Jobs" {page} {filters} bind:range key={(job) => job.uid} heights={{ wide: 2.375, narrow: 5.25 }}>
     {#snippet head()}
       {@render sortable('State', 'state')}
       {@render sortable('Job', 'name')}
@@ -51,7 +51,7 @@
         {#if job.deleted}<span class="tag">deleted</span>{/if}
       </div>
       <div role="cell" class="ns muted clip roomy">{job.ns}</div>
-      <div role="cell" class={['why clip', { muted: !job.why || job.retriedAs }]} title={printable(job.why)}>
+      <div role="cell" class={['why', { muted: !job.why || job.retriedAs }]} title={printable(job.why)}>
         {#if job.retriedAs}
           <a class="toned" data-tone={STATES[job.retriedAs.state].tone} href={jobHref({ ...job, ...job.retriedAs })}>
             Retry {STATES[job.retriedAs.state].word.toLowerCase()}
@@ -63,7 +63,11 @@
       <div role="cell" class="duration end"><RunTime run={job} /></div>
       <div role="cell" class="age muted end"><Ago time={sort ? job.created : job.ended} /></div>
       <div role="cell" class="actions">
-        {#if job.actions.retry}<ActionButton action="retry" target={job} look="small" />{/if}
+        {#if job.actions.retry && job.retriedAs?.state !== 'succeeded'}<ActionButton
+            action="retry"
+            target={job}
+            look="small"
+          />{/if}
         <a class="button small quiet" href={jobHref(job, 'logs')} aria-keyshortcuts="o">Logs</a>
       </div>
     {/snippet}
@@ -90,6 +94,15 @@
   }
   [role='columnheader'] {
     white-space: nowrap;
+  }
+  .why {
+    display: -webkit-box;
+    overflow: hidden;
+    -webkit-box-orient: vertical;
+    -webkit-line-clamp: 2;
+    line-clamp: 2;
+    line-height: 1.25;
+    overflow-wrap: anywhere;
   }
   .job,
   .actions {

@@ -34,7 +34,7 @@
 {/snippet}
 
 <PageHeading title="Jobs">
-  <SearchBox placeholder="Filter by name or cause" />
+  <SearchBox placeholder="Filter name or cause" />
   <NamespaceSelect />
   <CronFilter />
 </PageHeading>

@@ -20,7 +20,7 @@
   }
   const { lines, query, label, wraps, live, labelWidth }: Props = $props();
 
-  let list = $state<Virtualizer<Line>>();
+  let list = $state.raw<Virtualizer<Line>>();
   let box: HTMLElement;
   const at = $derived(router.param('at'));
   let following = $state(!router.param('at'));
@@ -33,21 +33,34 @@
     const view = list;
     if (!view) return;
     const [all, target] = [lines, at];
-    if (following && target === reached) untrack(() => view.scrollToIndex(all.length - 1, { align: 'end' }));
+    if (following && !target) untrack(stayAtEnd);
     else untrack(() => keepPlace(view, all, target));
   });
 
+  function stayAtEnd() {
+    if (following) box.scrollTop = box.scrollHeight;
+  }
+
+  // The height of the list changes as its lines are measured.
+  $effect(() => {
+    const observer = new ResizeObserver(() => requestAnimationFrame(() => box && stayAtEnd()));
+    for (const element of [box, ...box.children]) observer.observe(element);
+    return () => observer.disconnect();
+  });
+
   function keepPlace(view: Virtualizer<Line>, all: readonly Line[], target: string) {
+    if (!target) reached = '';
     if (target !== reached) {
       const index = indexAt(all, target);
       // The line may still be on its way.
       if (index < all.length) reached = target;
-      if (!target) return;
+
       following = false;
       anchor = undefined;
       view.scrollToIndex(Math.min(index, all.length - 1), { align: 'center' });
     } else if (anchor?.line && all[anchor.index] !== anchor.line) {
-      anchor.index = indexAt(all, anchor.line.time);
+      const index = indexAt(all, anchor.line.time);
+      anchor.index = Math.max(index, all.indexOf(anchor.line, index));
       view.scrollToIndex(anchor.index, { align: target ? 'center' : 'start' });
     }
   }
@@ -57,7 +70,7 @@
     if (distance < 4 && offset > lastOffset && !at) following = true;
     else if (distance > 24 && offset < lastOffset) following = false;
     lastOffset = offset;
-    const index = list?.findItemIndex(offset + (at ? box.clientHeight / 2 : 0)) ?? 0;
+    const index = list?.findItemIndex(offset + (at ? box.clientHeight / 2 : 4)) ?? 0;
     anchor = { index, line: lines[index] };
   }
 
@@ -67,9 +80,8 @@
   }
 
   function follow() {
-    reached = '';
     router.replace({ at: undefined });
-    following = true;
+    [reached, following] = ['', true];
     box.focus();
   }
 </script>
@@ -84,6 +96,9 @@
     aria-live="off"
     tabindex="0"
     {@attach takeFocus}
+    onwheel={(event) => {
+      if (event.deltaY < 0 && box.scrollTop > 0) following = false;
+    }}
   >
     <Virtualizer bind:this={list} data={lines} getKey={(line) => line.id} itemSize={20} {onscroll}>
       {#snippet children(line)}
@@ -117,6 +132,10 @@
     inset: 0;
     overflow: auto;
     font: var(--text-s) / 1.25rem var(--mono);
+  }
+  .log:focus-visible {
+    outline-width: 1px;
+    outline-offset: -1px;
   }
   .line {
     display: flex;
@@ -166,6 +185,8 @@
     }
     .wraps .line {
       display: block;
+      padding-left: var(--s5);
+      text-indent: calc(-1 * var(--s4));
     }
     .wraps .source {
       white-space: normal;

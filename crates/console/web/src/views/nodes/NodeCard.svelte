@@ -40,7 +40,7 @@
   {#if node.problems.length > 0}
     <p class="toned" data-tone="warn"><strong>{printable(node.problems.join(', '))}</strong></p>
   {/if}
-  <dl>
+  <dl title="Requested by Pods, and allocatable">
     {#each meters as [label, key, format] (key)}
       {const requested = $derived(node.requested?.[key])}
       <dt class="muted">{label}</dt>

@@ -23,7 +23,9 @@
   );
 </script>
 
-<PageHeading title="Nodes"><SearchBox placeholder="Filter by name" /></PageHeading>
+<PageHeading title="Nodes" about="What Pods request, out of what each node offers">
+  <SearchBox placeholder="Filter by name" />
+</PageHeading>
 <StateFilter states={['down', 'cordoned', 'ready']} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the nodes" />
