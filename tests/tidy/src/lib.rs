@@ -14,7 +14,7 @@ mod reference;
 mod source;
 
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
-const EDGES: [(&str, &[&str]); 17] = [
+const EDGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("api", &["proto"]),
     ("transport", &[]),
