@@ -64,7 +64,7 @@ async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>) -
     if registry.caches.subscribe().wait_for(|revision| *revision > 0).await.is_err() {
         return Ok(());
     }
-    let (now, stored) = (registry.now().timestamp(), records::list::<Holder>(&registry.caches, PREFIX));
+    let (now, mut stored) = (registry.now().timestamp(), records::list::<Holder>(&registry.caches, PREFIX));
     let mut own_key = None;
     if let Some(store) = store {
         let location = store.id().await.map_err(status::internal_error)?.to_owned();
@@ -78,10 +78,10 @@ async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>) -
             registry.records().commit(Transaction::default().put(key, &own)).await?;
         }
     }
-    for record in stored.iter().filter(|record| Some(&record.key) != own_key.as_ref()) {
+    stored.retain(|record| Some(&record.key) != own_key.as_ref());
+    for record in &stored {
         let holder = &record.value;
-        let is_replaced = holder.url == config.url && holder.name == config.name;
-        let is_replaced = is_replaced || (holder.member && config.is_member && holder.name == config.name);
+        let is_replaced = holder.name == config.name && (holder.url == config.url || (holder.member && config.is_member));
         if is_replaced || holder.expires < now || was_removed(registry, holder).await? {
             let deletion = Transaction::default().require(&record.key, record.revision).delete(&record.key);
             registry.records().commit(deletion).await?;

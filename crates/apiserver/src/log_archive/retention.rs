@@ -10,6 +10,7 @@ use std::time::Duration;
 use api::status::StatusError;
 use api::time::Instant;
 use futures::TryStreamExt;
+use futures::stream::FuturesUnordered;
 use object_store::ObjectMeta;
 use object_store::path::Path as Key;
 use parking_lot::Mutex;
@@ -94,8 +95,10 @@ impl Sweep<'_> {
         self.registry.caches.consistent().await?;
         let namespaces = self.registry.caches.kind(crate::strategy::namespaces()).view("", 0).objects;
         let existing: HashSet<String> = namespaces.iter().map(|namespace| namespace.uid()).collect();
-        for prefix in prefixes.iter().filter(|prefix| prefix.filename().is_some_and(|uid| !existing.contains(uid))) {
-            self.visit(prefix, |_| Some("namespace")).await?;
+        for prefix in &prefixes {
+            if prefix.filename().is_some_and(|uid| !existing.contains(uid)) {
+                self.visit(prefix, |_| Some("namespace")).await?;
+            }
         }
         Ok(())
     }
@@ -127,7 +130,7 @@ impl Sweep<'_> {
             let mut objects: Vec<_> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
             objects.sort_by_key(|object| std::cmp::Reverse(object.last_modified));
             while let Some(oldest) = objects.pop().filter(|_| left > 0) {
-                left = left.saturating_sub(self.delete(&oldest, reason).await?);
+                left = left.saturating_sub(self.delete(oldest, reason).await?);
             }
         }
         Ok(())
@@ -135,14 +138,21 @@ impl Sweep<'_> {
 
     /// Deletes the objects under `prefix` for which `decide` returns a reason, and returns their size.
     async fn visit(&self, prefix: &Key, decide: impl Fn(&ObjectMeta) -> Option<&'static str>) -> Result<u64, Error> {
-        let objects = self.store.client().await?.list(Some(prefix)).map_err(|error| self.store.error(&error));
-        let unwanted = objects.try_filter_map(|object| std::future::ready(Ok(decide(&object).map(|why| (object, why)))));
-        let deletions = unwanted.map_ok(|(object, why)| async move { self.delete(&object, why).await });
-        let sizes = deletions.try_buffer_unordered(DELETIONS_AT_ONCE);
-        Ok(sizes.try_fold(0, |sum, bytes| std::future::ready(Ok(sum + bytes))).await?)
+        let mut objects = self.store.client().await?.list(Some(prefix));
+        let (mut deletions, mut bytes) = (FuturesUnordered::new(), 0);
+        while let Some(object) = objects.try_next().await.map_err(|error| self.store.error(&error))? {
+            let Some(reason) = decide(&object) else { continue };
+            bytes += charge(object.size);
+            deletions.push(self.delete(object, reason));
+            if deletions.len() == DELETIONS_AT_ONCE {
+                while deletions.try_next().await?.is_some() {}
+            }
+        }
+        while deletions.try_next().await?.is_some() {}
+        Ok(bytes)
     }
 
-    async fn delete(&self, object: &ObjectMeta, reason: &'static str) -> Result<u64, store::Error> {
+    async fn delete(&self, object: ObjectMeta, reason: &'static str) -> Result<u64, store::Error> {
         self.store.delete(&object.location).await?;
         self.metrics.deleted(reason).inc();
         self.adjust(|bytes| bytes.saturating_sub(charge(object.size)));
