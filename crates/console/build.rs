@@ -1,5 +1,6 @@
 //! Compresses the files of `dist/` and writes the table that `lib.rs` includes. It needs no Node: `dist/` is committed.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -40,13 +41,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Relative paths and contents, in a fixed order.
-fn read(dist: &Path) -> Result<Vec<(String, Vec<u8>)>, Box<dyn Error>> {
-    let mut files = Vec::new();
-    for entry in walkdir::WalkDir::new(dist).sort_by_file_name() {
+/// The content of each file, by its relative path.
+fn read(dist: &Path) -> Result<BTreeMap<String, Vec<u8>>, Box<dyn Error>> {
+    let mut files = BTreeMap::new();
+    for entry in walkdir::WalkDir::new(dist) {
         let entry = entry?;
         if entry.file_type().is_file() {
-            files.push((entry.path().strip_prefix(dist)?.display().to_string(), std::fs::read(entry.path())?));
+            files.insert(entry.path().strip_prefix(dist)?.display().to_string(), std::fs::read(entry.path())?);
         }
     }
     Ok(files)
