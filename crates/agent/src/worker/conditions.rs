@@ -35,8 +35,11 @@ pub fn conditions(
 ) -> Vec<PodCondition> {
     let before = pod.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let containers_ready = containers_ready(pod, status, lives);
+    // A kubelet has these only in events, from which a Job could not tell why it waits.
+    let error = lives.iter().find_map(|life| life.sandbox_error.clone()).filter(|_| !over);
+    let (reason, message) = error.unwrap_or_default();
     let own = [
-        ("PodReadyToStartContainers", Verdict { holds: has_sandbox, reason: "", message: String::new() }),
+        ("PodReadyToStartContainers", Verdict { holds: has_sandbox, reason, message }),
         ("Initialized", initialized(pod, status, lives)),
         ("Ready", ready(pod, &containers_ready, before)),
         ("ContainersReady", containers_ready),

@@ -32,6 +32,8 @@ pub struct Life {
     /// Restarts that followed a failure, over all its life: what a Job with restartPolicy Always counts.
     pub failures: u32,
     pub blocked: Option<Blocked>,
+    /// The reason and message of the failed set-up of the Pod's sandbox that it waits for.
+    pub sandbox_error: Option<(&'static str, String)>,
     /// Of the latest start; empty: an agent before this one made it.
     pub image_id: String,
     /// What the hooks and probes of the latest start have said.

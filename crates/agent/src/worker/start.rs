@@ -65,8 +65,7 @@ impl Worker {
         };
         match connected {
             Ok(given) => {
-                let blocked = self.lives.iter_mut().filter_map(|life| life.blocked.as_mut());
-                blocked.filter(|blocked| blocked.reason.is_empty()).for_each(|blocked| blocked.message.clear());
+                self.lives.iter_mut().for_each(|life| life.sandbox_error = None);
                 given
                     .warnings
                     .iter()
@@ -153,13 +152,14 @@ impl Worker {
         }
     }
 
-    /// Nothing of the Pod can start without its sandbox. Its containers are still being created, and their message says why.
+    /// Nothing of the Pod can start without its sandbox. Its containers are still being created, and a condition says why.
     fn wait_for_sandbox(&mut self, error: &sandbox::Error) -> ControlFlow<(), Files> {
         let (reason, message) = error.event();
         self.shared.teller.of_pod(&self.pod, reason, &message);
         let until = Utc::now() + self.sandbox.back_off(error);
         for life in self.lives.iter_mut().filter(|life| !life.is_running()) {
-            life.blocked = Some(Blocked { reason: String::new(), message: format!("{reason}: {message}"), until });
+            life.blocked = Some(Blocked { reason: String::new(), message: String::new(), until });
+            life.sandbox_error = Some((reason, message.clone()));
         }
         Break(())
     }

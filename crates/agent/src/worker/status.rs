@@ -223,15 +223,13 @@ impl Context<'_> {
                 }),
                 ..ContainerState::default()
             },
-            None => {
-                let reason = match &life.blocked {
-                    Some(blocked) if !blocked.reason.is_empty() => &blocked.reason,
-                    _ if member.role == Role::Ephemeral => "ContainerCreating",
-                    _ if self.has_init() && (member.role == Role::Main || member.index > 0) => "PodInitializing",
-                    _ => "ContainerCreating",
-                };
-                waiting(reason, life.blocked.as_ref().map(|blocked| blocked.message.clone()).unwrap_or_default())
-            }
+            None => match &life.blocked {
+                Some(blocked) if !blocked.reason.is_empty() => waiting(&blocked.reason, blocked.message.clone()),
+                _ if member.role == Role::Ephemeral => waiting("ContainerCreating", String::new()),
+                _ if self.has_init() && member.role == Role::Main => waiting("PodInitializing", String::new()),
+                _ if self.has_init() && member.index > 0 => waiting("PodInitializing", String::new()),
+                _ => waiting("ContainerCreating", String::new()),
+            },
         }
     }
 
