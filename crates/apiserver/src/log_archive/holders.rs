@@ -49,18 +49,19 @@ pub fn others(caches: &Caches, own: Option<&str>) -> Vec<Vec<Holder>> {
 }
 
 pub async fn run(registry: &Registry, config: &Config, store: Option<&Store>) {
-    let mut last_problem = String::new();
+    let (mut last_problem, mut is_first) = (String::new(), true);
     loop {
-        let problem = maintain(registry, config, store).await.err().map(|error| error.to_string()).unwrap_or_default();
+        let problem = maintain(registry, config, store, is_first).await.err().map(|error| error.to_string()).unwrap_or_default();
         if !problem.is_empty() && problem != last_problem {
             tracing::warn!(error = problem, "cannot advertise the log archive; retrying");
         }
+        is_first &= !problem.is_empty();
         last_problem = problem;
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>) -> Result<(), StatusError> {
+async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>, is_first: bool) -> Result<(), StatusError> {
     if registry.caches.subscribe().wait_for(|revision| *revision > 0).await.is_err() {
         return Ok(());
     }
@@ -82,7 +83,8 @@ async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>) -
     for record in &stored {
         let holder = &record.value;
         let is_replaced = holder.name == config.name && (holder.url == config.url || (holder.member && config.is_member));
-        if is_replaced || holder.expires < now || was_removed(registry, holder).await? {
+        // Only at the start, so that two servers which look alike do not keep deleting each other's record.
+        if (is_first && is_replaced) || holder.expires < now || was_removed(registry, holder).await? {
             let deletion = Transaction::default().require(&record.key, record.revision).delete(&record.key);
             registry.records().commit(deletion).await?;
         }

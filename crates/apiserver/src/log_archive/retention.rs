@@ -61,13 +61,13 @@ pub async fn run(registry: &Registry, config: &Config, store: &Store, metrics: &
                 (due, is_full) = (if outcome.is_ok() { started + interval } else { started }, false);
             }
         }
-        // A large archive that stays full must not keep a CPU busy.
-        tokio::time::sleep(PAUSE.max(started.elapsed() * 2)).await;
         if let Err(error) = outcome {
             tracing::warn!(%error, "cannot delete expired logs from the log archive; retrying");
             tokio::time::sleep(RETRY_AFTER).await;
             continue;
         }
+        // A large archive that stays full must not keep a CPU busy.
+        tokio::time::sleep(PAUSE.max(started.elapsed() * 2)).await;
         tokio::select! {
             () = tokio::time::sleep_until(due) => {}
             () = store.is_full.notified() => is_full = true,

@@ -1,13 +1,14 @@
 //! The whole archive as one server sees it: its own store, and those of the other servers.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::status::{self, StatusError};
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, future};
 use object_store::path::Path as Key;
+use parking_lot::Mutex;
 use proto::raftsman_v1::{LogRun, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
 use tokio::sync::Semaphore;
 
@@ -20,10 +21,12 @@ use crate::context::RequestContext;
 use crate::registry::{Registry, Target, pods};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Every node retries while the store is down.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Objects that are being fetched at once.
 const FETCHES_MAX: usize = 32;
 /// Memory for the compressed logs that are being read.
-pub(super) const READ_BYTES_MAX: usize = 256 << 20;
+const READ_BYTES_MAX: usize = 256 << 20;
 
 /// Stores, lists and reads the logs of Jobs.
 pub struct LogArchive {
@@ -33,6 +36,7 @@ pub struct LogArchive {
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
     pub(super) read_bytes: Arc<Semaphore>,
+    failure_logged: Mutex<Option<Instant>>,
 }
 
 /// The prefix of this cluster's objects, so that clusters which share a bucket never delete each other's.
@@ -59,6 +63,7 @@ impl LogArchive {
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
+            failure_logged: Mutex::default(),
         })
     }
 
@@ -77,7 +82,11 @@ impl LogArchive {
 
     /// What users are told about a failure of this server's store. The cause goes to the server's log.
     pub(super) fn failed(&self, error: &store::Error) -> StatusError {
-        tracing::warn!(%error, "a request to the log archive failed");
+        let mut logged = self.failure_logged.lock();
+        if logged.is_none_or(|at| at.elapsed() > FAILURE_LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            tracing::warn!(%error, "a request to the log archive failed");
+        }
         let name = &self.config.name;
         status::service_unavailable(format!("the log archive of server {name} is unavailable; that server logs the cause"))
     }
@@ -140,6 +149,8 @@ impl LogArchive {
     ) -> Result<T, StatusError> {
         for Holder { name, url, .. } in holders {
             let outcome = match self.config.peers.as_deref() {
+                // This server would ask itself.
+                _ if *url == self.config.url => Ok(Err("it has this server's URL; set --advertise-api".into())),
                 Some(peers) => tokio::time::timeout(PEER_TIMEOUT, call(peers, url)).await,
                 None => Ok(Err("this server has no control-plane.kubeconfig".into())),
             };
