@@ -116,7 +116,7 @@ fn report(what: &str, wrong: &[String]) {
 fn crates_depend_only_downwards() {
     let members: BTreeSet<&str> = EDGES.iter().map(|(name, _)| *name).collect();
     let mut wrong = Vec::new();
-    for (name, may) in EDGES {
+    for &(name, may) in EDGES {
         let folder = if name == "tests" { root().join(name) } else { root().join("crates").join(name) };
         let manifest: toml::Table = fs::read_to_string(folder.join("Cargo.toml")).unwrap().parse().unwrap();
         assert_eq!(manifest["package"]["name"].as_str(), Some(name));
