@@ -33,6 +33,7 @@ const NEW: Life = Life {
     crashes: 0,
     failures: 0,
     blocked: None,
+    sandbox_error: None,
     image_id: String::new(),
     health: Health { is_started: false, is_ready: false, condemned: None },
     stop_by: None,
