@@ -9,6 +9,7 @@ use proto::raftsman_v1::{HistoryListRequest, HistoryListResponse};
 
 use super::{catch_up, may_get, require_get};
 use crate::context::RequestContext;
+use crate::job_record::Located;
 use crate::job_record::index::Entry;
 use crate::registry::Registry;
 
@@ -73,8 +74,8 @@ pub(crate) async fn list(
     Ok(HistoryListResponse { records, r#continue: token, remaining: remaining as u64 })
 }
 
-/// The entries of one page with their namespace UIDs, and the number of further matches.
-fn select(registry: &Registry, scopes: &[Scope], filter: &Filter<'_>) -> (Vec<(Arc<str>, Arc<Entry>)>, usize) {
+/// The entries of one page, and the number of further matches.
+fn select(registry: &Registry, scopes: &[Scope], filter: &Filter<'_>) -> (Vec<Located>, usize) {
     let index = registry.records.index();
     let mut matches: Vec<(&Arc<Entry>, &Arc<str>)> = Vec::new();
     for scope in scopes {

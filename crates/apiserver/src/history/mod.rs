@@ -7,7 +7,6 @@ use api::status::{self, StatusError};
 use api::time::Instant;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::JobRecord;
-use tokio::sync::watch;
 
 pub(crate) use list::list;
 pub(crate) use pruner::prune;
@@ -102,16 +101,6 @@ pub(crate) fn last_runs(
     let runs = runs.into_iter().flatten().rev().take_while(|run| run.end >= cutoff).take(count);
     runs.map(|run| Run { name: run.name.to_string(), uid: run.uid.to_string(), result: run.result, start: run.start, end: run.end })
         .collect()
-}
-
-/// The UID of the namespace of this name.
-pub(crate) fn namespace_uid(registry: &Registry, namespace: &str) -> Option<String> {
-    registry.namespace_uid(namespace)
-}
-
-/// Signals whenever records are added or removed.
-pub(crate) fn changes(registry: &Registry) -> watch::Receiver<u64> {
-    registry.records.changes()
 }
 
 async fn read(registry: &Registry, namespace_uid: &str, name: &str, uid: &str) -> Result<Option<JobRecord>, StatusError> {

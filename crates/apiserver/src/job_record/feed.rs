@@ -114,7 +114,6 @@ fn changed(records: &Records, revision: i64) {
     }
     drop(index);
     advance(records, revision);
-    records.changes.send_modify(|count| *count += 1);
 }
 
 fn advance(records: &Records, revision: i64) {

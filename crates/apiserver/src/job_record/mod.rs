@@ -44,6 +44,9 @@ pub(crate) const BATCH: usize = 120;
 const INDEX_TIMEOUT: Duration = Duration::from_secs(20);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(25);
 
+/// A namespace UID, and an entry of that namespace.
+pub(crate) type Located = (Arc<str>, Arc<Entry>);
+
 /// One API server's view of the records.
 pub(crate) struct Records {
     config: Config,
@@ -51,8 +54,6 @@ pub(crate) struct Records {
     index: RwLock<Index>,
     /// The store revision that the index has reached; 0 until it is loaded.
     revision: watch::Sender<i64>,
-    /// Counts the changes of the index.
-    changes: watch::Sender<u64>,
     /// Makes the feed ask the store for a progress notification.
     progress: Notify,
     /// Wakes the pruner when the size limit is exceeded.
@@ -70,7 +71,6 @@ impl Records {
             storage,
             index: RwLock::default(),
             revision: watch::Sender::new(0),
-            changes: watch::Sender::new(0),
             progress: Notify::new(),
             full: Notify::new(),
             quota: AtomicU64::new(0),
@@ -80,10 +80,6 @@ impl Records {
 
     pub fn index(&self) -> RwLockReadGuard<'_, Index> {
         self.index.read()
-    }
-
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.subscribe()
     }
 
     pub fn limits(&self) -> Limits {
@@ -127,11 +123,11 @@ impl Records {
         found.filter(|entry| entry.end >= self.cutoff(now))
     }
 
-    /// Reads records by namespace UID and entry, without those that have been pruned meanwhile.
+    /// Reads these records, without those that have been pruned meanwhile.
     ///
     /// # Errors
     /// The store's.
-    pub async fn read(&self, entries: &[(Arc<str>, Arc<Entry>)]) -> Result<Vec<JobRecord>, StatusError> {
+    pub async fn read(&self, entries: &[Located]) -> Result<Vec<JobRecord>, StatusError> {
         let mut records = Vec::with_capacity(entries.len());
         for batch in entries.chunks(BATCH) {
             let values = self.values(batch.iter().map(|(namespace, entry)| keys::record(namespace, &entry.uid))).await?;

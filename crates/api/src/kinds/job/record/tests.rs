@@ -64,7 +64,7 @@ fn the_result_and_the_end_time_follow_the_last_condition() {
 fn jobs_that_differ_only_in_what_is_theirs_share_a_template() {
     let template = |name: &str, argument: &str| {
         let mut job = job(name, argument);
-        job.metadata_mut().annotations.insert(cron_run::SCHEDULED_TIMESTAMP.into(), name.into());
+        job.metadata.get_or_insert_default().annotations.insert(cron_run::SCHEDULED_TIMESTAMP.into(), name.into());
         job.spec.as_mut().unwrap().depends_on.push(JobDependency { name: format!("{name}-in"), ..Default::default() });
         split(&job, at(0), TEMPLATE_MAX).1.unwrap()
     };
@@ -117,7 +117,7 @@ proptest! {
         failed in prop::sample::select(vec![0, 10, 3000]),
     ) {
         let mut job = ended(job("a", &texts[0]), "Failed", "");
-        let meta = job.metadata_mut();
+        let meta = job.metadata.get_or_insert_default();
         meta.annotations = (0..counts[0]).map(|key| (key.to_string(), texts[1].clone())).collect();
         meta.owner_references = vec![OwnerReference { name: texts[2].clone(), ..Default::default() }; counts[1]];
         let on = JobDependency { name: "x".repeat(200), ..Default::default() };
