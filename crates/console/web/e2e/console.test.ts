@@ -123,6 +123,9 @@ test('markup and control characters in logs, names and messages stay text', asyn
     );
   };
   await visit('/ui/jobs/team-b/markup');
+  await text(MARKUP).waitFor();
+  await requireText();
+  await activate(page, link('Details'));
   await text(/^event.*<img src=x/).waitFor();
   await requireText();
   await activate(page, link('Logs'));
@@ -157,6 +160,8 @@ test('axe-core finds nothing in any view, in either theme', async () => {
   await activate(page, link('Jobs').first());
   await check('waits');
   await activate(page, link('markup'));
+  await check(MARKUP);
+  await activate(page, link('Details'));
   await check(/^event/);
   await activate(page, link('Logs'));
   await check(MARKUP);

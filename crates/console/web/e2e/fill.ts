@@ -33,8 +33,8 @@ function app(image: string, command: string, { container, pod, ...options }: Job
     ...options,
     container: {
       image: `registry.example.com/${image}`,
-      command: ['sh', `/tmp/app/${script}.sh`, ...args],
-      volumeMounts: [{ name: 'app', mountPath: '/tmp/app' }],
+      command: ['sh', `/srv/${script}.sh`, ...args],
+      volumeMounts: [{ name: 'app', mountPath: '/srv' }],
       resources: { requests: { cpu: '200m', memory: '1Gi' } },
       ...container,
     },

@@ -12,6 +12,7 @@ const VIEWS = {
   job: '/ui/jobs/analytics/reindex-products',
   'job-running': '/ui/jobs/analytics/backfill-sessions',
   'job-waiting': '/ui/jobs/ml/train-ranker-large',
+  details: '/ui/jobs/analytics/reindex-products/details',
   logs: '/ui/jobs/analytics/reindex-products/logs',
   graph: '/ui/jobs/analytics/join-customers/graph',
   schedules: '/ui/crons',

@@ -20,8 +20,9 @@ fn each_part_needs_its_permission_and_streams_end_without_it() {
     }
     assert!(viewer.get("/ui/api/explain?ns=NS&name=failed").to_string().contains("confidential"));
 
-    let mut streams = ["rows/jobs", "rows/crons", "rows/history", "rows/job?ns=NS&name=held", "api/logs?ns=NS&name=held"]
-        .map(|path| viewer.open(&format!("/ui/{path}")));
+    let mut streams =
+        ["rows/jobs", "rows/crons", "rows/history", "rows/job?ns=NS&name=held", "api/logs?ns=NS&name=held"]
+            .map(|path| viewer.open(&format!("/ui/{path}")));
     for stream in &streams {
         stream.until(|value| value["kind"] != "Status");
     }
@@ -34,7 +35,10 @@ fn each_part_needs_its_permission_and_streams_end_without_it() {
     client.kubectl(&["create", "rolebinding", "jobs", "--role=jobs", &account]).ok();
     assert_eq!(viewer.until("/ui/rows/jobs?", |_| true)["total"], 2);
     let page = viewer.get("/ui/rows/job?ns=NS&name=failed");
-    assert!(page["mayReadLogs"] == false && ["pods", "strip", "events"].iter().all(|part| page[part].is_null()), "{page}");
+    assert!(
+        page["mayReadLogs"] == false && ["pods", "strip", "events"].iter().all(|part| page[part].is_null()),
+        "{page}"
+    );
     assert!(!viewer.get("/ui/api/explain?ns=NS&name=failed").to_string().contains("confidential"));
     for path in ["api/logs?ns=NS&name=failed", "api/download?ns=NS&name=failed", "rows/crons"] {
         assert_eq!(viewer.send("GET", &format!("/ui/{path}")).0, 403, "{path}");

@@ -54,21 +54,26 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
     let client = cluster.client();
     let (admin, viewer) = (Console::admin(&client), Console::with_role(&client, "view"));
     for namespace in ["default", "kube-system"] {
-        let container = json!({"name": "main", "image": "none", "resources": {"requests": {"cpu": "10m", "memory": "1Mi"}}});
+        let container =
+            json!({"name": "main", "image": "none", "resources": {"requests": {"cpu": "10m", "memory": "1Mi"}}});
         let metadata = json!({"name": format!("in-{namespace}"), "namespace": namespace, "annotations": {"raftsman.io/simulate": "run=60m"}});
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}});
         tests::cluster::Client::at(client.data(), namespace).create(&pod);
     }
     let node = &admin.until("/ui/rows/nodes?", |window| window["rows"][0]["podCount"] == 2)["rows"][0];
     assert_eq!(node["requested"], json!({"cpuMillis": 20, "memoryBytes": 2 << 20, "gpus": 0, "pods": 2}));
+    assert_eq!(admin.get("/ui/rows/nodes?rows=0")["totals"]["requested"], node["requested"]);
     let name = node["name"].as_str().unwrap();
 
     assert_eq!(viewer.send("GET", "/ui/rows/nodes").0, 403);
     client.kubectl(&["create", "clusterrole", "nodes", "--verb=list,patch", "--resource=nodes"]).ok();
-    client.kubectl(&["create", "clusterrolebinding", "nodes", "--clusterrole=nodes", "--serviceaccount=default:view"]).ok();
+    client
+        .kubectl(&["create", "clusterrolebinding", "nodes", "--clusterrole=nodes", "--serviceaccount=default:view"])
+        .ok();
     let seen = &viewer.until("/ui/rows/nodes?", |_| true)["rows"][0];
     assert_eq!((&seen["podCount"], column(&seen["pods"], "name")), (&json!(1), json!(["in-default"])));
     assert!(seen["requested"].is_null() && seen["actions"] == json!({"cordon": true, "drain": false}), "{seen}");
+    assert!(viewer.get("/ui/rows/nodes?")["totals"]["requested"].is_null());
     viewer.act(&format!("drain?name={name}"), 403);
     assert_eq!(admin.get("/ui/rows/nodes?")["counts"], json!({"ready": 1}), "a denied drain does not cordon");
 
@@ -80,8 +85,13 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
 
     tests::patience::eventually(seconds(60), || {
         let log = std::fs::read_to_string(client.data().join("audit/audit.log")).unwrap();
-        let count = |text: &str| log.lines().filter(|line| line.contains("/ui/api/actions/") && line.contains(text)).count();
-        if (count("\"subresource\":\"eviction\""), count("\"resource\":\"nodes\"")) == (2, 3) { Ok(()) } else { Err(log) }
+        let count =
+            |text: &str| log.lines().filter(|line| line.contains("/ui/api/actions/") && line.contains(text)).count();
+        if (count("\"subresource\":\"eviction\""), count("\"resource\":\"nodes\"")) == (2, 3) {
+            Ok(())
+        } else {
+            Err(log)
+        }
     });
     let (_, metrics) = admin.send("GET", "/metrics");
     assert!(metrics.contains(r#"resource="console",subresource="actions",code="403"} 1"#), "{metrics}");

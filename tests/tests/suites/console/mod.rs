@@ -44,7 +44,8 @@ impl Console {
     /// `NS` in the path stands for the namespace.
     fn curl(&self, path: &str) -> Command {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--show-error", "--no-buffer", "--noproxy", "*", "--max-time", "600", "--cacert"]).arg(&self.ca);
+        curl.args(["--silent", "--show-error", "--no-buffer", "--noproxy", "*", "--max-time", "600", "--cacert"])
+            .arg(&self.ca);
         curl.args(["--oauth2-bearer", &self.token]).arg(format!("{}{}", self.api, path.replace("NS", &self.namespace)));
         curl
     }
@@ -101,7 +102,9 @@ impl Stream {
 
     #[track_caller]
     fn until(&self, holds: impl Fn(&Value) -> bool) -> Value {
-        eventually(seconds(180), || self.values().into_iter().find(&holds).ok_or_else(|| json!(self.values()).to_string()))
+        eventually(seconds(180), || {
+            self.values().into_iter().find(&holds).ok_or_else(|| json!(self.values()).to_string())
+        })
     }
 
     #[track_caller]

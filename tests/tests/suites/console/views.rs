@@ -20,7 +20,10 @@ fn the_server_filters_sorts_and_counts_jobs_and_streams_changes() {
     let window = console.get("/ui/rows/jobs?ns=NS&state=succeeded&sort=-name&from=2&rows=3");
     assert_eq!((&window["total"], &window["from"], &window["counts"]), (&json!(9), &json!(2), &counts));
     assert_eq!(column(&window["rows"], "name"), json!(["done-6", "done-5", "done-4"]));
-    assert_eq!(column(&console.get("/ui/rows/jobs?ns=NS&sort=state&rows=2")["rows"], "name"), json!(["second", "held"]));
+    assert_eq!(
+        column(&console.get("/ui/rows/jobs?ns=NS&sort=state&rows=2")["rows"], "name"),
+        json!(["second", "held"])
+    );
     assert_eq!(column(&console.get("/ui/rows/jobs?ns=NS&q=WAITS+absent")["rows"], "name"), json!(["second"]));
     assert_eq!(console.get("/ui/rows/jobs?ns=NS&from=500")["rows"], json!([]));
     let history = console.until("/ui/rows/history?ns=NS&state=succeeded&from=7", |window| window["total"] == 9);
@@ -63,15 +66,23 @@ fn a_job_keeps_its_pods_and_logs_after_its_deletion() {
         let lines = messages.iter().filter_map(|message| message["lines"].as_array()).flatten();
         let mut texts: Vec<&str> = lines.map(|line| line[2].as_str().unwrap()).collect();
         texts.sort_unstable();
-        assert_eq!((texts, messages.last()), (vec!["shard 0", "shard 1", "shard 2"], Some(&json!({"end": true}))), "{messages:?}");
+        assert_eq!(
+            (texts, messages.last()),
+            (vec!["shard 0", "shard 1", "shard 2"], Some(&json!({"end": true}))),
+            "{messages:?}"
+        );
     };
     let check_page = |deleted: Value| {
         let page = console.until("/ui/rows/job?ns=NS&name=shards", |page| {
             column(&page["pods"]["rows"], "deleted") == json!([deleted, deleted, deleted])
         });
-        let (pods, sum) = (&page["pods"], |series: &Value| series.as_array().unwrap().iter().filter_map(Value::as_u64).sum::<u64>());
+        let (pods, sum) =
+            (&page["pods"], |series: &Value| series.as_array().unwrap().iter().filter_map(Value::as_u64).sum::<u64>());
         assert_eq!(column(&pods["rows"], "index"), json!([2, 0, 1]), "{page}");
-        assert_eq!((&pods["rows"][0]["reason"], &pods["counts"]), (&json!("exit 1"), &json!({"failed": 1, "succeeded": 2})));
+        assert_eq!(
+            (&pods["rows"][0]["reason"], &pods["counts"]),
+            (&json!("exit 1"), &json!({"failed": 1, "succeeded": 2}))
+        );
         assert_eq!((sum(&page["strip"]["failed"]), sum(&page["strip"]["succeeded"])), (1, 2), "{page}");
         assert_eq!((&page["job"]["state"], &page["job"]["deleted"]), (&json!("failed"), &deleted), "{page}");
         assert_eq!(console.get("/ui/api/explain?ns=NS&name=shards")["failures"][0]["lines"], json!(["shard 2"]));

@@ -25,9 +25,7 @@ const EVICTIONS_AT_ONCE: usize = 32;
 
 pub(super) async fn perform(call: &Call, action: &str) -> Result<Value, StatusError> {
     let name = &call.params.name;
-    let said = |kind: &str, done: &str, changed: bool| {
-        json!({"message": format!("{kind} {name} {} {done}.", if changed { "was" } else { "is already" })})
-    };
+    let said = |kind: &str, done: &str, changed: bool| json!({"message": format!("{kind} {name} {} {done}.", if changed { "was" } else { "is already" })});
     let result = match action {
         "retry" => retry(call).await?,
         "cancel" => cancel(call).await?,

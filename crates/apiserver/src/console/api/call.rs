@@ -59,7 +59,13 @@ impl Call {
     ///
     /// # Errors
     /// 403, as the equivalent REST request would get.
-    pub fn require<K: Kind>(&self, verb: &str, subresource: &str, namespace: &str, name: &str) -> Result<(), StatusError> {
+    pub fn require<K: Kind>(
+        &self,
+        verb: &str,
+        subresource: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(), StatusError> {
         let authorizer = &self.registry().authorizer;
         let permit = authorizer.permit(&self.ctx.identity, verb, target::<K>(namespace, name), subresource)?;
         authorizer.require_all(&self.ctx.identity, &permit, &Filter::default())

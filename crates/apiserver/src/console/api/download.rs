@@ -48,12 +48,13 @@ fn notice(text: &str) -> Bytes {
 
 /// A log that cannot be opened is replaced by a notice. An error after that aborts the download.
 fn read(call: Call, run: LogRun, has_heading: bool) -> Text {
-    let heading = has_heading.then(|| Bytes::from(format!("\n==> {}/{}, run {} <==\n", run.pod, run.container, run.run)));
+    let heading =
+        has_heading.then(|| Bytes::from(format!("\n==> {}/{}, run {} <==\n", run.pod, run.container, run.run)));
     let log = async move {
         match call.sources.archive.read(&call.ctx, &run, OutputRequest::default(), LaterWarnings::Inline).await {
             Ok(logs) => {
                 let warning = (!logs.opening.warning.is_empty()).then(|| Ok(notice(&logs.opening.warning)));
-                stream::iter(warning).chain(logs.chunks.map_ok(|chunk| chunk.data)).boxed()
+                stream::iter(warning).chain(logs.chunks.map_ok(|chunk| Bytes::from(chunk.data))).boxed()
             }
             Err(error) => stream::iter([Ok(notice(&format!("this log is missing: {}", error.message())))]).boxed(),
         }

@@ -10,7 +10,7 @@ use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
 use serde_json::{Value, json};
 
-use super::call::{Call, decode, non_empty};
+use super::call::{Call, decode};
 use super::jobs::{self, JobSummary};
 use super::summaries::Table;
 use crate::history;
@@ -52,7 +52,7 @@ pub(super) async fn compute(
     let mut links: Vec<(&str, &str)> = own.iter().map(|on| (on.name.as_str(), root)).collect();
     let mut attempts: HashMap<&str, Vec<_>> = HashMap::new();
     for entry in snapshot.prefixed(&key_of(namespace, "")) {
-        let name = non_empty(entry.object.field("status.retryOf")).unwrap_or(entry.object.name());
+        let name = jobs::known_as(entry);
         attempts.entry(name).or_default().push(&entry.object);
         links.extend(entry.summary(call).depends_on.iter().map(|on| (on.as_str(), name)));
     }

@@ -27,7 +27,7 @@ const ARGUMENTS_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 2048;
 /// The runs that are read from the archive to show deleted Pods.
 const RUNS_MAX: u32 = 2000;
-const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const ARCHIVE_REFRESH: Duration = Duration::from_secs(10);
 
 /// What a stream remembers between updates.
@@ -40,7 +40,7 @@ pub(super) struct JobPage {
 /// The deleted Pods of the Job, as the log archive last listed them.
 #[derive(Default)]
 struct ArchivedPods {
-    /// The Job's UID, and when they were listed.
+    /// The Job's UID, and when to list them again.
     listed: Option<(String, Instant)>,
     pods: Vec<PodSummary>,
     notice: String,
@@ -49,12 +49,13 @@ struct ArchivedPods {
 impl ArchivedPods {
     async fn refresh(&mut self, call: &Call, job: &Job) {
         match &self.listed {
-            Some((uid, at)) if uid == job.uid() && at.elapsed() < ARCHIVE_REFRESH => return,
+            Some((uid, at)) if uid == job.uid() && Instant::now() < *at => return,
             Some((uid, _)) if uid == job.uid() => {}
             _ => self.pods.clear(),
         }
         let list = |failed| {
-            let runs = Runs { filter: LogRunFilter { failed, ..Default::default() }, limit: RUNS_MAX, ..Runs::default() };
+            let runs =
+                Runs { filter: LogRunFilter { failed, ..Default::default() }, limit: RUNS_MAX, ..Runs::default() };
             call.sources.archive.list(&call.ctx, job, runs)
         };
         let listing = async {
@@ -66,6 +67,7 @@ impl ArchivedPods {
             }
             Ok::<_, StatusError>(page)
         };
+        let begun = Instant::now();
         let problems = match tokio::time::timeout(ARCHIVE_TIMEOUT, listing).await {
             Ok(Ok(page)) => {
                 self.pods = pods::deleted(&page.runs);
@@ -75,7 +77,7 @@ impl ArchivedPods {
             Err(_) => "the log archive did not respond".to_owned(),
         };
         self.notice = if problems.is_empty() { problems } else { format!("Deleted Pods may be missing: {problems}") };
-        self.listed = Some((job.uid().to_owned(), Instant::now()));
+        self.listed = Some((job.uid().to_owned(), Instant::now() + ARCHIVE_REFRESH.max(begun.elapsed() * 20)));
     }
 }
 
@@ -150,7 +152,8 @@ fn containers(job: &Job) -> Vec<Value> {
         command.extend(words.next().map(|_| "...".to_owned()));
         json!({"name": container.name, "image": shortened(&container.image), "command": command, "init": init})
     };
-    let all = pod.init_containers.iter().map(|init| (init, true)).chain(pod.containers.iter().map(|main| (main, false)));
+    let all =
+        pod.init_containers.iter().map(|init| (init, true)).chain(pod.containers.iter().map(|main| (main, false)));
     all.take(CONTAINERS_MAX).map(describe).collect()
 }
 
@@ -174,7 +177,9 @@ async fn attempts(call: &Call, job: &Job) -> Result<Value, StatusError> {
     others.retain(|other| seen.insert(other.uid().to_owned()) && call.may::<Job>("get", "", namespace, other.name()));
     others.sort_by_key(retry::order);
     let mut all: Vec<&Job> = others.iter().rev().take(ATTEMPTS_MAX - 1).chain([job]).collect();
-    all.sort_by_key(|attempt| (retry::order(attempt), api::job_state::ended_at(attempt).ok_or(()), attempt.uid().to_owned()));
+    all.sort_by_key(|attempt| {
+        (retry::order(attempt), api::job_state::ended_at(attempt).ok_or(()), attempt.uid().to_owned())
+    });
     Ok(all.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect())
 }
 

@@ -1,6 +1,7 @@
 //! The rows of Jobs, and the two lists of them: the live Jobs and the history.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use api::job_state::{self, JobState};
 use api::meta::{self, Object};
@@ -28,6 +29,7 @@ pub(super) struct JobSummary {
     pub ended: Option<i64>,
     pub cron: Option<Box<str>>,
     pub depends_on: Box<[String]>,
+    is_retry: bool,
     /// `namespace/name why`, in lower case.
     text: Box<str>,
 }
@@ -44,6 +46,7 @@ impl Summary for JobSummary {
             ended: job_state::ended_at(&job).map(|at| at.timestamp_millis()),
             cron: cron(&job).map(Box::from),
             depends_on: dependency::of(&job).into_iter().map(|on| on.name).collect(),
+            is_retry: retry::known_as(&job) != job.name(),
             text: format!("{} {}", job.key(), why.line).to_lowercase().into(),
         }
     }
@@ -85,11 +88,10 @@ pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> Value {
     let (why, status, spec) = (why::of(job, call.ctx.now), job.status.as_ref(), job.spec.as_ref());
     let has_failed = JobState::of(job) == JobState::Failed;
     let retries = if has_failed { live_retries(call, job.namespace(), retry::known_as(job)) } else { Vec::new() };
-    let latest = retries.iter().filter(|other| retry::order(other) > retry::order(job)).max_by_key(|other| retry::order(other));
+    let latest =
+        retries.iter().filter(|other| retry::order(other) > retry::order(job)).max_by_key(|other| retry::order(other));
     let visible = latest.filter(|latest| call.may::<Job>("get", "", latest.namespace(), latest.name()));
-    let retried_as = |latest: &Job| {
-        json!({"name": latest.name(), "uid": latest.uid(), "state": state(&why::of(latest, call.ctx.now))})
-    };
+    let retried_as = |latest: &Job| json!({"name": latest.name(), "uid": latest.uid(), "state": state(&why::of(latest, call.ctx.now))});
     json!({
         "ns": job.namespace(),
         "name": job.name(),
@@ -140,26 +142,53 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, St
     params.require_states(&STATES)?;
     let sort = non_empty(&params.sort).unwrap_or("-created");
     let (column, is_reversed) = sort.strip_prefix('-').map_or((sort, false), |column| (column, true));
-    let key: fn(&JobSummary, i64) -> (i64, Reverse<i64>) = match column {
-        "created" => |job, _| (job.created, Reverse(0)),
-        "name" => |_, _| (0, Reverse(0)),
-        "state" => |job, _| (STATES[..4].iter().take_while(|state| **state != job.state).count() as i64, Reverse(job.created)),
-        "duration" => |job, now| (job.started.map_or(-1, |started| job.ended.unwrap_or(now) - started), Reverse(0)),
-        _ => return Err(params::invalid("sort", sort, "created, name, state or duration, with an optional leading -")),
-    };
+    if !["created", "name", "state", "duration"].contains(&column) {
+        return Err(params::invalid("sort", sort, "created, name, state or duration, with an optional leading -"));
+    }
     let scope = call.scope::<Job>(&params.namespace)?;
     let (snapshot, now) = (table.snapshot(call), call.ctx.now.timestamp_millis());
-    let matching = snapshot.within(&scope).into_iter().enumerate().filter_map(|(position, entry)| {
+    let entries = snapshot.within(&scope);
+    let recovered = if column == "state" { recovered(call, &entries) } else { HashMap::new() };
+    let key = |entry: &Entry<JobSummary>, job: &JobSummary| match column {
+        "created" => (job.created, Reverse(0)),
+        "duration" => (job.started.map_or(-1, |started| job.ended.unwrap_or(now) - started), Reverse(0)),
+        "state" => {
+            let retried = || recovered.get(&(entry.object.namespace(), known_as(entry))).copied();
+            let state = if job.state == "failed" && retried() >= Some(job.created) { "succeeded" } else { job.state };
+            (STATES[..4].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created))
+        }
+        _ => (0, Reverse(0)),
+    };
+    let matching = entries.iter().copied().enumerate().filter_map(|(position, entry)| {
         let job = entry.summary(call);
-        let is_wanted = params.matches(&job.text) && (params.cron.is_empty() || job.cron.as_deref() == Some(&params.cron));
+        let is_wanted =
+            params.matches(&job.text) && (params.cron.is_empty() || job.cron.as_deref() == Some(&params.cron));
         let name = if column == "name" { entry.object.name() } else { "" };
-        is_wanted.then(|| Listed { order: (key(job, now), name), position, state: job.state, entry })
+        is_wanted.then(|| Listed { order: (key(entry, job), name), position, state: job.state, entry })
     });
     let order = |a: &Listed<'_>, b: &Listed<'_>| {
         if is_reversed { b.order.cmp(&a.order) } else { a.order.cmp(&b.order) }.then(a.position.cmp(&b.position))
     };
     let window = Window::of(matching.collect(), params, |listed| listed.state, order);
     Ok(window.to_json(window.rows.iter().map(|listed| row(call, &decode(&listed.entry.object), false)).collect()))
+}
+
+/// The name of the Job that this one is a retry of, or else its own.
+pub(super) fn known_as(entry: &Entry<JobSummary>) -> &str {
+    non_empty(entry.object.field("status.retryOf")).unwrap_or(entry.object.name())
+}
+
+/// When the latest successful retry of each Job was created, by namespace and name. Such a failure needs no attention.
+fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a str, &'a str), i64> {
+    let mut latest = HashMap::new();
+    for &entry in entries {
+        let job = entry.summary(call);
+        if job.is_retry && job.state == "succeeded" {
+            let created = latest.entry((entry.object.namespace(), known_as(entry))).or_insert(job.created);
+            *created = job.created.max(*created);
+        }
+    }
+    latest
 }
 
 struct Listed<'a> {
@@ -194,7 +223,8 @@ pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
     }
     let mut total = params.from as u64 + page.records.len() as u64 + page.remaining;
     if page.records.is_empty() && params.from > 0 {
-        let first = history::list(call.registry(), &call.ctx, &HistoryListRequest { skip: 0, limit: 1, ..request }).await?;
+        let first =
+            history::list(call.registry(), &call.ctx, &HistoryListRequest { skip: 0, limit: 1, ..request }).await?;
         total = total.min(first.records.len() as u64 + first.remaining);
     }
     let jobs = page.records.iter().filter_map(|record| record.job.as_ref()).take(params.rows);

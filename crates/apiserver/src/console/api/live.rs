@@ -138,7 +138,10 @@ mod tests {
     #[test]
     fn the_pause_grows_with_the_cost() {
         let pause = |cpu, elapsed| pause_after(Duration::from_micros(cpu), Duration::from_micros(elapsed)).as_millis();
-        assert_eq!([pause(100, 100), pause(4_000, 4_000), pause(100, 50_000), pause(90_000, 90_000)], [500, 2000, 1000, 5000]);
+        assert_eq!(
+            [pause(100, 100), pause(4_000, 4_000), pause(100, 50_000), pause(90_000, 90_000)],
+            [500, 2000, 1000, 5000]
+        );
     }
 
     #[test]

@@ -58,7 +58,8 @@ pub(super) async fn serve(mut call: Call) -> Result<Response, StatusError> {
     let version = version(&call);
     let first = list(&call, subject).await?;
     let mut events = SelectAll::new();
-    let later = if call.params.follow && !first.is_final { relist(call.clone(), version) } else { stream::empty().boxed() };
+    let later =
+        if call.params.follow && !first.is_final { relist(call.clone(), version) } else { stream::empty().boxed() };
     events.push(stream::iter([Event::Listed(Ok(first))]).chain(later).boxed());
     let draining = call.registry().caches.draining.clone().cancelled_owned();
     let merger = Merger { call, events, sources: Vec::new(), has_ended: false };
@@ -91,14 +92,14 @@ impl Merger {
     fn add(&mut self, mut listing: Listing) -> Value {
         let known = self.sources.len();
         if !select(&mut self.sources, listing.runs) {
-            listing.warnings.push(format!("Only {SOURCES_MAX} container runs are shown. Select a Pod, or download the logs."));
+            listing
+                .warnings
+                .push(format!("Only {SOURCES_MAX} container runs are shown. Select a Pod, or download the logs."));
         }
         for (position, run) in self.sources.iter().enumerate().skip(known) {
             self.events.push(read(self.call.clone(), position, run.clone()));
         }
-        let source = |run: &LogRun| {
-            json!({"pod": run.pod, "container": run.container, "run": run.run, "index": run.index, "exitCode": run.exit_code})
-        };
+        let source = |run: &LogRun| json!({"pod": run.pod, "container": run.container, "run": run.run, "index": run.index, "exitCode": run.exit_code});
         json!({"sources": self.sources.iter().map(source).collect::<Value>(), "pods": listing.pods, "warnings": listing.warnings})
     }
 }
@@ -118,7 +119,8 @@ fn select(sources: &mut Vec<LogRun>, mut runs: Vec<LogRun>) -> bool {
         if pods.len() >= PODS_MAX && !pods.contains(&run.pod_uid) {
             continue;
         }
-        let same = |known: &LogRun| (&known.pod_uid, &known.container, known.run) == (&run.pod_uid, &run.container, run.run);
+        let same =
+            |known: &LogRun| (&known.pod_uid, &known.container, known.run) == (&run.pod_uid, &run.container, run.run);
         match sources.iter().position(same) {
             Some(position) => sources[position] = run,
             None if sources.len() < SOURCES_MAX => {
@@ -136,7 +138,8 @@ pub(super) fn filter(call: &Call) -> LogRunFilter {
 }
 
 async fn list(call: &Call, Subject { job, cut }: Subject) -> Result<Listing, StatusError> {
-    let page = |filter| call.sources.archive.list(&call.ctx, &job, Runs { filter, limit: LISTED_RUNS_MAX, ..Runs::default() });
+    let page =
+        |filter| call.sources.archive.list(&call.ctx, &job, Runs { filter, limit: LISTED_RUNS_MAX, ..Runs::default() });
     let first = page(filter(call)).await?;
     let (mut runs, mut pods) = (first.runs, 0);
     if !first.next_page.is_empty() && call.params.pod.is_empty() {

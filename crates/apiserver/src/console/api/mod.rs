@@ -59,7 +59,8 @@ const WATCHES: [(&str, &str); 6] = [
     ("/ui/rows/nodes", "nodes"),
     ("/ui/api/logs", "logs"),
 ];
-const GETS: [(&str, &str); 3] = [("/ui/api/me", "me"), ("/ui/api/explain", "explain"), ("/ui/api/download", "download")];
+const GETS: [(&str, &str); 3] =
+    [("/ui/api/me", "me"), ("/ui/api/explain", "explain"), ("/ui/api/download", "download")];
 const ACTIONS: &str = "/ui/api/actions/";
 
 #[derive(Clone)]
@@ -81,7 +82,8 @@ struct Summaries {
 /// Requests must carry an authenticated [`RequestContext`] in their extensions.
 pub(crate) fn router(registry: Arc<Registry>, archive: Arc<LogArchive>, requests: Requests) -> Router {
     let explainer = Explainer::new(registry.clone(), archive.clone());
-    let server = Server { sources: Arc::new(Sources { registry, archive, explainer }), summaries: Arc::default(), requests };
+    let server =
+        Server { sources: Arc::new(Sources { registry, archive, explainer }), summaries: Arc::default(), requests };
     let paths = WATCHES.iter().chain(&GETS).map(|(path, _)| *path).chain(["/ui/api/actions/{action}"]);
     paths.fold(Router::new(), |router, path| router.route(path, any(handle))).with_state(server)
 }
@@ -92,7 +94,8 @@ async fn handle(
     method: Method,
     uri: Uri,
 ) -> Response {
-    let find = |routes: &[(&str, &'static str)]| routes.iter().find(|(path, _)| *path == uri.path()).map(|route| route.1);
+    let find =
+        |routes: &[(&str, &'static str)]| routes.iter().find(|(path, _)| *path == uri.path()).map(|route| route.1);
     let (verb, route) = match (find(&WATCHES), find(&GETS)) {
         (Some(route), _) => ("WATCH", route),
         (_, Some(route)) => ("GET", route),

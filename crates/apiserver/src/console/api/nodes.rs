@@ -1,6 +1,6 @@
 //! `GET /ui/rows/nodes`: nodes with the Pods that the caller may list.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use api::condition;
 use api::meta::Object;
@@ -26,6 +26,7 @@ pub(super) struct NodeSummary {
     problems: Vec<String>,
     version: String,
     created: i64,
+    since: Option<i64>,
     allocatable: Resources,
 }
 
@@ -51,6 +52,7 @@ impl Summary for NodeSummary {
             problems: problems.map(|one| one.r#type.clone()).collect(),
             version: status.node_info.as_ref().map(|info| info.kubelet_version.clone()).unwrap_or_default(),
             created: millis(&node.meta().creation_timestamp).unwrap_or_default(),
+            since: condition::find(&status.conditions, "Ready").and_then(|ready| millis(&ready.last_transition_time)),
             allocatable: Resources::of(&amounts.collect()),
         }
     }
@@ -70,18 +72,27 @@ pub(super) fn window(
     let nodes = node_table.snapshot(call);
     let mut matching = nodes.within(&call.scope::<Node>("")?);
     matching.retain(|entry| call.params.matches(entry.object.key()));
+    let ready = || matching.iter().filter(|entry| entry.summary(call).state == "ready");
+    let allocatable = ready().map(|entry| entry.summary(call).allocatable).fold(Resources::default(), Resources::plus);
+    let ready: HashSet<&str> = ready().map(|entry| entry.object.name()).collect();
     let state = |entry: &&Entry<NodeSummary>| entry.summary(call).state;
     let rank = |entry: &Entry<NodeSummary>| {
         let node = entry.summary(call);
         (node.state != "down", !node.is_cordoned && node.problems.is_empty())
     };
-    let window = Window::of(matching, &call.params, state, |a, b| (rank(a), a.object.key()).cmp(&(rank(b), b.object.key())));
+    let window =
+        Window::of(matching, &call.params, state, |a, b| (rank(a), a.object.key()).cmp(&(rank(b), b.object.key())));
 
     let pods = pod_table.snapshot(call);
     let mut by_node: HashMap<&str, Vec<&Entry<PodSummary>>> =
         window.rows.iter().map(|entry| (entry.object.name(), Vec::new())).collect();
+    let mut requested = Resources::default();
     for pod in pods.within(&call.scope::<Pod>("").unwrap_or_default()) {
-        if let Some(on_node) = by_node.get_mut(occupied_by(&pod.object)) {
+        let node = occupied_by(&pod.object);
+        if ready.contains(node) {
+            requested = requested.plus(pod.summary(call).requests);
+        }
+        if let Some(on_node) = by_node.get_mut(node) {
             on_node.push(pod);
         }
     }
@@ -90,12 +101,14 @@ pub(super) fn window(
     let row = |entry: &&Entry<NodeSummary>| {
         let (name, node) = (entry.object.name(), entry.summary(call));
         let pods = &by_node[name];
-        let requested = || pods.iter().map(|pod| pod.summary(call).requests).fold(Resources::default(), Resources::plus);
+        let requested =
+            || pods.iter().map(|pod| pod.summary(call).requests).fold(Resources::default(), Resources::plus);
         let pod = |pod: &&Entry<PodSummary>| {
             let job = pod.summary(call).job.as_ref().map(|(name, _)| &**name);
             json!({"ns": pod.object.namespace(), "name": pod.object.name(), "job": job})
         };
-        let (toggle, may_patch) = (if node.is_cordoned { "uncordon" } else { "cordon" }, call.may::<Node>("patch", "", "", name));
+        let (toggle, may_patch) =
+            (if node.is_cordoned { "uncordon" } else { "cordon" }, call.may::<Node>("patch", "", "", name));
         json!({
             "name": name,
             "uid": node.uid,
@@ -103,6 +116,7 @@ pub(super) fn window(
             "problems": node.problems,
             "version": node.version,
             "created": node.created,
+            "since": node.since,
             "allocatable": node.allocatable,
             "requested": sees_all_pods.then(requested),
             "podCount": pods.len(),
@@ -110,5 +124,7 @@ pub(super) fn window(
             "actions": {toggle: may_patch, "drain": may_patch && may_evict},
         })
     };
-    Ok(window.to_json(window.rows.iter().map(row).collect()))
+    let mut page = window.to_json(window.rows.iter().map(row).collect());
+    page["totals"] = json!({"allocatable": allocatable, "requested": sees_all_pods.then_some(requested)});
+    Ok(page)
 }

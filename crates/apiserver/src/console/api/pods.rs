@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::time::Instant;
-use api::{condition, indexes};
-use proto::core_v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
+use api::{condition, indexes, job_state, why};
+use proto::core_v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use proto::raftsman_v1::LogRun;
 use serde_json::{Value, json};
 
@@ -80,10 +80,19 @@ impl Summary for PodSummary {
             _ if spec.node_name.is_empty() => "waiting",
             _ => "starting",
         };
-        // The main containers come first, because sidecars are killed when those have ended.
         let containers = || status.container_statuses.iter().chain(&status.init_container_statuses);
         let exits = || containers().filter_map(terminated);
-        let failure = exits().find(|exit| exit.exit_code != 0).filter(|_| state == "failed");
+        let is_interrupted = pod.annotation(job_state::INTERRUPTED).is_some();
+        let (reason, exit_code) = match state {
+            "succeeded" => (String::new(), Some(0)),
+            "failed" => {
+                let cause =
+                    why::pod::failure(&spec, &status, is_interrupted).map(|failure| failure.cause).unwrap_or_default();
+                (cause.exit_code.map(|code| exit_reason(&cause.reason, code)).unwrap_or(cause.reason), cause.exit_code)
+            }
+            _ if pod.is_deleting() => ("Terminating".to_owned(), None),
+            _ => (why::pod::wait(&spec, &status).map(|(wait, _)| wait.reason).unwrap_or_default(), None),
+        };
         let created = millis(&pod.meta().creation_timestamp).unwrap_or_default();
         let scheduled = condition::find(&status.conditions, "PodScheduled").filter(|bound| bound.status == "True");
         let last_change = || status.conditions.iter().filter_map(|one| millis(&one.last_transition_time)).max();
@@ -94,10 +103,10 @@ impl Summary for PodSummary {
             job: owner.map(|owner| (owner.name.as_str().into(), owner.uid.as_str().into())),
             requests: Resources { pods: 1, ..Resources::of(&api::resources::requests_of_containers(&spec)) },
             state,
-            reason: reason(&status, failure, pod.is_deleting()).into(),
+            reason: reason.into(),
             index: pod.annotation(indexes::INDEX).and_then(|index| index.parse().ok()),
             node: spec.node_name.as_str().into(),
-            exit_code: failure.map(|exit| exit.exit_code).or((state == "succeeded").then_some(0)),
+            exit_code,
             restarts: containers().map(|container| container.restart_count).fold(0, i32::saturating_add),
             created,
             scheduled: scheduled.and_then(|bound| millis(&bound.last_transition_time)),
@@ -124,24 +133,8 @@ fn started(container: &ContainerStatus) -> Option<i64> {
     times.filter_map(millis).filter(|at| *at > 0).min()
 }
 
-fn reason(status: &PodStatus, failure: Option<&ContainerStateTerminated>, is_deleting: bool) -> String {
-    if !status.reason.is_empty() || status.phase == "Succeeded" {
-        return status.reason.clone();
-    }
-    if let Some(exit) = failure {
-        return exit_reason(&exit.reason, exit.exit_code);
-    }
-    if is_deleting {
-        return "Terminating".to_owned();
-    }
-    let containers = status.init_container_statuses.iter().chain(&status.container_statuses);
-    let waiting = containers.filter_map(|container| container.state.as_ref()?.waiting.as_ref()).map(|wait| &wait.reason);
-    let unscheduled = condition::find(&status.conditions, "PodScheduled").filter(|bound| bound.status == "False");
-    waiting.chain(unscheduled.map(|bound| &bound.reason)).next().cloned().unwrap_or_default()
-}
-
 fn exit_reason(reason: &str, code: i32) -> String {
-    match (reason, api::why::signal_name(code)) {
+    match (reason, why::signal_name(code)) {
         ("" | "Error", Some(signal)) => format!("exit {code} ({signal})"),
         ("" | "Error", None) => format!("exit {code}"),
         _ => reason.to_owned(),
@@ -192,7 +185,8 @@ pub(super) fn window(mut pods: Vec<&PodSummary>, params: &Params) -> Value {
         let has_failed = pod.state == "failed";
         (!has_failed, pod.exit_code.filter(|_| has_failed), pod.index, pod.created)
     };
-    let window = Window::of(pods, params, |pod| pod.state, |a, b| key(a).cmp(&key(b)).then_with(|| a.name.cmp(&b.name)));
+    let window =
+        Window::of(pods, params, |pod| pod.state, |a, b| key(a).cmp(&key(b)).then_with(|| a.name.cmp(&b.name)));
     let row = |pod: &&PodSummary| {
         json!({
             "name": &*pod.name,
@@ -243,8 +237,11 @@ pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Value> {
         waiting[index] += waiting[index - 1];
         running[index] += running[index - 1];
     }
-    let [waiting, running, succeeded, failed] = [&waiting, &running, &succeeded, &failed].map(|series| &series[..count]);
-    Some(json!({"start": start, "step": step, "waiting": waiting, "running": running, "succeeded": succeeded, "failed": failed}))
+    let [waiting, running, succeeded, failed] =
+        [&waiting, &running, &succeeded, &failed].map(|series| &series[..count]);
+    Some(
+        json!({"start": start, "step": step, "waiting": waiting, "running": running, "succeeded": succeeded, "failed": failed}),
+    )
 }
 
 #[cfg(test)]
@@ -254,12 +251,22 @@ mod tests {
 
     fn pod(state: &'static str, created: i64, started: Option<i64>, ended: Option<i64>) -> PodSummary {
         let millis = |seconds: i64| seconds * 1000;
-        PodSummary { state, created: millis(created), started: started.map(millis), ended: ended.map(millis), ..Default::default() }
+        PodSummary {
+            state,
+            created: millis(created),
+            started: started.map(millis),
+            ended: ended.map(millis),
+            ..Default::default()
+        }
     }
 
     #[test]
     fn the_strip_counts_each_phase() {
-        let pods = [pod("succeeded", 10, Some(11), Some(12)), pod("failed", 10, None, Some(11)), pod("running", 12, Some(13), None)];
+        let pods = [
+            pod("succeeded", 10, Some(11), Some(12)),
+            pod("failed", 10, None, Some(11)),
+            pod("running", 12, Some(13), None),
+        ];
         let expected = json!({
             "start": 10_000, "step": 1000,
             "waiting": [2, 1, 1, 0, 0], "running": [0, 1, 1, 1, 1], "succeeded": [0, 0, 1, 0, 0], "failed": [0, 1, 0, 0, 0],
@@ -287,7 +294,8 @@ mod tests {
             exit_code: Some(code),
             ..LogRun::default()
         };
-        let runs = [run("a", "main", 1, 0), run("a", "main", 0, 1), run("a", "sidecar", 0, 143), run("b", "init", 0, 3)];
+        let runs =
+            [run("a", "main", 1, 0), run("a", "main", 0, 1), run("a", "sidecar", 0, 143), run("b", "init", 0, 3)];
         let pods = deleted(&runs);
         let rows = &window(pods.iter().collect(), &params::of("").unwrap())["rows"];
         assert_eq!((&rows[0]["name"], &rows[0]["reason"]), (&json!("b"), &json!("exit 3")));

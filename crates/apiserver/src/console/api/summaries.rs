@@ -51,7 +51,9 @@ impl<S> Snapshot<S> {
     fn updated(&self, objects: Vec<Arc<CachedObject>>) -> Snapshot<S> {
         let mut old = self.0.iter().peekable();
         let entry = |object: Arc<CachedObject>| {
-            while let Some(known) = old.next_if(|known| Arc::ptr_eq(&known.object, &object) || known.object.key() <= object.key()) {
+            while let Some(known) =
+                old.next_if(|known| Arc::ptr_eq(&known.object, &object) || known.object.key() <= object.key())
+            {
                 if Arc::ptr_eq(&known.object, &object) {
                     return known.clone();
                 }

@@ -111,7 +111,8 @@ export interface JobRow extends JobRef {
  * - `ns`: empty means every namespace that the caller may list.
  * - `state`: comma-separated.
  * - `q`: words that must all occur in the namespace, name or `why`, ignoring case.
- * - `sort`: `created`, `name`, `state` (failed first) or `duration`. A leading `-` reverses. The default is `-created`.
+ * - `sort`: `created`, `name`, `duration`, or `state`, which puts failed Jobs first unless a retry has succeeded.
+ *   A leading `-` reverses. The default is `-created`.
  */
 export type JobsWindow = Window<JobRow, JobState>;
 
@@ -318,6 +319,8 @@ export interface NodeRow {
   problems: string[];
   version: string;
   created: Time;
+  /** When it last became ready or not ready. */
+  since?: Time;
   allocatable: Resources;
   /** The requests of its unfinished Pods. Absent unless the caller may list Pods in every namespace. */
   requested?: Resources;
@@ -328,4 +331,7 @@ export interface NodeRow {
 }
 
 /** `GET /ui/rows/nodes?state=&q=&from=&rows=`: down ones first, then cordoned ones and those with problems. */
-export type NodesWindow = Window<NodeRow, NodeState>;
+export interface NodesWindow extends Window<NodeRow, NodeState> {
+  /** The sums over the ready nodes that match `q`. */
+  totals: { allocatable: Resources; requested?: Resources };
+}

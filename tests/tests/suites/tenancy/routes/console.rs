@@ -25,7 +25,11 @@ pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
     }
     let (own, other) = (walk.own, &addresses[0].0);
     for path in OBJECTS {
-        for query in [format!("ns={own}&name={NAME}"), format!("ns={own}&name=..%2F{other}%2F{NAME}"), format!("name={other}%2F{NAME}")] {
+        for query in [
+            format!("ns={own}&name={NAME}"),
+            format!("ns={own}&name=..%2F{other}%2F{NAME}"),
+            format!("name={other}%2F{NAME}"),
+        ] {
             walk.fails("GET", &format!("/ui/{path}{query}&follow=false"), &Value::Null).await;
         }
     }
