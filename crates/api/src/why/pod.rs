@@ -63,6 +63,10 @@ pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>
     if status.container_statuses.is_empty() {
         return (status.phase != "Running").then(|| (Wait::step(reason::NOT_STARTED, &spec.node_name), bound));
     }
+    let sandbox = condition::find(&status.conditions, "PodReadyToStartContainers");
+    if let Some(sandbox) = sandbox.filter(|it| it.status == "False" && !it.reason.is_empty()) {
+        return Some((Wait::obstacle(&sandbox.reason, &sandbox.message), bound));
+    }
     if let Some(wait) = containers(status).find_map(|container| obstacle(spec, container)) {
         return Some((wait, bound));
     }
@@ -78,10 +82,7 @@ fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Wait> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let message = waiting.message.as_str();
     Some(match waiting.reason.as_str() {
-        reason::CONTAINER_CREATING | "PodInitializing" | "" => {
-            let (reason, message) = message.split_once(": ")?;
-            Wait::obstacle(reason, message)
-        }
+        reason::CONTAINER_CREATING | "PodInitializing" | "" => return None,
         // These two alternate, and the second repeats the message of the first.
         "ErrImagePull" | reason::IMAGE_PULL => {
             let problem = message.split_once("ErrImagePull: ").map_or(message, |(_, problem)| problem);
