@@ -10,17 +10,21 @@
 <div class="cluster">
   <div class="title">
     <h1>{title}</h1>
-    {#if about}<p class="muted wide-only">{about}</p>{/if}
+    {#if about}<p class="muted clip">{about}</p>{/if}
   </div>
   {@render children()}
 </div>
 
 <style>
+  h1 {
+    flex: none;
+  }
   .title {
     display: flex;
     flex: 1 0 auto;
     align-items: baseline;
     gap: var(--s3);
+    min-width: 0;
   }
   @media (width < 760px) {
     .title {

@@ -88,7 +88,7 @@
       flex-direction: column;
       align-items: start;
       gap: 0;
-      max-width: 15rem;
+
       height: auto;
       padding: var(--s2) var(--s3);
     }
@@ -103,9 +103,10 @@
       flex-wrap: nowrap;
       max-width: 100vw;
       margin: -3px calc(-1 * var(--gutter));
-      padding: 3px var(--gutter);
+      padding: 3px var(--s5) 3px var(--gutter);
       overflow-x: auto;
       scrollbar-width: none;
+      mask: linear-gradient(to left, transparent, #000 var(--s5));
     }
     a {
       flex: none;

@@ -117,7 +117,7 @@
     outline: none;
   }
   .head .row {
-    height: 2rem;
+    height: var(--head, 2rem);
     color: var(--muted);
     font-size: var(--text-s);
     font-weight: 500;

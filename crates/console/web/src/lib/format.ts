@@ -48,10 +48,17 @@ export function timeOfDay(time: number, precision: 'minute' | 'second' | 'millis
   return `${minute}:${pad(date.getSeconds())}${precision === 'second' ? '' : `.${pad(date.getMilliseconds(), 3)}`}`;
 }
 
-/** The local date and time, such as `2026-03-04 02:00:00`. */
+const zones = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' });
+
+/** The browser's time zone at `time`, such as `CET` or `GMT-5`. */
+export function zone(time: number): string {
+  return zones.formatToParts(time).find((part) => part.type === 'timeZoneName')?.value ?? '';
+}
+
+/** The local date and time, such as `2026-03-04 02:00:00 CET`. */
 export function dateTime(time: number): string {
   const date = new Date(time);
-  return `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())} ${timeOfDay(time)}`;
+  return `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())} ${timeOfDay(time)} ${zone(time)}`;
 }
 
 export function bytes(value: number): string {

@@ -38,12 +38,12 @@ function curve(points: Point[], across: boolean): string {
 export function layout({ names, edges, direction, box }: Topology): Layout {
   const across = direction === 'LR';
   const graph = new graphlib.Graph();
-  graph.setGraph({ rankdir: direction, nodesep: 16, ranksep: 56, marginx: MARGIN, marginy: MARGIN });
+  graph.setGraph({ rankdir: direction, nodesep: 20, edgesep: 8, ranksep: 56, marginx: MARGIN, marginy: MARGIN });
   // The prefix keeps a Job named "constructor" apart from the properties of dagre's objects.
   const id = (name: string) => `job:${name}`;
   for (const name of names) graph.setNode(id(name), { ...box });
   for (const { from, to, label } of edges) {
-    graph.setEdge(id(from), id(to), { width: label.length * 6.5, height: label ? 16 : 0, labelpos: 'c' });
+    graph.setEdge(id(from), id(to), { width: label.length * 6.5, height: label ? 4 : 0, labelpos: 'c' });
   }
   arrange(graph);
 

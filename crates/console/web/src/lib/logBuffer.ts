@@ -1,6 +1,7 @@
 // Merges the log lines of several containers by time, within a bound, and across reconnections.
 import type { LogSource } from '../api/types.ts';
 import { parse, plain, searchPattern, type Style } from './ansi.ts';
+import { shortPodName } from './text.ts';
 
 export const MOST_LINES = 100_000;
 const MOST_CHARACTERS = 24_000_000;
@@ -131,11 +132,5 @@ export function sourceLabels(sources: LogSource[], job: string): (source: LogSou
   const differ = (field: keyof LogSource) => sources.some((source) => source[field] !== sources[0]?.[field]);
   const [pods, containers, runs] = [differ('pod'), differ('container'), differ('run')];
   return ({ pod, container, run }) =>
-    [
-      pods && (pod.startsWith(`${job}-`) ? pod.slice(job.length + 1) : pod),
-      containers && container,
-      runs && `#${run + 1}`,
-    ]
-      .filter(Boolean)
-      .join(' ');
+    [pods && shortPodName(pod, job), containers && container, runs && `#${run + 1}`].filter(Boolean).join(' ');
 }

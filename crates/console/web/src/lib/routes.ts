@@ -1,7 +1,7 @@
 // The URL is the only state of a view. This module reads and writes it.
 
 export type ListName = 'jobs' | 'history' | 'crons' | 'nodes';
-export type JobTab = 'overview' | 'logs' | 'graph';
+export type JobTab = 'overview' | 'logs' | 'graph' | 'details';
 export type Route = { view: ListName | 'unknown' } | { view: 'job'; ns: string; name: string; tab: JobTab };
 export type Params = Record<string, string | number | boolean | undefined>;
 
@@ -11,6 +11,7 @@ const TABS = new Map<string, JobTab>([
   ['logs', 'logs'],
   ['output', 'logs'],
   ['graph', 'graph'],
+  ['details', 'details'],
 ]);
 
 export function parseRoute(pathname: string): Route {

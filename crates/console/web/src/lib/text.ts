@@ -22,3 +22,8 @@ export function shellWord(word: string): string {
 export function sentence(text: string): string {
   return text.replace(/^[a-z](?=[a-z]*(?:[ ,:]|$))/, (letter) => letter.toUpperCase());
 }
+
+/** A Pod's name without that of its Job. */
+export function shortPodName(pod: string, job: string): string {
+  return pod.startsWith(`${job}-`) ? pod.slice(job.length + 1) : pod;
+}

@@ -11,7 +11,7 @@
     [['Enter'], 'Open the row'],
     [['o'], 'Open the logs'],
     [['r'], 'Retry a Job, or run a CronJob now'],
-    [['i', 'g'], 'Overview and graph of a Job'],
+    [['i', 'g', 'd'], 'Overview, graph and details of a Job'],
     [['f'], 'Follow the end of the logs'],
     [['u'], 'Update the order of a list'],
     [['1', '2', '3', '4'], 'Jobs, History, Schedules, Nodes'],

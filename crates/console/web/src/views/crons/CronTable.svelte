@@ -5,7 +5,7 @@
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
   import { actionsOf } from '../../lib/actions.ts';
-  import { timeOfDay } from '../../lib/format.ts';
+  import { timeOfDay, zone } from '../../lib/format.ts';
   import { jobHref, listHref } from '../../lib/routes.ts';
   import { position } from '../../lib/scale.ts';
   import { printable } from '../../lib/text.ts';
@@ -15,6 +15,7 @@
 
   let { page, filters, range = $bindable() }: { page: CronsWindow; filters: string; range: Range } = $props();
 
+  const weekday = new Intl.DateTimeFormat('en', { weekday: 'short' });
   const HOUR = 3_600_000;
   const minute = $derived(Math.floor(clock.now / 60_000) * 60_000);
   const day = $derived({ from: minute, to: minute + 24 * HOUR });
@@ -72,7 +73,7 @@
           <p class="caption clip">
             {#if cron.state === 'failing' && cron.why}
               <a class="toned last" data-tone="bad" href={jobHref({ ...cron, ...last })} title={printable(cron.why)}>
-                {printable(cron.why)}
+                <Ago time={last.started} />: {printable(cron.why)}
               </a>
             {:else}
               <a class="last" href={jobHref({ ...cron, ...last })}>Last run <Ago time={last.started} /></a>
@@ -86,7 +87,13 @@
         <p class="caption clip wide-only">{printable(cron.timeZone ?? 'UTC')}</p>
       </div>
       <div role="cell" class="runs"><RunBars {cron} /></div>
-      <div role="cell" class="next end"><Ago time={cron.next} /></div>
+      <div role="cell" class="next end">
+        <Ago time={cron.next} />{#if cron.next}<p class="caption number wide-only">
+            {weekday.format(cron.next)}
+            {timeOfDay(cron.next, 'minute')}
+            {zone(cron.next)}
+          </p>{/if}
+      </div>
       <div role="cell" class="day" title={upcoming(cron)}>
         <svg viewBox="0 0 100 1" preserveAspectRatio="none" role="img" aria-label={upcoming(cron)}>
           <path class="grid" d={lines(quarters)} />
@@ -104,7 +111,8 @@
 
 <style>
   .crons {
-    --columns: 4.5rem minmax(0, 1fr) 7.5rem 180px 5rem 12rem 8.5rem;
+    --head: 2.75rem;
+    --columns: 4.5rem minmax(0, 4fr) 6.5rem minmax(0, 3fr) 6.5rem minmax(0, 3fr) 8.5rem;
   }
   .cron,
   .schedule {
@@ -122,16 +130,18 @@
   .last:hover {
     text-decoration: underline;
   }
+  .next {
+    white-space: nowrap;
+  }
   .axis {
     position: relative;
-    height: 2rem;
-    line-height: 1.125rem;
+    height: 2.125rem;
   }
   .tick {
     position: absolute;
     bottom: 0;
     translate: -50%;
-    font-size: 0.625rem;
+    font-size: 0.6875rem;
     font-weight: 400;
     line-height: 1rem;
   }
@@ -158,7 +168,7 @@
   }
   @media (width < 1100px) {
     .crons {
-      --columns: 4.5rem minmax(0, 1fr) 6rem 120px 4.5rem 8.5rem;
+      --columns: 4.5rem minmax(0, 1fr) 6rem 120px 6.5rem 8.5rem;
     }
     .day {
       display: none;

@@ -40,7 +40,7 @@
   div {
     display: flex;
     justify-content: end;
-    max-width: 180px;
+
     height: 28px;
     margin-bottom: 4px;
     border-bottom: 1px solid var(--line);

@@ -29,6 +29,7 @@
   const isCurrent = (name: string) => name === job.name || jobs.get(name)?.uid === job.uid;
 
   function reveal(frame: HTMLElement) {
+    void narrow.current;
     const node = frame.querySelector<HTMLElement>('.current');
     if (node)
       frame.scrollTo(
@@ -64,7 +65,7 @@
             d={path}
             marker-end="url(#arrow-{TONES[state]})"
           />
-          {#if label.text}<text x={label.x} y={label.y + 4}>{label.text}</text>{/if}
+          {#if label.text}<text x={label.x} y={label.y + (narrow.current ? 4 : -6)}>{label.text}</text>{/if}
         {/each}
       </svg>
       <ul aria-label="Jobs in the graph">
@@ -84,6 +85,7 @@
           >
             {#if row}
               <a class="name clip" href={jobHref(row)} title={printable(`${row.name}\n${row.why}`)}>{row.name}</a>
+              <a hidden href={jobHref(row, 'logs')} aria-keyshortcuts="o">Logs</a>
             {:else}
               <span class="clip">{printable(name)}</span>
             {/if}
@@ -129,7 +131,10 @@
     stroke-width: 1.5;
   }
   .open {
-    stroke-dasharray: 5 4;
+    stroke-dasharray: 6 4;
+  }
+  .open[data-tone='bad'] {
+    stroke-dasharray: 2 3;
   }
   text {
     fill: var(--muted);
@@ -142,8 +147,8 @@
   li {
     position: absolute;
     display: grid;
-    align-content: center;
-    padding: 0 10px;
+    align-content: start;
+    padding: 7px 10px 0;
     border-color: color-mix(in srgb, var(--fill) 55%, var(--surface));
     background: var(--tint);
     scroll-margin: var(--s5);

@@ -33,7 +33,7 @@
       {#if graph.total > graph.nodes.length}
         {plural(graph.total, 'Job')} are connected, so only direct neighbours are shown.
       {/if}
-      Solid arrows are dependencies that are met.
+      Arrows: solid is met, dashed is not met yet, dotted red has failed.
     </p>
   </div>
   {#await engine}

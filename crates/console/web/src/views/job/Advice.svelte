@@ -15,6 +15,9 @@
     border: 1px solid var(--line);
     border-radius: 4px;
     background: var(--surface);
-    box-decoration-break: clone;
+    display: inline-block;
+    max-width: 100%;
+    line-height: 1.4;
+    user-select: all;
   }
 </style>

@@ -1,15 +1,15 @@
-<!-- The original Job, its retries, and other Jobs that had this name. -->
+<!-- Links to related Jobs, with their states. -->
 <script lang="ts">
   import type { JobRow } from '../../api/types.ts';
   import Ago from '../../components/Ago.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { jobHref } from '../../lib/routes.ts';
 
-  const { attempts, current }: { attempts: JobRow[]; current: string } = $props();
+  const { label, attempts, current }: { label: string; attempts: JobRow[]; current: string } = $props();
 </script>
 
-<nav class="cluster" aria-labelledby="attempts">
-  <h2 id="attempts">Attempts</h2>
+<nav class="cluster" aria-label={label}>
+  <span class="caption">{label}</span>
   {#each attempts as attempt (attempt.uid)}
     <a class="card" href={jobHref(attempt)} aria-current={attempt.uid === current ? 'page' : undefined}>
       <StateLabel state={attempt.state} />
@@ -20,14 +20,15 @@
 </nav>
 
 <style>
-  h2 {
-    margin-right: var(--s2);
+  nav {
+    padding: 6px var(--s4);
+    border-top: 1px solid var(--line);
   }
   a {
     display: flex;
     gap: var(--s2);
     max-width: 100%;
-    padding: 5px 10px;
+    padding: 2px var(--s2);
     color: inherit;
     text-decoration: none;
     white-space: nowrap;

@@ -1,21 +1,15 @@
 <script lang="ts">
   import type { JobEvent } from '../../api/types.ts';
   import Ago from '../../components/Ago.svelte';
-  import { count, plural } from '../../lib/format.ts';
+  import { count } from '../../lib/format.ts';
   import { printable } from '../../lib/text.ts';
 
   const { events, deleted }: { events?: JobEvent[]; deleted?: boolean } = $props();
-
-  const warnings = $derived(events?.filter((event) => event.warning).length);
 </script>
 
-{#if events?.length}
-  <details class="card">
-    <summary>
-      <strong>Events</strong>
-      <span class="muted">{count(events.length)} recent{warnings ? `, ${plural(warnings, 'warning')}` : ''}</span>
-    </summary>
-    <ul>
+<section class="stack">
+  <h2>Events</h2>
+  {#if events?.length}<ul class="card">
       {#each events as event, index (index)}
         <li>
           <span class="muted"><Ago time={event.time} /></span>
@@ -29,27 +23,19 @@
         </li>
       {/each}
     </ul>
-  </details>
-{:else if !events && !deleted}
-  <p class="muted">Your role does not allow listing Events.</p>
-{/if}
+  {:else if events || deleted}<p class="muted">No recent Events.</p>{:else}
+    <p class="muted">Your role does not allow listing Events.</p>{/if}
+</section>
 
 <style>
-  summary,
-  li {
-    padding: var(--s2) var(--s4);
-  }
-  summary {
-    cursor: pointer;
-  }
-  summary strong {
-    margin-right: var(--s2);
+  li + li {
+    border-top: 1px solid var(--line);
   }
   li {
     display: grid;
     grid-template-columns: 4rem 15rem 1fr;
     gap: 0 var(--s3);
-    border-top: 1px solid var(--line);
+    padding: var(--s2) var(--s4);
     overflow-wrap: anywhere;
   }
   @media (width < 760px) {

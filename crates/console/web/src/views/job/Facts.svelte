@@ -1,24 +1,27 @@
 <script lang="ts">
   import type { JobPage } from '../../api/types.ts';
   import RunTime from '../../components/RunTime.svelte';
+  import { splitAttempts } from '../../lib/attempts.ts';
   import { bytes, count, dateTime, duration, UNKNOWN } from '../../lib/format.ts';
-  import { printable, shellWord } from '../../lib/text.ts';
+  import { printable } from '../../lib/text.ts';
   import Progress from '../jobs/Progress.svelte';
+  import Attempts from './Attempts.svelte';
 
   const { page }: { page: JobPage } = $props();
 
   const job = $derived(page.job);
+  const { attempts, namesakes } = $derived(splitAttempts(page.attempts, job.uid));
   const cpu = (milliseconds: number) => (milliseconds < 1000 ? `${milliseconds} ms` : duration(milliseconds));
 </script>
 
 {#snippet fact(label: string, value: string | undefined)}
   <div>
     <dt>{label}</dt>
-    <dd class="number">{value ? printable(value) : UNKNOWN}</dd>
+    <dd>{value ? printable(value) : UNKNOWN}</dd>
   </div>
 {/snippet}
 
-<section class="card" aria-label="Details">
+<section class="card" aria-label="Summary">
   <dl>
     <div>
       <dt>Progress</dt>
@@ -38,19 +41,8 @@
     {@render fact('CPU time', page.cpuMilliseconds === undefined ? undefined : cpu(page.cpuMilliseconds))}
     {@render fact('Started by', page.createdBy)}
   </dl>
-  {#each page.containers as container (container.name)}
-    {const command = $derived(printable(container.command.map(shellWord).join(' ')))}
-    <details>
-      <summary class="clip">
-        <span class="caption">{container.init ? 'Init container' : 'Container'} {container.name}</span>
-        <code>{printable(container.image)} <span class="muted">{command.slice(0, 200)}</span></code>
-      </summary>
-      <pre>{command || "The image's own command"}</pre>
-    </details>
-  {/each}
-  {#if page.cut.length > 0}
-    <p class="caption">Too large for the record, and left out: {printable(page.cut.join(', '))}.</p>
-  {/if}
+  {#if attempts.length > 1}<Attempts label="Attempts" {attempts} current={job.uid} />{/if}
+  {#if namesakes.length > 0}<Attempts label="Other Jobs with this name" attempts={namesakes} current={job.uid} />{/if}
 </section>
 
 <style>
@@ -59,32 +51,12 @@
     flex-wrap: wrap;
     justify-content: space-between;
     gap: var(--s2) var(--s5);
-    padding: var(--s3) var(--s4);
+    padding: var(--s2) var(--s4);
     overflow-wrap: anywhere;
   }
   dt {
     color: var(--muted);
     font-size: var(--text-s);
-  }
-  details,
-  p {
-    border-top: 1px solid var(--line);
-  }
-  summary,
-  pre,
-  p {
-    padding: var(--s2) var(--s4);
-  }
-  summary {
-    cursor: pointer;
-  }
-  summary .caption {
-    margin-right: var(--s2);
-  }
-  pre {
-    padding-top: 0;
-    white-space: pre-wrap;
-    overflow-wrap: anywhere;
   }
   @media (width < 760px) {
     dl {

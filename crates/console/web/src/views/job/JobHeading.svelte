@@ -13,6 +13,7 @@
     ['overview', 'Overview', 'i'],
     ['logs', 'Logs', 'o'],
     ['graph', 'Graph', 'g'],
+    ['details', 'Details', 'd'],
   ] as const;
   const job = $derived(page?.job);
   const list = $derived(job?.deleted ? 'history' : 'jobs');

@@ -9,8 +9,7 @@
   import { router } from '../../state/router.svelte.ts';
   import GraphView from '../graph/GraphView.svelte';
   import LogsView from '../logs/LogsView.svelte';
-  import Attempts from './Attempts.svelte';
-  import Events from './Events.svelte';
+  import Details from './Details.svelte';
   import Facts from './Facts.svelte';
   import JobHeading from './JobHeading.svelte';
   import Pods from './Pods.svelte';
@@ -42,11 +41,7 @@
       <LogsView {page} />
     {:else if tab === 'graph'}
       <GraphView job={page.job} graph={page.graph} busy={live.busy} />
-    {:else}
-      <Why {page} />
-      <Facts {page} />
-      {#if page.attempts.length > 1}<Attempts attempts={page.attempts} current={page.job.uid} />{/if}
-      <Events events={page.events} deleted={page.job.deleted} />
+    {:else if tab === 'details'}<Details {page} />{:else}<Why {page} /><Facts {page} />
       <Pods {page} filters={live.filters} bind:range />
     {/if}
   {/key}

@@ -11,7 +11,7 @@
     const end = pod.ended ?? span.to;
     const result = pod.state === 'failed' || pod.state === 'succeeded' ? STATES[pod.state].tone : 'busy';
     return [
-      { name: 'waiting', tone: 'plain', from: pod.created, to: pod.scheduled ?? pod.started ?? end },
+      { name: 'waiting', tone: 'warn', from: pod.created, to: pod.scheduled ?? pod.started ?? end },
       { name: 'starting', tone: 'warn', from: pod.scheduled, to: pod.started ?? end },
       { name: 'running', tone: result, from: pod.started, to: end },
     ].flatMap(({ from, ...phase }) => (from === undefined ? [] : [{ from, ...phase }]));

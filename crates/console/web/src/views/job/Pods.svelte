@@ -11,10 +11,12 @@
   import { jobHref } from '../../lib/routes.ts';
   import { position, ticks } from '../../lib/scale.ts';
   import { hasEnded } from '../../lib/states.ts';
-  import { printable } from '../../lib/text.ts';
+  import { printable, shortPodName } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
+  import { narrow } from '../../state/screen.ts';
+  import Legend from './Legend.svelte';
   import PodBar from './PodBar.svelte';
   import Strip from './Strip.svelte';
 
@@ -35,6 +37,7 @@
 <section class="stack" aria-labelledby="pods">
   <div class="cluster">
     <h2 id="pods">Pods</h2>
+    {#if pods?.total && !(strip && many)}<Legend />{/if}
     {#if many}
       <StateFilter
         states={['failed', 'waiting', 'starting', 'running', 'succeeded']}
@@ -82,9 +85,10 @@
             class="name clip"
             href={jobHref(job, 'logs', { pod: pod.name })}
             title="Logs of {pod.name}"
+            aria-label={pod.name}
             aria-keyshortcuts="o"
           >
-            <bdi>{pod.name}</bdi>
+            <bdi>{narrow.current ? pod.name : shortPodName(pod.name, job.name)}</bdi>
           </a>
         </div>
         <div role="cell" class="cause clip" title={details(pod)}>{details(pod)}</div>
@@ -96,20 +100,13 @@
         <div role="cell" class="bar"><PodBar {pod} {span} /></div>
       {/snippet}
     </VirtualTable>
-    <p class="legend caption cluster" aria-hidden="true">
-      <span data-tone="plain" class="thin">Waiting for a node</span>
-      <span data-tone="warn" class="medium">Starting</span>
-      <span data-tone="busy">Running</span>
-      <span data-tone="good">Succeeded</span>
-      <span data-tone="bad">Failed</span>
-    </p>
   {/if}
 </section>
 
 <style>
   section {
-    --timeline: 36%;
-    --columns: 6rem minmax(0, 5fr) minmax(0, 3fr) minmax(0, 2fr) 4rem 4rem var(--timeline);
+    --timeline: 50%;
+    --columns: 5.75rem minmax(0, 3fr) minmax(0, 5fr) minmax(0, 3fr) 3.5rem 3.75rem var(--timeline);
   }
   h2 {
     margin-right: auto;
@@ -133,28 +130,10 @@
     border-left: 1px solid var(--line-strong);
     white-space: nowrap;
   }
-  .legend {
-    justify-content: end;
-    column-gap: var(--s4);
-  }
-  .legend span::before {
-    content: '';
-    display: inline-block;
-    width: 14px;
-    height: 10px;
-    margin-right: 6px;
-    background: var(--fill);
-    vertical-align: middle;
-  }
-  .legend .thin::before {
-    height: 2px;
-  }
-  .legend .medium::before {
-    height: 6px;
-  }
   @media (width < 1100px) {
     section {
-      --columns: 6rem minmax(0, 5fr) minmax(0, 3fr) 4rem var(--timeline);
+      --timeline: 42%;
+      --columns: 6rem minmax(0, 2fr) minmax(0, 3fr) 4rem var(--timeline);
     }
     .roomy {
       display: none;
@@ -184,9 +163,6 @@
     }
     .bar {
       grid-area: bar;
-    }
-    .legend {
-      justify-content: start;
     }
   }
 </style>

@@ -3,6 +3,7 @@
   import type { Strip } from '../../api/types.ts';
   import { count, plural } from '../../lib/format.ts';
   import { position, type Span } from '../../lib/scale.ts';
+  import Legend from './Legend.svelte';
 
   const { strip, span }: { strip: Strip; span: Span } = $props();
 
@@ -15,23 +16,26 @@
   const marks = $derived(strip.failed.map((value, index) => (value ? `M${x(index + 0.5)},43v7` : '')).join(''));
 </script>
 
-<div class="card">
-  <p>
-    <strong>All Pods over time</strong><br />
-    <span class="muted">
-      Up to {count(Math.max(0, ...strip.running))} running and {count(Math.max(0, ...strip.waiting))} waiting.
-      {#if failed > 0}Marks show when {plural(failed, 'Pod')} failed.{/if}
-    </span>
-  </p>
+<div class="card strip">
+  <div>
+    <p>
+      <strong>All Pods over time.</strong>
+      <span class="muted">
+        Up to {count(Math.max(0, ...strip.running))} ran at once.
+        {#if failed > 0}Marks show when {plural(failed, 'Pod')} failed.{/if}
+      </span>
+    </p>
+    <Legend />
+  </div>
   <svg viewBox="0 0 100 50" preserveAspectRatio="none" aria-hidden="true">
-    <path class="waiting" data-tone="plain" d={area(stacked)} />
+    <path class="waiting" data-tone="warn" d={area(stacked)} />
     <path data-tone="busy" d={area(strip.running)} />
     <path class="failed" data-tone="bad" d={marks} />
   </svg>
 </div>
 
 <style>
-  div {
+  .strip {
     display: grid;
     grid-template-columns: 1fr var(--timeline);
     align-items: center;
@@ -40,14 +44,14 @@
   }
   svg {
     width: 100%;
-    height: 50px;
+    height: 44px;
     overflow: visible;
   }
   path {
     fill: var(--fill);
   }
   .waiting {
-    opacity: 0.4;
+    opacity: 0.6;
   }
   .failed {
     stroke: var(--fill);
@@ -55,7 +59,7 @@
     vector-effect: non-scaling-stroke;
   }
   @media (width < 760px) {
-    div {
+    .strip {
       grid-template-columns: 1fr;
     }
   }

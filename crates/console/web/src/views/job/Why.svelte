@@ -7,7 +7,7 @@
   import { plural } from '../../lib/format.ts';
   import { jobHref, withParams } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
-  import { printable, sentence } from '../../lib/text.ts';
+  import { printable, sentence, shortPodName } from '../../lib/text.ts';
   import Advice from './Advice.svelte';
 
   const { page }: { page: JobPage } = $props();
@@ -69,7 +69,9 @@
                 : sentence(printable(failure.summary))}
             </strong>
             {#if page.mayReadLogs && failure.pod}
-              <a href={jobHref(job, 'logs', { pod: failure.pod })}>Logs of {failure.pod}</a>
+              <a href={jobHref(job, 'logs', { pod: failure.pod })}>
+                Open the logs of Pod {shortPodName(failure.pod, job.name)}
+              </a>
             {/if}
           </div>
           {#if failure.lines.length > 0}
@@ -96,6 +98,8 @@
     background: var(--tint);
   }
   .failure {
+    gap: 6px;
+    padding-block: var(--s2) var(--s3);
     border-top: 1px solid var(--line);
   }
   .lines {

@@ -40,7 +40,7 @@
   const page = $derived(live.value);
 </script>
 
-<PageHeading title="History" about="Jobs that have ended, including deleted ones">
+<PageHeading title="History" about="Every Job that ended, deleted or not">
   <SearchBox placeholder="Filter by name" />
   <NamespaceSelect />
   <ParamSelect param="since" label="Ended" options={[...AGES]} />

@@ -33,7 +33,7 @@
 {/snippet}
 
 <div class="jobs">
-  <VirtualTable label="Jobs" {page} {filters} bind:range key={(job) => job.uid} heights={{ wide: 2.375, narrow: 5.25 }}>
+  <VirtualTable label="Jobs" {page} {filters} bind:range key={(job) => job.uid} heights={{ wide: 2.375, narrow: 4.75 }}>
     {#snippet head()}
       {@render sortable('State', 'state')}
       {@render sortable('Job', 'name')}
@@ -45,30 +45,39 @@
       <div role="columnheader"><span class="hidden">Actions</span></div>
     {/snippet}
     {#snippet cells(job: JobRow)}
-      <div role="cell" class="state"><StateLabel state={job.state} /></div>
+      {const settled = $derived(job.retriedAs?.state === 'succeeded')}
+      <div role="cell" class={['state', { settled }]}><StateLabel state={job.state} /></div>
       <div role="cell" class="job">
         <a class="name clip" href={jobHref(job)} title="{job.ns}/{job.name}">{job.name}</a>
         {#if job.deleted}<span class="tag">deleted</span>{/if}
       </div>
       <div role="cell" class="ns muted clip roomy">{job.ns}</div>
-      <div role="cell" class={['why', { muted: !job.why || job.retriedAs }]} title={printable(job.why)}>
+      <div role="cell" class={['why clip', { muted: job.retriedAs }]} title={printable(job.why)}>
         {#if job.retriedAs}
           <a class="toned" data-tone={STATES[job.retriedAs.state].tone} href={jobHref({ ...job, ...job.retriedAs })}>
             Retry {STATES[job.retriedAs.state].word.toLowerCase()}
           </a> ·
         {/if}
-        {printable(job.why || (job.retryOf ? `Retry of ${job.retryOf}` : job.cron ? `Run of ${job.cron}` : ''))}
+        {printable(job.why === job.state ? '' : job.why)}
       </div>
       <div role="cell" class="progress roomy"><Progress {job} /></div>
-      <div role="cell" class="duration end"><RunTime run={job} /></div>
-      <div role="cell" class="age muted end"><Ago time={sort ? job.created : job.ended} /></div>
+      <div role="cell" class="duration end">
+        {#if job.started}<span class="narrow-only">ran</span>{/if}
+        <RunTime run={job} />
+      </div>
+      <div role="cell" class="age muted end">
+        <span class="narrow-only">{sort ? 'created' : 'ended'}</span>
+        <Ago time={sort ? job.created : job.ended} />
+      </div>
       <div role="cell" class="actions">
-        {#if job.actions.retry && job.retriedAs?.state !== 'succeeded'}<ActionButton
-            action="retry"
-            target={job}
-            look="small"
-          />{/if}
-        <a class="button small quiet" href={jobHref(job, 'logs')} aria-keyshortcuts="o">Logs</a>
+        {#if job.actions.retry && !settled}<ActionButton action="retry" target={job} look="small" />{/if}
+        <a
+          class={['button small quiet', { unlikely: job.state === 'waiting' && job.failed + job.succeeded === 0 }]}
+          href={jobHref(job, 'logs')}
+          aria-keyshortcuts="o"
+        >
+          Logs
+        </a>
       </div>
     {/snippet}
   </VirtualTable>
@@ -76,7 +85,13 @@
 
 <style>
   .jobs {
-    --columns: 6rem minmax(0, 3fr) 6rem minmax(0, 5fr) 7rem 4rem 4rem 6rem;
+    --columns: 6rem minmax(0, 1fr) 5.5rem minmax(0, 2fr) 6.5rem 4rem 4rem 6rem;
+  }
+  .settled {
+    filter: grayscale(1);
+  }
+  .unlikely {
+    display: none;
   }
   .sort {
     color: inherit;
@@ -94,15 +109,6 @@
   }
   [role='columnheader'] {
     white-space: nowrap;
-  }
-  .why {
-    display: -webkit-box;
-    overflow: hidden;
-    -webkit-box-orient: vertical;
-    -webkit-line-clamp: 2;
-    line-clamp: 2;
-    line-height: 1.25;
-    overflow-wrap: anywhere;
   }
   .job,
   .actions {
@@ -140,10 +146,11 @@
     }
     .ns {
       grid-area: ns;
-      max-width: 6rem;
+      max-width: 4.5rem;
     }
     .progress {
       grid-area: progress;
+      --track: none;
     }
     .duration {
       grid-area: duration;

@@ -8,6 +8,7 @@
   import Unavailable from '../../components/Unavailable.svelte';
   import { plural } from '../../lib/format.ts';
   import { listHref } from '../../lib/routes.ts';
+  import { printable } from '../../lib/text.ts';
   import { FIRST_RANGE } from '../../lib/window.ts';
   import { Live } from '../../state/feed.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
@@ -29,11 +30,13 @@
 
 {#snippet history()}
   <p class="muted">
-    Deleted Jobs are in the <a href={listHref('history', router.params('ns', 'q', 'cron'))}>history</a>.
+    Looking for a deleted Job? <a href={listHref('history', router.params('ns', 'q', 'cron'))}>
+      Search the history{filters.q && ` for “${printable(filters.q)}”`}
+    </a>
   </p>
 {/snippet}
 
-<PageHeading title="Jobs">
+<PageHeading title="Jobs" about="Every Job that is in the cluster now">
   <SearchBox placeholder="Filter name or cause" />
   <NamespaceSelect />
   <CronFilter />

@@ -27,7 +27,7 @@
     gap: var(--s2);
   }
   .track {
-    display: flex;
+    display: var(--track, flex);
     flex: none;
     width: 2.5rem;
     height: 5px;

@@ -17,8 +17,13 @@
     live: boolean;
     /** The length of the longest label. */
     labelWidth: number;
+    pods: string[];
   }
-  const { lines, query, label, wraps, live, labelWidth }: Props = $props();
+  const { lines, query, label, wraps, live, labelWidth, pods }: Props = $props();
+
+  // A Pod keeps its colour for as long as the logs are open. Red is left to errors.
+  const COLOURS = ['--blue', '--magenta', '--cyan', '--amber', '--green', '--muted'];
+  const colour = (source: LogSource) => `var(${COLOURS[pods.indexOf(source.pod) % COLOURS.length]})`;
 
   let list = $state.raw<Virtualizer<Line>>();
   let box: HTMLElement;
@@ -104,11 +109,15 @@
       {#snippet children(line)}
         {const time = $derived(Date.parse(line.time))}
         {const source = $derived(label(line.source))}
-        <div class={['line', { linked: line.time === at }]} data-row>
+        <div
+          class={['line', { linked: line.time === at }]}
+          style:--pod={source ? colour(line.source) : undefined}
+          data-row
+        >
           <a class="name" href={router.with({ at: line.time, q: undefined })} title={dateTime(time)} tabindex="-1">
-            {timeOfDay(time, narrow.current ? 'second' : 'millisecond')}
+            {narrow.current ? source || timeOfDay(time) : timeOfDay(time, 'millisecond')}
           </a>
-          {#if source}<span class="source clip" title={line.source.pod}>{source}</span>{/if}
+          {#if source && !narrow.current}<span class="source clip" title={line.source.pod}>{source}</span>{/if}
           <span class="text"><AnsiText text={line.text} style={line.style} {query} /></span>
         </div>
       {/snippet}
@@ -160,6 +169,7 @@
     user-select: none;
   }
   .source {
+    color: var(--pod);
     min-width: var(--source-width);
     max-width: 24ch;
   }
@@ -188,8 +198,8 @@
       padding-left: var(--s5);
       text-indent: calc(-1 * var(--s4));
     }
-    .wraps .source {
-      white-space: normal;
+    a {
+      color: var(--pod, var(--muted));
     }
   }
 </style>

@@ -16,9 +16,11 @@
     tail: number;
     wraps: boolean;
     command: string;
+    /** The Job has ended, so no more lines will be written. */
+    finished: boolean;
     onpod: (name: string) => void;
   }
-  const { params, tail, wraps, command, onpod }: Props = $props();
+  const { params, tail, wraps, command, finished, onpod }: Props = $props();
 
   const logs = untrack(() => new Logs(params, tail));
   const query = $derived(router.param('q'));
@@ -41,11 +43,11 @@
     <button class="button small" onclick={() => logs.retry()}>Try again</button>
   </div>
 {/if}
-{#if logs.error || !logs.loaded}
+{#if logs.error || !logs.loaded || (finished && !logs.ended && logs.lines.length === 0)}
   <Unavailable feed={logs} what="the logs" />
 {:else if lines.length > 0}
   {#key query}
-    <LogLines {lines} {query} {label} {labelWidth} {wraps} live={!logs.ended} />
+    <LogLines {lines} {query} {label} {labelWidth} {pods} {wraps} live={!logs.ended} />
   {/key}
 {:else if logs.lines.length > 0}
   <Notice title="No line matches this search" />
@@ -65,6 +67,7 @@
       from {!params.pod && logs.pods > pods.length
         ? `${pods.length} of ${count(logs.pods)} Pods`
         : plural(pods.length, 'Pod')}.
+      {#if !params.pod && logs.pods > pods.length}Failed and running Pods come first; open any other from the overview.{/if}
       {#if logs.truncated}<strong>Earlier lines are only in the download.</strong>{/if}
       {#if query}Select a time to see the lines around it.{/if}
     </p>

@@ -8,7 +8,7 @@
   import SearchBox from '../../components/SearchBox.svelte';
   import { MOST_LINES } from '../../lib/logBuffer.ts';
   import { withParams } from '../../lib/routes.ts';
-  import { STATES } from '../../lib/states.ts';
+  import { hasEnded, STATES } from '../../lib/states.ts';
   import { printable, sentence, shellWord } from '../../lib/text.ts';
   import { overlay } from '../../state/overlay.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
@@ -44,10 +44,12 @@
 </script>
 
 {#if job.why}
-  <p class="why clip" data-tone={STATES[job.state].tone} title={printable(job.why)}>{sentence(printable(job.why))}</p>
+  <p class="why clip wide-only" data-tone={STATES[job.state].tone} title={printable(job.why)}>
+    {sentence(printable(job.why))}
+  </p>
 {/if}
 {#if page.mayReadLogs}
-  <div class="cluster">
+  <div class="cluster tools">
     <SearchBox label="Search logs" placeholder="Search logs" />
     <ParamSelect
       param="pod"
@@ -61,13 +63,24 @@
         options={[['', 'All containers'], ...page.containers.map(({ name }) => [name, name] as const)]}
       />
     {/if}
-    <button class="button wrap" aria-pressed={wraps} onclick={() => router.replace({ wrap: wraps ? 'off' : '' })}>
+    <button
+      class="button wrap wide-only"
+      aria-pressed={wraps}
+      onclick={() => router.replace({ wrap: wraps ? 'off' : '' })}
+    >
       Wrap
     </button>
     <button class="button" onclick={save}>{downloading ? 'Downloading…' : 'Download'}</button>
   </div>
   {#key `${pod}/${container}`}
-    <LogStream {params} tail={Math.floor(MOST_LINES / merged)} {wraps} {command} onpod={(name) => pods.add(name)} />
+    <LogStream
+      {params}
+      tail={Math.floor(MOST_LINES / merged)}
+      {wraps}
+      {command}
+      finished={hasEnded(job.state)}
+      onpod={(name) => pods.add(name)}
+    />
   {/key}
 {:else}
   <Notice title="You may not read these logs">
@@ -83,6 +96,11 @@
     border-radius: var(--radius);
     background: var(--tint);
     font-weight: 550;
+  }
+  @media (width < 760px) {
+    .tools > :global(:is(div, select)) {
+      flex: 1 1 6rem;
+    }
   }
   .wrap {
     margin-left: auto;

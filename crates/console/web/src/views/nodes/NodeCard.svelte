@@ -1,22 +1,17 @@
 <script lang="ts">
-  import type { NodeRow, Resources } from '../../api/types.ts';
+  import type { NodeRow } from '../../api/types.ts';
   import ActionButton from '../../components/ActionButton.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { actionsOf } from '../../lib/actions.ts';
-  import { bytes, count, plural, UNKNOWN } from '../../lib/format.ts';
+  import { count, duration, plural } from '../../lib/format.ts';
   import { jobHref } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
+  import { clock } from '../../state/clock.svelte.ts';
+  import Meters from './Meters.svelte';
 
   const { node }: { node: NodeRow } = $props();
 
-  const METERS: [string, keyof Resources, (value: number) => string][] = [
-    ['CPU', 'cpuMillis', (value) => String(Number((value / 1000).toFixed(2)))],
-    ['Memory', 'memoryBytes', bytes],
-    ['GPUs', 'gpus', count],
-    ['Pods', 'pods', count],
-  ];
-  const meters = $derived(METERS.filter(([, key]) => key !== 'gpus' || node.allocatable.gpus > 0));
   const unlisted = $derived(node.podCount - node.pods.length);
   const evicted = $derived([
     ...node.pods.map((pod) => `${pod.ns}/${pod.name}`),
@@ -33,28 +28,16 @@
     <StateLabel state={node.state} />
   </div>
   {#if node.state === 'down'}
-    <p>Not ready. Check the agent on this machine.</p>
+    <p>
+      Not ready{#if node.since}&nbsp;for {duration(clock.now - node.since)}{/if}. Check its agent.
+    </p>
   {:else if node.state === 'cordoned'}
     <p>Takes no new Pods until it is uncordoned.</p>
   {/if}
   {#if node.problems.length > 0}
     <p class="toned" data-tone="warn"><strong>{printable(node.problems.join(', '))}</strong></p>
   {/if}
-  <dl title="Requested by Pods, and allocatable">
-    {#each meters as [label, key, format] (key)}
-      {const requested = $derived(node.requested?.[key])}
-      <dt class="muted">{label}</dt>
-      <dd>
-        <span class="track" data-tone={node.state === 'down' ? 'plain' : 'busy'}>
-          <span style:width="{Math.min(100, ((requested ?? 0) / (node.allocatable[key] || 1)) * 100)}%"></span>
-        </span>
-        <span class="number end">
-          {requested === undefined ? UNKNOWN : format(requested)}
-          <span class="muted">/ {format(node.allocatable[key])}</span>
-        </span>
-      </dd>
-    {/each}
-  </dl>
+  <Meters allocatable={node.allocatable} requested={node.state === 'down' ? undefined : node.requested} />
   <div class="bottom">
     {#if node.podCount > 0}
       <details>
@@ -95,27 +78,6 @@
   }
   h2 {
     font-size: 0.875rem;
-  }
-  dl {
-    display: grid;
-    grid-template-columns: 3.5rem 1fr;
-    row-gap: 2px;
-    font-size: var(--text-s);
-  }
-  dd {
-    display: grid;
-    grid-template-columns: 1fr 7.25rem;
-    align-items: center;
-  }
-  .track {
-    display: flex;
-    height: 6px;
-    overflow: hidden;
-    border-radius: 3px;
-    background: var(--line);
-  }
-  .track span {
-    background: var(--fill);
   }
   .bottom {
     position: relative;

@@ -10,6 +10,7 @@
   import { Live } from '../../state/feed.svelte.ts';
   import { HeldOrder } from '../../state/heldOrder.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
+  import Meters from './Meters.svelte';
   import NodeCard from './NodeCard.svelte';
 
   const ROWS = 60;
@@ -23,13 +24,17 @@
   );
 </script>
 
-<PageHeading title="Nodes" about="What Pods request, out of what each node offers">
+<PageHeading title="Nodes" about="What Pods request, of what nodes offer">
   <SearchBox placeholder="Filter by name" />
 </PageHeading>
 <StateFilter states={['down', 'cordoned', 'ready']} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the nodes" />
 {:else if page.rows.length > 0}
+  {#if (page.counts.ready ?? 0) > 1}<section class="card stack" aria-labelledby="totals">
+      <h2 id="totals">All ready nodes</h2>
+      <Meters {...page.totals} wide />
+    </section>{/if}
   <ul aria-label="Nodes" {@attach order.attach}>
     {#each order.slots as slot (slot.key)}
       <li class={{ departed: slot.departed }} tabindex="-1" data-row><NodeCard node={slot.row} /></li>
@@ -52,6 +57,13 @@
 {/if}
 
 <style>
+  section {
+    gap: var(--s1);
+    padding: var(--s2) var(--s4) var(--s3);
+  }
+  h2 {
+    font-size: var(--text-m);
+  }
   ul {
     display: grid;
     grid-template-columns: repeat(auto-fill, minmax(18rem, 1fr));
