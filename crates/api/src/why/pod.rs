@@ -64,7 +64,7 @@ pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>
         return (status.phase != "Running").then(|| (Wait::step(reason::NOT_STARTED, &spec.node_name), bound));
     }
     let sandbox = condition::find(&status.conditions, "PodReadyToStartContainers");
-    if let Some(sandbox) = sandbox.filter(|it| it.status == "False" && !it.reason.is_empty()) {
+    if let Some(sandbox) = sandbox.filter(|it| !it.reason.is_empty()) {
         return Some((Wait::obstacle(&sandbox.reason, &sandbox.message), bound));
     }
     if let Some(wait) = containers(status).find_map(|container| obstacle(spec, container)) {
