@@ -56,7 +56,7 @@ pub struct SettingsArgs {
 fn namespace_filter(flag: clap::Arg) -> clap::Arg {
     flag.help("Send only the events of these namespaces, separated by commas [default: all]")
         .value_name("NAMES")
-        .overrides_with(None)
+        .overrides_with(clap::builder::Resettable::<clap::Id>::Reset)
         .help_heading(None)
 }
 
