@@ -73,11 +73,10 @@ fn is_loopback(name: &str) -> bool {
 }
 
 /// Adds the headers that every HTTP response has, so that no log or object can be made to run as a page.
-pub(crate) fn add_headers(headers: &mut HeaderMap, console_build: &'static str) {
+pub fn add_security_headers(headers: &mut HeaderMap) {
     for (name, value) in SECURITY_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }
-    headers.insert(BUILD_HEADER, HeaderValue::from_static(console_build));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
 }
 
@@ -86,7 +85,8 @@ mod tests {
     use super::*;
 
     fn is_rejected(uri: &str, headers: &[(&str, &str)], is_plaintext: bool) -> bool {
-        let request = headers.iter().fold(http::Request::get(uri), |request, (name, value)| request.header(*name, *value));
+        let request =
+            headers.iter().fold(http::Request::get(uri), |request, (name, value)| request.header(*name, *value));
         reject_foreign(&request.body(()).expect("a request").into_parts().0, is_plaintext).is_err()
     }
 

@@ -19,7 +19,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::header::UPGRADE;
 use http::request::Parts;
-use http::{Method, Request, Response};
+use http::{HeaderValue, Method, Request, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -200,7 +200,8 @@ impl Port {
         let is_http = !is_rpc(request.uri());
         let mut response = self.dispatch(request, visitor).await;
         if is_http {
-            browser::add_headers(response.headers_mut(), self.listen.console_build);
+            browser::add_security_headers(response.headers_mut());
+            response.headers_mut().insert(browser::BUILD_HEADER, HeaderValue::from_static(self.listen.console_build));
         }
         response
     }

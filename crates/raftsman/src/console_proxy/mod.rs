@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use api::status::{self, StatusError};
-use apiserver::browser::{COOKIE_PREFIX, reject_foreign};
+use apiserver::browser::{COOKIE_PREFIX, add_security_headers, reject_foreign};
 use apiserver::rest::error_response;
 use axum::Router;
 use axum::body::Body;
@@ -118,14 +118,18 @@ async fn handle(
     request: Parts,
     body: Body,
 ) -> Response {
+    let mut response = route(&shared, peer, request, body).await.unwrap_or_else(|error| error_response(&error));
+    add_security_headers(response.headers_mut());
+    response
+}
+
+async fn route(shared: &Shared, peer: SocketAddr, request: Parts, body: Body) -> Result<Response, StatusError> {
     // The server sees its own name as the host, so it cannot check this.
-    if let Err(error) = reject_foreign(&request, true) {
-        return error_response(&error);
-    }
+    reject_foreign(&request, true)?;
     match shared.ticket.as_ref().filter(|ticket| ticket.path() == request.uri.path()) {
-        Some(ticket) => Redirect::to(&ticket.redeem(peer, &shared.upstream).await).into_response(),
-        None if request.uri.path() == "/" => Redirect::temporary("/ui/").into_response(),
-        None => forward(&shared.upstream, request, body).await.unwrap_or_else(|error| error_response(&error)),
+        Some(ticket) => Ok(Redirect::to(&ticket.redeem(peer, &shared.upstream).await).into_response()),
+        None if request.uri.path() == "/" => Ok(Redirect::temporary("/ui/").into_response()),
+        None => forward(&shared.upstream, request, body).await,
     }
 }
 
@@ -162,7 +166,8 @@ mod tests {
 
     #[test]
     fn other_applications_cookies_are_not_forwarded() {
-        let headers = [("cookie", "jupyter=1; raftsman-session-a=2;raftsman-session-b=3"), ("host", "x"), ("accept", "y")];
+        let headers =
+            [("cookie", "jupyter=1; raftsman-session-a=2;raftsman-session-b=3"), ("host", "x"), ("accept", "y")];
         let headers = headers.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
         let kept = forwarded(&HeaderMap::from_iter(headers));
         assert_eq!(kept["cookie"], "raftsman-session-a=2; raftsman-session-b=3");

@@ -139,7 +139,8 @@ impl Upstream {
             return Ok(server.clone());
         }
         let (servers, server_name) = (vec![url.to_string()], self.server_name.clone());
-        let server = Client::connect(&Config { servers, ca: Some(authority), server_name, ..Config::default() })?.server();
+        let server =
+            Client::connect(&Config { servers, ca: Some(authority), server_name, ..Config::default() })?.server();
         anonymous.servers.insert(url.clone(), server.clone());
         Ok(server)
     }
@@ -160,6 +161,7 @@ async fn exchange(server: Server, head: &Parts, body: Bytes) -> Result<Response<
 
 /// During a rolling upgrade, a server without a console rejects what the others accept.
 fn is_outdated(response: &Response<Body>) -> bool {
-    let is_rejected = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
+    let is_rejected =
+        matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
     is_rejected && !response.headers().contains_key(BUILD_HEADER)
 }
