@@ -24,7 +24,9 @@ fn runner(admin: &Client, account: &str) -> impl Fn(&[&str]) -> Ran {
 }
 
 fn bind(admin: &Client, account: &str, role: &str) {
-    admin.kubectl(&["create", "rolebinding", account, role, &format!("--serviceaccount={}:{account}", admin.namespace)]).ok();
+    admin
+        .kubectl(&["create", "rolebinding", account, role, &format!("--serviceaccount={}:{account}", admin.namespace)])
+        .ok();
 }
 
 #[test]
@@ -67,22 +69,29 @@ fn a_retry_of_a_deleted_job_is_the_callers_and_passes_todays_admission() {
     bind(&admin, "editor", "--clusterrole=edit");
     editor(&["job", "retry", "host"]).ok();
     admin.kubectl(&["delete", "job", "host-r1"]).ok();
-    assert_eq!(history(&admin, &["host-r1"])[0]["startedBy"], format!("system:serviceaccount:{}:editor", admin.namespace));
+    assert_eq!(
+        history(&admin, &["host-r1"])[0]["startedBy"],
+        format!("system:serviceaccount:{}:editor", admin.namespace)
+    );
 
     let retrier = runner(&admin, "retrier");
-    admin.create(&json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "retry"}, "rules": [
-        {"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "list"]},
-        {"apiGroups": ["batch"], "resources": ["jobs/retry"], "verbs": ["create"]},
-    ]}));
+    admin.create(
+        &json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "retry"}, "rules": [
+            {"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "list"]},
+            {"apiGroups": ["batch"], "resources": ["jobs/retry"], "verbs": ["create"]},
+        ]}),
+    );
     bind(&admin, "retrier", "--role=retry");
     assert!(retrier(&["job", "retry", "host"]).fails(4).contains(r#"cannot create resource "jobs""#));
 
     admin.kubectl(&["label", "namespace", &admin.namespace, "pod-security.kubernetes.io/enforce=restricted"]).ok();
     admin.raftsman(&["job", "retry", "host"]).ok();
     admin.raftsman(&["job", "resume", "host-r2"]).ok();
-    tests::patience::eventually(tests::patience::seconds(120), || match admin.kubectl(&["events", "--for", "job/host-r2"]).ok() {
-        events if events.contains("violates PodSecurity") => Ok(()),
-        events => Err(events),
+    tests::patience::eventually(tests::patience::seconds(120), || {
+        match admin.kubectl(&["events", "--for", "job/host-r2"]).ok() {
+            events if events.contains("violates PodSecurity") => Ok(()),
+            events => Err(events),
+        }
     });
     admin.kubectl(&["delete", "job", "host-r2"]).ok();
 }

@@ -58,7 +58,12 @@ fn fail(client: &Client, name: &str, mut status: Value) {
     status["conditions"] = json!(["FailureTarget", "Failed"].map(condition));
     status["startTime"] = json!("2026-01-01T00:00:00Z");
     let patch = json!({"status": status}).to_string();
-    client.kubectl_with(&["patch", "job", name, "--subresource=status", "--type=merge", "--patch-file=/dev/stdin"], &patch).ok();
+    client
+        .kubectl_with(
+            &["patch", "job", name, "--subresource=status", "--type=merge", "--patch-file=/dev/stdin"],
+            &patch,
+        )
+        .ok();
 }
 
 /// Creates the Jobs and deletes them again over gRPC, `per_group` in each atomic group.
@@ -73,7 +78,8 @@ fn create_and_delete(admin: &Client, jobs: &[Value], per_group: usize) {
         let name = job["metadata"]["name"].as_str().unwrap();
         Write::delete(<Job as client::api::kind::Kind>::INFO, &admin.namespace, name, options.clone())
     };
-    let steps: [Vec<Write>; 2] = [jobs.iter().map(decode).map(Write::create).collect(), jobs.iter().map(delete).collect()];
+    let steps: [Vec<Write>; 2] =
+        [jobs.iter().map(decode).map(Write::create).collect(), jobs.iter().map(delete).collect()];
     let config = client::Config::from_kubeconfigs(&[admin.kubeconfig().into()], None).unwrap();
     block_on(async {
         let client = client::Client::connect(&config).unwrap();

@@ -14,7 +14,8 @@ fn each_attempt_keeps_its_record_after_its_ttl_and_can_be_retried() {
     let spec = r#""backoffLimit": 0, "ttlSecondsAfterFinished": 0"#;
     let mut manifest: Value = serde_json::from_str(&job("etl", "exit ${CODE:-3}", spec)).unwrap();
     manifest["metadata"]["labels"] = json!({"team": "data"});
-    manifest["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "fix", "optional": true}}]);
+    manifest["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
+        json!([{"configMapRef": {"name": "fix", "optional": true}}]);
     client.create(&manifest);
     wait_until_gone(&client, "job", "etl");
     let first = history(&client, &["etl"]).remove(0);
@@ -34,7 +35,8 @@ fn each_attempt_keeps_its_record_after_its_ttl_and_can_be_retried() {
     let all = history(&client, &["etl"]);
     assert_eq!(results(&client, &["etl"]), ["etl Complete", "etl-r1 Complete", "etl Failed"]);
     assert_eq!(all[2], first);
-    let distinct = |field: &str| all.iter().map(|record| record[field].as_str().unwrap()).collect::<BTreeSet<_>>().len();
+    let distinct =
+        |field: &str| all.iter().map(|record| record[field].as_str().unwrap()).collect::<BTreeSet<_>>().len();
     assert_eq!((distinct("uid"), distinct("templateHash")), (3, 1));
     assert_eq!(all[1]["job"]["metadata"]["labels"], json!({"team": "data"}));
     assert_eq!(results(&client, &["--failed", "--since", "2d"]), ["etl Failed"]);
@@ -74,7 +76,8 @@ fn an_unfinished_job_is_recorded_once_however_it_is_deleted() {
     client.kubectl(&["delete", "job", "finished"]).ok();
     let mut all = results(&client, &[]);
     all.sort();
-    let cancelled = ["background", "collection", "foreground", "held", "orphan", "owned"].map(|name| format!("{name} Cancelled"));
+    let cancelled =
+        ["background", "collection", "foreground", "held", "orphan", "owned"].map(|name| format!("{name} Cancelled"));
     assert_eq!(all, [&cancelled[..2], &["finished Failed".to_owned()], &cancelled[2..]].concat());
     assert_eq!(history(&client, &["--cron", "nightly"])[0]["startedBy"], "admin", "an owner reference proves nothing");
 }
@@ -94,7 +97,11 @@ fn a_replaced_run_is_cancelled_and_can_be_retried_without_its_cron_job() {
 
     let name = run["name"].as_str().unwrap();
     wait_until_gone(&client, "job", name);
-    let url = format!("/apis/batch/v1/namespaces/{}/jobs/{name}/retry?uid={}", client.namespace, run["uid"].as_str().unwrap());
+    let url = format!(
+        "/apis/batch/v1/namespaces/{}/jobs/{name}/retry?uid={}",
+        client.namespace,
+        run["uid"].as_str().unwrap()
+    );
     client.kubectl(&["create", "--raw", &url, "-f", "/dev/null"]).ok();
     let retry = client.get("job", &format!("{name}-r1"));
     assert_eq!((&retry["metadata"]["ownerReferences"], &retry["status"]["createdBy"]), (&Value::Null, &json!("admin")));
@@ -109,7 +116,9 @@ fn a_record_of_a_huge_job_is_cut_and_says_so() {
     client.create(&large);
     fail(&client, "large", json!({}));
     let mut wide = idle_job("wide");
-    for (field, value) in [("completionMode", json!("Indexed")), ("completions", json!(100_000)), ("backoffLimitPerIndex", json!(0))] {
+    for (field, value) in
+        [("completionMode", json!("Indexed")), ("completions", json!(100_000)), ("backoffLimitPerIndex", json!(0))]
+    {
         wide["spec"][field] = value;
     }
     client.create(&wide);
@@ -136,7 +145,8 @@ fn commits_that_end_many_jobs_lose_no_record() {
 
     let (mut request, mut paged) = (json!({"namespace": client.namespace, "limit": 150}), Vec::new());
     while !request["continue"].is_null() || paged.is_empty() {
-        let page = crate::grpcurl::parse(&crate::grpcurl::call(&client, "raftsman.v1.HistoryService/List", &request).ok());
+        let page =
+            crate::grpcurl::parse(&crate::grpcurl::call(&client, "raftsman.v1.HistoryService/List", &request).ok());
         paged.extend(page["records"].as_array().unwrap().iter().map(|record| record["job"]["metadata"]["uid"].clone()));
         request["continue"] = page["continue"].clone();
     }

@@ -1,12 +1,15 @@
-//! Records in the store: limits, several servers, upgrades and etcd.
+//! Records in the store: limits, several servers, upgrades, restores and etcd.
+
+use std::process::Command;
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use serde_json::json;
-use tests::cluster::{Client, Cluster, Daemon};
+use tests::cluster::{Client, Daemon};
 use tests::exposition::Exposition;
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
+use tests::process::{Ran, binary};
 use tests::store_client::block_on;
 
 use super::{create_and_delete, fail, history, idle_job, idle_jobs, owner, results, wait_for_results};
@@ -69,12 +72,18 @@ fn wait_for_version(client: &Client) {
 }
 
 #[test]
-fn a_job_from_before_the_upgrade_is_recorded_when_it_is_deleted_and_then_expires() {
-    let mut cluster = Cluster::start(&["--runtime", "simulated", "--max-cluster-version", "1"]);
-    let client = cluster.client();
+fn a_job_from_before_the_upgrade_is_recorded_at_its_deletion_restored_and_expired() {
+    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
+    let start = |members: &mut Members, flags: &[&str]| {
+        members.kill(0);
+        members.launch_as(0, "new", flags, &[]);
+        members.wait_ready(0);
+    };
+    start(&mut members, &["--max-cluster-version", "1"]);
+    let client = members.admin(0, "default");
     client.create(&idle_job("old"));
     fail(&client, "old", json!({}));
-    cluster.kill_and_restart(&["--runtime", "simulated", "--quota-backend-bytes", "67108864"]);
+    start(&mut members, &["--quota-backend-bytes", "67108864"]);
     wait_for_version(&client);
     assert_eq!(results(&client, &[]), [""; 0]);
     client.kubectl(&["delete", "job", "old"]).ok();
@@ -84,7 +93,17 @@ fn a_job_from_before_the_upgrade_is_recorded_when_it_is_deleted_and_then_expires
         limit => Err(format!("{limit} is not an eighth of the quota")),
     });
 
-    cluster.kill_and_restart(&["--runtime", "simulated", "--history-retention", "1s"]);
+    let snapshot = members.folder().join("snapshot").display().to_string();
+    members.etcdctl([0], &["snapshot", "save", &snapshot]).ok();
+    members.kill(0);
+    std::fs::remove_dir_all(members.data_dir(0).join("store")).unwrap();
+    let mut restore = Command::new(binary("raftsman"));
+    restore.args(["snapshot", "restore", "--paused", "--name", "a", &snapshot, "--data-dir"]).arg(members.data_dir(0));
+    Ran::run(&mut restore).ok();
+    start(&mut members, &[]);
+    assert_eq!(results(&client, &[]), ["old Failed"]);
+
+    start(&mut members, &["--history-retention", "1s"]);
     wait_for_results(&client, &[], &[]);
     eventually(seconds(120), || {
         let pruned = metric(&client, "raftsman_history_pruned_total", "age");
