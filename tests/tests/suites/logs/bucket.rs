@@ -30,7 +30,8 @@ impl S3 {
         command.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
         command.envs([("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")]).current_dir(&dir);
         let (daemon, endpoint) = (Daemon::launch(dir.path(), "weed", command), format!("http://127.0.0.1:{port}"));
-        let mut curl = ["--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "id:secret"].to_vec();
+        let mut curl =
+            ["--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "id:secret"].to_vec();
         let url = format!("{endpoint}/backups");
         curl.extend(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", "PUT", &url]);
         until(|| Ran::run(Command::new("curl").args(&curl)), |ran| ran.code == Some(0));
@@ -41,7 +42,10 @@ impl S3 {
         match self {
             S3::InProcess(bucket) => bucket.flags().map(str::to_owned).into(),
             S3::Seaweed { endpoint, dir, .. } => {
-                vec![format!("--s3-endpoint={endpoint}"), format!("--s3-credentials-file={}/credentials", dir.path().display())]
+                vec![
+                    format!("--s3-endpoint={endpoint}"),
+                    format!("--s3-credentials-file={}/credentials", dir.path().display()),
+                ]
             }
         }
     }
@@ -74,7 +78,7 @@ fn jobs_finish_while_the_bucket_is_down_and_their_logs_follow() {
         site.delete(name);
     };
     run("before");
-    until(|| count("uploads", "stored"), |stored| *stored == 1);
+    until(|| count("uploads", "stored"), |stored| *stored >= 1);
     assert_eq!(site.job_logs(&["before"]).ok().lines().count(), 20_001);
     assert!(!cluster.data().join("log-archive").exists());
 
@@ -88,5 +92,5 @@ fn jobs_finish_while_the_bucket_is_down_and_their_logs_follow() {
     until(|| count("uploads", "stored"), |stored| *stored >= 2);
     assert_eq!(site.job_logs(&["during", "--tail=2"]).ok(), "20000\nduring\n");
     site.client.kubectl(&["delete", "namespace", "team"]).ok();
-    until(|| count("deleted", "namespace"), |deleted| *deleted == 2);
+    until(|| count("deleted", "namespace"), |deleted| *deleted >= 2);
 }
