@@ -29,9 +29,9 @@ pub struct Sample {
 /// A cgroup's counters, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Counters {
-    /// Everything that is charged to it, including the page cache and kernel memory.
-    pub charged: u64,
-    /// The highest `charged` so far.
+    /// The page cache and kernel memory.
+    pub cache: u64,
+    /// The highest sum of used memory and cache so far.
     pub peak: u64,
     /// Page faults so far, times the page size.
     pub faulted: u64,
@@ -54,8 +54,7 @@ impl Peak {
         self.mapped = self.mapped.max(sample.mapped);
         let before = previous.cgroup.unwrap_or_default();
         if let Some(now) = sample.cgroup.filter(|now| now.peak > before.peak) {
-            let cache = now.charged.saturating_sub(sample.used).max(before.charged.saturating_sub(previous.used));
-            let spike = now.peak.saturating_sub(cache);
+            let spike = now.peak.saturating_sub(now.cache.max(before.cache));
             let reachable = previous.used.saturating_add(now.faulted.saturating_sub(before.faulted));
             self.confirmed = self.confirmed.max(spike.min(reachable));
             self.spike = self.spike.max(spike);
@@ -79,18 +78,18 @@ impl Peak {
 mod tests {
     use super::*;
 
-    /// Each sample is used, charged, peak and faulted.
+    /// Each sample is used, cache, peak and faulted.
     fn estimate(samples: &[[u64; 4]], resident: u64) -> Option<u64> {
         let mut estimate = Peak::default();
-        for [used, charged, peak, faulted] in samples.iter().copied() {
-            estimate.add(Sample { used, mapped: 0, cgroup: Some(Counters { charged, peak, faulted }) });
+        for [used, cache, peak, faulted] in samples.iter().copied() {
+            estimate.add(Sample { used, mapped: 0, cgroup: Some(Counters { cache, peak, faulted }) });
         }
         estimate.bytes(resident)
     }
 
     #[test]
     fn the_page_cache_does_not_count() {
-        let writing = [20, 1020, 1020, 21];
+        let writing = [20, 1000, 1020, 21];
         assert_eq!(estimate(&[writing, [0, 2000, 2020, 21]], 22), Some(20), "the file stays");
         assert_eq!(estimate(&[writing, [0, 0, 2020, 22]], 22), Some(22), "it is deleted");
         assert_eq!(estimate(&[[0, 0, 2020, 22]], 22), Some(22), "within one interval");
@@ -99,9 +98,9 @@ mod tests {
 
     #[test]
     fn a_spike_between_samples_counts() {
-        assert_eq!(estimate(&[[5, 55, 55, 5], [0, 50, 355, 305]], 100), Some(305), "three processes");
+        assert_eq!(estimate(&[[5, 50, 55, 5], [0, 50, 355, 305]], 100), Some(305), "three processes");
         assert_eq!(estimate(&[[0, 0, 400, 2]], 403), Some(400), "huge pages");
-        assert_eq!(estimate(&[[5, 5, 200, 200], [0, 2000, 2005, 200]], 200), Some(200), "before a file is written");
+        assert_eq!(estimate(&[[5, 0, 200, 200], [0, 2000, 2005, 200]], 200), Some(200), "before a file is written");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The agent keeps the logs of Jobs while the archive takes none, and delays nothing for it.
+//! What a node keeps of a finished run, its log and its usage, while the archive, the agent or the cluster version is not ready.
 
 use std::fs;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 use tests::cluster::job_with;
 use tests::exposition::scrape;
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::free_port;
 use tests::small_disk::SmallDisk;
@@ -83,7 +84,8 @@ fn logs_wait_for_the_archive_within_a_bound() {
     site.expect_log("expired", "table 42 is missing");
 
     let (started, alive) = (site.path("orphan.runs").display().to_string(), site.path("").display().to_string());
-    let script = format!("trap 'echo goodbye; exit 1' TERM; echo >> {started}; while [ -e {alive} ]; do sleep 0.2; done");
+    let script =
+        format!("trap 'echo goodbye; exit 1' TERM; echo >> {started}; while [ -e {alive} ]; do sleep 0.2; done");
     site.submit("orphan", &script, "", "Never");
     site.wait_for_run("orphan");
     site.client.wait_for_job("restarted", "Complete", seconds(120));
@@ -120,4 +122,17 @@ fn usage_is_measured_while_no_agent_runs() {
     let pod = site.client.wait_for_pod("measured", "Succeeded");
     let ended = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
     assert!((75 << 20..110 << 20).contains(&ended["peakMemoryBytes"].as_u64().unwrap()), "{ended}");
+}
+
+#[test]
+fn below_cluster_version_2_a_status_is_stored_without_usage() {
+    let flags = ["--max-cluster-version", "1"].map(str::to_owned).to_vec();
+    let members = Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], flags, ..Setup::of(Program::Server) });
+    let site = Site { client: members.admin(0, "default"), members };
+    let agent = site.agent("n1", &[]);
+    site.submit("old", "true", r#""completions": 3, "parallelism": 3"#, "Never");
+    site.client.wait_for_job("old", "Complete", seconds(120));
+    let ended = &site.client.list("pods", "job-name=old")[0]["status"]["containerStatuses"][0]["state"]["terminated"];
+    assert_eq!((ended["exitCode"].as_i64(), &ended["peakMemoryBytes"]), (Some(0), &Value::Null));
+    assert!(!agent.log().contains("status update rejected"), "{}", agent.log());
 }

@@ -1,8 +1,7 @@
 //! The peak memory and CPU time in a container's status.
 
 use serde_json::{Value, json};
-use tests::cluster::{Client, Cluster, job};
-use tests::patience::seconds;
+use tests::cluster::{Client, Cluster};
 
 use super::{container, create_all, pod, wait_for_field};
 
@@ -18,7 +17,8 @@ fn peak_memory_counts_every_process_and_not_the_page_cache() {
     let client = Cluster::shared("usage");
     let write = "dd if=/dev/zero of=/scratch/file bs=20M count=15";
     // Each dd holds its buffer while it is blocked on the pipe.
-    let hold = "dd if=/dev/zero bs=40M count=1 | { head -c 1 >/scratch/$i; until [ -e /scratch/end ]; do sleep 0.1; done; }";
+    let hold =
+        "dd if=/dev/zero bs=40M count=1 | { head -c 1 >/scratch/$i; until [ -e /scratch/end ]; do sleep 0.1; done; }";
     let together = format!(
         "for i in a b c; do {hold} & done; for i in a b c; do until [ -s /scratch/$i ]; do sleep 0.1; done; done
         sleep 1; touch /scratch/end; wait"
@@ -48,15 +48,4 @@ fn peak_memory_counts_every_process_and_not_the_page_cache() {
     client.wait_for_pod("busy", "Succeeded");
     let (first, second) = (usage(&client, "busy", "lastState").1, usage(&client, "busy", "state").1);
     assert!(first >= 280 && second < first, "each run has its own CPU time: {first} and {second} ms");
-}
-
-#[test]
-fn below_cluster_version_2_a_status_is_stored_without_usage() {
-    let cluster = Cluster::start(&["--runtime", "simulated", "--max-cluster-version", "1"]);
-    let client = cluster.client();
-    client.kubectl_with(&["create", "-f", "-"], &job("old", "true", r#""completions": 3, "parallelism": 3"#)).ok();
-    client.wait_for_job("old", "Complete", seconds(120));
-    let ended = &client.list("pods", "job-name=old")[0]["status"]["containerStatuses"][0]["state"]["terminated"];
-    assert_eq!((&ended["exitCode"], &ended["peakMemoryBytes"]), (&json!(0), &Value::Null));
-    assert!(!cluster.daemon.log().contains("status update rejected"), "{}", cluster.daemon.log());
 }

@@ -22,27 +22,28 @@ const THREADS_MAX: usize = 4096;
 
 /// The names of the files and of the fields of `memory.stat` in one version of cgroups.
 struct Names {
-    charged: &'static str,
     peak: &'static str,
     anonymous: &'static str,
+    /// Includes `shared`.
+    file: &'static str,
     shared: &'static str,
     mapped: &'static str,
     faults: &'static str,
 }
 
 const V1: Names = Names {
-    charged: "memory.usage_in_bytes",
     peak: "memory.max_usage_in_bytes",
     anonymous: "total_rss",
+    file: "total_cache",
     shared: "total_shmem",
     mapped: "total_mapped_file",
     faults: "total_pgfault",
 };
 
 const V2: Names = Names {
-    charged: "memory.current",
     peak: "memory.peak",
     anonymous: "anon",
+    file: "file",
     shared: "shmem",
     mapped: "file_mapped",
     faults: "pgfault",
@@ -96,14 +97,18 @@ impl<'a> Meter<'a> {
         let names = if events.ends_with("memory.events") { &V2 } else { &V1 };
         let read = |name: &str| fs::read_to_string(events.with_file_name(name)).ok();
         let number = |name: &str| read(name)?.trim().parse().ok();
-        // In this order, so that memory which is allocated during the reads is not taken for a spike.
+        // In this order, so that cache which is added during the reads is not taken for a spike.
         let peak = number(names.peak);
         let stat = read("memory.stat")?;
-        let faulted = field(&stat, names.faults).unwrap_or(0).saturating_mul(page_bytes());
+        let amount = |name: &str| field(&stat, name).unwrap_or(0);
+        let kernel = field(&stat, "kernel").or_else(|| number("memory.kmem.usage_in_bytes")).unwrap_or(0);
+        // Not the total less what is used: that is too high while the kernel frees the memory of a process.
+        let cache = amount(names.file).saturating_sub(amount(names.shared)) + kernel + amount("sock");
+        let faulted = amount(names.faults).saturating_mul(page_bytes());
         Some(Sample {
-            used: field(&stat, names.anonymous)? + field(&stat, names.shared).unwrap_or(0),
-            mapped: field(&stat, names.mapped).unwrap_or(0),
-            cgroup: peak.zip(number(names.charged)).map(|(peak, charged)| Counters { charged, peak, faulted }),
+            used: field(&stat, names.anonymous)? + amount(names.shared),
+            mapped: amount(names.mapped),
+            cgroup: peak.map(|peak| Counters { cache, peak, faulted }),
         })
     }
 
@@ -123,7 +128,8 @@ impl<'a> Meter<'a> {
             for thread in fs::read_dir(process.join("task")).into_iter().flatten().flatten().take(threads_left) {
                 threads_left -= 1;
                 let children = read(thread.path().join("children"));
-                processes.extend(children.split_whitespace().take(threads_left).map(|pid| Path::new("/proc").join(pid)));
+                processes
+                    .extend(children.split_whitespace().take(threads_left).map(|pid| Path::new("/proc").join(pid)));
             }
             processes.truncate(threads_left);
         }
@@ -166,8 +172,7 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("raftsman-meter-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let files = [
-            ("memory.stat", "anon 0\nfile 2000000\nshmem 500\nfile_mapped 7\nanon_thp 0\npgfault 100\n"),
-            ("memory.current", "2000000\n"),
+            ("memory.stat", "anon 0\nfile 1900000\nkernel 100000\nkernel_stack 9\nshmem 500\nfile_mapped 7\nanon_thp 0\npgfault 100\n"),
             ("memory.peak", "2020000\n"),
             ("cpu.stat", "usage_usec 1500\nuser_usec 1000\n"),
         ];
