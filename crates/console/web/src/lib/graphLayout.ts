@@ -21,7 +21,7 @@ export interface Layout {
   edges: { from: string; to: string; path: string; label: Point & { text: string } }[];
 }
 
-const MARGIN = 24;
+const MARGIN = 16;
 
 /** A curve through `points` that leaves and reaches each of them in the graph's direction. */
 function curve(points: Point[], across: boolean): string {
@@ -48,6 +48,13 @@ export function layout({ names, edges, direction, box }: Topology): Layout {
   arrange(graph);
 
   const centre = (name: string) => graph.node(id(name)) as Point;
+  // Jobs that dagre puts almost in line are put exactly in line.
+  const axis = across ? 'y' : 'x';
+  let line = -Infinity;
+  for (const point of names.map(centre).sort((a, b) => a[axis] - b[axis])) {
+    if (point[axis] - line > 12) line = point[axis];
+    point[axis] = line;
+  }
   const port = (name: string, side: number): Point => {
     const { x, y } = centre(name);
     return across ? { x: x + (side * box.width) / 2, y } : { x, y: y + (side * box.height) / 2 };

@@ -22,6 +22,9 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
   ready: { word: 'Ready', tone: 'good', shape: 'check' },
 };
 
+/** The `backoffLimit` of a Job that limits failures per index instead. */
+export const NO_BACKOFF_LIMIT = 2 ** 31 - 1;
+
 export function hasEnded(state: JobState | PodState): boolean {
   return state === 'succeeded' || state === 'failed' || state === 'cancelled';
 }

@@ -14,7 +14,7 @@
   const LABELS: Record<string, string> = { Failed: 'if failed', Finished: 'always', IndexComplete: 'by index' };
   const TONES = { Met: 'plain', Partial: 'busy', Waiting: 'plain', Failed: 'bad' };
 
-  const box = $derived({ width: narrow.current ? 164 : 190, height: 72 });
+  const box = $derived({ width: narrow.current ? 150 : 190, height: 72 });
   // As text, so that the layout is computed again only when the shape of the graph changes, and not with each state.
   const topology = $derived(
     JSON.stringify({
@@ -90,7 +90,7 @@
               <span class="clip">{printable(name)}</span>
             {/if}
             <p>
-              <StateLabel {state} />{#if row?.started}<span class="muted"><RunTime run={row} /></span>{/if}
+              <StateLabel {state} />{#if row?.started}<span class="muted wide-only"><RunTime run={row} /></span>{/if}
             </p>
             <span class="caption clip">{printable(row?.why ?? '')}</span>
             {#if needs.length > 0}<span class="hidden">Depends on {needs.join(', ')}.</span>{/if}

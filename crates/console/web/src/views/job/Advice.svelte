@@ -6,18 +6,19 @@
 </script>
 
 {#each printable(text).split('`') as part, index (index)}
-  {#if index % 2}<code>{part}</code>{:else}{part}{/if}
+  {#if index % 2}<code class={{ short: part.length < 36 }}>{part}</code>{:else}{part}{/if}
 {/each}
 
 <style>
   code {
-    padding: 1px 5px;
+    padding: 0 4px;
     border: 1px solid var(--line);
     border-radius: 4px;
     background: var(--surface);
-    display: inline-block;
-    max-width: 100%;
-    line-height: 1.4;
+    box-decoration-break: clone;
     user-select: all;
+  }
+  .short {
+    white-space: nowrap;
   }
 </style>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { JobPage } from '../../api/types.ts';
   import { count } from '../../lib/format.ts';
+  import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable, shellWord } from '../../lib/text.ts';
   import Events from './Events.svelte';
 
@@ -19,7 +20,7 @@
     <dt>Parallelism</dt>
     <dd>{count(page.parallelism)}</dd>
     <dt>Backoff limit</dt>
-    <dd>{count(page.backoffLimit)}</dd>
+    <dd>{page.backoffLimit === NO_BACKOFF_LIMIT ? 'None for the Job as a whole' : count(page.backoffLimit)}</dd>
   </dl>
 </section>
 {#each page.containers as container (container.name)}

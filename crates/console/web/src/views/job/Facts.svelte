@@ -3,6 +3,7 @@
   import RunTime from '../../components/RunTime.svelte';
   import { splitAttempts } from '../../lib/attempts.ts';
   import { bytes, count, dateTime, duration, UNKNOWN } from '../../lib/format.ts';
+  import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import Progress from '../jobs/Progress.svelte';
   import Attempts from './Attempts.svelte';
@@ -35,7 +36,10 @@
     {#if job.ended}{@render fact('Ended', dateTime(job.ended))}{/if}
     {@render fact(
       'Failed Pods',
-      count(job.failed) + (page.backoffLimit === undefined ? '' : ` (backoff limit ${count(page.backoffLimit)})`),
+      count(job.failed) +
+        ((page.backoffLimit ?? NO_BACKOFF_LIMIT) === NO_BACKOFF_LIMIT
+          ? ''
+          : ` (backoff limit ${count(page.backoffLimit)})`),
     )}
     {@render fact('Peak memory', page.peakMemoryBytes === undefined ? undefined : bytes(page.peakMemoryBytes))}
     {@render fact('CPU time', page.cpuMilliseconds === undefined ? undefined : cpu(page.cpuMilliseconds))}

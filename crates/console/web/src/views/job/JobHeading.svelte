@@ -30,7 +30,7 @@
       <h1>{printable(name)}</h1>
       {#if job}
         <span class="badge" data-tone={STATES[job.state].tone} role="status"><StateLabel state={job.state} /></span>
-        {#if job.deleted}<span class="tag" title="The Job was deleted. This page shows its record.">deleted</span>{/if}
+        {#if job.deleted}<span class="tag">deleted</span>{/if}
       {/if}
     </div>
     {#if job}

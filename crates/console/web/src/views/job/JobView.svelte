@@ -41,7 +41,9 @@
       <LogsView {page} />
     {:else if tab === 'graph'}
       <GraphView job={page.job} graph={page.graph} busy={live.busy} />
-    {:else if tab === 'details'}<Details {page} />{:else}<Why {page} /><Facts {page} />
+    {:else if tab === 'details'}<Details {page} />{:else}<Why {page} />{#if page.job.deleted}<p class="muted">
+          This Job was deleted. What you see comes from its record and its archived logs.
+        </p>{/if}<Facts {page} />
       <Pods {page} filters={live.filters} bind:range />
     {/if}
   {/key}

@@ -51,7 +51,13 @@
   {#if !pods}
     <Notice title="Your role does not allow listing Pods" />
   {:else if pods.total === 0}
-    <Notice title={filtered ? 'No Pods match these filters' : hasEnded(job.state) ? 'No Pods remain' : 'No Pods yet'} />
+    <Notice
+      title={filtered
+        ? 'No Pods match these filters'
+        : hasEnded(job.state)
+          ? 'No Pods or archived logs remain'
+          : 'No Pods yet'}
+    />
   {:else}
     {#if strip && many}<Strip {strip} {span} />{/if}
     <VirtualTable

@@ -1,7 +1,7 @@
 <!-- How many Pods ran and waited over time, and when Pods failed. It shares its axis with the bars below. -->
 <script lang="ts">
   import type { Strip } from '../../api/types.ts';
-  import { count, plural } from '../../lib/format.ts';
+  import { plural } from '../../lib/format.ts';
   import { position, type Span } from '../../lib/scale.ts';
   import Legend from './Legend.svelte';
 
@@ -21,7 +21,7 @@
     <p>
       <strong>All Pods over time.</strong>
       <span class="muted">
-        Up to {count(Math.max(0, ...strip.running))} ran at once.
+        The top is {plural(peak, 'Pod')}.
         {#if failed > 0}Marks show when {plural(failed, 'Pod')} failed.{/if}
       </span>
     </p>

@@ -3,12 +3,13 @@
   import { untrack } from 'svelte';
   import { ApiError, json } from '../../api/http.ts';
   import type { Explanation, JobPage } from '../../api/types.ts';
-  import AnsiText from '../../components/AnsiText.svelte';
+
   import { plural } from '../../lib/format.ts';
   import { jobHref, withParams } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
-  import { printable, sentence, shortPodName } from '../../lib/text.ts';
+  import { printable, sentence } from '../../lib/text.ts';
   import Advice from './Advice.svelte';
+  import Failure from './Failure.svelte';
 
   const { page }: { page: JobPage } = $props();
 
@@ -61,25 +62,15 @@
     </div>
     {#each failures as failure, index (index)}
       {#if failure.lines.length > 0 || failures.length > 1 || !why}
-        <div class="failure stack">
-          <div class="cluster spread">
-            <strong>
-              {failure.summary === why || (why && failures.length === 1)
-                ? 'Last log lines'
-                : sentence(printable(failure.summary))}
-            </strong>
-            {#if page.mayReadLogs && failure.pod}
-              <a href={jobHref(job, 'logs', { pod: failure.pod })}>
-                Open the logs of Pod {shortPodName(failure.pod, job.name)}
-              </a>
-            {/if}
-          </div>
-          {#if failure.lines.length > 0}
-            <div class="lines">
-              {#each failure.lines as text, number (number)}<pre><AnsiText {text} /></pre>{/each}
-            </div>{/if}
-          {#if failure.nextStep && failure.nextStep !== nextStep}<p><Advice text={failure.nextStep} /></p>{/if}
-        </div>{/if}{/each}
+        <Failure
+          {failure}
+          {job}
+          open={index === 0}
+          alone={failures.length === 1 && why !== ''}
+          {nextStep}
+          linked={page.mayReadLogs}
+        />
+      {/if}{/each}
   </section>
 {/if}
 
@@ -89,33 +80,16 @@
     border-left: 4px solid var(--fill);
     overflow-wrap: anywhere;
   }
-  .lead,
-  .failure {
-    padding: var(--s3) var(--s4);
-  }
   .lead {
     gap: var(--s1);
+    padding: var(--s3) var(--s4);
     background: var(--tint);
-  }
-  .failure {
-    gap: 6px;
-    padding-block: var(--s2) var(--s3);
-    border-top: 1px solid var(--line);
-  }
-  .lines {
-    padding: var(--s2) var(--s3);
-    border-radius: var(--radius);
-    background: var(--sunken);
-  }
-  pre {
-    white-space: pre-wrap;
   }
   @media (width < 760px) {
     h2 {
       font-size: 0.875rem;
     }
-    .lead,
-    .failure {
+    .lead {
       padding: var(--s3);
     }
   }

@@ -58,11 +58,11 @@
             Retry {STATES[job.retriedAs.state].word.toLowerCase()}
           </a> ·
         {/if}
-        {printable(job.why === job.state ? '' : job.why)}
+        {printable(job.why === 'Job suspended' ? '' : job.why)}
       </div>
       <div role="cell" class="progress roomy"><Progress {job} /></div>
       <div role="cell" class="duration end">
-        {#if job.started}<span class="narrow-only">ran</span>{/if}
+        {#if job.started}<span class="narrow-only">{job.state === 'waiting' ? 'for' : 'ran'}</span>{/if}
         <RunTime run={job} />
       </div>
       <div role="cell" class="age muted end">
@@ -85,7 +85,7 @@
 
 <style>
   .jobs {
-    --columns: 6rem minmax(0, 1fr) 5.5rem minmax(0, 2fr) 6.5rem 4rem 4rem 6rem;
+    --columns: 6rem minmax(0, 2fr) 5.5rem minmax(0, 3fr) 6.5rem 4rem 4rem 6rem;
   }
   .settled {
     filter: grayscale(1);

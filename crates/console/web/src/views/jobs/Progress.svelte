@@ -6,8 +6,8 @@
   const { job }: { job: JobRow } = $props();
 
   const whole = $derived(Math.max(1, job.completions ?? job.succeeded + job.active));
-  const rest = $derived(job.state === 'failed' ? job.failed : job.active);
-  const tone = $derived(job.state === 'failed' ? 'bad' : job.state === 'running' ? 'busy' : 'warn');
+  const rest = $derived(job.state === 'failed' ? job.failed : job.state === 'running' ? job.active : 0);
+  const tone = $derived(job.state === 'failed' ? 'bad' : 'busy');
 </script>
 
 <span class="progress">
@@ -37,5 +37,8 @@
   }
   .track span {
     background: var(--fill);
+  }
+  [data-tone='busy'] {
+    opacity: 0.4;
   }
 </style>
