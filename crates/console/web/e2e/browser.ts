@@ -24,9 +24,10 @@ export async function openPage(browser: Browser, problems: string[]): Promise<Pa
     void dialog.dismiss();
   });
   page.on('console', (message) => {
-    // The browser also logs failed requests to the API, which the page handles.
+    // The browser also logs failed requests: those that the page handles, and the icon while the server is down.
     const isHandled =
-      /^Failed to load resource/.test(message.text()) && /\/ui\/(auth|api|rows)\//.test(message.location().url);
+      /^Failed to load resource/.test(message.text()) &&
+      (/\/ui\/(auth|api|rows)\//.test(message.location().url) || /status of 502/.test(message.text()));
     if (message.type() === 'error' && !isHandled) problems.push(`${message.location().url}: ${message.text()}`);
   });
   return page;
@@ -72,7 +73,10 @@ export async function violations(page: Page): Promise<string[]> {
   const found = [];
   for (const colorScheme of ['dark', 'light'] as const) {
     await page.emulateMedia({ colorScheme });
-    const results = await page.evaluate<AxeResults>('axe.run({ resultTypes: ["violations"], preload: false })');
+    // A theme changes only colours, so the other rules run once.
+    const runOnly = colorScheme === 'dark' ? ['color-contrast', 'link-in-text-block'] : undefined;
+    const options = JSON.stringify({ runOnly, resultTypes: ['violations'], preload: false });
+    const results = await page.evaluate<AxeResults>(`axe.run(${options})`);
     for (const { id, nodes } of results.violations) {
       found.push(`${page.url()} (${colorScheme}) ${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`);
     }

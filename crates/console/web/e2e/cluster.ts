@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Generous, because tests share a busy machine. */
-export const TIMEOUT = 180_000;
+/** Generous, because tests share a busy machine. RAFTSMAN_CONSOLE_TIMEOUT shortens it, in seconds. */
+export const TIMEOUT = Number(process.env.RAFTSMAN_CONSOLE_TIMEOUT ?? 180) * 1000;
 
 /** Polls until `check` returns a value. */
 export async function eventually<T>(what: string, check: () => Promise<T | undefined | false> | T | undefined | false) {

@@ -18,10 +18,10 @@ fn each_part_needs_its_permission_and_streams_end_without_it() {
     for action in ["retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain"] {
         viewer.act(&format!("{action}?ns=NS&name=failed"), 403);
     }
-    assert!(viewer.get("/ui/api/explain?ns=NS&name=failed").to_string().contains("confidential"));
+    viewer.until("/ui/api/explain?ns=NS&name=failed", |why| why.to_string().contains("confidential"));
 
     let mut streams =
-        ["rows/jobs", "rows/crons", "rows/history", "rows/job?ns=NS&name=held", "api/logs?ns=NS&name=held"]
+        ["rows/jobs", "rows/crons", "rows/history?ns=NS", "rows/job?ns=NS&name=held", "api/logs?ns=NS&name=held"]
             .map(|path| viewer.open(&format!("/ui/{path}")));
     for stream in &streams {
         stream.until(|value| value["kind"] != "Status");

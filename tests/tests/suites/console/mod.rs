@@ -8,7 +8,7 @@ mod browser;
 mod views;
 
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -83,7 +83,7 @@ impl Console {
 
     fn open(&self, path: &str) -> Stream {
         let output = NamedTempFile::new().unwrap();
-        Stream { curl: self.curl(path).stdout(output.reopen().unwrap()).spawn().unwrap(), output }
+        Stream { curl: self.curl(path).stdout(output.reopen().unwrap()).stderr(Stdio::null()).spawn().unwrap(), output }
     }
 }
 

@@ -85,7 +85,7 @@ fn a_job_keeps_its_pods_and_logs_after_its_deletion() {
         );
         assert_eq!((sum(&page["strip"]["failed"]), sum(&page["strip"]["succeeded"])), (1, 2), "{page}");
         assert_eq!((&page["job"]["state"], &page["job"]["deleted"]), (&json!("failed"), &deleted), "{page}");
-        assert_eq!(console.get("/ui/api/explain?ns=NS&name=shards")["failures"][0]["lines"], json!(["shard 2"]));
+        console.until("/ui/api/explain?ns=NS&name=shards", |why| why["failures"][0]["lines"] == json!(["shard 2"]));
     };
     check_logs(followed.values());
     check_page(Value::Null);

@@ -17,6 +17,8 @@ use super::window::Window;
 
 pub(super) const STATES: [&str; 5] = ["waiting", "starting", "running", "succeeded", "failed"];
 const BUCKETS_MAX: i64 = 120;
+/// The instants in each bucket at which Pods are counted.
+const SAMPLES: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct PodSummary {
@@ -183,7 +185,7 @@ pub(super) fn window(mut pods: Vec<&PodSummary>, params: &Params) -> Value {
     }
     let key = |pod: &PodSummary| {
         let has_failed = pod.state == "failed";
-        (!has_failed, pod.exit_code.filter(|_| has_failed), pod.index, pod.created)
+        (!has_failed, pod.state == "succeeded", pod.exit_code.filter(|_| has_failed), pod.index, pod.created)
     };
     let window =
         Window::of(pods, params, |pod| pod.state, |a, b| key(a).cmp(&key(b)).then_with(|| a.name.cmp(&b.name)));
@@ -215,30 +217,32 @@ pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Value> {
     let step = ((end - start) / BUCKETS_MAX / 1000 + 1) * 1000;
     let bucket = |at: i64| ((at.clamp(start, end) - start) / step) as usize;
     let count = bucket(end) + 1;
-    let [mut waiting, mut running, mut succeeded, mut failed] = std::array::from_fn(|_| vec![0_i64; count + 1]);
-    // `waiting` and `running` hold the differences between buckets until they are summed below.
+    let samples = count * SAMPLES;
+    // The first sample that is not before `at`. Without a time, the one after the last.
+    let sample = |at: Option<i64>| {
+        at.map_or(samples, |at| (((at.clamp(start, end) - start) * SAMPLES as i64 + step - 1) / step) as usize)
+    };
+    // `waiting` and `running` hold the differences between samples.
+    let (mut waiting, mut running) = (vec![0_i64; samples + 1], vec![0_i64; samples + 1]);
+    let (mut succeeded, mut failed) = (vec![0; count], vec![0; count]);
     let span = |differences: &mut [i64], first: usize, after: usize| {
         differences[first] += 1;
         differences[after.max(first)] -= 1;
     };
     for pod in pods {
-        let (after, started) = (pod.ended.map_or(count, |at| bucket(at) + 1), pod.started.map(bucket));
-        span(&mut waiting, bucket(pod.created), started.unwrap_or(after));
-        if let Some(started) = started {
-            span(&mut running, started, after);
-        }
-        match pod.state {
-            "succeeded" => succeeded[after - 1] += 1,
-            "failed" => failed[after - 1] += 1,
-            _ => {}
+        span(&mut waiting, sample(Some(pod.created)), sample(pod.started.or(pod.ended)));
+        span(&mut running, sample(pod.started.or(pod.ended)), sample(pod.ended));
+        match (pod.state, pod.ended) {
+            ("succeeded", Some(at)) => succeeded[bucket(at)] += 1,
+            (_, Some(at)) => failed[bucket(at)] += 1,
+            (_, None) => {}
         }
     }
-    for index in 1..count {
-        waiting[index] += waiting[index - 1];
-        running[index] += running[index - 1];
-    }
-    let [waiting, running, succeeded, failed] =
-        [&waiting, &running, &succeeded, &failed].map(|series| &series[..count]);
+    let peaks = |mut differences: Vec<i64>| -> Vec<i64> {
+        (1..samples).for_each(|index| differences[index] += differences[index - 1]);
+        differences.chunks_exact(SAMPLES).map(|bucket| bucket.iter().copied().max().unwrap_or(0)).collect()
+    };
+    let (waiting, running) = (peaks(waiting), peaks(running));
     Some(
         json!({"start": start, "step": step, "waiting": waiting, "running": running, "succeeded": succeeded, "failed": failed}),
     )
@@ -269,7 +273,7 @@ mod tests {
         ];
         let expected = json!({
             "start": 10_000, "step": 1000,
-            "waiting": [2, 1, 1, 0, 0], "running": [0, 1, 1, 1, 1], "succeeded": [0, 0, 1, 0, 0], "failed": [0, 1, 0, 0, 0],
+            "waiting": [2, 0, 1, 0, 0], "running": [0, 1, 0, 1, 1], "succeeded": [0, 0, 1, 0, 0], "failed": [0, 1, 0, 0, 0],
         });
         assert_eq!(strip(&pods.each_ref(), 14_000), Some(expected));
     }

@@ -147,7 +147,7 @@ export interface PodRow {
 export interface Strip {
   start: Time;
   step: number;
-  /** The Pods that were waiting or starting, or were running, during each bucket. */
+  /** The most Pods that were waiting or starting, or were running, at one instant in each bucket. */
   waiting: number[];
   running: number[];
   /** The Pods that ended in each bucket. */
@@ -186,7 +186,7 @@ export interface JobPage {
   mayReadLogs: boolean;
   /** What was left out of its record. */
   cut: string[];
-  /** Failed Pods first, grouped by exit code, then by index and creation. Absent if the caller may not list Pods. */
+  /** Failed Pods by exit code, then unfinished ones, then the rest. Absent if the caller may not list Pods. */
   pods?: Window<PodRow, PodState>;
   /** Why deleted Pods may be missing from `pods`. */
   notice?: string;
