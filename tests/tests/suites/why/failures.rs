@@ -68,7 +68,7 @@ fn each_failure_has_its_cause_and_next_step() {
     let (namespace, pod) = (&client.namespace, client.list("pods", "job-name=drained")[0]["metadata"]["name"].clone());
     let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}).to_string();
     let path = format!("/api/v1/namespaces/{namespace}/pods/{}/eviction", pod.as_str().unwrap());
-    client.kubectl_with(&["create", "--raw", &path], &eviction).ok();
+    client.kubectl_with(&["create", "--raw", &path, "-f", "-"], &eviction).ok();
     let path = format!("/apis/batch/v1/namespaces/{namespace}/jobs/cancelled/cancel");
     client.kubectl(&["create", "--raw", &path, "-f", "/dev/null"]).ok();
     client.kubectl(&["delete", "job", "deleted"]).ok();
@@ -104,7 +104,8 @@ fn equal_failures_are_grouped_by_their_last_log_line() {
     client.create(&Job::new("array", script).spec(spec).0);
     let line = "3 of 6 Pods: exit 1, connection refused; failed indexes: 1-5";
     let why = explained(&client, "array", "Failed", ["Error", line, "job retry array"]);
-    let mut groups: Vec<&str> = why["failures"].as_array().unwrap().iter().map(|it| it["summary"].as_str().unwrap()).collect();
+    let mut groups: Vec<&str> =
+        why["failures"].as_array().unwrap().iter().map(|it| it["summary"].as_str().unwrap()).collect();
     groups[1..].sort_unstable();
     assert_eq!(groups[1..], ["1 of 6 Pods: exit 1, no space left", "1 of 6 Pods: exit 2"]);
     assert!(client.raftsman(&["job", "list"]).ok().contains("FailedIndexes: 4 of 6 Pods: exit 1; failed"));
@@ -116,7 +117,8 @@ fn as_reader_of_jobs(admin: &Client, words: &[&str]) -> String {
     admin.kubectl(&["create", "role", "reader", "--verb=get", "--resource=jobs"]).ok();
     let account = format!("--serviceaccount={}:reader", admin.namespace);
     admin.kubectl(&["create", "rolebinding", "reader", "--role=reader", &account]).ok();
-    let mut config: Value = serde_json::from_str(&admin.kubectl(&["config", "view", "--flatten", "-o=json"]).ok()).unwrap();
+    let mut config: Value =
+        serde_json::from_str(&admin.kubectl(&["config", "view", "--flatten", "-o=json"]).ok()).unwrap();
     config["users"][0]["user"] = json!({"token": admin.kubectl(&["create", "token", "reader"]).ok().trim()});
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("admin.kubeconfig"), config.to_string()).unwrap();
@@ -137,7 +139,8 @@ fn log_text_is_only_for_readers_of_logs_and_cannot_control_a_terminal() {
 
     let text = client.raftsman(&["job", "why", "leak"]).ok();
     assert!(text.contains("Next step: ") && text.contains("| token 42abc"), "{text}");
-    let tables = [client.raftsman(&["job", "list", "-o", "wide"]).ok(), client.kubectl(&["get", "jobs", "-owide"]).ok()];
+    let tables =
+        [client.raftsman(&["job", "list", "-o", "wide"]).ok(), client.kubectl(&["get", "jobs", "-owide"]).ok()];
     for shown in tables.iter().chain([&text]) {
         assert!(!shown.contains(|c: char| c.is_control() && c != '\n'), "{shown:?}");
     }

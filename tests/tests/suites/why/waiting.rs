@@ -43,7 +43,10 @@ fn lasting() -> Vec<Case> {
             ["Unschedulable", "node affinity/selector", "kubectl label node NODE disk=fast"],
         ),
         (job("secret").container(env("secretRef")), [config, r#"secret "absent" not"#, "create secret generic absent"]),
-        (job("config").container(env("configMapRef")), [config, r#"configmap "absent" not"#, "create configmap absent"]),
+        (
+            job("config").container(env("configMapRef")),
+            [config, r#"configmap "absent" not"#, "create configmap absent"],
+        ),
         (
             job("mount").volume(json!({"secret": {"secretName": "absent"}})),
             ["FailedMount", r#"secret "absent" not found"#, "create secret generic absent"],
@@ -52,7 +55,6 @@ fn lasting() -> Vec<Case> {
             job("claim").volume(claim("absent")),
             ["Unschedulable", r#"persistentvolumeclaim "absent" not found"#, "Create the PersistentVolumeClaim absent"],
         ),
-        (job("class").volume(claim("unbound")), ["Unschedulable", r#""gold" not found"#, "storage-class create gold"]),
         (
             job("account").pod(json!({"serviceAccountName": "absent"})),
             ["FailedCreate", r#"serviceaccount "absent" not found"#, "kubectl create serviceaccount absent"],
@@ -65,9 +67,15 @@ fn lasting() -> Vec<Case> {
             job("gate").pod(json!({"schedulingGates": [{"name": "example.com/quota"}]})),
             ["SchedulingGated", "example.com/quota", "kubectl patch pod"],
         ),
-        (job("scheduler").pod(json!({"schedulerName": "other"})), ["OtherScheduler", "scheduler other", "schedulerName"]),
+        (
+            job("scheduler").pod(json!({"schedulerName": "other"})),
+            ["OtherScheduler", "scheduler other", "schedulerName"],
+        ),
         (job("node").pod(json!({"nodeName": "nowhere"})), ["NodeNotFound", "node nowhere", "nodeName"]),
-        (job("zero").spec(json!({"parallelism": 0})), ["ZeroParallelism", "parallelism is 0", "kubectl patch job zero"]),
+        (
+            job("zero").spec(json!({"parallelism": 0})),
+            ["ZeroParallelism", "parallelism is 0", "kubectl patch job zero"],
+        ),
         (
             job("managed").spec(json!({"managedBy": "example.com/queue"})),
             ["ManagedExternally", "example.com/queue", "spec.managedBy"],
@@ -93,9 +101,6 @@ fn retries() -> Vec<Case> {
 fn each_wait_has_its_cause_and_next_step() {
     let client = Cluster::shared("why-waits");
     client.kubectl(&["label", "namespace", &client.namespace, "pod-security.kubernetes.io/enforce=baseline"]).ok();
-    let requests = json!({"requests": {"storage": "1Mi"}});
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "gold", "resources": requests});
-    client.create(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "unbound"}, "spec": spec}));
     let (lasting, retries) = (lasting(), retries());
     create(&client, &retries);
     create(&client, &lasting);
@@ -152,6 +157,13 @@ fn the_state_of_the_nodes_is_explained_and_a_failure_outlives_its_node() {
 
     team.join_agent("n1", &[]);
     explained(&client, "first", "Failed", ["Error", "exit 7, disk full", "raftsman job logs first"]);
+    let requests = json!({"requests": {"storage": "1Mi"}});
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "gold", "resources": requests});
+    client.create(
+        &json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "unbound"}, "spec": spec}),
+    );
+    client.create(&job("class").volume(claim("unbound")).0);
+    explained(&client, "class", "Waiting", ["Unschedulable", r#""gold" not found"#, "storage-class create gold"]);
     client.create(&Job::new("long", "sleep 600").0);
     client.create(&job("image").container(json!({"image": format!("{}/absent:1", registry.address)})).0);
     explained(&client, "image", "Waiting", ["ImagePullBackOff", "/absent:1", "imagePullSecrets"]);
