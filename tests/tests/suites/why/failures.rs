@@ -14,7 +14,7 @@ fn cases() -> Vec<Case> {
     let rule = json!({"action": "FailJob", "onExitCodes": {"operator": "In", "values": [42]}});
     vec![
         (Job::new("code", "echo table is missing; exit 7"), ["Error", "exit 7, table is missing", "job retry code"]),
-        (Job::new("signal", "sh -c 'kill -SEGV $$'; exit $?"), ["Error", "exit 139 (SIGSEGV)", "job logs signal"]),
+        (Job::new("signal", "sh -c 'kill -SEGV $$$$'; exit $?"), ["Error", "exit 139 (SIGSEGV)", "job logs signal"]),
         (Job::new("killed", "exit 137"), ["Error", "exit 137 (SIGKILL)", "what sent the signal"]),
         (
             Job::new("oom", "dd if=/dev/zero of=/dev/null bs=96M count=1")
