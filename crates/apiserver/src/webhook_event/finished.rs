@@ -1,5 +1,6 @@
 //! `failed` and `recovered`: the events of a Job that has finished. Pure.
 
+use api::job_record::{self, CANCELLED, FAILED};
 use api::job_state::{JobState, ended_at};
 use api::meta::Object;
 use api::time::{self, Instant};
@@ -8,23 +9,34 @@ use proto::batch_v1::{CronJob, Job};
 
 use super::event::{Details, Event, EventType};
 
+/// Looks up the other Jobs of a namespace by name.
+pub(super) struct Others<'a> {
+    pub find: &'a dyn Fn(&str) -> Option<Job>,
+    /// The result of a finished Job, also after its deletion.
+    pub result: &'a dyn Fn(&str) -> Option<&'static str>,
+}
+
 /// `None` for a Job that was cancelled, because a person has asked for that.
 pub(super) fn failed(job: &Job, cron_job: Option<&CronJob>, now: Instant) -> Option<Event> {
-    is_failure(job).then(|| {
+    (job_record::result(job) == Some(FAILED)).then(|| {
         let why = why::of(job, now);
-        let data =
-            Details { reason: why.reason, message: why.line, next_step: why.next_step, ..Details::of_job(job, cron_job) };
+        let data = Details {
+            reason: why.reason,
+            message: why.line,
+            next_step: why.next_step,
+            ..Details::of_job(job, cron_job)
+        };
         Event::new(EventType::Failed, &[job.uid()], now, data)
     })
 }
 
-/// The event of a Job that has succeeded, if it follows a failure. `previous` is the attempt that a retry repeats, unless it
-/// was deleted. `find` returns a Job of the namespace by name.
+/// The event of a Job that has succeeded, if it follows a failure. `previous` is the result of the attempt that a retry
+/// repeats, if it is known.
 pub(super) fn recovered(
     job: &Job,
     cron_job: Option<&CronJob>,
-    previous: Option<&Job>,
-    find: &dyn Fn(&str) -> Option<Job>,
+    previous: Option<&str>,
+    others: &Others<'_>,
     now: Instant,
 ) -> Option<Event> {
     let event = |fact: &[&str], reason: &str, message: String| {
@@ -32,12 +44,12 @@ pub(super) fn recovered(
         Event::new(EventType::Recovered, fact, now, data)
     };
     // A retry also repeats Jobs that had not failed, such as failure handlers.
-    if is_retry(job) && previous.is_none_or(is_failure) {
+    if is_retry(job) && previous.is_none_or(|result| result == FAILED) {
         let message = format!("the retry of {} succeeded", retry::known_as(job));
         return Some(event(&[job.uid()], "RetrySucceeded", message));
     }
     let cron_job = cron_job?;
-    let last = last_run(cron_job, job, find).filter(|last| last.failed)?;
+    let last = last_run(cron_job, job, others).filter(|last| last.failed)?;
     // The id names the failure, so runs that succeed at the same moment report one recovery.
     let finished = last.finished.map(time::rfc3339).unwrap_or_default();
     let message = format!("succeeded after the run {} had failed", last.name);
@@ -46,15 +58,6 @@ pub(super) fn recovered(
 
 pub(super) fn is_retry(job: &Job) -> bool {
     retry::known_as(job) != job.name()
-}
-
-fn is_failure(job: &Job) -> bool {
-    JobState::of(job) == JobState::Failed && !is_cancelled(job)
-}
-
-fn is_cancelled(job: &Job) -> bool {
-    let condition = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
-    condition.is_some_and(|condition| condition.reason == "Cancelled")
 }
 
 /// Ordered by finish time. Within one second a failure counts as later, so that its recovery is never lost.
@@ -66,7 +69,7 @@ struct Run {
 }
 
 /// The latest finished run before `job`, without cancelled ones.
-fn last_run(cron_job: &CronJob, job: &Job, find: &dyn Fn(&str) -> Option<Job>) -> Option<Run> {
+fn last_run(cron_job: &CronJob, job: &Job, others: &Others<'_>) -> Option<Run> {
     let status = cron_job.status.as_ref()?;
     let recorded = status.runs.iter().map(|run| Run {
         finished: time::opt(&run.finish_time),
@@ -74,14 +77,14 @@ fn last_run(cron_job: &CronJob, job: &Job, find: &dyn Fn(&str) -> Option<Job>) -
         name: run.name.clone(),
     });
     // A Job stays in `active` until the controller has recorded its result.
-    let others = status.active.iter().filter(|active| active.name != job.name());
-    let unrecorded = others.filter_map(|active| find(&active.name)).filter_map(|other| {
+    let active = status.active.iter().filter(|active| active.name != job.name());
+    let unrecorded = active.filter_map(|active| (others.find)(&active.name)).filter_map(|other| {
         let failed = JobState::of(&other) == JobState::Failed;
         Some(Run { finished: Some(ended_at(&other)?), failed, name: retry::known_as(&other).to_owned() })
     });
     let mut runs: Vec<Run> = recorded.chain(unrecorded).collect();
     runs.sort();
-    runs.into_iter().rev().find(|run| !(run.failed && find(&run.name).is_some_and(|job| is_cancelled(&job))))
+    runs.into_iter().rev().find(|run| !(run.failed && (others.result)(&run.name) == Some(CANCELLED)))
 }
 
 #[cfg(test)]
@@ -98,7 +101,8 @@ mod tests {
         recorded.iter().for_each(|job| cron_records::remember(&mut status.runs, job, true));
         status.active = active.iter().chain([job]).map(object_reference).collect();
         let find = |name: &str| recorded.iter().chain(active).find(|job| job.name() == name).cloned();
-        recovered(job, Some(&cron_job), None, &find, at(100))
+        let result = |name: &str| job_record::result(&find(name)?);
+        recovered(job, Some(&cron_job), None, &Others { find: &find, result: &result }, at(100))
     }
 
     #[test]
@@ -130,8 +134,9 @@ mod tests {
     fn a_retry_recovers_only_from_a_failure() {
         let mut retry = finished("a-retry-1", "Complete", "", 9);
         retry.status.get_or_insert_default().retry_of = "a".to_owned();
-        let after = |previous: Option<Job>| recovered(&retry, None, previous.as_ref(), &|_| None, at(9)).is_some();
-        assert!(after(None) && after(Some(finished("a", "Failed", "DeadlineExceeded", 1))));
-        assert!(!after(Some(finished("a", "Complete", "", 1))) && !after(Some(finished("a", "Failed", "Cancelled", 1))));
+        let others = Others { find: &|_| None, result: &|_| None };
+        let previous = [None, Some(FAILED), Some(job_record::COMPLETE), Some(CANCELLED)];
+        let recovers = previous.map(|previous| recovered(&retry, None, previous, &others, at(9)).is_some());
+        assert_eq!(recovers, [true, true, false, false]);
     }
 }

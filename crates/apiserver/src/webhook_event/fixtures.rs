@@ -27,6 +27,7 @@ pub(crate) fn cron_job(schedule: &str) -> CronJob {
 }
 
 pub(crate) fn finished(name: &str, result: &str, reason: &str, second: i64) -> Job {
-    let status = JobStatus { conditions: vec![condition::job(result, true, reason, "", at(second))], ..Default::default() };
+    let status =
+        JobStatus { conditions: vec![condition::job(result, true, reason, "", at(second))], ..Default::default() };
     Job { metadata: metadata(name, 0), spec: Some(Default::default()), status: Some(status) }
 }

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
-use api::retry;
 use api::time::{self, Instant};
+use api::{job_record, retry};
 use proto::batch_v1::{CronJob, Job};
 
 pub(crate) use config::{CONFIG, Format, Settings, Webhook};
@@ -29,8 +29,18 @@ use crate::commit::Change;
 /// The name of a retry starts with at least this many bytes of the original Job's name.
 const RETRY_PREFIX: usize = 40;
 
-/// The event of the write that makes a Job Complete or Failed.
 pub(crate) fn job_ended(caches: &Caches, job: &Job, now: Instant) -> Option<Change> {
+    job_finished(caches, job, &|_| None, now)
+}
+
+/// The event of the write that makes a Job Complete or Failed. `recorded` returns the result in the history for the name of
+/// another Job in its namespace.
+pub(crate) fn job_finished(
+    caches: &Caches,
+    job: &Job,
+    recorded: &dyn Fn(&str) -> Option<&'static str>,
+    now: Instant,
+) -> Option<Change> {
     let is_failed = JobState::of(job) == JobState::Failed;
     let owner = job.controller().filter(|owner| owner.kind == CronJob::INFO.kind);
     if !(is_failed || owner.is_some() || finished::is_retry(job)) || !has_webhooks(caches) {
@@ -43,7 +53,12 @@ pub(crate) fn job_ended(caches: &Caches, job: &Job, now: Instant) -> Option<Chan
         finished::failed(job, cron_job.as_ref(), now)?
     } else {
         let find = |name: &str| cached::<Job>(caches, job.namespace(), name);
-        finished::recovered(job, cron_job.as_ref(), previous_attempt(caches, job).as_ref(), &find, now)?
+        let result = |name: &str| find(name).map_or_else(|| recorded(name), |other| job_record::result(&other));
+        let previous = match previous_attempt(caches, job) {
+            Some(previous) => job_record::result(&previous),
+            None => recorded(retry::known_as(job)).filter(|_| retry::order(job).1 == 1),
+        };
+        finished::recovered(job, cron_job.as_ref(), previous, &finished::Others { find: &find, result: &result }, now)?
     };
     let mut labels = cron_job.map(|cron_job| cron_job.meta().labels.clone()).unwrap_or_default();
     labels.extend(job.meta().labels.clone());

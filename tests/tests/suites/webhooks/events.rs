@@ -10,7 +10,8 @@ use super::{add, wait_for_status, webhook};
 
 /// The spec of a Job that exits with the code in the ConfigMap `exit`.
 fn job_spec() -> Value {
-    let job: Value = serde_json::from_str(&job("any", "echo private-log-line; exit $CODE", r#""backoffLimit": 0"#)).unwrap();
+    let job: Value =
+        serde_json::from_str(&job("any", "echo private-log-line; exit $CODE", r#""backoffLimit": 0"#)).unwrap();
     let mut spec = job["spec"].clone();
     spec["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "exit"}}]);
     spec
@@ -58,10 +59,15 @@ fn every_event_reaches_a_good_receiver_beside_one_that_hangs_and_one_that_reject
 
     for request in good.accepted() {
         assert!(request.is_signed_with(&secret) && request.body["id"] == request.headers["webhook-id"], "{request:?}");
-        assert!(!request.text.contains("private-log-line") && request.body["data"]["job"] != "cancelled", "{request:?}");
+        assert!(
+            !request.text.contains("private-log-line") && request.body["data"]["job"] != "cancelled",
+            "{request:?}"
+        );
     }
     slack.wait(|body| body["blocks"].is_array());
-    assert!(slack.accepted().iter().all(|it| it.body["text"].as_str().unwrap().starts_with("Job default/etl failed: ")));
+    assert!(
+        slack.accepted().iter().all(|it| it.body["text"].as_str().unwrap().starts_with("Job default/etl failed: "))
+    );
     assert!(elsewhere.accepted().is_empty());
 
     // A new URL and secret keep the backlog, and the old secret still verifies.
@@ -74,7 +80,8 @@ fn every_event_reaches_a_good_receiver_beside_one_that_hangs_and_one_that_reject
     assert_eq!(redelivered.body["id"], good.wait_for("failed", "job", "etl").body["id"]);
 
     let metrics = client.kubectl_anywhere(&["get", "--raw", "/metrics"]).ok();
-    let dropped = Exposition::parse(&metrics).value("raftsman_webhook_dropped_total", r#"webhook="picky",reason="rejected""#);
+    let dropped =
+        Exposition::parse(&metrics).value("raftsman_webhook_dropped_total", r#"webhook="picky",reason="rejected""#);
     assert_eq!(dropped, Some(1.0));
     let lists = ["wide", "json"].map(|format| webhook(&client, &["list", "-o", format], "").ok());
     for text in lists.into_iter().chain([metrics, cluster.daemon.log()]) {
@@ -86,7 +93,8 @@ fn every_event_reaches_a_good_receiver_beside_one_that_hangs_and_one_that_reject
 fn failures_and_recoveries(client: &Client, good: &Receiver) {
     client.kubectl(&["create", "configmap", "exit", "--from-literal=CODE=3"]).ok();
     create_job(client, "cancelled", unschedulable());
-    client.raftsman(&["job", "cancel", "cancelled"]).ok();
+    let cancel = "/apis/batch/v1/namespaces/default/jobs/cancelled/cancel";
+    client.kubectl_with(&["create", "--raw", cancel, "-f", "-"], "{}").ok();
     client.wait_for_job("cancelled", "Failed", seconds(120));
     create_job(client, "etl", job_spec());
     let failed = good.wait_for("failed", "job", "etl").body["data"].clone();
@@ -114,7 +122,13 @@ fn late_and_missed_but_not_for_a_suspension(client: &Client, good: &Receiver) {
         status => Err(status.to_string()),
     });
 
-    create_cron_job(client, "stuck", "3", json!({"schedule": "@every 2s", "concurrencyPolicy": "Forbid"}), unschedulable());
+    create_cron_job(
+        client,
+        "stuck",
+        "3",
+        json!({"schedule": "@every 2s", "concurrencyPolicy": "Forbid"}),
+        unschedulable(),
+    );
     let late = good.wait_for("late", "cronJob", "stuck").body["data"].clone();
     assert!(late["message"].as_str().unwrap().starts_with("the run scheduled for "), "{late}");
     good.wait(|body| body["data"]["cronJob"] == "stuck" && body["data"]["reason"] == "ConcurrencyLimit");

@@ -41,7 +41,8 @@ fn a_receiver_that_is_down_across_a_leader_change_gets_every_event() {
     let secret = add(&team.admin(), "pager", &receiver.url, &[]);
     let (names, began) = (["before-1", "before-2", "during-1", "during-2"], Instant::now());
     names[..2].iter().for_each(|name| create_failing_job(&team.admin(), name));
-    let status = wait_for_status(&team.admin(), "pager", |status| status["backlog"] == 2 && status["lastError"].is_string());
+    let status =
+        wait_for_status(&team.admin(), "pager", |status| status["backlog"] == 2 && status["lastError"].is_string());
     assert!(status["sealed"] == true && !status.to_string().contains(TOKEN), "{status}");
 
     let leader = eventually(seconds(60), || {

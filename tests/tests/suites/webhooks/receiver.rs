@@ -85,15 +85,17 @@ impl Receiver {
 fn serve(mut stream: &TcpStream, reply: &dyn Fn(&Request) -> Reply, accepted: &Mutex<Vec<Request>>) -> Option<()> {
     let mut reader = BufReader::new(stream);
     let lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-    let headers: BTreeMap<String, String> =
-        lines.filter_map(|line| line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.into()))).collect();
+    let headers: BTreeMap<String, String> = lines
+        .filter_map(|line| line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.into())))
+        .collect();
     let mut bytes = vec![0; headers.get("content-length")?.parse().ok()?];
     reader.read_exact(&mut bytes).ok()?;
     let request = Request { headers, body: serde_json::from_slice(&bytes).ok()?, text: String::from_utf8(bytes).ok()? };
     match reply(&request) {
         Reply::Status(code) => {
             accepted.lock().unwrap().extend((code < 300).then_some(request));
-            let response = format!("HTTP/1.1 {code} Status\r\nlocation: /moved\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            let response =
+                format!("HTTP/1.1 {code} Status\r\nlocation: /moved\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
             stream.write_all(response.as_bytes()).ok()
         }
         Reply::Hang => reader.read(&mut [0]).ok().map(drop),
