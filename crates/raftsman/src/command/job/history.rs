@@ -167,6 +167,9 @@ impl Row<'_> {
 
     fn json(&self, now: Instant) -> Value {
         let (record, why) = (self.record, api::why::of(self.job, now));
+        let mut job = print::to_value(self.job);
+        // A list has no templates, and the encoder would print an empty one.
+        job["spec"].as_object_mut().map(|spec| spec.remove("template"));
         json!({
             "namespace": self.job.namespace(),
             "name": self.job.name(),
@@ -184,7 +187,7 @@ impl Row<'_> {
             "cronJob": record.cron_job,
             "templateHash": record.template_hash,
             "cut": record.cut,
-            "job": print::to_value(self.job),
+            "job": job,
         })
     }
 }
