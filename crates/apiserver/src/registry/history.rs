@@ -45,9 +45,22 @@ impl Registry {
         let namespace = is_due.then(|| self.recording_namespace(new.namespace())).flatten();
         let mut attachment = namespace.map(|uid| self.records.attachment(&uid, new, now)).unwrap_or_default();
         if finishes {
-            attachment.event = webhook_event::job_ended(&self.caches, new, now);
+            attachment.event = webhook_event::job_finished(&self.caches, new, &|name| self.recorded_result(new, name), now);
         }
         attachment
+    }
+
+    /// The newest result of the Job `name`, which is an earlier run or attempt of `job`.
+    fn recorded_result(&self, job: &Job, name: &str) -> Option<&'static str> {
+        let uid = self.namespace_uid(job.namespace())?;
+        let index = self.records.index();
+        let namespace = index.namespace(&uid)?;
+        // A CronJob's runs are sorted, which saves a scan of the namespace in every run's Commit.
+        let entry = match job_record::cron_job(job) {
+            Some(cron_job) => namespace.runs.get(cron_job)?.iter().rev().find(|run| *run.name == *name),
+            None => namespace.find(name, ""),
+        };
+        entry.map(|entry| entry.result)
     }
 
     /// The UID of the namespace of this name.
@@ -58,7 +71,8 @@ impl Registry {
     /// The same, unless no records are written in that namespace.
     fn recording_namespace(&self, name: &str) -> Option<String> {
         let namespace = self.caches.kind(crate::strategy::namespaces()).get(name)?;
-        (version::current(&self.caches) >= SINCE && namespace.field("status.phase") != "Terminating").then(|| namespace.uid())
+        (version::current(&self.caches) >= SINCE && namespace.field("status.phase") != "Terminating")
+            .then(|| namespace.uid())
     }
 
     /// Whether a finished Job may have finished before the cluster kept a history. If the index lags, the same record is
@@ -66,7 +80,9 @@ impl Registry {
     fn may_lack_record(&self, job: &Job, now: Instant) -> bool {
         job.status.as_ref().is_some_and(|status| status.created_by.is_empty())
             && ended_at(job).is_none_or(|ended| ended >= self.records.cutoff(now))
-            && self.namespace_uid(job.namespace()).is_some_and(|uid| self.records.entry(&uid, job.name(), job.uid(), now).is_none())
+            && self
+                .namespace_uid(job.namespace())
+                .is_some_and(|uid| self.records.entry(&uid, job.name(), job.uid(), now).is_none())
     }
 
     /// Writes the attachments that did not fit into their group, which has been committed.
