@@ -29,10 +29,6 @@ use crate::commit::Change;
 /// The name of a retry starts with at least this many bytes of the original Job's name.
 const RETRY_PREFIX: usize = 40;
 
-pub(crate) fn job_ended(caches: &Caches, job: &Job, now: Instant) -> Option<Change> {
-    job_finished(caches, job, &|_| None, now)
-}
-
 /// The event of the write that makes a Job Complete or Failed. `recorded` returns the result in the history for the name of
 /// another Job in its namespace.
 pub(crate) fn job_finished(
