@@ -132,6 +132,25 @@ export class Cluster {
     });
   }
 
+  /** Opens a stream as the admin, and passes on its text until `signal` aborts it. */
+  watch(path: string, signal: AbortSignal, received: (text: string) => void): void {
+    const options = { headers: { authorization: `Bearer ${this.adminToken}` }, ca: this.#agent?.options.ca, signal };
+    const failed = (error: Error) => {
+      if (!signal.aborted) throw error;
+    };
+    request(this.#api + path, options, (response) =>
+      response.setEncoding('utf8').on('data', received).on('error', failed),
+    )
+      .on('error', failed)
+      .end();
+  }
+
+  /** The CPU time that the server has used, in seconds. */
+  get serverCpu(): number {
+    const fields = readFileSync(`/proc/${this.#children.get('server')?.pid}/stat`, 'utf8').split(' ');
+    return (Number(fields[13]) + Number(fields[14])) / 100;
+  }
+
   async createNamespace(name: string): Promise<void> {
     await this.api('POST', '/api/v1/namespaces', { metadata: { name } });
   }

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, afterEach, before, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import type { Browser, Page } from 'playwright-core';
 import type { JobsWindow } from '../src/api/types.ts';
@@ -213,4 +214,33 @@ test('the page says when its server has died, and recovers without a reload', as
   await link('after-the-restart').waitFor();
   await notice.waitFor({ state: 'hidden' });
   assert.equal(await page.evaluate('window.wasNotReloaded'), true);
+});
+
+test('50 open consoles all see the last of a series of changes', async (t) => {
+  await page.close();
+  let changes = 0;
+  /** Changes a Job five times a second, and returns the server's load in percent of a core. */
+  const load = async () => {
+    const [cpu, begun] = [cluster.serverCpu, performance.now()];
+    for (let step = 0; step < JOBS / 100; step++) {
+      await cluster.api('PATCH', jobPath('team-b', 'after-the-restart'), {
+        metadata: { labels: { change: String(++changes) } },
+      });
+      await sleep(200);
+    }
+    return Math.round(((cluster.serverCpu - cpu) / (performance.now() - begun)) * 100_000);
+  };
+  const without = await load();
+  for (const summaries of ['new', 'existing']) {
+    const begun = performance.now();
+    await cluster.api('GET', '/ui/rows/jobs?sort=state&follow=false');
+    t.diagnostic(`a window of ${JOBS} Jobs with ${summaries} summaries: ${Math.round(performance.now() - begun)} ms`);
+  }
+  const consoles = Array.from({ length: 50 }, () => ({ text: '', closer: new AbortController() }));
+  t.after(() => consoles.forEach(({ closer }) => closer.abort()));
+  consoles.forEach((one) => cluster.watch('/ui/rows/jobs?sort=state', one.closer.signal, (text) => (one.text += text)));
+  await eventually('the first rows', () => consoles.every((one) => one.text.includes('after-the-restart')));
+  t.diagnostic(`server load: ${without} % of a core without consoles, ${await load()} % with 50`);
+  await cluster.createJob('team-b', job('the-last-change', 'true', { spec: { suspend: true } }));
+  await eventually('the last change', () => consoles.every((one) => one.text.includes('the-last-change')));
 });
