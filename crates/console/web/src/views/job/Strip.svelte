@@ -21,7 +21,7 @@
     <p>
       <strong>All Pods over time.</strong>
       <span class="muted">
-        The top is {plural(peak, 'Pod')}.
+        Up to {plural(peak, 'Pod')} at once.
         {#if failed > 0}Marks show when {plural(failed, 'Pod')} failed.{/if}
       </span>
     </p>

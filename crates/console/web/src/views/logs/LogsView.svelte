@@ -25,7 +25,9 @@
   const merged = $derived(pod ? 1 : Math.min(MOST_PODS, Math.max(1, job.active + job.succeeded + job.failed)));
   const pods = new SvelteSet<string>();
   const command = $derived(
-    `raftsman job logs ${job.name} -n ${job.ns} ${job.deleted ? `--uid ${job.uid}` : '--exact'}` +
+    (pod && !job.deleted
+      ? `kubectl logs ${shellWord(pod)} -n ${job.ns}`
+      : `raftsman job logs ${job.name} -n ${job.ns} ${job.deleted ? `--uid ${job.uid}` : '--exact'}`) +
       (container && ` -c ${shellWord(container)}`),
   );
   const wraps = $derived(router.param('wrap') !== 'off');
