@@ -11,10 +11,10 @@ mod files;
 pub mod lines;
 pub mod options;
 pub mod packed;
+#[cfg(test)]
+mod packed_tests;
 pub mod read;
 mod records;
 mod tail;
-#[cfg(test)]
-mod packed_tests;
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,11 @@ fn log(files_max: u64) -> tempfile::TempDir {
     let mut records = Vec::new();
     for line in 0..LINES {
         let padding = "x".repeat(if line % 5000 == 1 { 40_000 } else { 0 });
-        streams[usize::from(line % 7 == 0)].feed(format!("line {line}{padding}\n").as_bytes(), &mut times, &mut records);
+        streams[usize::from(line % 7 == 0)].feed(
+            format!("line {line}{padding}\n").as_bytes(),
+            &mut times,
+            &mut records,
+        );
     }
     streams[0].feed(b"unfinished", &mut times, &mut records);
     streams[0].finish(&mut times, &mut records);

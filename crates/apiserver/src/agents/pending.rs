@@ -25,7 +25,8 @@ impl Agents {
         agents.sort_by_key(|(_, agent)| Arc::as_ptr(agent) as usize);
         agents.dedup_by(|a, b| Arc::ptr_eq(&a.1, &b.1));
         let request = PendingLogsRequest { namespace: namespace.to_owned(), job_uid: job_uid.to_owned() };
-        let asked = agents.iter().map(|(node, agent)| tokio::time::timeout(TIMEOUT, ask(agent.clone(), node, &request)));
+        let asked =
+            agents.iter().map(|(node, agent)| tokio::time::timeout(TIMEOUT, ask(agent.clone(), node, &request)));
         let responses = future::join_all(asked).await;
         let (mut runs, mut silent) = (Vec::new(), Vec::new());
         for ((node, agent), response) in agents.iter().zip(responses) {

@@ -51,7 +51,8 @@ pub fn others(caches: &Caches, own: Option<&str>) -> Vec<Vec<Holder>> {
 pub async fn run(registry: &Registry, config: &Config, store: Option<&Store>) {
     let (mut last_problem, mut is_first) = (String::new(), true);
     loop {
-        let problem = maintain(registry, config, store, is_first).await.err().map(|error| error.to_string()).unwrap_or_default();
+        let problem =
+            maintain(registry, config, store, is_first).await.err().map(|error| error.to_string()).unwrap_or_default();
         if !problem.is_empty() && problem != last_problem {
             tracing::warn!(error = problem, "cannot advertise the log archive; retrying");
         }
@@ -61,7 +62,12 @@ pub async fn run(registry: &Registry, config: &Config, store: Option<&Store>) {
     }
 }
 
-async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>, is_first: bool) -> Result<(), StatusError> {
+async fn maintain(
+    registry: &Registry,
+    config: &Config,
+    store: Option<&Store>,
+    is_first: bool,
+) -> Result<(), StatusError> {
     if registry.caches.subscribe().wait_for(|revision| *revision > 0).await.is_err() {
         return Ok(());
     }
@@ -71,7 +77,8 @@ async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>, i
         let location = store.id().await.map_err(status::internal_error)?.to_owned();
         let key = own_key.insert(key(&config.name, &location));
         let expires = now.saturating_add_unsigned(config.max_age.as_secs()) + RENEW_SECONDS;
-        let own = Holder { name: config.name.clone(), url: config.url.clone(), location, member: config.is_member, expires };
+        let own =
+            Holder { name: config.name.clone(), url: config.url.clone(), location, member: config.is_member, expires };
         let is_current = |record: &Record<Holder>| {
             record.key == *key && record.value.url == own.url && record.value.expires > expires - RENEW_SECONDS
         };
@@ -82,7 +89,8 @@ async fn maintain(registry: &Registry, config: &Config, store: Option<&Store>, i
     stored.retain(|record| Some(&record.key) != own_key.as_ref());
     for record in &stored {
         let holder = &record.value;
-        let is_replaced = holder.name == config.name && (holder.url == config.url || (holder.member && config.is_member));
+        let is_replaced =
+            holder.name == config.name && (holder.url == config.url || (holder.member && config.is_member));
         // Only at the start, so that two servers which look alike do not keep deleting each other's record.
         if (is_first && is_replaced) || holder.expires < now || was_removed(registry, holder).await? {
             let deletion = Transaction::default().require(&record.key, record.revision).delete(&record.key);

@@ -40,7 +40,9 @@ impl LogArchive {
         let Runs { filter, limit, page } = runs;
         self.authorize(ctx, job.namespace(), &filter.pod)?;
         if [&page, &filter.pod, &filter.container].iter().any(|text| text.len() > TEXT_BYTES_MAX) {
-            return Err(status::bad_request(format!("page, pod and container may have at most {TEXT_BYTES_MAX} bytes")));
+            return Err(status::bad_request(format!(
+                "page, pod and container may have at most {TEXT_BYTES_MAX} bytes"
+            )));
         }
         self.registry.caches.consistent().await?;
         let request = PeerLogListRequest {

@@ -58,7 +58,8 @@ impl LogArchive {
         }
         self.read_kept(run, request, warnings).await?.ok_or_else(|| {
             let run = format!("run {} of container {:?} in pod {:?}", run.run, run.container, run.pod);
-            let message = format!("unable to retrieve container logs for {run}: neither a node nor the log archive has them");
+            let message =
+                format!("unable to retrieve container logs for {run}: neither a node nor the log archive has them");
             status::failure(410, "Gone", message)
         })
     }
@@ -67,7 +68,12 @@ impl LogArchive {
     ///
     /// # Errors
     /// As [`LogArchive::read`].
-    pub async fn last_lines(&self, ctx: &RequestContext, run: &LogRun, count: usize) -> Result<Vec<String>, StatusError> {
+    pub async fn last_lines(
+        &self,
+        ctx: &RequestContext,
+        run: &LogRun,
+        count: usize,
+    ) -> Result<Vec<String>, StatusError> {
         let count = count.min(LAST_LINES_MAX);
         let options = OutputRequest { tail_lines: Some(count as i64), ..OutputRequest::default() };
         let mut chunks = self.read(ctx, run, options, LaterWarnings::Separate).await?.chunks;
@@ -156,7 +162,9 @@ impl Reading {
         let chunks = stream::try_unfold(self, |mut reading| async move {
             let next = match reading.warnings {
                 LaterWarnings::Separate => reading.reader.next_chunk().await,
-                LaterWarnings::Inline => reading.reader.next().await.map(|data| data.map(|data| Chunk { data, loss: None })),
+                LaterWarnings::Inline => {
+                    reading.reader.next().await.map(|data| data.map(|data| Chunk { data, loss: None }))
+                }
             };
             let Some(Chunk { data, loss }) = next.map_err(unreadable)? else { return Ok(None) };
             Ok(Some((reading.chunk(data, loss.as_slice()), reading)))

@@ -230,7 +230,9 @@ mod tests {
         let config = Config { max_bytes: 10 * GIB, min_free_bytes: 2 * GIB, ..Config::default() };
         assert_eq!(excess(&config, 10 * GIB, Some(3 * GIB)), None);
         assert_eq!(excess(&config, 11 * GIB, None), Some((2 * GIB, "size")));
-        assert!(matches!(excess(&config, 5 * GIB, Some(GIB)), Some((bytes, "disk")) if (GIB..2 * GIB).contains(&bytes)));
+        assert!(
+            matches!(excess(&config, 5 * GIB, Some(GIB)), Some((bytes, "disk")) if (GIB..2 * GIB).contains(&bytes))
+        );
         assert_eq!(excess(&config, GIB / 2, Some(GIB)), None);
     }
 }

@@ -49,7 +49,8 @@ impl LogArchiveService for Service {
 
     async fn list_runs(&self, request: Request<ListLogRunsRequest>) -> Result<Response<ListLogRunsResponse>, Status> {
         let (ctx, ListLogRunsRequest { namespace, job, uid, filter, limit, page }) = split(request)?;
-        let (namespace, filter) = (if namespace.is_empty() { "default" } else { &namespace }, filter.unwrap_or_default());
+        let (namespace, filter) =
+            (if namespace.is_empty() { "default" } else { &namespace }, filter.unwrap_or_default());
         self.0.authorize(&ctx, namespace, &filter.pod).map_err(grpc)?;
         let found = history::find(&self.0.registry, &ctx, namespace, &job, &uid).await.map_err(grpc)?;
         self.0.list(&ctx, &found.job, Runs { filter, limit, page }).await.map(Response::new).map_err(grpc)
@@ -85,7 +86,8 @@ impl LogPeerService for Service {
         let run = run.unwrap_or_default();
         name::validate(&run).map_err(|error| grpc(status::bad_request(error.to_string())))?;
         let object = self.0.fetch_own(&namespace_uid, &run).await.map_err(grpc)?;
-        let object = object.ok_or_else(|| grpc(status::failure(404, "NotFound", "this server does not store the run")))?;
+        let object =
+            object.ok_or_else(|| grpc(status::failure(404, "NotFound", "this server does not store the run")))?;
         let chunks = (0..object.len()).step_by(PEER_CHUNK_BYTES).map(move |start| {
             let data = object[start..object.len().min(start + PEER_CHUNK_BYTES)].to_vec();
             Ok(OutputChunk { data, ..OutputChunk::default() })

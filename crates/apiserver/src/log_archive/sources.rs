@@ -88,7 +88,9 @@ impl LogArchive {
             tracing::warn!(%error, "a request to the log archive failed");
         }
         let name = &self.config.name;
-        status::service_unavailable(format!("the log archive of server {name} is unavailable; that server logs the cause"))
+        status::service_unavailable(format!(
+            "the log archive of server {name} is unavailable; that server logs the cause"
+        ))
     }
 
     /// The runs in this server's own store.
@@ -109,7 +111,8 @@ impl LogArchive {
         let locations = self.other_locations().await;
         let others = locations.iter().map(|holders| self.ask(holders, |peers, url| peers.list(url, request.clone())));
         let (own, others) = tokio::join!(self.list_own(request), future::join_all(others));
-        let warn = |error: StatusError| PeerLogListResponse { warnings: vec![error.message().into()], ..Default::default() };
+        let warn =
+            |error: StatusError| PeerLogListResponse { warnings: vec![error.message().into()], ..Default::default() };
         std::iter::once(own).chain(others).map(|page| page.unwrap_or_else(warn)).collect()
     }
 

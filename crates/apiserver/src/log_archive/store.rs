@@ -75,7 +75,13 @@ pub fn decode(mut object: &[u8]) -> Result<(LogRun, PackedLog), prost::DecodeErr
 impl Store {
     /// Touches nothing yet, so that a broken archive does not keep the server from starting.
     pub fn new(backend: Backend) -> Store {
-        Store { backend, client: Mutex::default(), id: OnceCell::new(), bytes: AtomicU64::new(0), is_full: Notify::new() }
+        Store {
+            backend,
+            client: Mutex::default(),
+            id: OnceCell::new(),
+            bytes: AtomicU64::new(0),
+            is_full: Notify::new(),
+        }
     }
 
     pub fn directory(&self) -> Option<&Path> {

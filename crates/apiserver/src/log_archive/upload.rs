@@ -129,7 +129,8 @@ impl LogArchive {
 
     fn require_room(&self, store: &Store, bytes: u64) -> Result<(), Refusal> {
         let (name, max_bytes) = (&self.config.name, self.config.max_bytes);
-        let problem = if store.free_bytes().is_some_and(|free| free < self.config.min_free_bytes.saturating_add(bytes)) {
+        let problem = if store.free_bytes().is_some_and(|free| free < self.config.min_free_bytes.saturating_add(bytes))
+        {
             format!("the disk of server {name} has less free space than --log-archive-min-free")
         } else if store.bytes.load(Ordering::Relaxed) > max_bytes.saturating_add(max_bytes / 10) {
             format!("the log archive of server {name} exceeds --log-archive-max-size")

@@ -58,7 +58,12 @@ fn max_size(text: &str) -> Result<u64, &'static str> {
 
 impl LogArchiveFlags {
     /// The settings without this server's name and URL. `data_dir` is `None` for a daemon that has none.
-    pub fn config(&self, data_dir: Option<&Path>, s3: &S3Flags, files: Option<&MemberFiles>) -> Result<Config, Failure> {
+    pub fn config(
+        &self,
+        data_dir: Option<&Path>,
+        s3: &S3Flags,
+        files: Option<&MemberFiles>,
+    ) -> Result<Config, Failure> {
         let invalid = |error| Failure::Usage(format!("--log-archive: {error}"));
         let backend = match self.log_archive.as_deref() {
             None => data_dir.map(|dir| Backend::Directory(dir.join("log-archive"))),
@@ -128,7 +133,8 @@ impl Servers {
         if let Some(client) = clients.get(url) {
             return Ok(client.clone());
         }
-        let config = remote::config(self.kubeconfig.as_deref(), vec![url.to_owned()]).map_err(|error| error.to_string())?;
+        let config =
+            remote::config(self.kubeconfig.as_deref(), vec![url.to_owned()]).map_err(|error| error.to_string())?;
         // Without discovery, because another server cannot respond for this one.
         let client = Client::connect(&client::Config { server_cache: None, ..config })?;
         Ok(clients.entry(url.to_owned()).or_insert(client).clone())

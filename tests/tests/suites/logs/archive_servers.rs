@@ -32,13 +32,17 @@ fn another_node_cannot_touch_the_log(members: &Members, server: usize) {
         let result = upload(forged).unwrap().remove(0);
         assert!(!result.retry && result.message.contains(reason), "{result:?}");
     }
-    assert_eq!(runtime.block_on(other.list_peer_logs(PeerLogListRequest::default())).unwrap_err().reason(), "Forbidden");
+    assert_eq!(
+        runtime.block_on(other.list_peer_logs(PeerLogListRequest::default())).unwrap_err().reason(),
+        "Forbidden"
+    );
 }
 
 #[test]
 fn logs_outlive_their_node_and_a_missing_server_is_reported() {
     let _turn = LIGHT.take();
-    let mut members = Members::start_with(Setup { nodes: vec!["n1".into(), "n2".into()], ..Setup::of(Program::Server) });
+    let mut members =
+        Members::start_with(Setup { nodes: vec!["n1".into(), "n2".into()], ..Setup::of(Program::Server) });
     let mut agent = members.agent("n1");
     members.admin(0, "default").kubectl(&["create", "namespace", "team"]).ok();
     let site = Site::new(members.admin(0, "team"));

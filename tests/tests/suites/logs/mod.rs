@@ -156,7 +156,8 @@ fn until<T: std::fmt::Debug>(get: impl Fn() -> T, is_wanted: impl Fn(&T) -> bool
 
 /// The logs that a server has archived in its data directory under a namespace's or a Job's UID.
 fn archived(data_dir: &Path, uid: &str) -> Vec<PathBuf> {
-    let paths = walkdir::WalkDir::new(data_dir.join("log-archive")).into_iter().flatten().map(|entry| entry.into_path());
+    let paths =
+        walkdir::WalkDir::new(data_dir.join("log-archive")).into_iter().flatten().map(|entry| entry.into_path());
     let is_log = |path: &PathBuf| path.extension().is_some_and(|result| result == "ok" || result == "failed");
     paths.filter(|path| is_log(path) && path.iter().any(|part| part == uid)).collect()
 }

@@ -30,7 +30,9 @@ pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -
         Err(error) => return Err(error),
     };
     match (recorded_job(&target.session, &target.name, is_exact, uid).await, not_found) {
-        (Err(error), Some(not_found)) if error.is_unimplemented() || (error.is_not_found() && uid.is_none()) => Err(not_found),
+        (Err(error), Some(not_found)) if error.is_unimplemented() || (error.is_not_found() && uid.is_none()) => {
+            Err(not_found)
+        }
         (found, _) => found,
     }
 }
@@ -100,7 +102,11 @@ fn expected_pods(job: &Job) -> usize {
     (log_run::counted_pods(job) + usize::try_from(active).unwrap_or(0)).max(1)
 }
 
-async fn list_runs(session: &Session, job: &Job, index: Option<u32>) -> Result<(Vec<LogRun>, Vec<String>), client::Error> {
+async fn list_runs(
+    session: &Session,
+    job: &Job,
+    index: Option<u32>,
+) -> Result<(Vec<LogRun>, Vec<String>), client::Error> {
     let (mut runs, mut warnings) = (Vec::new(), Vec::new());
     // A new Job, which is what `job run` follows, need not wait for the archive.
     if job.status.as_ref().is_none_or(|status| !has_started(status) && status.conditions.is_empty()) {

@@ -266,7 +266,9 @@ impl Tally {
             }
             Tally { is_doubtful: true, .. } => format!("some logs of Job {name} could not be listed; try again later"),
             Tally { complete: 1.., .. } => return Ok(()),
-            Tally { pods: 0, is_one_index: false, .. } => format!("Job {name} has no Pods; its status is {}", JobState::of(job).word()),
+            Tally { pods: 0, is_one_index: false, .. } => {
+                format!("Job {name} has no Pods; its status is {}", JobState::of(job).word())
+            }
             Tally { .. } => format!("Job {name} has no such logs"),
         };
         Err(Failure::Failed(problem))

@@ -51,7 +51,12 @@ pub struct Schedule<'a> {
 
 impl<'a> Schedule<'a> {
     /// The logs of the Pods that are `known` at the start begin at the oldest run that is kept, or at the `tail` of the latest.
-    pub fn new(filter: Filter<'a>, is_serial: bool, known: Inventory, tail: Option<u32>) -> (Schedule<'a>, Vec<String>) {
+    pub fn new(
+        filter: Filter<'a>,
+        is_serial: bool,
+        known: Inventory,
+        tail: Option<u32>,
+    ) -> (Schedule<'a>, Vec<String>) {
         let Inventory { pods, first_runs, .. } = known;
         let (entries, seen, reading, last_pod) = Default::default();
         let mut schedule = Schedule { filter, is_serial, pods: entries, seen, reading, last_pod };
@@ -62,7 +67,8 @@ impl<'a> Schedule<'a> {
                 let Some(latest) = container.latest_run() else { continue };
                 let on_node = if container.pod_exists() { latest.saturating_sub(1) } else { latest };
                 let listed = first_runs.get(&(pod.uid().to_owned(), container.name.to_owned()));
-                let next_run = if tail.is_some() { latest } else { listed.map_or(on_node, |first| on_node.min(*first)) };
+                let next_run =
+                    if tail.is_some() { latest } else { listed.map_or(on_node, |first| on_node.min(*first)) };
                 if tail.is_none() && next_run > 0 {
                     notes.push(format!("the logs of the first {next_run} run(s) of {container} are no longer kept"));
                 }
@@ -161,7 +167,12 @@ mod tests {
         let (container, container_id) = (Container { name: "c".into(), ..Default::default() }, "id".into());
         let status = ContainerStatus { name: "c".into(), container_id, restart_count, state, ..Default::default() };
         Pod {
-            metadata: Some(ObjectMeta { name: name.into(), uid: name.into(), resource_version: "1".into(), ..Default::default() }),
+            metadata: Some(ObjectMeta {
+                name: name.into(),
+                uid: name.into(),
+                resource_version: "1".into(),
+                ..Default::default()
+            }),
             spec: Some(PodSpec { containers: vec![container], ..Default::default() }),
             status: Some(PodStatus { phase: phase.into(), container_statuses: vec![status], ..Default::default() }),
         }
@@ -177,7 +188,8 @@ mod tests {
     #[test]
     fn runs_and_replacement_pods_are_read_once_and_in_order() {
         let pods = vec![pod("a", "Failed", 3), pod("b", "Running", 0)];
-        let (mut schedule, notes) = Schedule::new(Filter::default(), true, Inventory { pods, ..Inventory::default() }, None);
+        let (mut schedule, notes) =
+            Schedule::new(Filter::default(), true, Inventory { pods, ..Inventory::default() }, None);
         assert_eq!(notes, ["the logs of the first 2 run(s) of container c in pod a are no longer kept"]);
         assert_eq!(after(&mut schedule, ""), ["a 2 None"]);
         assert_eq!(after(&mut schedule, "a"), ["a 3 None"]);
