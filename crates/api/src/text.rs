@@ -41,10 +41,11 @@ pub fn log_line(text: &str, max_bytes: usize) -> String {
     let mut plain = String::new();
     while let Some((before, after)) = rest.split_once("\x1b[") {
         plain.push_str(before);
-        rest = after.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m').unwrap_or_else(|| {
-            plain.push_str("\x1b[");
-            after
-        });
+        rest =
+            after.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m').unwrap_or_else(|| {
+                plain.push_str("\x1b[");
+                after
+            });
     }
     plain.push_str(rest);
     shorten(&printable(plain.replace('\t', "    ").trim_end()), max_bytes)

@@ -84,7 +84,9 @@ impl Explainer {
         let reads: Vec<_> = chosen.into_iter().map(read).collect();
         let mut reads = futures::stream::iter(reads).buffer_unordered(READS_AT_ONCE);
         let deadline = tokio::time::Instant::now() + READ_TIMEOUT;
-        while let Some((group, tail)) = tokio::time::timeout_at(deadline, reads.next()).await.map_err(|_| timed_out())? {
+        while let Some((group, tail)) =
+            tokio::time::timeout_at(deadline, reads.next()).await.map_err(|_| timed_out())?
+        {
             match tail {
                 Ok(tail) => evidence[group].logs.push(tail),
                 Err(error) => problem = Some(unreadable(&error)),
@@ -148,7 +150,8 @@ fn unreadable(error: &StatusError) -> String {
 /// version 2.
 fn has_unrecorded_failures(job: &Job) -> bool {
     let Some(status) = &job.status else { return false };
-    let retries = status.waiting.as_ref().is_some_and(|it| [reason::CRASH_LOOP, reason::BACK_OFF].contains(&&*it.reason));
+    let retries =
+        status.waiting.as_ref().is_some_and(|it| [reason::CRASH_LOOP, reason::BACK_OFF].contains(&&*it.reason));
     (retries && !JobState::of(job).is_finished()) || (status.failed > 0 && status.failures.is_empty())
 }
 

@@ -174,7 +174,8 @@ pub async fn run(
     let metrics = Metrics::register(&mut config.metrics.lock());
     let registry = registry(&config, &metrics)?;
     config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(&registry))));
-    let archive = crate::log_archive::LogArchive::new(registry.clone(), config.log_archive.clone(), &mut config.metrics.lock());
+    let archive =
+        crate::log_archive::LogArchive::new(registry.clone(), config.log_archive.clone(), &mut config.metrics.lock());
     registry.agents.fall_back_to(&archive);
     let explainer = crate::explain::Explainer::new(registry.clone(), archive.clone());
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);

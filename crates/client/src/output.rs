@@ -56,7 +56,12 @@ impl Client {
         if results.len() == request.uploads.len() {
             return Ok(results);
         }
-        Err(Error::Config(format!("{} returned {} results for {} logs", server.url, results.len(), request.uploads.len())))
+        Err(Error::Config(format!(
+            "{} returned {} results for {} logs",
+            server.url,
+            results.len(),
+            request.uploads.len()
+        )))
     }
 
     /// For servers: the runs that the client's server stores itself.

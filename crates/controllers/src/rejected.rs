@@ -147,7 +147,8 @@ impl Rejections {
     /// Records that a write failed in a Plan that was made at `planned`.
     pub fn failed(&mut self, key: &str, target: &Target, is_conflict: bool, planned: Instant, now: Instant) -> Verdict {
         let failure = self.0.entry(key.to_owned()).or_default().entry(target.clone());
-        let failure = failure.or_insert(Failure { conflicts: 0, rejections: 0, retry_at: planned, error: String::new() });
+        let failure =
+            failure.or_insert(Failure { conflicts: 0, rejections: 0, retry_at: planned, error: String::new() });
         if failure.retry_at > planned {
             return Verdict::Needed;
         }

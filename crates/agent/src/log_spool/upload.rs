@@ -77,7 +77,9 @@ impl Uploader {
                 }
                 Sent::Unsupported => {
                     if !std::mem::replace(&mut is_logged, true) {
-                        tracing::info!("the servers have no log archive; keeping container logs until they are upgraded");
+                        tracing::info!(
+                            "the servers have no log archive; keeping container logs until they are upgraded"
+                        );
                     }
                     tokio::time::sleep(RETRY_OLD_SERVER).await;
                 }
@@ -181,7 +183,6 @@ fn pack(entry: &Entry) -> io::Result<PackedLog> {
     let files = shim::output::numbers(&entry.dir)?;
     let log = packed::pack(&entry.dir)?;
     // Afterward, so that a log which was deleted meanwhile is not archived as an empty one.
-    let is_whole =
-        !files.is_empty() && shim::output::numbers(&entry.dir)? == files && entry.dir.join("exit").exists();
+    let is_whole = !files.is_empty() && shim::output::numbers(&entry.dir)? == files && entry.dir.join("exit").exists();
     is_whole.then_some(log).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the log has been deleted"))
 }

@@ -139,7 +139,8 @@ async fn open_simulated(pod: &Pod, asked: &OutputRequest, resume: Option<Bookmar
     let mut statuses = pod.status.iter().flat_map(container_statuses);
     let state = statuses.find(|status| status.name == asked.container).and_then(|status| status.state.clone());
     let state = state.unwrap_or_default();
-    let started_at = state.running.and_then(|running| running.started_at).or(state.terminated.and_then(|ended| ended.started_at));
+    let started_at =
+        state.running.and_then(|running| running.started_at).or(state.terminated.and_then(|ended| ended.started_at));
     let log = simulated::log(pod, api::time::opt(&started_at).unwrap_or_default()).unwrap_or_default();
     let request = options::request(asked, Utc::now());
     let open = move || {

@@ -88,7 +88,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         why.line = "waits for the Job controller, which has not seen it yet".to_owned();
         why.next_step = "Check that the controllers run: `raftsman status`.".to_owned();
     }
-    let condition = status.and_then(|it| JobState::Failed.condition(it).or_else(|| JobState::Failing.condition(it)));
+    let condition = failure::failing_condition(job);
     JobExplanation {
         namespace: job.namespace().to_owned(),
         name: job.name().to_owned(),

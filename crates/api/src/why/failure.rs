@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use proto::batch_v1::{Job, JobFailure};
+use proto::batch_v1::{Job, JobCondition, JobFailure};
 
 use super::{Cause, command, describe_pods, pod_spec, reason, waiting};
 use crate::job_state::JobState;
@@ -41,15 +41,22 @@ pub fn record(groups: &mut Vec<JobFailure>, new: JobFailure) {
         (group.pods, group.messages_differ) = (pods, messages_differ);
         return;
     }
-    let named = || groups.iter().enumerate().filter(|(_, group)| group.reason != reason::OTHER);
-    let is_full = new.reason != reason::OTHER && named().count() >= GROUPS_MAX;
-    let smallest = named().min_by_key(|(_, group)| (group.pods, time::opt(&group.last_time))).map(|(at, _)| at);
-    if let Some(at) = smallest.filter(|_| is_full) {
+    // More than one moves if another writer has filled the list. One group too many would make every later status invalid.
+    while new.reason != reason::OTHER
+        && let Some(at) = smallest_if_full(groups)
+    {
         let JobFailure { pods, last_pod, last_node, last_time, .. } = groups.remove(at);
         let other = JobFailure { reason: reason::OTHER.to_owned(), ..JobFailure::default() };
         record(groups, JobFailure { pods, last_pod, last_node, last_time, ..other });
     }
     groups.push(new);
+}
+
+/// The position of the group that must make room for a new one.
+fn smallest_if_full(groups: &[JobFailure]) -> Option<usize> {
+    let named = || groups.iter().enumerate().filter(|(_, group)| group.reason != reason::OTHER);
+    let (at, _) = named().min_by_key(|(_, group)| (group.pods, time::opt(&group.last_time)))?;
+    (named().count() >= GROUPS_MAX).then_some(at)
 }
 
 /// The Pods were stopped because the Job had failed, so they do not explain why it did.
@@ -64,9 +71,14 @@ pub(super) fn ranked(job: &Job) -> Vec<&JobFailure> {
     groups
 }
 
+/// The condition that says why the Job fails. A record has only Failed, and a Job that still stops its Pods only FailureTarget.
+pub(super) fn failing_condition(job: &Job) -> Option<&JobCondition> {
+    let status = job.status.as_ref()?;
+    JobState::Failed.condition(status).or_else(|| JobState::Failing.condition(status))
+}
+
 pub(super) fn rank(job: &Job, group: &JobFailure) -> impl Ord + use<> {
-    let policy = job.status.as_ref().and_then(|status| JobState::Failing.condition(status));
-    let policy = policy.filter(|condition| condition.reason == "PodFailurePolicy");
+    let policy = failing_condition(job).filter(|condition| condition.reason == "PodFailurePolicy");
     let fails_job = policy.is_some_and(|policy| {
         let has_code = |code| policy.message.contains(&format!(" exit code {code} "));
         group.exit_code.is_some_and(has_code) || policy.message.contains(&format!("/{} ", group.last_pod))

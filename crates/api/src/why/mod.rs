@@ -79,7 +79,9 @@ fn with_lead(job: &Job, now: Instant, lead: Option<Cause>) -> Why {
         JobState::Waiting => waiting::not_started(job),
         JobState::Running => match Obstacle::of(job, now) {
             Some(obstacle) => obstacle.cause(job, lead),
-            None => lead.map(|lead| Cause { line: format!("failed earlier: {}", lead.line), ..lead }).unwrap_or_default(),
+            None => {
+                lead.map(|lead| Cause { line: format!("failed earlier: {}", lead.line), ..lead }).unwrap_or_default()
+            }
         },
     };
     Why {

@@ -60,7 +60,8 @@ fn a_stopped_sidecar_is_not_the_cause_and_log_text_is_not_kept() {
 #[test]
 fn signals_have_their_names() {
     let names = [128, 129, 134, 137, 143, 159, 160, i32::MIN].map(failure::signal_name);
-    let expected = [None, Some("SIGHUP"), Some("SIGABRT"), Some("SIGKILL"), Some("SIGTERM"), Some("SIGSYS"), None, None];
+    let expected =
+        [None, Some("SIGHUP"), Some("SIGABRT"), Some("SIGKILL"), Some("SIGTERM"), Some("SIGSYS"), None, None];
     assert_eq!(names, expected);
 }
 
@@ -75,6 +76,14 @@ fn the_failure_that_matched_the_policy_leads_however_rare() {
     assert_eq!(line("PodFailurePolicy"), "1 of 10 Pods: exit 42; podFailurePolicy rule 1 failed the Job");
     assert_eq!(line("BackoffLimitExceeded"), "9 of 10 Pods: exit 1");
     assert_eq!(of(&failed("BackoffLimitExceeded", "the limit", json!([])), NOW).line, "the limit", "from release 0.1");
+}
+
+#[test]
+fn a_full_list_from_another_writer_stays_valid() {
+    let group = |code| JobFailure { reason: "Error".into(), exit_code: Some(code), pods: 1, ..Default::default() };
+    let mut groups: Vec<JobFailure> = (1..=9).map(group).collect();
+    failure::record(&mut groups, group(10));
+    assert_eq!((groups.len(), groups.iter().map(|group| group.pods).sum()), (failure::GROUPS_MAX + 1, 10));
 }
 
 #[test]
@@ -94,7 +103,10 @@ fn each_objection_of_the_scheduler_gets_a_remedy() {
     let status = json!({"active": 1, "waiting": {"reason": "Unschedulable", "message": message, "pods": 1}});
     let why = of(&job(json!({}), status), NOW);
     assert_eq!((why.state, why.running), (JobState::Waiting, 0));
-    assert!(why.next_step.contains("request for nvidia.com/gpu with") && why.next_step.contains("toleration"), "{why:?}");
+    assert!(
+        why.next_step.contains("request for nvidia.com/gpu with") && why.next_step.contains("toleration"),
+        "{why:?}"
+    );
 }
 
 #[test]

@@ -212,8 +212,9 @@ fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
     let has = |text: &str| message.contains(text);
     let resource = message.split_once("Insufficient ").and_then(|(_, rest)| rest.split([',', ' ']).next());
     [
-        (has("affinity rules") || has("topology spread"))
-            .then(|| format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")),
+        (has("affinity rules") || has("topology spread")).then(|| {
+            format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")
+        }),
         resource.map(|resource| resource_step(job, resource.trim_end_matches('.'))),
         (has("Too many pods") || has("free ports"))
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),

@@ -159,8 +159,10 @@ impl Authenticator {
             return self.bearer(token, now).map(Arc::new);
         }
         // No handshake has verified the CA, and `accepts` knows only the one that was retired last.
-        let is_trusted = |it: &Certificate| self.certificates.keyring().is_none_or(|keys| it.is_from(&keys.api.bundle()));
-        let certificate = origin.and_then(Origin::into_certificate).filter(|it| self.accepts(it, now) && is_trusted(it));
+        let is_trusted =
+            |it: &Certificate| self.certificates.keyring().is_none_or(|keys| it.is_from(&keys.api.bundle()));
+        let certificate =
+            origin.and_then(Origin::into_certificate).filter(|it| self.accepts(it, now) && is_trusted(it));
         certificate.map(|certificate| certificate.identity).ok_or_else(status::unauthorized)
     }
 

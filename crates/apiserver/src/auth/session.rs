@@ -50,13 +50,25 @@ impl Kind {
 pub(crate) enum Origin {
     Token(String),
     /// `ends` is in Unix seconds.
-    Certificate { user: String, uid: String, groups: Vec<String>, ends: i64, issuer: Option<String> },
+    Certificate {
+        user: String,
+        uid: String,
+        groups: Vec<String>,
+        ends: i64,
+        issuer: Option<String>,
+    },
 }
 
 impl Origin {
     pub(super) fn of_certificate(certificate: &Certificate) -> Origin {
         let Identity { name: user, uid, groups, .. } = Identity::clone(&certificate.identity);
-        Origin::Certificate { user, uid, groups, ends: certificate.ends.timestamp(), issuer: certificate.issuer.clone() }
+        Origin::Certificate {
+            user,
+            uid,
+            groups,
+            ends: certificate.ends.timestamp(),
+            issuer: certificate.issuer.clone(),
+        }
     }
 
     pub(super) fn into_certificate(self) -> Option<Certificate> {

@@ -75,7 +75,12 @@ fn find(assets: &Assets, path: &str) -> Option<usize> {
 
 /// The items of a comma-separated header.
 fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
-    headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok()).flat_map(|it| it.split(',')).map(str::trim)
+    headers
+        .get_all(name)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|it| it.split(','))
+        .map(str::trim)
 }
 
 fn accepts_gzip(coding: &str) -> bool {

@@ -31,7 +31,8 @@ pub(super) fn make_room<'a>(
     own.truncate((own.len() + 1).saturating_sub(USER_MAX));
     if own.is_empty() && !is_admin {
         let full = |holder: &str, most: usize| {
-            let message = format!("{holder} reached the limit of {most} console sign-ins; wait until some have expired");
+            let message =
+                format!("{holder} reached the limit of {most} console sign-ins; wait until some have expired");
             Err(status::too_many_requests(message, 60))
         };
         let is_neighbor = |record: &&&Record<Stored>| namespace(&record.value.user) == namespace(user);

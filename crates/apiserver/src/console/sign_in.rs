@@ -110,7 +110,8 @@ impl SignIn {
         let key = code.store_key();
         let record = self.registry.records().get::<Stored>(&key).await?.ok_or_else(invalid_code)?;
         let origin = code.open(&record.value, self.registry.now()).ok_or_else(invalid_code)?;
-        let user = self.registry.authenticator.identify(&Credential { session: Some(code.clone()), ..Credential::default() });
+        let user =
+            self.registry.authenticator.identify(&Credential { session: Some(code.clone()), ..Credential::default() });
         let user = user.map_err(|error| if error.code() == 401 { invalid_code() } else { error })?;
         Ok((origin, user, Transaction::default().require(&key, record.revision).delete(&key)))
     }

@@ -63,6 +63,7 @@ const SESSIONS: usize = 250;
 const LOGS: usize = 2048;
 /// Watches of one node. It has one for each Pod with a subdomain.
 const NODE_WATCHES: usize = 1000;
+const LOG_UPLOAD_PATH: &str = "/raftsman.v1.LogArchiveService/Upload";
 
 tokio::task_local! {
     /// The caller of the current request, unless it is exempt.
@@ -91,6 +92,9 @@ pub struct Fairness {
     anonymous: Class,
     node_leases: Arc<Level>,
     node_status: Arc<Level>,
+    /// Log uploads can wait long for a bucket, so they share neither seats nor body memory with heartbeats and Pod statuses.
+    node_logs: Arc<Level>,
+    log_intake: Intake,
     handshakes: Seats,
 }
 
@@ -131,6 +135,8 @@ impl Fairness {
             anonymous: people(level("anonymous", 8, 128), 8 << 20),
             node_leases: level("node-leases", 16, 128),
             node_status: level("node-status", 16, 128),
+            node_logs: level("node-logs", 16, 128),
+            log_intake: Intake::new(64 << 20, BODY_TIMEOUT),
             handshakes: Seats::new(HANDSHAKES, Gauge::default(), Gauge::default()),
         }
     }
@@ -187,14 +193,16 @@ impl Fairness {
         router: &Router,
     ) -> Response<Body> {
         let request = RequestInfo::of(&head.method, &head.uri);
-        let level = match request.resource.as_str() {
-            "leases" if std::ptr::eq(class, &self.nodes) => &self.node_leases,
-            "nodes" if std::ptr::eq(class, &self.nodes) => &self.node_status,
-            _ => &class.level,
+        let is_node = std::ptr::eq(class, &self.nodes);
+        let (level, intake) = match request.resource.as_str() {
+            "leases" if is_node => (&self.node_leases, &class.intake),
+            "nodes" if is_node => (&self.node_status, &class.intake),
+            _ if is_node && head.uri.path() == LOG_UPLOAD_PATH => (&self.node_logs, &self.log_intake),
+            _ => (&class.level, &class.intake),
         };
         let rejected = level.rejected(Reason::BodyBytes).clone();
         let allowance = Allowance { usage: account.body_bytes.clone(), most: BODY_BYTES, rejected };
-        let (mut body, _held) = class.intake.bound(body, Some(allowance));
+        let (mut body, _held) = intake.bound(body, Some(allowance));
         let admitted = async {
             let stream = check_caps(class, level, &account, &request, &head)?;
             // HTTP/2 has one flow-control window for the connection. Unread bodies would block those of running requests.

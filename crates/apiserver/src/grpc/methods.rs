@@ -89,7 +89,9 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         ("History", _) => of_kind("Job", "Get"),
         ("Explain", _) => of_kind("Job", "Get"),
         ("Manifest", _) => of_kind("Job", "Create"),
-        ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() }),
+        ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => {
+            Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })
+        }
         ("Review", _) => review(method),
         _ => own(service, method).or_else(|| of_kind(service, method)),
     };

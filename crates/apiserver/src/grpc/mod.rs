@@ -137,10 +137,22 @@ fn reflection(registry: &Registry) -> tonic_reflection::server::Builder<'static>
 /// The full names of this port's services.
 fn services(registry: &Registry) -> Vec<String> {
     let kinds = registry.resources().iter().map(|resource| resource.info.kind);
-    let ours = ["Agent", "Commit", "Election", "Explain", "History", "LogArchive", "LogPeer", "Manifest", "NetworkView", "Output", "Watch"]
-        .into_iter()
-        .chain(MANAGEMENT)
-        .chain(kinds);
+    let ours = [
+        "Agent",
+        "Commit",
+        "Election",
+        "Explain",
+        "History",
+        "LogArchive",
+        "LogPeer",
+        "Manifest",
+        "NetworkView",
+        "Output",
+        "Watch",
+    ]
+    .into_iter()
+    .chain(MANAGEMENT)
+    .chain(kinds);
     let ours = ours.map(|name| format!("raftsman.v1.{name}Service"));
     std::iter::once("grpc.health.v1.Health".to_owned()).chain(ours).collect()
 }

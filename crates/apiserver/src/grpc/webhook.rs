@@ -18,12 +18,18 @@ pub(super) fn server(registry: &Arc<Registry>) -> WebhookServiceServer<Service> 
 
 #[tonic::async_trait]
 impl WebhookService for Service {
-    async fn create(&self, request: Request<pb::CreateWebhookRequest>) -> Result<Response<pb::WebhookResponse>, Status> {
+    async fn create(
+        &self,
+        request: Request<pb::CreateWebhookRequest>,
+    ) -> Result<Response<pb::WebhookResponse>, Status> {
         let ctx = context(request.extensions());
         manage::create(&self.0, &ctx, request.into_inner()).await.map(Response::new).map_err(grpc)
     }
 
-    async fn update(&self, request: Request<pb::UpdateWebhookRequest>) -> Result<Response<pb::WebhookResponse>, Status> {
+    async fn update(
+        &self,
+        request: Request<pb::UpdateWebhookRequest>,
+    ) -> Result<Response<pb::WebhookResponse>, Status> {
         let ctx = context(request.extensions());
         manage::update(&self.0, &ctx, request.into_inner()).await.map(Response::new).map_err(grpc)
     }
@@ -40,7 +46,10 @@ impl WebhookService for Service {
         manage::delete(&self.0, &request.get_ref().name).await.map(Response::new).map_err(grpc)
     }
 
-    async fn test(&self, request: Request<pb::TestWebhookRequest>) -> Result<Response<pb::TestWebhookResponse>, Status> {
+    async fn test(
+        &self,
+        request: Request<pb::TestWebhookRequest>,
+    ) -> Result<Response<pb::TestWebhookResponse>, Status> {
         manage::test(&self.0, &request.get_ref().name).await.map(Response::new).map_err(grpc)
     }
 }

@@ -67,7 +67,11 @@ pub(crate) async fn find_unchecked(
     // The cache may have seen a deletion after that revision.
     registry.records.reached(revision.max(registry.caches.revision())).await?;
     let record = read(registry, &namespace_uid, name, uid).await?;
-    Ok(record.map(|mut record| Found { job: record.job.take().unwrap_or_default(), namespace_uid, record: Some(record) }))
+    Ok(record.map(|mut record| Found {
+        job: record.job.take().unwrap_or_default(),
+        namespace_uid,
+        record: Some(record),
+    }))
 }
 
 /// The record of the Job with this UID or, if `uid` is empty, the newest record of that name.
@@ -99,11 +103,22 @@ pub(crate) fn last_runs(
     let (index, cutoff) = (registry.records.index(), registry.records.cutoff(registry.now()));
     let runs = uid.and_then(|uid| index.namespace(&uid)?.runs.get(cron_job));
     let runs = runs.into_iter().flatten().rev().take_while(|run| run.end >= cutoff).take(count);
-    runs.map(|run| Run { name: run.name.to_string(), uid: run.uid.to_string(), result: run.result, start: run.start, end: run.end })
-        .collect()
+    runs.map(|run| Run {
+        name: run.name.to_string(),
+        uid: run.uid.to_string(),
+        result: run.result,
+        start: run.start,
+        end: run.end,
+    })
+    .collect()
 }
 
-async fn read(registry: &Registry, namespace_uid: &str, name: &str, uid: &str) -> Result<Option<JobRecord>, StatusError> {
+async fn read(
+    registry: &Registry,
+    namespace_uid: &str,
+    name: &str,
+    uid: &str,
+) -> Result<Option<JobRecord>, StatusError> {
     match registry.records.entry(namespace_uid, name, uid, registry.now()) {
         Some(entry) => registry.records.read_whole(namespace_uid, &entry).await,
         None => Ok(None),

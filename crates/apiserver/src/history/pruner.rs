@@ -75,9 +75,7 @@ async fn pass(registry: &Arc<Registry>) -> Result<(), StatusError> {
     for (reason, keys) in plan.await.map_err(status::internal_error)? {
         for batch in keys.chunks(BATCH) {
             let response = send(registry, batch.iter().map(|key| delete(key.clone().into()))).await?;
-            let is_deleted = |one: &&pb::ResponseOp| {
-                matches!(&one.response, Some(Response::ResponseDeleteRange(range)) if range.deleted > 0)
-            };
+            let is_deleted = |one: &&pb::ResponseOp| matches!(&one.response, Some(Response::ResponseDeleteRange(range)) if range.deleted > 0);
             registry.records.metrics.pruned(reason, response.responses.iter().filter(is_deleted).count());
         }
     }
@@ -142,11 +140,17 @@ fn collect_templates(registry: &Registry, step: Collection) -> Vec<Request> {
                 ..Default::default()
             };
             let request = match step {
-                Collection::Rewrite => Request::RequestPut(pb::PutRequest { key, ignore_value: true, ..Default::default() }),
+                Collection::Rewrite => {
+                    Request::RequestPut(pb::PutRequest { key, ignore_value: true, ..Default::default() })
+                }
                 Collection::Delete => delete(key),
             };
             let success = vec![pb::RequestOp { request: Some(request) }];
-            operations.push(Request::RequestTxn(pb::TxnRequest { compare: vec![unchanged], success, failure: Vec::new() }));
+            operations.push(Request::RequestTxn(pb::TxnRequest {
+                compare: vec![unchanged],
+                success,
+                failure: Vec::new(),
+            }));
         }
     }
     operations

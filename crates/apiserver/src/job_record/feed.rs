@@ -38,8 +38,12 @@ pub(crate) async fn feed(records: Arc<Records>) {
 
 async fn load(records: &Records) -> Result<(), Status> {
     let mut index = Index::default();
-    let mut request =
-        pb::RangeRequest { key: Bytes::from_static(ROOT.as_bytes()), range_end: end_of(ROOT), limit: PAGE, ..Default::default() };
+    let mut request = pb::RangeRequest {
+        key: Bytes::from_static(ROOT.as_bytes()),
+        range_end: end_of(ROOT),
+        limit: PAGE,
+        ..Default::default()
+    };
     loop {
         let page = records.storage.range(request.clone()).await?;
         if request.revision == 0 {

@@ -121,7 +121,10 @@ impl Namespace {
         let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
         let later = || self.records.values().filter(|other| *other > entry);
         let reused = later().filter(|other| other.name == *first).min();
-        later().filter(|other| other.retry_of == *first && reused.is_none_or(|reused| *other < reused)).max().unwrap_or(entry)
+        later()
+            .filter(|other| other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
+            .max()
+            .unwrap_or(entry)
     }
 
     /// A record that cannot be decoded counts as expired, so the pruner deletes it.
@@ -221,7 +224,8 @@ mod tests {
             status: Some(JobStatus { retry_of: retry_of.into(), ..Default::default() }),
             spec: None,
         };
-        let record = JobRecord { job: Some(job), template_hash: "h".into(), cron_job: "c".into(), ..Default::default() };
+        let record =
+            JobRecord { job: Some(job), template_hash: "h".into(), cron_job: "c".into(), ..Default::default() };
         let (key, value) = (keys::record("n", uid).into(), record.encode_to_vec().into());
         KeyValue { key, value, create_revision: revision, mod_revision: revision, ..Default::default() }
     }

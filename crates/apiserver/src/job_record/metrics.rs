@@ -31,7 +31,8 @@ impl Metrics {
         registry.register("raftsman_history_limit_bytes", help, metrics.limit.clone());
         let help = "Job records that this server deleted because of their age, the size limit or a deleted namespace";
         registry.register("raftsman_history_pruned", help, metrics.pruned.clone());
-        let help = "Job records that this server did not write because of a full history, an etcd alarm or a store error";
+        let help =
+            "Job records that this server did not write because of a full history, an etcd alarm or a store error";
         registry.register("raftsman_history_dropped", help, metrics.dropped.clone());
         ["age", "size", "namespace"].into_iter().for_each(|reason| metrics.pruned(reason, 0));
         ["full", "alarm", "error"].into_iter().for_each(|reason| metrics.dropped(reason, 0));

@@ -130,7 +130,8 @@ impl Records {
     pub async fn read(&self, entries: &[Located]) -> Result<Vec<JobRecord>, StatusError> {
         let mut records = Vec::with_capacity(entries.len());
         for batch in entries.chunks(BATCH) {
-            let values = self.values(batch.iter().map(|(namespace, entry)| keys::record(namespace, &entry.uid))).await?;
+            let values =
+                self.values(batch.iter().map(|(namespace, entry)| keys::record(namespace, &entry.uid))).await?;
             for value in values.into_iter().flatten() {
                 records.push(JobRecord::decode(value).map_err(status::internal_error)?);
             }

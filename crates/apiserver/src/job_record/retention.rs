@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn a_flood_pays_for_itself() {
         let groups = [("a", "nightly", 40), ("b", "", 10), ("a", "", 1000), ("a", "every-second", 1000)];
-        let all = records(groups.iter().flat_map(|(namespace, cron_job, count)| vec![(*namespace, *cron_job, 1); *count]));
+        let all =
+            records(groups.iter().flat_map(|(namespace, cron_job, count)| vec![(*namespace, *cron_job, 1); *count]));
         let counts = |room| {
             let kept = kept(&all, room);
             groups.map(|(namespace, cron_job, _)| {

@@ -46,13 +46,13 @@ impl LogArchive {
         if uploads.len() > UPLOAD_RUNS_MAX {
             return Err(status::bad_request(format!("an upload may have at most {UPLOAD_RUNS_MAX} runs")));
         }
-        for upload in &uploads {
-            let node = upload.run.as_ref().map_or("", |run| &run.node);
-            let deed = Deed { name: Some(node), ..Deed::cluster_wide("create", OWN_GROUP, "agents") };
-            self.registry.authorizer.authorize(&ctx.identity, &Attributes::Resource(deed))?;
+        // A renamed node still has runs under its old name. They must not block the rest of its spool.
+        if !uploads.iter().any(|upload| self.require_agent(ctx, upload).is_ok()) {
+            uploads.iter().try_for_each(|upload| self.require_agent(ctx, upload))?;
         }
         let (started, has_failed) = (std::time::Instant::now(), &AtomicBool::new(false));
-        let accept = |upload| async move {
+        let accept = |upload: LogUpload| async move {
+            self.require_agent(ctx, &upload).map_err(|denied| Refusal::Discard(denied.message().to_owned()))?;
             if has_failed.load(Ordering::Relaxed) || started.elapsed() > BATCH_TIME_MAX {
                 return Err(Refusal::Retry("an earlier log of this upload could not be stored in time".to_owned()));
             }
@@ -63,6 +63,14 @@ impl LogArchive {
         let writes: Vec<_> = uploads.into_iter().map(accept).collect();
         let outcomes: Vec<_> = futures::stream::iter(writes).buffered(WRITES_AT_ONCE).collect().await;
         Ok(outcomes.into_iter().map(|outcome| self.count(outcome)).collect())
+    }
+
+    /// Checks that the caller is the agent of the run's node.
+    fn require_agent(&self, ctx: &RequestContext, upload: &LogUpload) -> Result<(), StatusError> {
+        let node = upload.run.as_ref().map_or("", |run| &run.node);
+        let deed = Deed { name: Some(node), ..Deed::cluster_wide("create", OWN_GROUP, "agents") };
+        self.registry.authorizer.authorize(&ctx.identity, &Attributes::Resource(deed))?;
+        Ok(())
     }
 
     fn count(&self, outcome: Result<(), Refusal>) -> LogUploadResult {

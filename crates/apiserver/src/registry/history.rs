@@ -45,7 +45,8 @@ impl Registry {
         let namespace = is_due.then(|| self.recording_namespace(new.namespace())).flatten();
         let mut attachment = namespace.map(|uid| self.records.attachment(&uid, new, now)).unwrap_or_default();
         if finishes {
-            attachment.event = webhook_event::job_finished(&self.caches, new, &|name| self.recorded_result(new, name), now);
+            attachment.event =
+                webhook_event::job_finished(&self.caches, new, &|name| self.recorded_result(new, name), now);
         }
         attachment
     }

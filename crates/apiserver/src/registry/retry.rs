@@ -52,7 +52,9 @@ impl Registry {
         let Target { resource, namespace, .. } = permit.target();
         self.caches.consistent().await?;
         let (failed, is_deleted) = match self.current(ctx, &permit) {
-            Ok(live) if uid.is_empty() || live.uid() == uid => (live.decode().downcast::<Job>().unwrap_or_default(), false),
+            Ok(live) if uid.is_empty() || live.uid() == uid => {
+                (live.decode().downcast::<Job>().unwrap_or_default(), false)
+            }
             Err(error) if !error.is_not_found() => return Err(error),
             _ => (self.recorded(ctx, permit.target(), uid).await?, true),
         };

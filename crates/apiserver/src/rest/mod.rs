@@ -270,7 +270,9 @@ fn describe_console(method: &Method, path: &str) -> Option<RequestInfo> {
         ("GET", "/ui/api/download") => {
             Attributes::Resource(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })
         }
-        ("GET", _) if path == "/ui/api/logs" || path.starts_with("/ui/rows/") => Attributes::Path { verb: "watch", path },
+        ("GET", _) if path == "/ui/api/logs" || path.starts_with("/ui/rows/") => {
+            Attributes::Path { verb: "watch", path }
+        }
         ("POST", _) if path.starts_with("/ui/api/") => own("create", "consoleactions"),
         _ => return None,
     }))

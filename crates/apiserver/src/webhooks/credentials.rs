@@ -97,7 +97,8 @@ mod tests {
     #[test]
     fn sealed_credentials_need_their_key_and_their_webhook() {
         let (key, mut webhook) = (ClusterKey::generate(), Webhook { uid: "one".into(), ..Webhook::default() });
-        Credentials { url: "https://example.com/token".into(), ..Credentials::default() }.store(&mut webhook, Some(&key));
+        Credentials { url: "https://example.com/token".into(), ..Credentials::default() }
+            .store(&mut webhook, Some(&key));
         assert_eq!(Credentials::open(&webhook, Some(&key)).unwrap().url, "https://example.com/token");
         assert!(Credentials::open(&webhook, None).is_err());
         assert!(Credentials::open(&webhook, Some(&ClusterKey::generate())).is_err());

@@ -20,7 +20,9 @@ use crate::cache::CachedObject;
 use crate::commit::Condition;
 use crate::records;
 use crate::registry::Registry;
-use crate::webhook_event::{CONCURRENCY_LIMIT, CONFIG, Entry, Event, EventType, Webhook, cache_of, cached, cron_job_labels};
+use crate::webhook_event::{
+    CONCURRENCY_LIMIT, CONFIG, Entry, Event, EventType, Webhook, cache_of, cached, cron_job_labels,
+};
 
 /// How often new events are read, and deliveries are recorded.
 const TICK: Duration = Duration::from_millis(500);
@@ -139,7 +141,8 @@ impl Dispatcher {
             queue.retry_now(registry.now());
             self.metrics.add(&webhook.name);
             self.idle.clear();
-            self.receivers.insert(webhook.uid.clone(), Receiver { webhook, revision, sender, queue, is_failing: false });
+            self.receivers
+                .insert(webhook.uid.clone(), Receiver { webhook, revision, sender, queue, is_failing: false });
         }
     }
 
@@ -259,7 +262,8 @@ impl Dispatcher {
         let jobs: Vec<Job> =
             names.iter().filter_map(|name| cached(&self.registry.caches, cron_job.namespace(), name)).collect();
         let check = |webhook: &Webhook| {
-            let reported = self.reported.get(&format!("{}/{}", cron_job.uid(), webhook.uid)).copied().unwrap_or_default();
+            let reported =
+                self.reported.get(&format!("{}/{}", cron_job.uid(), webhook.uid)).copied().unwrap_or_default();
             let (event, reported) = late::check(cron_job, &jobs, webhook, reported, now)?;
             Some((webhook.uid.clone(), event, reported))
         };
@@ -270,15 +274,17 @@ impl Dispatcher {
     fn forget_deleted(&mut self, cron_jobs: &[Arc<CachedObject>]) {
         if !self.reported.is_empty() {
             let uids: HashSet<String> = cron_jobs.iter().map(|object| object.uid()).collect();
-            let is_gone = |key: &String, _: &mut Reported| key.split_once('/').is_none_or(|(uid, _)| !uids.contains(uid));
+            let is_gone =
+                |key: &String, _: &mut Reported| key.split_once('/').is_none_or(|(uid, _)| !uids.contains(uid));
             self.dirty_reported.extend(self.reported.extract_if(.., is_gone).map(|(key, _)| key));
         }
     }
 
     /// Writes what has changed in memory. The counters come first, so that no drop goes uncounted.
     async fn save(&mut self) -> Result<(), Error> {
-        let is_removed =
-            |key: &String, _: &mut Reported| key.split_once('/').is_none_or(|(_, uid)| !self.receivers.contains_key(uid));
+        let is_removed = |key: &String, _: &mut Reported| {
+            key.split_once('/').is_none_or(|(_, uid)| !self.receivers.contains_key(uid))
+        };
         self.dirty_reported.extend(self.reported.extract_if(.., is_removed).map(|(key, _)| key));
         let mut statuses = BTreeMap::new();
         for (uid, receiver) in &self.receivers {
@@ -288,8 +294,11 @@ impl Dispatcher {
         }
         let uids: BTreeSet<&String> = statuses.keys().chain(self.statuses.keys()).collect();
         let changed = uids.into_iter().filter(|uid| statuses.get(*uid) != self.statuses.get(*uid));
-        let mut changes: Vec<_> = changed.map(|uid| outbox::change(format!("{STATUS}{uid}"), statuses.get(uid))).collect();
-        changes.extend(self.dirty_reported.iter().map(|key| outbox::change(format!("{LATE}{key}"), self.reported.get(key))));
+        let mut changes: Vec<_> =
+            changed.map(|uid| outbox::change(format!("{STATUS}{uid}"), statuses.get(uid))).collect();
+        changes.extend(
+            self.dirty_reported.iter().map(|key| outbox::change(format!("{LATE}{key}"), self.reported.get(key))),
+        );
         changes.extend(self.outbox.changes());
         outbox::write(&self.registry, &self.fence, &changes).await?;
         self.statuses = statuses;

@@ -75,7 +75,8 @@ pub(super) fn check(
         let mut unreported = runs.iter().filter(|run| is_new(run.scheduled));
         let with_job = unreported.find_map(|run| Some((run.scheduled, run.late_start(webhook, limit, now)?)));
         let overdue = next_scheduled(cron_job).filter(|next| is_new(*next) && now - (*next + jitter) > limit);
-        if let Some((scheduled, data)) = with_job.or_else(|| overdue.map(|next| (next, no_job(cron_job, next, limit)))) {
+        if let Some((scheduled, data)) = with_job.or_else(|| overdue.map(|next| (next, no_job(cron_job, next, limit))))
+        {
             reported.cover_start(cron_job, webhook, now);
             return Some((event(scheduled, "start", data), reported));
         }
@@ -168,6 +169,7 @@ mod tests {
         cron_job.status.get_or_insert_default().last_schedule_time = Some(time::to_time(at(scheduled)));
         let mut job = cron_run::scheduled(&cron_job, &Schedule::of(&cron_job).unwrap(), at(scheduled));
         job.metadata.get_or_insert_default().creation_timestamp = Some(time::to_time(at(created)));
+        job.spec = Some(Default::default());
         job.status = Some(JobStatus { start_time: Some(time::to_time(at(created))), active: 1, ..Default::default() });
         (cron_job, job)
     }

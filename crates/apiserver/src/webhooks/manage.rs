@@ -156,7 +156,9 @@ fn require_room(registry: &Registry, name: &str) -> Result<(), StatusError> {
             "webhooks require cluster version {SINCE_VERSION}, but the cluster is at version {version}; upgrade every server"
         )
     } else if registry.caches.side.values(CONFIG).len() >= WEBHOOKS_MAX {
-        format!("the cluster has {WEBHOOKS_MAX} webhooks, which is the limit; remove one with `raftsman webhook remove`")
+        format!(
+            "the cluster has {WEBHOOKS_MAX} webhooks, which is the limit; remove one with `raftsman webhook remove`"
+        )
     } else {
         return Ok(());
     };

@@ -71,7 +71,10 @@ pub(super) async fn read_all<T: DeserializeOwned + Default>(
     prefix: &str,
 ) -> Result<BTreeMap<String, T>, StatusError> {
     let decode = |kv: &KeyValue| {
-        (String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned(), serde_json::from_slice(&kv.value).unwrap_or_default())
+        (
+            String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned(),
+            serde_json::from_slice(&kv.value).unwrap_or_default(),
+        )
     };
     Ok(read(registry, prefix, 0).await?.0.iter().map(decode).collect())
 }

@@ -2,6 +2,7 @@
 //!
 //! Each event has its own back-off, so one that always fails delays no other. Retries may use only half of the concurrent
 //! requests, and slow down while every attempt fails, so they neither starve new events nor flood a receiver that is down.
+//! The namespace with the most events is served last and loses events first, so its flood does not silence other tenants.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -74,6 +75,12 @@ struct Pending {
     in_flight: bool,
 }
 
+impl Pending {
+    fn namespace(&self) -> &str {
+        &self.stored.event.data.namespace
+    }
+}
+
 /// An event that has left the queue: delivered, unless there is a reason for dropping it.
 pub(super) type Settled = (Arc<Stored>, Option<DropReason>);
 
@@ -81,6 +88,8 @@ pub(super) type Settled = (Arc<Stored>, Option<DropReason>);
 pub(super) struct Queue {
     /// Oldest first.
     pending: VecDeque<Pending>,
+    /// The number of pending events of each namespace that has some.
+    namespaces: BTreeMap<String, usize>,
     bytes: usize,
     in_flight: usize,
     consecutive_failures: u32,
@@ -101,13 +110,16 @@ impl Queue {
         Status { backlog: self.pending.len() as i64, oldest, ..self.status.clone() }
     }
 
-    /// Appends an event. If the backlog is full, the oldest ones make room.
+    /// Appends an event. If the backlog is full, the oldest ones of the namespace with the most make room.
     pub fn push(&mut self, stored: Arc<Stored>, now: Instant) {
         let created = time::parse_rfc3339(&stored.event.timestamp).unwrap_or(now);
         self.bytes += stored.bytes;
+        *self.namespaces.entry(stored.event.data.namespace.clone()).or_default() += 1;
         self.pending.push_back(Pending { stored, created, failures: 0, rejections: 0, due: now, in_flight: false });
         while self.pending.len() > EVENTS_MAX || self.bytes > BYTES_MAX {
-            self.settle(0, Some(DropReason::Overflow));
+            let largest = self.namespaces.iter().max_by_key(|(_, count)| **count).map(|(name, _)| name.as_str());
+            let oldest = self.pending.iter().position(|pending| Some(pending.namespace()) == largest);
+            self.settle(oldest.unwrap_or(0), Some(DropReason::Overflow));
         }
     }
 
@@ -137,7 +149,7 @@ impl Queue {
         let free = IN_FLIGHT_MAX - self.in_flight;
         let (mut chosen, mut retries, mut subjects) = (Vec::new(), Vec::new(), HashSet::new());
         for (index, pending) in self.pending.iter().enumerate() {
-            if chosen.len() == free {
+            if chosen.len() == free && self.namespaces.len() == 1 {
                 return chosen;
             }
             let event = &pending.stored.event;
@@ -154,11 +166,16 @@ impl Queue {
                 if pending.failures == 0 { chosen.push(index) } else { retries.push(index) }
             }
         }
+        let backlog = |index: usize| self.namespaces.get(self.pending[index].namespace());
+        chosen.sort_by_cached_key(|index| backlog(*index));
+        chosen.truncate(free);
+        let is_down = self.consecutive_failures >= DOWN_AFTER;
         let mut room = (IN_FLIGHT_MAX / 2).saturating_sub(self.in_flight + chosen.len());
-        if self.consecutive_failures >= DOWN_AFTER {
+        if is_down {
             room = room.min(usize::from(self.last_retry.is_none_or(|last| now - last >= PROBE_INTERVAL)));
         }
-        retries.sort_by_key(|index| self.pending[*index].due);
+        // Probes rotate through all events, in case some always fail.
+        retries.sort_by_cached_key(|index| (backlog(*index).filter(|_| !is_down), self.pending[*index].due));
         chosen.extend(retries.into_iter().take(room));
         chosen
     }
@@ -208,6 +225,10 @@ impl Queue {
     fn settle(&mut self, index: usize, dropped: Option<DropReason>) {
         let Some(pending) = self.pending.remove(index) else { return };
         self.bytes -= pending.stored.bytes;
+        match self.namespaces.get_mut(pending.namespace()) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = self.namespaces.remove(pending.namespace()),
+        }
         if let Some(reason) = dropped {
             *self.status.dropped.entry(reason.as_str().to_owned()).or_default() += 1;
         }
@@ -262,8 +283,22 @@ mod tests {
     }
 
     #[test]
+    fn a_flood_neither_evicts_nor_delays_another_namespace() {
+        let quiet = |key: &str| {
+            let data = Details { namespace: "quiet".into(), ..Details::default() };
+            Arc::new(Stored { key: key.into(), event: Event::new(EventType::Failed, &[key], at(0), data), bytes: 1 })
+        };
+        let mut queue = Queue::default();
+        queue.push(quiet("before"), at(0));
+        (0..30).for_each(|key| queue.push(stored(&key.to_string(), EventType::Failed, "a", BYTES_MAX / 20), at(0)));
+        queue.push(quiet("after"), at(0));
+        assert_eq!(round(&mut queue, 0, |_| Ok(()))[..3], ["before", "after", "11"]);
+    }
+
+    #[test]
     fn a_rejected_event_is_dropped_and_delays_no_other() {
-        let respond = |key: &str| if key == "0" { Err(Failure { rejected: true, ..Failure::default() }) } else { Ok(()) };
+        let respond =
+            |key: &str| if key == "0" { Err(Failure { rejected: true, ..Failure::default() }) } else { Ok(()) };
         let mut queue = filled(20, 1);
         assert_eq!(round(&mut queue, 0, respond).len(), 20);
         assert_eq!([1, 2, 3, 99].map(|second| round(&mut queue, second, respond).len()), [1, 0, 1, 0]);
@@ -282,7 +317,8 @@ mod tests {
     #[test]
     fn a_receiver_that_is_down_is_probed_and_then_gets_everything() {
         let mut queue = filled(100, 1);
-        let attempts: usize = (0..60).map(|second| round(&mut queue, second, |_| Err(Failure::new("down"))).len()).sum();
+        let attempts: usize =
+            (0..60).map(|second| round(&mut queue, second, |_| Err(Failure::new("down"))).len()).sum();
         assert_eq!(attempts, 100 + 30);
         assert_eq!(round(&mut queue, 61, |_| Ok(())).len(), 100);
         assert_eq!((queue.status().backlog, dropped(&queue)), (0, vec![]));

@@ -45,7 +45,8 @@ pub fn encode<K: Object>(
     objects: &[&K],
 ) -> fmt::Result {
     for family in families {
-        let samples = objects.iter().flat_map(|object| (family.samples)(object).into_iter().map(move |one| (object, one)));
+        let samples =
+            objects.iter().flat_map(|object| (family.samples)(object).into_iter().map(move |one| (object, one)));
         let mut samples = samples.peekable();
         if samples.peek().is_none() {
             continue;

@@ -57,7 +57,11 @@ fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
 }
 
 pub const FAMILIES: &[Family<Job>] = &[
-    Family { name: "kube_job_info", help: "One series for each Job; the value is always 1.", samples: |_| value(Some(1)) },
+    Family {
+        name: "kube_job_info",
+        help: "One series for each Job; the value is always 1.",
+        samples: |_| value(Some(1)),
+    },
     Family {
         name: "kube_job_created",
         help: "Unix time at which the Job was created.",
@@ -189,7 +193,9 @@ mod tests {
     #[test]
     fn a_flood_of_complete_jobs_hides_nothing_that_an_alert_needs() {
         let mut jobs = vec![job("failed", 1, "Failed", None), job("stuck", 1, "Suspended", None)];
-        jobs.extend([("earlier", 2), ("latest", 3), ("earliest", 1)].map(|(name, at)| job(name, at, "Complete", Some("c"))));
+        jobs.extend(
+            [("earlier", 2), ("latest", 3), ("earliest", 1)].map(|(name, at)| job(name, at, "Complete", Some("c"))),
+        );
         jobs.extend((0..2000).map(|number| job(&number.to_string(), 10 + number, "Complete", None)));
         let selection = select(&jobs);
         let names: Vec<&str> = selection.objects.iter().map(|job| job.name()).collect();
@@ -200,7 +206,8 @@ mod tests {
     #[test]
     fn another_reason_has_the_number_of_failed_pods_and_equal_owners_are_one_series() {
         let mut failed = (*job("failed", 1, "Failed", Some("c"))).clone();
-        let values: Vec<(&str, i64)> = failures(&failed).into_iter().map(|(labels, value)| (labels[0].1, value)).collect();
+        let values: Vec<(&str, i64)> =
+            failures(&failed).into_iter().map(|(labels, value)| (labels[0].1, value)).collect();
         assert_eq!(values, [("BackoffLimitExceeded", 0), ("DeadlineExceeded", 0), ("Evicted", 0), ("", 2)]);
         failed.metadata.as_mut().unwrap().owner_references.extend_from_within(..);
         assert_eq!(owners(&failed).len(), 1);

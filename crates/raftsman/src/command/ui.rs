@@ -81,7 +81,8 @@ fn path(page: Option<&str>, namespace: &str, is_named: bool) -> Result<String, F
             Ok(if path.starts_with("/ui/") { path.to_owned() } else { format!("/ui{path}") })
         }
         Some(text) => {
-            let job = name::job(text).map_err(|error| invalid("Job", text, &format!("{error}; a path starts with /")))?;
+            let job =
+                name::job(text).map_err(|error| invalid("Job", text, &format!("{error}; a path starts with /")))?;
             match api::names::dns_subdomain(&job).first() {
                 Some(problem) => Err(invalid("Job", text, problem)),
                 None => Ok(format!("/ui/jobs/{namespace}/{job}")),

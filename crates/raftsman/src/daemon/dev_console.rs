@@ -34,7 +34,9 @@ pub async fn start(
     let renew = format!("raftsman ui --kubeconfig {} --url {url}", kubeconfig.display());
     // JSON logs go to a collector, which must not get a code.
     let code = match log_format {
-        LogFormat::Text => tokio::time::timeout(CODE_TIMEOUT, upstream.code()).await.ok().and_then(Result::ok).flatten(),
+        LogFormat::Text => {
+            tokio::time::timeout(CODE_TIMEOUT, upstream.code()).await.ok().and_then(Result::ok).flatten()
+        }
         LogFormat::Json => None,
     };
     let serve = |ready: tokio::sync::oneshot::Sender<()>, stop| {
@@ -45,7 +47,8 @@ pub async fn start(
     match code {
         Some(code) => {
             let link = console_proxy::link(&url, "/ui/", Some(&code));
-            let text = format!("Console: {link}\nThe link signs in once, within 10 minutes. For another one: {renew}\n");
+            let text =
+                format!("Console: {link}\nThe link signs in once, within 10 minutes. For another one: {renew}\n");
             // Stdout has only the `ready` line.
             std::io::stderr().write_all(text.as_bytes()).ok();
         }

@@ -27,7 +27,10 @@ impl HistoryFlags {
 /// A bare number would mean seconds, and delete the history of someone who meant days.
 fn retention(text: &str) -> Result<Duration, &'static str> {
     let is_valid = |retention: &Duration| retention.as_secs() > 0 && text.ends_with(char::is_alphabetic);
-    duration::parse(text).ok().filter(is_valid).ok_or("expected a duration with a unit, from 1s to 3650d, such as 12h or 30d")
+    duration::parse(text)
+        .ok()
+        .filter(is_valid)
+        .ok_or("expected a duration with a unit, from 1s to 3650d, such as 12h or 30d")
 }
 
 #[cfg(test)]

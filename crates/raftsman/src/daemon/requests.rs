@@ -53,7 +53,12 @@ impl RequestFlags {
             Some(path) => audit::Config::File(audit::Rotation { path, max_size, max_files }),
             None => audit::Config::Stderr,
         };
-        Requests { history: self.history.config(), audit, fairness: fairness::Config { max_watches: self.max_watches_per_user as usize }, sni: self.tls_sni_cert_key.clone() }
+        Requests {
+            history: self.history.config(),
+            audit,
+            fairness: fairness::Config { max_watches: self.max_watches_per_user as usize },
+            sni: self.tls_sni_cert_key.clone(),
+        }
     }
 }
 

@@ -127,7 +127,8 @@ fn usage_is_measured_while_no_agent_runs() {
 #[test]
 fn below_cluster_version_2_a_status_is_stored_without_usage() {
     let flags = ["--max-cluster-version", "1"].map(str::to_owned).to_vec();
-    let members = Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], flags, ..Setup::of(Program::Server) });
+    let members =
+        Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], flags, ..Setup::of(Program::Server) });
     let site = Site { client: members.admin(0, "default"), members };
     let agent = site.agent("n1", &[]);
     site.submit("old", "true", r#""completions": 3, "parallelism": 3"#, "Never");

@@ -22,7 +22,14 @@ fn another_node_cannot_touch_the_log(members: &Members, server: usize) {
     let run = runtime.block_on(admin.list_log_runs(request)).unwrap().runs.remove(0);
     let upload = |run| runtime.block_on(other.upload_logs(vec![LogUpload { run: Some(run), log: None }]));
     assert_eq!(upload(run.clone()).unwrap_err().reason(), "Forbidden");
-    let own = LogRun { node: "n2".into(), ..run };
+    let own = LogRun { node: "n2".into(), ..run.clone() };
+    // As after a node was renamed: each run gets its own result.
+    let mixed = [run, own.clone()].map(|run| LogUpload { run: Some(run), log: None });
+    let results = runtime.block_on(other.upload_logs(mixed.into())).unwrap();
+    assert!(!results[0].retry && results[0].message.contains("forbidden"), "{results:?}");
+    assert_has(&results[1].message, "is not on node n2");
+    let (dispatched, level) = ("apiserver_flowcontrol_dispatched_requests_total", r#"priority_level="node-logs""#);
+    assert!(crate::fairness::metric(&members.admin(server, "default"), dispatched, level) > 0.0);
     for (forged, reason) in [
         (own.clone(), "is not on node n2"),
         (LogRun { namespace: "default".into(), ..own.clone() }, "has no record"),

@@ -100,13 +100,17 @@ fn create_workloads(directory: &Path, api: &str) {
         let mut kubectl = Command::new(peer("kubectl"));
         let path = format!("/apis/batch/v1/namespaces/default/{resource}");
         kubectl.args(["--server", &format!("http://{api}"), "create", "--raw", &path, "-f", "-"]);
-        Ran::with_input(kubectl.env("KUBECONFIG", "/dev/null").env("HOME", directory), object.to_string().as_bytes()).ok();
+        Ran::with_input(kubectl.env("KUBECONFIG", "/dev/null").env("HOME", directory), object.to_string().as_bytes())
+            .ok();
     };
     create("jobs", job("suspended", "", json!({"suspend": true, "activeDeadlineSeconds": 600})));
     for (name, simulate) in [("succeeds", "exit=0"), ("fails", "exit=1")] {
         let run = json!({"spec": job(name, simulate, json!({"backoffLimit": 0}))["spec"]});
         let spec = json!({"schedule": "@every 2s", "startingDeadlineSeconds": 600, "jobTemplate": run});
-        create("cronjobs", json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}));
+        create(
+            "cronjobs",
+            json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}),
+        );
     }
 }
 

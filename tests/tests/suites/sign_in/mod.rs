@@ -161,7 +161,9 @@ impl Stream {
 #[track_caller]
 fn first_line(directory: &Path, name: &str) -> String {
     let read = |extension| std::fs::read_to_string(directory.join(format!("{name}.{extension}"))).unwrap_or_default();
-    eventually(seconds(90), || read("stdout").split_once('\n').map(|(line, _)| line.to_owned()).ok_or_else(|| read("log")))
+    eventually(seconds(90), || {
+        read("stdout").split_once('\n').map(|(line, _)| line.to_owned()).ok_or_else(|| read("log"))
+    })
 }
 
 /// `raftsman ui ARGS` as the admin, which finds no browser.

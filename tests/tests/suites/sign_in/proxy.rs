@@ -32,7 +32,8 @@ fn the_proxy_lends_no_credential_and_rejects_rebinding() {
     page.post(&format!("{NAMESPACES}/{}/configmaps", client.namespace), &map).json(201);
     client.get("configmap", "through-the-proxy");
 
-    let rebound = page.with("Host: evil.example").with("Origin: http://evil.example").with("Sec-Fetch-Site: same-origin");
+    let rebound =
+        page.with("Host: evil.example").with("Origin: http://evil.example").with("Sec-Fetch-Site: same-origin");
     for path in [NAMESPACES, "/ui/", "/version"] {
         assert!(rebound.get(path).json(403)["message"].as_str().unwrap().contains("Host"), "{path}");
     }

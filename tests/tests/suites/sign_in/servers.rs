@@ -16,7 +16,17 @@ const PUBLIC_NAME: &str = "console.example.test";
 fn public_certificate(directory: &Path) -> String {
     let (certificate, key) = (directory.join("public.crt"), directory.join("public.key"));
     let mut command = Command::new("openssl");
-    command.args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=public"]);
+    command.args([
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-subj",
+        "/CN=public",
+    ]);
     command.args(["-addext", "subjectAltName=DNS:*.example.test,DNS:localhost"]);
     Ran::run(command.arg("-out").arg(&certificate).arg("-keyout").arg(&key)).ok();
     format!("{},{}", certificate.display(), key.display())

@@ -38,12 +38,17 @@ fn a_code_works_once_and_a_session_needs_both_halves_and_its_own_origin() {
     assert!(me["user"] == "admin" && me["expires"].is_string(), "{me}");
     let other = site.redeem(&new_code(&client)).session();
     for path in [NAMESPACES, "/ui/api/me", SESSION] {
-        assert_eq!(page.with("Sec-Fetch-Site: same-origin").with(&format!("Origin: {}", site.url)).get(path).status, 200);
+        assert_eq!(
+            page.with("Sec-Fetch-Site: same-origin").with(&format!("Origin: {}", site.url)).get(path).status,
+            200
+        );
         // The cookie is all that a web server on another port of this host is sent.
         assert_eq!(site.with(&session.cookie).get(path).status, if path == NAMESPACES { 403 } else { 401 });
         assert_eq!(site.with(&session.key).get(path).status, 401);
         assert_eq!(site.with(&session.cookie).with(&other.key).get(path).status, 401);
-        for foreign in ["Origin: https://127.0.0.1:1", "Origin: null", "Sec-Fetch-Site: same-site", "Sec-Fetch-Site: cross-site"] {
+        for foreign in
+            ["Origin: https://127.0.0.1:1", "Origin: null", "Sec-Fetch-Site: same-site", "Sec-Fetch-Site: cross-site"]
+        {
             assert_eq!(page.with(foreign).get(path).status, 403, "{foreign} {path}");
         }
     }
@@ -59,7 +64,8 @@ fn a_code_works_once_and_a_session_needs_both_halves_and_its_own_origin() {
 
     // A session cannot renew itself, and RPCs, some of which issue credentials, ignore it.
     assert_eq!((page.post(CODE, &json!({})).status, page.post(SESSION, &json!({})).status), (403, 401));
-    let rpc = page.with("Content-Type: application/grpc").request("/raftsman.v1.UserService/CreateToken", &["--data", ""]);
+    let rpc =
+        page.with("Content-Type: application/grpc").request("/raftsman.v1.UserService/CreateToken", &["--data", ""]);
     assert!(rpc.header("grpc-status") == "7" && rpc.header("grpc-message").contains("anonymous"), "{rpc:?}");
 
     // Signing in again replaces the session, but only on success.
@@ -133,7 +139,9 @@ fn only_people_and_service_accounts_sign_in_and_what_they_store_is_bounded() {
     let client = Cluster::shared("bounded");
     let site = Site::api(&client);
     assert_eq!((site.post(CODE, &json!({})).status, site.post(SESSION, &json!({})).status), (401, 401));
-    for (body, status) in [("secret", 400), (r#"{"code": 1}"#, 400), (r#"{"token": "secret"}"#, 400), (r#"{"code": ""}"#, 401)] {
+    for (body, status) in
+        [("secret", 400), (r#"{"code": 1}"#, 400), (r#"{"token": "secret"}"#, 400), (r#"{"code": ""}"#, 401)]
+    {
         let reply = site.request(SESSION, &["--json", body]);
         assert!(reply.status == status && !reply.body.contains("secret"), "{body}: {reply:?}");
     }

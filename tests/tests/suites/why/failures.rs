@@ -111,6 +111,31 @@ fn equal_failures_are_grouped_by_their_last_log_line() {
     assert!(client.raftsman(&["job", "list"]).ok().contains("FailedIndexes: 4 of 6 Pods: exit 1; failed"));
 }
 
+#[test]
+fn a_record_names_the_same_cause_as_its_job() {
+    let client = Cluster::shared("why-records");
+    let rule = json!({"action": "FailJob", "onExitCodes": {"operator": "In", "values": [42]}});
+    // The policy's failure leads although it is the rarer one: the last index starts after the others have failed.
+    let policy = json!({"completionMode": "Indexed", "completions": 3, "backoffLimit": 100, "backoffLimitPerIndex": 0,
+        "podFailurePolicy": {"rules": [rule]}});
+    let cases = [
+        (
+            Job::new("policy", "test $JOB_COMPLETION_INDEX = 2 && exit 42; exit 1").spec(policy),
+            ["Error", "1 of 3 Pods: exit 42", "job logs policy"],
+        ),
+        (
+            Job::new("late", "true").spec(json!({"activeDeadlineSeconds": 8})).pod(json!({"schedulerName": "absent"})),
+            ["DeadlineExceeded", "at that time: waits for the scheduler absent", "Start that scheduler"],
+        ),
+    ];
+    create(&client, &cases);
+    for (job, expected) in &cases {
+        explained(&client, job.name(), "Failed", *expected);
+        client.kubectl(&["delete", "job", job.name()]).ok();
+        assert_eq!(explained(&client, job.name(), "Failed", *expected)["deleted"], true);
+    }
+}
+
 /// Runs `raftsman WORDS` as a ServiceAccount that may only get Jobs.
 fn as_reader_of_jobs(admin: &Client, words: &[&str]) -> String {
     admin.kubectl(&["create", "serviceaccount", "reader"]).ok();

@@ -122,7 +122,8 @@ fn pods_that_the_failure_stops_are_not_its_cause() {
 #[test]
 fn the_back_off_of_an_index_names_the_failure() {
     let mode = Some(INDEXED.to_owned());
-    let mut world = started(1, JobSpec { completion_mode: mode, backoff_limit_per_index: Some(1), ..Default::default() });
+    let mut world =
+        started(1, JobSpec { completion_mode: mode, backoff_limit_per_index: Some(1), ..Default::default() });
     world.exit(&world.created[0].clone(), 4);
     world.settle();
     assert_eq!(line(&world), "waits to retry (back-off until 1970-01-01T00:00:10Z) after exit 4");

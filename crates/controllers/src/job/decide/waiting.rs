@@ -64,8 +64,9 @@ pub(super) fn rejected(turn: &Turn<'_>) -> Option<JobWaiting> {
     let Some(error) = turn.snapshot.rejected.create_error() else {
         return turn.status.waiting.clone().filter(|waiting| waiting.reason == reason::FAILED_CREATE);
     };
-    // The prefix names a Pod that never existed.
-    let error = error.split_once(" is forbidden: ").map_or(error, |(_, cause)| cause);
+    // The prefix names a Pod that never existed, and another one in each attempt.
+    let parts = error.split_once(" is forbidden: ").or_else(|| error.split_once(" is invalid: "));
+    let error = parts.map_or(error, |(_, cause)| cause);
     let Wait { reason, message, .. } = Wait::obstacle(reason::FAILED_CREATE, error);
     Some(JobWaiting { reason, message, ..JobWaiting::default() })
 }

@@ -80,7 +80,9 @@ async fn record(session: &Session, numbers: Range<u32>) -> Result<(), Failure> {
     let failed = JobStatus {
         start_time: Some(time::to_time(now)),
         failed: 1,
-        conditions: ["FailureTarget", "Failed"].map(|kind| condition::job(kind, true, "BackoffLimitExceeded", "", now)).into(),
+        conditions: ["FailureTarget", "Failed"]
+            .map(|kind| condition::job(kind, true, "BackoffLimitExceeded", "", now))
+            .into(),
         ..Default::default()
     };
     let fail = |job: &Job| Write::update_status(Job { status: Some(failed.clone()), ..job.clone() });
@@ -106,7 +108,11 @@ fn job(namespace: &str, number: u32) -> Job {
     let container = Container { name: "main".into(), image: "bench".into(), ..Default::default() };
     let pod = PodSpec { restart_policy: "Never".into(), containers: vec![container], ..Default::default() };
     Job {
-        metadata: Some(ObjectMeta { name: format!("job-{number}"), namespace: namespace.to_owned(), ..Default::default() }),
+        metadata: Some(ObjectMeta {
+            name: format!("job-{number}"),
+            namespace: namespace.to_owned(),
+            ..Default::default()
+        }),
         spec: Some(JobSpec {
             managed_by: Some(super::RUN_LABEL.to_owned()),
             template: Some(PodTemplateSpec { metadata: None, spec: Some(pod) }),

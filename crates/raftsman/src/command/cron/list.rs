@@ -156,7 +156,8 @@ mod tests {
         let mut cron = CronJob::default();
         assert_eq!(last_result(&cron, None).0, NONE);
         cron.metadata.get_or_insert_default().name = "c".into();
-        let recorded = |name: &str, result: &str| CronJobRun { name: name.into(), result: result.into(), ..Default::default() };
+        let recorded =
+            |name: &str, result: &str| CronJobRun { name: name.into(), result: result.into(), ..Default::default() };
         cron.status.get_or_insert_default().runs = vec![recorded("c-20", "Failed"), recorded("c-10", "Complete")];
         let existing = |minute: i64| {
             let scheduled = Instant::from_timestamp(minute * 60, 0).unwrap();

@@ -79,9 +79,11 @@ pub enum JobCommand {
     )]
     Retry(retry::RetryArgs),
     /// List the Jobs that have finished or were deleted, newest first
-    #[command(after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
+    #[command(
+        after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
         work on them too.\n\n\
-        Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide")]
+        Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide"
+    )]
     History(history::HistoryArgs),
     /// Show the dependency graph (DAG) of Jobs
     #[command(

@@ -117,8 +117,10 @@ fn group_lines(group: &FailureGroup, overall: &str) -> Vec<String> {
     let part = |label: &str, value: &str| if value.is_empty() { String::new() } else { format!("{label}{value}") };
     let at = time::opt(&failure.last_time).map(time::rfc3339).unwrap_or_default();
     let place = [part(", container ", &failure.container), part(", on node ", &failure.last_node), part(", at ", &at)];
-    let mut lines =
-        vec![format!("  {}{ignored}", group.summary), format!("    Latest: Pod {}{}", failure.last_pod, place.concat())];
+    let mut lines = vec![
+        format!("  {}{ignored}", group.summary),
+        format!("    Latest: Pod {}{}", failure.last_pod, place.concat()),
+    ];
     if !overall.contains(&group.next_step) && failure.reason != api::why::reason::DEADLINE_EXCEEDED {
         lines.push(format!("    Next step: {}", group.next_step));
     }
@@ -130,6 +132,7 @@ fn group_lines(group: &FailureGroup, overall: &str) -> Vec<String> {
 }
 
 fn usage(usage: JobUsage) -> String {
-    let (mebibytes, seconds) = (usage.peak_memory_bytes as f64 / f64::from(1 << 20), usage.cpu_milliseconds as f64 / 1e3);
+    let (mebibytes, seconds) =
+        (usage.peak_memory_bytes as f64 / f64::from(1 << 20), usage.cpu_milliseconds as f64 / 1e3);
     format!("{seconds:.2}s of CPU time, {mebibytes:.1} MiB of RAM at the peak (without the page cache)")
 }

@@ -36,7 +36,8 @@ fn items(names: Option<WebhookNames>) -> Vec<String> {
 }
 
 fn table(webhooks: Vec<Webhook>, format: Format, now: Instant) -> Table {
-    let wide: &[&str] = if format == Format::Wide { &["SELECTOR", "START WITHIN", "FINISH WITHIN", "SEALED"] } else { &[] };
+    let wide: &[&str] =
+        if format == Format::Wide { &["SELECTOR", "START WITHIN", "FINISH WITHIN", "SEALED"] } else { &[] };
     let deliveries = ["BACKLOG", "DELIVERED", "DROPPED", "LAST DELIVERY", "LAST ERROR"];
     let mut table = Table::new(&[&["NAME", "FORMAT", "EVENTS", "NAMESPACES"][..], wide, &deliveries[..]].concat());
     let ago = |at: &Option<Time>| time::opt(at).map(|at| format!("{} ago", human(now - at)));
@@ -62,7 +63,9 @@ fn table(webhooks: Vec<Webhook>, format: Format, now: Instant) -> Table {
         }
         cells.extend([status.backlog, status.delivered, status.dropped.values().sum()].map(|count| count.to_string()));
         cells.push(ago(&status.last_delivery).unwrap_or_else(|| "<never>".to_owned()));
-        cells.push(ago(&status.last_error_time).map_or("<none>".to_owned(), |ago| format!("{ago}: {}", status.last_error)));
+        cells.push(
+            ago(&status.last_error_time).map_or("<none>".to_owned(), |ago| format!("{ago}: {}", status.last_error)),
+        );
         table.row(cells);
     }
     table

@@ -77,7 +77,10 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
         WebhookCommand::Test(NameArgs { name, cluster }) => {
             let response = cluster.client()?.test_webhook(&name).await.map_err(failure)?;
             if !response.error.is_empty() {
-                return Err(Failure::Failed(format!("webhook {name} did not accept the test event: {}", response.error)));
+                return Err(Failure::Failed(format!(
+                    "webhook {name} did not accept the test event: {}",
+                    response.error
+                )));
             }
             println!("webhook {name} accepted the test event {}", response.id);
             Ok(())

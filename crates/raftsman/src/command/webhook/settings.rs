@@ -69,7 +69,9 @@ impl SettingsArgs {
         }
         let connection = self.cluster.connection();
         if connection.reject_empty_namespace().is_err() {
-            return Err(Failure::Usage("--namespace is empty; name at least one namespace, or omit the flag".to_owned()));
+            return Err(Failure::Usage(
+                "--namespace is empty; name at least one namespace, or omit the flag".to_owned(),
+            ));
         }
         let namespaces = connection.namespace_flag().map(|names| names.split(',').map(|name| name.trim().to_owned()));
         // Rounded up, because 0 turns a check off.
@@ -96,7 +98,8 @@ impl SettingsArgs {
 /// The text of a file, trimmed. Errors name only the flag: a URL or secret may have been passed in place of the path.
 fn read(flag: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
     let Some(path) = path else { return Ok(None) };
-    let unusable = |problem: &dyn std::fmt::Display| Failure::Usage(format!("cannot use the file of {flag}: {problem}"));
+    let unusable =
+        |problem: &dyn std::fmt::Display| Failure::Usage(format!("cannot use the file of {flag}: {problem}"));
     let reader: Box<dyn Read> = if path == Path::new("-") {
         Box::new(io::stdin())
     } else {

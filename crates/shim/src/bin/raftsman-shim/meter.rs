@@ -172,7 +172,10 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("raftsman-meter-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let files = [
-            ("memory.stat", "anon 0\nfile 1900000\nkernel 100000\nkernel_stack 9\nshmem 500\nfile_mapped 7\nanon_thp 0\npgfault 100\n"),
+            (
+                "memory.stat",
+                "anon 0\nfile 1900000\nkernel 100000\nkernel_stack 9\nshmem 500\nfile_mapped 7\nanon_thp 0\npgfault 100\n",
+            ),
             ("memory.peak", "2020000\n"),
             ("cpu.stat", "usage_usec 1500\nuser_usec 1000\n"),
         ];

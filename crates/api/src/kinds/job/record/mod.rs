@@ -41,8 +41,8 @@ const CUT_OUTPUTS: &str = "status.outputs";
 const SMALL: usize = 1 << 10;
 /// Bytes of each list in the status.
 const LARGE: usize = 4 << 10;
-/// Bytes of `status.failures`: enough for all that the Job controller writes.
-const FAILURES: usize = 8 << 10;
+/// Bytes of `status.failures` and `status.waiting` together: enough for all that the Job controller writes.
+const CAUSES: usize = 8 << 10;
 const NAME_MAX: usize = 253;
 
 /// `None` while the Job has not finished.
@@ -132,7 +132,8 @@ pub fn loses_progress(record: &JobRecord) -> bool {
 /// Why it cannot be retried.
 pub fn for_retry(record: JobRecord) -> Result<Job, String> {
     let is_cut = |path: &str| record.cut.iter().any(|cut| cut == path);
-    let (has_template, has_outputs, has_indexes) = (!is_cut(CUT_TEMPLATE), !is_cut(CUT_OUTPUTS), !is_cut(CUT_COMPLETED));
+    let (has_template, has_outputs, has_indexes) =
+        (!is_cut(CUT_TEMPLATE), !is_cut(CUT_OUTPUTS), !is_cut(CUT_COMPLETED));
     let mut job = record.job.unwrap_or_default();
     if !has_template {
         return Err("it was deleted, and its template was too large to keep in the history; submit it again".to_owned());
@@ -204,6 +205,9 @@ fn reduce_status(status: &JobStatus, now: Instant, cut: &mut Vec<&'static str>) 
     let deleted = condition::job(JobState::Failed.word(), true, CANCELLED, DELETED, now);
     let end = JobState::Complete.condition(status).or_else(|| JobState::Failed.condition(status)).unwrap_or(&deleted);
     let conditions = std::iter::once(end).chain(condition::find(&status.conditions, dependency::OUTPUTS_CONDITION));
+    // What the Pods waited for explains a missed deadline, and no other end.
+    let is_late = end.reason == crate::why::reason::DEADLINE_EXCEEDED;
+    let waiting = prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL, "status.waiting", cut).pop();
     JobStatus {
         conditions: conditions.map(|condition| reduce_condition(condition, cut)).collect(),
         start_time: status.start_time,
@@ -216,7 +220,8 @@ fn reduce_status(status: &JobStatus, now: Instant, cut: &mut Vec<&'static str>) 
         retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
         outputs_left_out: status.outputs_left_out,
-        failures: prefix(&status.failures, FAILURES, "status.failures", cut),
+        failures: prefix(&status.failures, CAUSES - waiting.as_ref().map_or(0, entry_len), "status.failures", cut),
+        waiting,
         usage: status.usage,
         ..JobStatus::default()
     }
