@@ -21,5 +21,5 @@
   aria-keyshortcuts={ACTIONS[action].key}
   onclick={() => (overlay.proposal = { action, targets: [target], note, affected })}
 >
-  {ACTIONS[action].label}
+  {action === 'cancel' ? 'Cancel Job' : ACTIONS[action].label}
 </button>

@@ -7,6 +7,7 @@ export interface Target {
   name: string;
   uid: string;
   deleted?: true;
+  why?: string;
   actions: Actions;
 }
 
@@ -23,7 +24,8 @@ export const ACTIONS: Record<Action, Description> = {
     label: 'Retry',
     noun: 'Job',
     key: 'r',
-    effect: 'Creates a new Job from the same template. Jobs that failed because of it are retried too.',
+    effect:
+      'Creates a new Job with the same template, limits and deadline. If dependent Jobs failed because of this one, they are retried too.',
   },
   resume: { label: 'Resume', noun: 'Job', effect: 'Starts Pods again for the work that remains.' },
   suspend: { label: 'Suspend', noun: 'Job', effect: 'Stops the running Pods until you resume the Job.' },

@@ -25,6 +25,11 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
 /** The `backoffLimit` of a Job that limits failures per index instead. */
 export const NO_BACKOFF_LIMIT = 2 ** 31 - 1;
 
+/** The Job waits for its turn, which needs nobody's attention. */
+export function isQueued(job: { reason: string }): boolean {
+  return job.reason === 'WaitingForDependencies' || job.reason === 'WaitingForSlot';
+}
+
 export function hasEnded(state: JobState | PodState): boolean {
   return state === 'succeeded' || state === 'failed' || state === 'cancelled';
 }

@@ -69,6 +69,10 @@
   title={printable(action === 'run' ? `Run ${subject} now?` : `${label} ${subject}?`)}
   onclose={() => ([closed, overlay.proposal] = [true, undefined])}
 >
+  {#if single?.ns}<p class="muted">
+      In the namespace {single.ns}.
+      {#if action === 'retry' && single.why}Last result: {printable(single.why)}{/if}
+    </p>{/if}
   <p>{consequence} {proposal.note}</p>
   {#if !single}<NameList label="Affected {noun}s" names={targets.map(fullName)} />{/if}
   {#if proposal.affected?.length}<NameList label="Affected Pods" names={proposal.affected} />{/if}

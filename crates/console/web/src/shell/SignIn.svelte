@@ -56,6 +56,7 @@
           bind:value={token}
           {@attach (input) => input.focus()}
         />
+        <p class="caption">An administrator creates one with <code>raftsman user add</code>.</p>
         <p id="token-problem" class="toned" role="alert" data-tone="bad">{printable(problem)}</p>
         <button class="button primary">Sign in</button>
       </form>

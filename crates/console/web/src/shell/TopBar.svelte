@@ -46,7 +46,7 @@
   </nav>
   <span class={['pulse', { lost }]}>{lost ? 'Offline' : 'Live'}</span>
   <button class="wide-only" aria-keyshortcuts="?" onclick={() => (overlay.help = true)}>
-    Keys <kbd aria-hidden="true">?</kbd>
+    Shortcuts <kbd aria-hidden="true">?</kbd>
   </button>
   <span class="user clip">{printable(session.whoami?.user ?? '')}</span>
   {#if session.whoami?.expires}<button onclick={signOut}>Sign out</button>{/if}

@@ -84,7 +84,7 @@
       </div>
       <div role="cell" class="schedule">
         <p class="clip" title={printable(cron.schedule)}><code>{printable(cron.schedule)}</code></p>
-        <p class="caption clip wide-only">{printable(cron.timeZone ?? 'UTC')}</p>
+        <p class="caption clip">{printable(cron.timeZone ?? 'UTC')}</p>
       </div>
       <div role="cell" class="runs"><RunBars {cron} /></div>
       <div role="cell" class="next end">
@@ -188,7 +188,11 @@
       grid-area: cron;
     }
     .schedule {
+      display: flex;
       grid-area: schedule;
+      align-items: baseline;
+      gap: var(--s2);
+      margin-bottom: var(--s1);
     }
     .next {
       grid-area: next;

@@ -20,7 +20,7 @@
   const page = $derived(live.value);
 </script>
 
-<PageHeading title="Schedules" about="CronJobs, their last runs and the next">
+<PageHeading title="Schedules">
   <SearchBox placeholder="Filter by name" />
   <NamespaceSelect />
 </PageHeading>

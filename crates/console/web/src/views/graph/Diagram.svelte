@@ -92,7 +92,9 @@
             <p>
               <StateLabel {state} />{#if row?.started}<span class="muted wide-only"><RunTime run={row} /></span>{/if}
             </p>
-            <span class="caption clip">{printable(row?.why ?? '')}</span>
+            <span class="caption clip">
+              {#if row?.why}{printable(row.why)}{:else if row?.started && narrow.current}<RunTime run={row} />{/if}
+            </span>
             {#if needs.length > 0}<span class="hidden">Depends on {needs.join(', ')}.</span>{/if}
           </li>
         {/each}

@@ -33,7 +33,8 @@
       {#if graph.total > graph.nodes.length}
         {plural(graph.total, 'Job')} are connected, so only direct neighbours are shown.
       {/if}
-      Arrows: solid is met, dashed is not met yet, dotted red has failed.
+      <span class="arrow" data-tone="plain">Met</span> <span class="arrow pending" data-tone="plain">Pending</span>
+      <span class="arrow" data-tone="bad">Failed</span>
     </p>
   </div>
   {#await engine}
@@ -50,5 +51,23 @@
 <style>
   ul {
     column-gap: var(--s4);
+  }
+  .arrow {
+    margin-right: var(--s2);
+    white-space: nowrap;
+  }
+  .arrow::before {
+    content: '';
+    display: inline-block;
+    width: 20px;
+    margin-right: 6px;
+    border-top: 2px solid var(--fill);
+    vertical-align: middle;
+  }
+  .pending::before {
+    border-top-style: dashed;
+  }
+  .arrow[data-tone='bad']::before {
+    border-top-style: dotted;
   }
 </style>

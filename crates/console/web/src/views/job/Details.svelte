@@ -20,7 +20,7 @@
     <dt>Parallelism</dt>
     <dd>{count(page.parallelism)}</dd>
     <dt>Backoff limit</dt>
-    <dd>{page.backoffLimit === NO_BACKOFF_LIMIT ? 'None for the Job as a whole' : count(page.backoffLimit)}</dd>
+    <dd>{page.backoffLimit === NO_BACKOFF_LIMIT ? 'Set per index' : count(page.backoffLimit)}</dd>
   </dl>
 </section>
 {#each page.containers as container (container.name)}

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { JobEvent } from '../../api/types.ts';
-  import Ago from '../../components/Ago.svelte';
-  import { count } from '../../lib/format.ts';
+
+  import { count, dateTime, timeOfDay } from '../../lib/format.ts';
   import { printable } from '../../lib/text.ts';
 
   const { events, deleted }: { events?: JobEvent[]; deleted?: boolean } = $props();
@@ -12,11 +12,11 @@
   {#if events?.length}<ul class="card">
       {#each events as event, index (index)}
         <li>
-          <span class="muted"><Ago time={event.time} /></span>
-          <strong class={{ toned: event.warning }} data-tone="warn">
+          <span class="muted"><time title={dateTime(event.time)}>{timeOfDay(event.time)}</time></span>
+          <span class={{ toned: event.warning }} data-tone="warn">
             {event.warning ? 'Warning:' : ''}
             {printable(event.reason)}
-          </strong>
+          </span>
           <span class="message">
             {printable(event.message)}{event.count > 1 ? ` (${count(event.count)} times)` : ''}
           </span>

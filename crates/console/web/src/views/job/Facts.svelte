@@ -12,11 +12,12 @@
 
   const job = $derived(page.job);
   const { attempts, namesakes } = $derived(splitAttempts(page.attempts, job.uid));
+  const unstarted = $derived(job.state === 'waiting' && job.succeeded + job.failed === 0);
+  const started = $derived(unstarted ? undefined : job.started);
   const cpu = (milliseconds: number) => (milliseconds < 1000 ? `${milliseconds} ms` : duration(milliseconds));
 </script>
 
-{#snippet fact(label: string, value: string | undefined)}
-  <div>
+{#snippet fact(label: string, value: string | undefined)}<div class={{ 'wide-only': !value }}>
     <dt>{label}</dt>
     <dd>{value ? printable(value) : UNKNOWN}</dd>
   </div>
@@ -29,10 +30,10 @@
       <dd><Progress {job} /></dd>
     </div>
     <div>
-      <dt>Duration</dt>
-      <dd><RunTime run={job} /></dd>
+      <dt>{unstarted ? 'Waiting for' : 'Duration'}</dt>
+      <dd><RunTime run={unstarted ? { state: job.state, started: job.created } : job} /></dd>
     </div>
-    {@render fact(job.started ? 'Started' : 'Created', dateTime(job.started ?? job.created))}
+    {@render fact(started ? 'Started' : 'Created', dateTime(started ?? job.created))}
     {#if job.ended}{@render fact('Ended', dateTime(job.ended))}{/if}
     {@render fact(
       'Failed Pods',

@@ -4,7 +4,7 @@
   import type { Explanation, JobRow } from '../../api/types.ts';
   import AnsiText from '../../components/AnsiText.svelte';
   import { jobHref } from '../../lib/routes.ts';
-  import { printable, sentence, shortPodName } from '../../lib/text.ts';
+  import { printable, sentence } from '../../lib/text.ts';
   import Advice from './Advice.svelte';
 
   interface Props {
@@ -33,9 +33,7 @@
           {#each failure.lines.slice(-LINES) as text, number (number)}<pre><AnsiText {text} /></pre>{/each}
         </div>
         {#if linked && failure.pod}
-          <a class="button small" href={jobHref(job, 'logs', { pod: failure.pod })} title={failure.pod}>
-            <span class="clip">Open the logs of {shortPodName(failure.pod, job.name)}</span>
-          </a>
+          <a class="button small" href={jobHref(job, 'logs', { pod: failure.pod })} title={failure.pod}> View logs </a>
         {/if}
       </div>
     {/if}
@@ -65,9 +63,7 @@
     border-radius: var(--radius);
     background: var(--sunken);
   }
-  a {
-    max-width: 16rem;
-  }
+
   pre {
     white-space: pre-wrap;
   }

@@ -16,13 +16,12 @@
     ['details', 'Details', 'd'],
   ] as const;
   const job = $derived(page?.job);
-  const list = $derived(job?.deleted ? 'history' : 'jobs');
 </script>
 
 <div class="heading">
   <nav class="crumbs muted" aria-label="Breadcrumb">
-    <a href={listHref(list)}>{job?.deleted ? 'All past runs' : 'All Jobs'}</a> /
-    <a href={listHref(list, { ns })}>{printable(ns)}</a>
+    <a href={listHref('jobs')}>All Jobs</a> /
+    <a href={listHref('jobs', { ns })}>{printable(ns)}</a>
     {#if job?.cron}/ <a href={listHref('history', { ns, cron: job.cron })}>Runs of {job.cron}</a>{/if}
   </nav>
   <div class="cluster spread">
@@ -37,7 +36,7 @@
       <div class="cluster">
         {#each actionsOf(job) as action (action)}
           {const leads = $derived(action === 'resume' || (action === 'retry' && !job.retriedAs))}
-          <ActionButton {action} target={job} look={leads ? 'primary' : ''} />
+          <ActionButton {action} target={job} look={leads ? 'primary' : action === 'cancel' ? 'danger' : ''} />
         {/each}
       </div>
     {/if}

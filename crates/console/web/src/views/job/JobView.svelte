@@ -42,7 +42,7 @@
     {:else if tab === 'graph'}
       <GraphView job={page.job} graph={page.graph} busy={live.busy} />
     {:else if tab === 'details'}<Details {page} />{:else}<Why {page} />{#if page.job.deleted}<p class="muted">
-          This Job was deleted. What you see comes from its record and its archived logs.
+          This Job was deleted. This page shows its record.
         </p>{/if}<Facts {page} />
       <Pods {page} filters={live.filters} bind:range />
     {/if}

@@ -10,6 +10,7 @@
 </script>
 
 <p class="caption" aria-hidden="true">
+  Bars:
   {#each PHASES as [word, tone, height] (word)}<span data-tone={tone} style:--height="{height}px">{word}</span>{/each}
 </p>
 

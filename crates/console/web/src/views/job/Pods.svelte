@@ -66,7 +66,7 @@
       {filters}
       bind:range
       key={(pod) => pod.name}
-      heights={{ wide: 2, narrow: 4.25 }}
+      heights={{ wide: 2, narrow: 3.25 }}
     >
       {#snippet head()}
         <div role="columnheader">State</div>
@@ -97,7 +97,9 @@
             <bdi>{narrow.current ? pod.name : shortPodName(pod.name, job.name)}</bdi>
           </a>
         </div>
-        <div role="cell" class="cause clip" title={details(pod)}>{details(pod)}</div>
+        <div role="cell" class="cause clip" title={details(pod)}>
+          {details(pod)}{#if narrow.current && pod.node}{details(pod) ? ' on' : 'On'} {pod.node}{/if}
+        </div>
         <div role="cell" class="roomy muted clip" title={pod.node}>{pod.node ?? UNKNOWN}</div>
         <div role="cell" class="roomy muted end number">
           {pod.peakMemoryBytes === undefined ? UNKNOWN : bytes(pod.peakMemoryBytes)}
@@ -147,11 +149,12 @@
   }
   @media (width < 760px) {
     section {
-      --columns: minmax(0, 1fr) auto;
-      --areas: 'pod state' 'cause duration' 'bar bar';
+      --columns: minmax(0, 1fr) 3.5rem 7rem;
+      --areas: 'pod pod state' 'cause duration bar';
     }
     .state {
       grid-area: state;
+      text-align: right;
     }
     .pod {
       grid-area: pod;

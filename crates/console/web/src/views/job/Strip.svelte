@@ -9,7 +9,6 @@
 
   const stacked = $derived(strip.running.map((running, index) => running + (strip.waiting[index] ?? 0)));
   const peak = $derived(Math.max(1, ...stacked));
-  const failed = $derived(strip.failed.reduce((sum, value) => sum + value, 0));
   const x = (index: number) => position(span, strip.start + index * strip.step);
   const area = (values: number[]) =>
     `M${x(0)},40${values.map((value, index) => `V${40 - (value / peak) * 40}H${x(index + 1)}`).join('')}V40z`;
@@ -21,8 +20,8 @@
     <p>
       <strong>All Pods over time.</strong>
       <span class="muted">
-        Up to {plural(peak, 'Pod')} at once.
-        {#if failed > 0}Marks show when {plural(failed, 'Pod')} failed.{/if}
+        Up to {plural(Math.max(0, ...strip.running), 'Pod')} ran at once.
+        {#if marks}Red marks show when Pods failed.{/if}
       </span>
     </p>
     <Legend />

@@ -5,9 +5,10 @@
   import type { Explanation, JobPage } from '../../api/types.ts';
 
   import { plural } from '../../lib/format.ts';
-  import { jobHref, withParams } from '../../lib/routes.ts';
+  import { jobHref, listHref, withParams } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
+  import { session } from '../../state/session.svelte.ts';
   import Advice from './Advice.svelte';
   import Failure from './Failure.svelte';
 
@@ -25,6 +26,17 @@
   const failures = $derived(explanation?.failures ?? []);
 
   const notice = $derived(explained?.error ? `No log lines: ${explained.error}` : explanation?.notice);
+
+  const title = $derived.by(() => {
+    if (!why) return `${plural(job.failed, 'Pod')} failed along the way`;
+    // The line names only the commonest of several causes, which are all listed below it.
+    const [first, second] = failures;
+    if (first && second && why.startsWith(first.summary)) {
+      const pods = failures.reduce((sum, failure) => sum + failure.pods, 0);
+      return `${plural(pods, 'Pod')} failed, with ${failures.length} different causes`;
+    }
+    return sentence(printable(why));
+  });
 
   async function explain(revision: string) {
     resting = true;
@@ -46,7 +58,15 @@
 {#if why || failures.length > 0}
   <section class="card" data-tone={why ? STATES[job.state].tone : 'plain'} aria-label="Why">
     <div class="lead stack">
-      <h2>{why ? sentence(printable(why)) : `${plural(job.failed, 'Pod')} failed along the way`}</h2>
+      <div class="title">
+        <h2>{title}</h2>
+        {#if job.reason === 'Unschedulable' && session.me?.nodes}<a class="button small" href={listHref('nodes')}>
+            View nodes
+          </a>
+        {:else if job.reason === 'WaitingForDependencies'}<a class="button small" href={jobHref(job, 'graph')}>
+            View graph
+          </a>{/if}
+      </div>
       {#if job.retriedAs}
         <p>
           <strong>Retried</strong> as <a href={jobHref({ ...job, ...job.retriedAs })}>{job.retriedAs.name}</a>:
@@ -80,12 +100,21 @@
     border-left: 4px solid var(--fill);
     overflow-wrap: anywhere;
   }
+  .title {
+    display: flex;
+    align-items: start;
+    justify-content: space-between;
+    gap: var(--s2);
+  }
   .lead {
     gap: var(--s1);
     padding: var(--s3) var(--s4);
     background: var(--tint);
   }
   @media (width < 760px) {
+    .title {
+      flex-direction: column;
+    }
     h2 {
       font-size: 0.875rem;
     }

@@ -6,7 +6,7 @@
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
   import { jobHref } from '../../lib/routes.ts';
-  import { STATES } from '../../lib/states.ts';
+  import { hasEnded, isQueued, runTime, STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { router } from '../../state/router.svelte.ts';
@@ -38,7 +38,7 @@
       {@render sortable('State', 'state')}
       {@render sortable('Job', 'name')}
       <div role="columnheader" class="roomy">Namespace</div>
-      <div role="columnheader">Why</div>
+      <div role="columnheader">Cause</div>
       <div role="columnheader" class="roomy">Progress</div>
       {@render sortable('Duration', '-duration', 'end')}
       {@render sortable(sort ? 'Created' : 'Ended', '-created', 'end')}
@@ -46,9 +46,13 @@
     {/snippet}
     {#snippet cells(job: JobRow)}
       {const settled = $derived(job.retriedAs?.state === 'succeeded')}
-      <div role="cell" class={['state', { settled }]}><StateLabel state={job.state} /></div>
+      <div role="cell" class={['state', { calm: settled || isQueued(job) }]}><StateLabel state={job.state} /></div>
       <div role="cell" class="job">
-        <a class="name clip" href={jobHref(job)} title="{job.ns}/{job.name}">{job.name}</a>
+        <!-- The runs of a CronJob differ at the end of their names, so a long name loses its middle. -->
+        {const cut = $derived(job.name.length > 20 ? job.name.length - 6 : job.name.length)}
+        <a class="name" href={jobHref(job)} title="{job.ns}/{job.name}" aria-label={job.name}>
+          <span class="clip">{job.name.slice(0, cut)}</span>{job.name.slice(cut)}
+        </a>
         {#if job.deleted}<span class="tag">deleted</span>{/if}
       </div>
       <div role="cell" class="ns muted clip roomy">{job.ns}</div>
@@ -61,8 +65,8 @@
         {printable(job.why === 'Job suspended' ? '' : job.why)}
       </div>
       <div role="cell" class="progress roomy"><Progress {job} /></div>
-      <div role="cell" class="duration end">
-        {#if job.started}<span class="narrow-only">{job.state === 'waiting' ? 'for' : 'ran'}</span>{/if}
+      <div role="cell" class={['duration end', { 'wide-only': runTime(job, 0) === undefined }]}>
+        <span class="narrow-only">{hasEnded(job.state) ? 'ran' : 'for'}</span>
         <RunTime run={job} />
       </div>
       <div role="cell" class="age muted end">
@@ -87,7 +91,12 @@
   .jobs {
     --columns: 6rem minmax(0, 2fr) 5.5rem minmax(0, 3fr) 6.5rem 4rem 4rem 6rem;
   }
-  .settled {
+  .name {
+    display: flex;
+    min-width: 0;
+    white-space: nowrap;
+  }
+  .calm {
     filter: grayscale(1);
   }
   .unlikely {
@@ -164,6 +173,13 @@
     .age {
       color: var(--muted);
       font-size: var(--text-s);
+    }
+    .progress {
+      display: flex;
+    }
+    :is(.progress, .duration:not(.wide-only) + .age)::before {
+      content: '·' / '';
+      margin-right: var(--s2);
     }
     .actions {
       display: none;

@@ -38,7 +38,8 @@
   .track span {
     background: var(--fill);
   }
-  [data-tone='busy'] {
-    opacity: 0.4;
+  /* Work that is under way, not done. */
+  .track [data-tone='busy'] {
+    background: repeating-linear-gradient(120deg, var(--fill) 0 2px, transparent 2px 5px);
   }
 </style>

@@ -21,9 +21,10 @@
   }
   const { lines, query, label, wraps, live, labelWidth, pods }: Props = $props();
 
-  // A Pod keeps its colour for as long as the logs are open. Red is left to errors.
-  const COLOURS = ['--blue', '--magenta', '--cyan', '--amber', '--green', '--muted'];
-  const colour = (source: LogSource) => `var(${COLOURS[pods.indexOf(source.pod) % COLOURS.length]})`;
+  // A Pod keeps its colour for as long as the logs are open. Red means that its container failed.
+  const COLOURS = ['--blue', '--magenta', '--cyan', '--muted'];
+  const colour = ({ pod, exitCode }: LogSource) =>
+    `var(${exitCode ? '--red' : COLOURS[pods.indexOf(pod) % COLOURS.length]})`;
 
   let list = $state.raw<Virtualizer<Line>>();
   let box: HTMLElement;
@@ -117,7 +118,12 @@
           <a class="name" href={router.with({ at: line.time, q: undefined })} title={dateTime(time)} tabindex="-1">
             {narrow.current ? source || timeOfDay(time) : timeOfDay(time, 'millisecond')}
           </a>
-          {#if source && !narrow.current}<span class="source clip" title={line.source.pod}>{source}</span>{/if}
+          {#if source && !narrow.current}<span
+              class="source clip"
+              title="{line.source.pod}{line.source.exitCode ? `, exit ${line.source.exitCode}` : ''}"
+            >
+              {source}
+            </span>{/if}
           <span class="text"><AnsiText text={line.text} style={line.style} {query} /></span>
         </div>
       {/snippet}

@@ -46,7 +46,7 @@
 </script>
 
 {#if job.why}
-  <p class="why clip wide-only" data-tone={STATES[job.state].tone} title={printable(job.why)}>
+  <p class="why clip" data-tone={STATES[job.state].tone} title={printable(job.why)}>
     {sentence(printable(job.why))}
   </p>
 {/if}
@@ -56,7 +56,10 @@
     <ParamSelect
       param="pod"
       label="Pod"
-      options={[['', 'All Pods'], ...[...pods].map((name) => [name, name] as const)]}
+      options={[
+        ['', job.active + job.succeeded + job.failed > MOST_PODS ? `${MOST_PODS} Pods merged` : 'All Pods'],
+        ...[...pods].map((name) => [name, name] as const),
+      ]}
     />
     {#if page.containers.length > 1 || container}
       <ParamSelect

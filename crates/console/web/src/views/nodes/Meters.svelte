@@ -52,9 +52,11 @@
     grid-template-columns: 1fr minmax(7.25rem, auto);
     align-items: center;
   }
-  .wide dd {
-    grid-template-columns: 1fr auto;
-    gap: var(--s2);
+  @media (width >= 760px) {
+    .wide dd {
+      grid-template-columns: 1fr auto;
+      gap: var(--s2);
+    }
   }
   .track {
     display: flex;

@@ -29,7 +29,9 @@
   </div>
   {#if node.state === 'down'}
     <p>
-      Not ready{#if node.since}&nbsp;for {duration(clock.now - node.since)}{/if}. Check its agent.
+      Not ready{#if node.since}&nbsp;for {duration(clock.now - node.since)}{/if}{'uncordon' in node.actions
+        ? ', and cordoned'
+        : ''}. Run <code>raftsman doctor</code> on it, and check that its agent runs.
     </p>
   {:else if node.state === 'cordoned'}
     <p>Takes no new Pods until it is uncordoned.</p>

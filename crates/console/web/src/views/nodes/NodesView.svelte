@@ -24,7 +24,7 @@
   );
 </script>
 
-<PageHeading title="Nodes" about="What Pods request, of what nodes offer">
+<PageHeading title="Nodes" about="Resources: requested / allocatable">
   <SearchBox placeholder="Filter by name" />
 </PageHeading>
 <StateFilter states={['down', 'cordoned', 'ready']} counts={page?.counts} />
