@@ -121,7 +121,11 @@ impl Call {
         if let Some(job) = self.live_job(namespace, name, uid) {
             return Ok(Subject { job, cut: None });
         }
-        let found = history::find(self.registry(), &self.ctx, namespace, name, uid).await?;
+        let mut found = history::find(self.registry(), &self.ctx, namespace, name, uid).await?;
+        if let Some(record) = &found.record {
+            // A record keeps the creator outside its Job.
+            found.job.status.get_or_insert_default().created_by.clone_from(&record.started_by);
+        }
         Ok(Subject { job: found.job, cut: found.record.map(|record| record.cut) })
     }
 }
