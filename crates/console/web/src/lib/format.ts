@@ -61,6 +61,13 @@ export function dateTime(time: number): string {
   return `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())} ${timeOfDay(time)} ${zone(time)}`;
 }
 
+const days = new Intl.DateTimeFormat('en-US', { month: 'short', day: 'numeric' });
+
+/** Like `dateTime`, without the year: `Mar 4 02:00:00 CET`. */
+export function shortDateTime(time: number): string {
+  return `${days.format(time)} ${timeOfDay(time)} ${zone(time)}`;
+}
+
 export function bytes(value: number): string {
   const power = Math.min(4, Math.max(0, Math.floor(Math.log2(value) / 10)));
   const scaled = value / 1024 ** power;

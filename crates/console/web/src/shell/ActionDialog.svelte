@@ -18,6 +18,7 @@
   const { label, noun, effect: consequence, danger } = $derived(ACTIONS[action]);
   const single = $derived(targets.length === 1 ? targets[0] : undefined);
   const subject = $derived(single ? `${noun} ${single.name}` : plural(targets.length, noun));
+  const lines = $derived(single ? commands(action, single) : [bulkCommand(action, targets)]);
   const fullName = (target: Target) => (target.ns ? `${target.ns}/${target.name}` : target.name);
 
   let running = $state(false);
@@ -69,16 +70,17 @@
   title={printable(action === 'run' ? `Run ${subject} now?` : `${label} ${subject}?`)}
   onclose={() => ([closed, overlay.proposal] = [true, undefined])}
 >
-  {#if single?.ns}<p class="muted">
-      In the namespace {single.ns}.
-      {#if action === 'retry' && single.why}Last result: {printable(single.why)}{/if}
+  {#if single?.ns}<p class="muted">Namespace: {single.ns}</p>{/if}
+  {#if action === 'retry' && single?.why}<p class="result" data-tone="warn">
+      <strong>Last result:</strong>
+      {printable(single.why)}
     </p>{/if}
   <p>{consequence} {proposal.note}</p>
   {#if !single}<NameList label="Affected {noun}s" names={targets.map(fullName)} />{/if}
   {#if proposal.affected?.length}<NameList label="Affected Pods" names={proposal.affected} />{/if}
   <div class="stack">
-    <p class="caption">From a terminal</p>
-    {#each single ? commands(action, single) : [bulkCommand(action, targets)] as text (text)}<Command {text} />{/each}
+    <p class="caption">From a terminal{lines.length > 1 ? ', either of these' : ''}</p>
+    {#each lines as text (text)}<Command {text} />{/each}
   </div>
   {#if failures.length > 0}
     <div class="stack" role="alert" data-tone="bad">
@@ -101,3 +103,11 @@
     {/if}
   {/snippet}
 </Dialog>
+
+<style>
+  .result {
+    padding: var(--s2) var(--s3);
+    border-left: 3px solid var(--fill);
+    background: var(--tint);
+  }
+</style>

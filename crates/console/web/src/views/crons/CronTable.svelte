@@ -73,7 +73,7 @@
           <p class="caption clip">
             {#if cron.state === 'failing' && cron.why}
               <a class="toned last" data-tone="bad" href={jobHref({ ...cron, ...last })} title={printable(cron.why)}>
-                <Ago time={last.started} />: {printable(cron.why)}
+                Failed <Ago time={last.ended} />: {printable(cron.why)}
               </a>
             {:else}
               <a class="last" href={jobHref({ ...cron, ...last })}>Last run <Ago time={last.started} /></a>
@@ -121,15 +121,11 @@
   .name {
     margin-right: var(--s1);
   }
-  .last {
+  .last:not(.toned, :hover) {
+    color: inherit;
     text-decoration: none;
   }
-  .last:not(.toned) {
-    color: inherit;
-  }
-  .last:hover {
-    text-decoration: underline;
-  }
+
   .next {
     white-space: nowrap;
   }

@@ -5,7 +5,7 @@
   import StateLabel from '../../components/StateLabel.svelte';
   import type { Layout, Topology } from '../../lib/graphLayout.ts';
   import { jobHref } from '../../lib/routes.ts';
-  import { STATES } from '../../lib/states.ts';
+  import { isQueued, STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import { narrow } from '../../state/screen.ts';
 
@@ -74,7 +74,7 @@
           {const state = $derived(row?.state ?? 'missing')}
           {const needs = $derived(graph.edges.filter((edge) => edge.to === name).map((edge) => edge.from))}
           <li
-            class={['card', { current: isCurrent(name), missing: !row }]}
+            class={['card', { current: isCurrent(name), missing: !row, calm: row && isQueued(row) }]}
             data-tone={STATES[state].tone}
             data-row
             tabindex="-1"
@@ -158,6 +158,9 @@
   .current {
     border-color: var(--text);
     box-shadow: 0 0 0 1px var(--text);
+  }
+  .calm {
+    filter: grayscale(1);
   }
   .missing {
     border-style: dashed;

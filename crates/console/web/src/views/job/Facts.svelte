@@ -2,7 +2,7 @@
   import type { JobPage } from '../../api/types.ts';
   import RunTime from '../../components/RunTime.svelte';
   import { splitAttempts } from '../../lib/attempts.ts';
-  import { bytes, count, dateTime, duration, UNKNOWN } from '../../lib/format.ts';
+  import { bytes, count, duration, shortDateTime, UNKNOWN } from '../../lib/format.ts';
   import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import Progress from '../jobs/Progress.svelte';
@@ -33,8 +33,8 @@
       <dt>{unstarted ? 'Waiting for' : 'Duration'}</dt>
       <dd><RunTime run={unstarted ? { state: job.state, started: job.created } : job} /></dd>
     </div>
-    {@render fact(started ? 'Started' : 'Created', dateTime(started ?? job.created))}
-    {#if job.ended}{@render fact('Ended', dateTime(job.ended))}{/if}
+    {@render fact(started ? 'Started' : 'Created', shortDateTime(started ?? job.created))}
+    {#if job.ended}{@render fact('Ended', shortDateTime(job.ended))}{/if}
     {@render fact(
       'Failed Pods',
       count(job.failed) +
@@ -67,7 +67,7 @@
     dl {
       display: grid;
       grid-template-columns: 1fr 1fr;
-      column-gap: var(--s3);
+      column-gap: var(--s4);
     }
   }
 </style>

@@ -10,7 +10,6 @@
 </script>
 
 <p class="caption" aria-hidden="true">
-  Bars:
   {#each PHASES as [word, tone, height] (word)}<span data-tone={tone} style:--height="{height}px">{word}</span>{/each}
 </p>
 
@@ -18,7 +17,7 @@
   p {
     display: flex;
     flex-wrap: wrap;
-    gap: 0 var(--s3);
+    gap: 0 var(--s2);
   }
   span::before {
     content: '';

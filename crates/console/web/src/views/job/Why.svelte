@@ -6,7 +6,7 @@
 
   import { plural } from '../../lib/format.ts';
   import { jobHref, listHref, withParams } from '../../lib/routes.ts';
-  import { STATES } from '../../lib/states.ts';
+  import { isQueued, STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
   import { session } from '../../state/session.svelte.ts';
   import Advice from './Advice.svelte';
@@ -56,29 +56,9 @@
 </script>
 
 {#if why || failures.length > 0}
-  <section class="card" data-tone={why ? STATES[job.state].tone : 'plain'} aria-label="Why">
-    <div class="lead stack">
-      <div class="title">
-        <h2>{title}</h2>
-        {#if job.reason === 'Unschedulable' && session.me?.nodes}<a class="button small" href={listHref('nodes')}>
-            View nodes
-          </a>
-        {:else if job.reason === 'WaitingForDependencies'}<a class="button small" href={jobHref(job, 'graph')}>
-            View graph
-          </a>{/if}
-      </div>
-      {#if job.retriedAs}
-        <p>
-          <strong>Retried</strong> as <a href={jobHref({ ...job, ...job.retriedAs })}>{job.retriedAs.name}</a>:
-          {STATES[job.retriedAs.state].word.toLowerCase()}.
-        </p>
-      {:else if nextStep}
-        <p>
-          <strong>Next step:</strong>
-          <Advice text={nextStep} />
-        </p>
-      {/if}
-      {#if notice}<p class="muted">{sentence(printable(notice))}</p>{/if}
+  <section class="card" data-tone={why && !isQueued(job) ? STATES[job.state].tone : 'plain'} aria-label="Why">
+    <div class="lead">
+      <h2>{title}</h2>
     </div>
     {#each failures as failure, index (index)}
       {#if failure.lines.length > 0 || failures.length > 1 || !why}
@@ -91,6 +71,28 @@
           linked={page.mayReadLogs}
         />
       {/if}{/each}
+    {#if job.retriedAs || nextStep || notice}<div class="next">
+        <div class="stack">
+          {#if job.retriedAs}
+            <p>
+              <strong>Retried</strong> as <a href={jobHref({ ...job, ...job.retriedAs })}>{job.retriedAs.name}</a>:
+              {STATES[job.retriedAs.state].word.toLowerCase()}.
+            </p>
+          {:else if nextStep}
+            <p>
+              <strong>Next step:</strong>
+              <Advice text={nextStep} />
+            </p>
+          {/if}
+          {#if notice}<p class="muted">{sentence(printable(notice))}</p>{/if}
+        </div>
+        {#if job.reason === 'Unschedulable' && session.me?.nodes}<a class="button small" href={listHref('nodes')}>
+            View nodes
+          </a>
+        {:else if job.reason === 'WaitingForDependencies'}<a class="button small" href={jobHref(job, 'graph')}>
+            View graph
+          </a>{/if}
+      </div>{/if}
   </section>
 {/if}
 
@@ -100,26 +102,28 @@
     border-left: 4px solid var(--fill);
     overflow-wrap: anywhere;
   }
-  .title {
+  .lead,
+  .next {
+    padding: var(--s2) var(--s4);
+  }
+  .lead {
+    background: var(--tint);
+  }
+  .next {
     display: flex;
     align-items: start;
     justify-content: space-between;
-    gap: var(--s2);
-  }
-  .lead {
-    gap: var(--s1);
-    padding: var(--s3) var(--s4);
-    background: var(--tint);
+    gap: var(--s2) var(--s4);
+    border-top: 1px solid var(--line);
   }
   @media (width < 760px) {
-    .title {
-      flex-direction: column;
-    }
     h2 {
       font-size: 0.875rem;
     }
-    .lead {
-      padding: var(--s3);
+    .lead,
+    .next {
+      flex-direction: column;
+      padding-inline: var(--s3);
     }
   }
 </style>

@@ -40,7 +40,7 @@
   const page = $derived(live.value);
 </script>
 
-<PageHeading title="History" about="Every Job that ended, deleted or not">
+<PageHeading title="History" about="Finished Jobs, including deleted Jobs">
   <SearchBox placeholder="Filter by name" />
   <NamespaceSelect />
   <ParamSelect param="since" label="Ended" options={[...AGES]} />

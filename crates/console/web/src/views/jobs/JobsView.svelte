@@ -36,7 +36,7 @@
   </p>
 {/snippet}
 
-<PageHeading title="Jobs" about="Every Job that is in the cluster now">
+<PageHeading title="Jobs" about="Current Jobs">
   <SearchBox placeholder="Filter name or cause" />
   <NamespaceSelect />
   <CronFilter />

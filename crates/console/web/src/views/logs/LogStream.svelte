@@ -67,7 +67,8 @@
       from {!params.pod && logs.pods > pods.length
         ? `${pods.length} of ${count(logs.pods)} Pods`
         : plural(pods.length, 'Pod')}.
-      {#if !params.pod && logs.pods > pods.length}Failed and running Pods were chosen first. Download has all Pods.{/if}
+      {#if !params.pod && logs.pods > pods.length}Failed and running Pods are prioritized. The download includes all
+        Pods.{/if}
       {#if logs.truncated}<strong>Earlier lines are only in the download.</strong>{/if}
       {#if query}Select a time to see the lines around it.{/if}
     </p>

@@ -57,7 +57,7 @@
       param="pod"
       label="Pod"
       options={[
-        ['', job.active + job.succeeded + job.failed > MOST_PODS ? `${MOST_PODS} Pods merged` : 'All Pods'],
+        ['', job.active + job.succeeded + job.failed > MOST_PODS ? `${MOST_PODS} Pods` : 'All Pods'],
         ...[...pods].map((name) => [name, name] as const),
       ]}
     />

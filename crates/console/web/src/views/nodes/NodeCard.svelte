@@ -31,10 +31,10 @@
     <p>
       Not ready{#if node.since}&nbsp;for {duration(clock.now - node.since)}{/if}{'uncordon' in node.actions
         ? ', and cordoned'
-        : ''}. Run <code>raftsman doctor</code> on it, and check that its agent runs.
+        : ''}. Run <code>raftsman doctor</code> on it, and check that the agent is running.
     </p>
   {:else if node.state === 'cordoned'}
-    <p>Takes no new Pods until it is uncordoned.</p>
+    <p>Accepts no new Pods until it is uncordoned.</p>
   {/if}
   {#if node.problems.length > 0}
     <p class="toned" data-tone="warn"><strong>{printable(node.problems.join(', '))}</strong></p>
