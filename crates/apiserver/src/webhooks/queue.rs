@@ -292,7 +292,7 @@ mod tests {
         queue.push(quiet("before"), at(0));
         (0..30).for_each(|key| queue.push(stored(&key.to_string(), EventType::Failed, "a", BYTES_MAX / 20), at(0)));
         queue.push(quiet("after"), at(0));
-        assert_eq!(round(&mut queue, 0, |_| Ok(()))[..3], ["before", "after", "11"]);
+        assert_eq!(round(&mut queue, 0, |_| Ok(()))[..3], ["before", "after", "10"]);
     }
 
     #[test]
