@@ -72,7 +72,8 @@ fn the_page_is_current() {
 
 /// The kind that the service manages, if it is a resource service.
 fn kind_of(service: &ServiceDescriptor) -> Option<MessageDescriptor> {
-    service.methods().find(|method| method.name() == "Get").map(|get| get.output())
+    let method = |name| service.methods().find(|method| method.name() == name);
+    method("Watch").and(method("Get")).map(|get| get.output())
 }
 
 fn is_common(method: &MethodDescriptor) -> bool {
