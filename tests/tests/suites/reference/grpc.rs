@@ -49,7 +49,8 @@ gRPC code. Codes with a special meaning are listed with each method.
 ";
 
 /// The services behind the administrators' commands, without the suffix `Service`.
-const MANAGEMENT: [&str; 8] = ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Status", "User"];
+const MANAGEMENT: [&str; 9] =
+    ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Status", "User", "Webhook"];
 const MANAGEMENT_HEADING: &str = "\n## Management services\n\nThe `raftsman` commands for administrators use these services. Their \
                                   messages are in the linked files.\n";
 const INTERNAL_HEADING: &str = "\n## Internal services\n\nRaftsman's components use these services to talk to each other; applications do \
