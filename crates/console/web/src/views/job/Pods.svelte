@@ -114,10 +114,13 @@
 <style>
   section {
     --timeline: 50%;
-    --columns: 5.75rem minmax(0, 3fr) minmax(0, 5fr) minmax(0, 3fr) 3.5rem 3.75rem var(--timeline);
+    --columns: 5.75rem minmax(0, 3fr) minmax(0, 5fr) minmax(0, 3fr) 4rem 3.75rem var(--timeline);
   }
   h2 {
     margin-right: auto;
+  }
+  .end {
+    white-space: nowrap;
   }
   .pod {
     display: flex;

@@ -36,7 +36,7 @@
   </p>
 {/snippet}
 
-<PageHeading title="Jobs" about="Current Jobs">
+<PageHeading title="Jobs" about="Currently in the cluster">
   <SearchBox placeholder="Filter name or cause" />
   <NamespaceSelect />
   <CronFilter />
