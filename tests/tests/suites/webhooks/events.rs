@@ -142,7 +142,9 @@ fn management(client: &Client, good: &Receiver) {
     let accepted = webhook(client, &["test", "good"], "").ok();
     assert!(accepted.contains(good.wait_for("test", "reason", "Test").body["id"].as_str().unwrap()), "{accepted}");
     let redirecting = Receiver::start(|_| Reply::Status(307));
-    webhook(client, &["update", "elsewhere", "--url", &redirecting.url], "").ok();
+    let updated = webhook(client, &["update", "elsewhere", "--url", &redirecting.url], "");
+    assert!(updated.stderr.contains("namespace team-b does not exist"), "{updated}");
+    updated.ok();
     let (url, ftp) = (good.url.as_str(), good.url.replace("http", "ftp"));
     for (args, code, expected) in [
         (&["test", "elsewhere"][..], 1, "307 Temporary Redirect; redirects are not followed"),

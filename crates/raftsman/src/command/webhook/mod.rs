@@ -4,6 +4,8 @@ mod list;
 mod settings;
 
 use clap::{Args, Subcommand};
+use client::Client;
+use proto::core_v1::Namespace;
 use proto::raftsman_v1 as pb;
 
 use super::recovery_key::AdminConnection;
@@ -103,13 +105,15 @@ async fn add(args: SettingsArgs) -> Result<(), Failure> {
         settings.get_or_insert_default().format.get_or_insert_with(|| "slack".to_owned());
     }
     let request = pb::CreateWebhookRequest { name: name.clone(), url, secret: secret.unwrap_or_default(), settings };
-    let response = args.cluster.client()?.create_webhook(request).await.map_err(|error| {
+    let client = args.cluster.client()?;
+    let response = client.create_webhook(request).await.map_err(|error| {
         let exists = error.is_already_exists();
         let failure = failure(error);
         if exists { failure.and("change it with `raftsman webhook update`") } else { failure }
     })?;
     eprintln!("added webhook {name}; check it with `raftsman webhook test {name}`");
     print_secret(&response);
+    warn_of_unknown_namespaces(&client, response).await;
     Ok(())
 }
 
@@ -128,9 +132,11 @@ async fn update(args: UpdateArgs) -> Result<(), Failure> {
     if (&request.url, &request.secret, &*settings) == (&None, &None, &pb::WebhookSettings::default()) {
         return Err(Failure::Usage("nothing to change; see `raftsman webhook update --help`".to_owned()));
     }
-    let response = args.webhook.cluster.client()?.update_webhook(request).await.map_err(failure)?;
+    let client = args.webhook.cluster.client()?;
+    let response = client.update_webhook(request).await.map_err(failure)?;
     eprintln!("updated webhook {}", args.webhook.name);
     print_secret(&response);
+    warn_of_unknown_namespaces(&client, response).await;
     Ok(())
 }
 
@@ -142,6 +148,15 @@ fn print_secret(response: &pb::WebhookResponse) {
     if !response.secret.is_empty() {
         eprintln!("Requests are signed with this secret, which cannot be shown again:");
         println!("{}", response.secret);
+    }
+}
+
+/// A misspelled namespace would silence the webhook. It is no error, because the namespace may be created later.
+async fn warn_of_unknown_namespaces(client: &Client, response: pb::WebhookResponse) {
+    for name in response.webhook.and_then(|webhook| webhook.settings?.namespaces).unwrap_or_default().items {
+        if client.get::<Namespace>("", &name).await.is_err_and(|error| error.is_not_found()) {
+            eprintln!("Warning: namespace {name} does not exist; the webhook gets its events once it does");
+        }
     }
 }
 
