@@ -269,6 +269,10 @@ impl Tally {
             Tally { pods: 0, is_one_index: false, .. } => {
                 format!("Job {name} has no Pods; its status is {}", JobState::of(job).word())
             }
+            Tally { .. } if api::retry::known_as(job) != name => format!(
+                "Job {name} has no such logs; it is a retry, so try `raftsman job logs {} --exact` or another attempt",
+                api::retry::known_as(job)
+            ),
             Tally { .. } => format!("Job {name} has no such logs"),
         };
         Err(Failure::Failed(problem))
