@@ -151,8 +151,15 @@ fn common_line(logs: &[&LogTail]) -> String {
     let lines: Vec<Vec<&str>> = logs.iter().map(|log| log.words()).collect();
     let words = lines.first().into_iter().flatten().enumerate();
     let words = words.map(|(at, word)| lines.iter().all(|line| line.get(at) == Some(word)).then_some(*word));
-    let words: Vec<&str> = words.skip_while(Option::is_none).map(|word| word.unwrap_or("*")).collect();
+    let words: Vec<&str> = words.skip_while(|word| word.is_none_or(is_time)).map(|word| word.unwrap_or("*")).collect();
     text::line(&words.join(" "), QUOTE_MAX)
+}
+
+/// Such as `15:27:35`, `2026-03-02` or `[2026-03-02T15:27:35.120Z]`.
+fn is_time(word: &str) -> bool {
+    let separators = word.matches([':', '-', '/']).count();
+    let has_digit = word.contains(|c: char| c.is_ascii_digit());
+    separators >= 2 && has_digit && word.chars().all(|c| c.is_ascii_digit() || ":-/.,+TZ[]".contains(c))
 }
 
 fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32) -> FailureGroup {
@@ -165,7 +172,7 @@ fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32
     let mut summary = failure::summary(job, &failure, total);
     let line = common_line(common);
     // Elsewhere the last line is only what the program happened to be doing.
-    let is_telling = failure.reason == reason::ERROR && !line.is_empty() && !summary.contains(&line);
+    let is_telling = failure.reason == reason::ERROR && !line.is_empty() && !failure.message.contains(&line);
     if is_telling && logs_matching == failure.pods {
         summary += &format!(", {line}");
     } else if is_telling {

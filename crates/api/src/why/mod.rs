@@ -10,6 +10,7 @@
 
 pub mod explanation;
 pub mod failure;
+pub mod node;
 pub mod pod;
 pub mod reason;
 mod result;

@@ -110,6 +110,21 @@ fn each_objection_of_the_scheduler_gets_a_remedy() {
 }
 
 #[test]
+fn the_remedy_is_for_the_scarcest_resource_and_for_the_cause_of_a_taint() {
+    let step = |message: &str| {
+        let status = json!({"active": 1, "waiting": {"reason": "Unschedulable", "message": message, "pods": 1}});
+        of(&job(json!({}), status), NOW).next_step
+    };
+    let scarce =
+        step("0/6 nodes are available: 1 Insufficient memory, 4 Insufficient nvidia.com/gpu, 1 Insufficient x.");
+    assert!(scarce.contains("request for nvidia.com/gpu with"), "{scarce}");
+    for (tainted, needs_toleration) in [(1, false), (2, true)] {
+        let step = step(&format!("{tainted} node(s) had untolerated taint(s). 1 node(s) have disk pressure."));
+        assert!(step.starts_with("Free disk space") && step.contains("toleration") == needs_toleration, "{step}");
+    }
+}
+
+#[test]
 fn text_that_another_controller_wrote_is_made_printable() {
     let hostile = "\x1b[2J\n".repeat(200);
     let failures = json!([{"reason": hostile, "message": hostile, "lastPod": hostile, "pods": 1}]);
@@ -132,6 +147,7 @@ fn a_log_line_is_counted_only_for_the_logs_that_were_read() {
     let lines = ["10:01 no route to 10.0.0.1 yet", "10:02 no route to 10.0.0.2 yet", "disk full"];
     assert_eq!(summaries(3, &lines), ["2 of 3 Pods: exit 1, no route to * yet", "1 of 3 Pods: exit 1, disk full"]);
     assert_eq!(summaries(40, &lines), ["40 of 40 Pods: exit 1 (last line in 2 of 3 sampled logs: no route to * yet)"]);
+    assert_eq!(summaries(1, &["2026-03-02 15:27:35 ERROR 42"]), ["exit 1, ERROR 42"]);
     let statuses = ["HTTP 500", "HTTP 404", "HTTP 500", "HTTP 500"];
     assert_eq!(summaries(4, &statuses), ["3 of 4 Pods: exit 1, HTTP 500", "1 of 4 Pods: exit 1, HTTP 404"]);
     let distinct = summaries(7, &["a", "b", "c", "d", "f", "g", "h"]);

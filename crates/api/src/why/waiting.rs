@@ -2,6 +2,7 @@
 
 use proto::batch_v1::{Job, JobWaiting};
 
+use super::node::TROUBLES;
 use super::{Cause, command, describe_pods, pod_spec, reason, running};
 use crate::cron_slot;
 use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
@@ -120,7 +121,10 @@ pub(super) fn not_started(job: &Job) -> Cause {
         return Cause::new("WaitingForSlot", line, step);
     };
     let step = match (note("not found"), note("failed")) {
-        (Some(name), _) => format!("Create the Job {name}, or correct spec.dependsOn if the name is misspelled."),
+        (Some(name), _) => format!(
+            "Create the Job {name}, or correct spec.dependsOn if the name is misspelled. If it failed and was deleted, \
+             run `raftsman job retry {name} -n {namespace}`."
+        ),
         (None, Some(name)) => format!("Retry the failed dependency: `raftsman job retry {name} -n {namespace}`."),
         (None, None) => follow(job, &awaited.name),
     };
@@ -161,6 +165,12 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
         reason::NOT_SCHEDULED => (
             "waits for the scheduler, which has not considered the Pod yet".to_owned(),
             "If this lasts, check that a scheduler runs: `raftsman status`.".to_owned(),
+        ),
+        reason::NODE_NOT_FOUND if pod_spec(job).is_some_and(|spec| spec.node_name.is_empty()) => (
+            format!("waits for node {message}, which has been deleted"),
+            "Its Pods are removed shortly, and count as failed. Their replacements need another node: see \
+             `raftsman node list`."
+                .to_owned(),
         ),
         reason::NODE_NOT_FOUND => (
             format!("waits for node {message}, which does not exist"),
@@ -210,7 +220,11 @@ fn scheduling_step(job: &Job, message: &str) -> String {
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
 fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
     let has = |text: &str| message.contains(text);
-    let resource = message.split_once("Insufficient ").and_then(|(_, rest)| rest.split([',', ' ']).next());
+    let scarcest = counted(message, "Insufficient ").max_by_key(|(nodes, _)| *nodes);
+    let resource = scarcest.and_then(|(_, rest)| rest.split([',', ' ']).next());
+    let nodes = |words| counted(message, words).map(|(nodes, _)| u64::from(nodes)).sum::<u64>();
+    let troubled: u64 = TROUBLES.iter().map(|trouble| nodes(trouble.words)).sum();
+    let trouble = TROUBLES.iter().filter(|trouble| has(trouble.words)).max_by_key(|trouble| nodes(trouble.words));
     [
         (has("affinity rules") || has("topology spread")).then(|| {
             format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")
@@ -218,10 +232,9 @@ fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
         resource.map(|resource| resource_step(job, resource.trim_end_matches('.'))),
         (has("Too many pods") || has("free ports"))
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
-        has("are unreachable")
-            .then(|| "Start the agents of the nodes that `raftsman node list` shows as NotReady.".to_owned()),
+        trouble.map(|trouble| trouble.next_step.to_owned()),
         has("node affinity/selector").then(|| selector_step(job)),
-        has("untolerated taint").then(|| {
+        (nodes("node(s) had untolerated taint") > troubled).then(|| {
             format!(
                 "Find the taint with `kubectl describe nodes`. Remove it (`kubectl taint node NODE KEY-`), or add a \
                  toleration {RESUBMIT}."
@@ -231,6 +244,14 @@ fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
             "Find the cordoned nodes with `raftsman node list`, and run `raftsman node uncordon NODE`.".to_owned()
         }),
     ]
+}
+
+/// For each occurrence of `words` in a scheduler's message: the count before it, and the text after it.
+fn counted<'a>(message: &'a str, words: &'a str) -> impl Iterator<Item = (u32, &'a str)> {
+    message.match_indices(words).filter_map(move |(at, _)| {
+        let count = message[..at].split_whitespace().next_back()?.parse().ok()?;
+        Some((count, &message[at + words.len()..]))
+    })
 }
 
 fn selector_step(job: &Job) -> String {

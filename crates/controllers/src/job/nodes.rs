@@ -2,12 +2,13 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::condition;
 use api::proto::core_v1::Node;
+use api::why::node::TroubledNodes;
 use api::why::reason;
 use client::{Informer, WorkQueue};
+use parking_lot::Mutex;
 
 use super::decide::NodeProblems;
 use crate::informers::{Informers, NODE};
@@ -15,29 +16,25 @@ use crate::pod_view::PodView;
 
 pub(super) struct Nodes {
     informer: Informer<Node>,
-    unreachable: Arc<AtomicUsize>,
+    troubled: Arc<Mutex<TroubledNodes>>,
 }
 
 impl Nodes {
     /// Queues the Jobs that have Pods on a node when it appears, disappears or changes its reachability.
     pub(super) fn follow(informers: &Informers, queue: &WorkQueue) -> Nodes {
-        let unreachable = Arc::new(AtomicUsize::new(0));
-        let (count, pods, queue) = (unreachable.clone(), informers.pods.clone(), queue.clone());
+        let troubled = Arc::new(Mutex::new(TroubledNodes::default()));
+        let (counts, pods, queue) = (troubled.clone(), informers.pods.clone(), queue.clone());
         informers.nodes.on_change(move |delta| {
-            let (old, new) = (problem(delta.old.as_deref()), problem(delta.new.as_deref()));
-            if old == new {
+            let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
+            counts.lock().update(old, new);
+            if problem(old) == problem(new) {
                 return;
-            }
-            if new == Some(reason::NODE_UNREACHABLE) {
-                count.fetch_add(1, Ordering::Relaxed);
-            } else if old == Some(reason::NODE_UNREACHABLE) {
-                count.fetch_sub(1, Ordering::Relaxed);
             }
             pods.visit_index(NODE, &delta.key, |pod| {
                 pod.job_key().filter(|_| !pod.is_terminal()).into_iter().for_each(|key| queue.add(key));
             });
         });
-        Nodes { informer: informers.nodes.clone(), unreachable }
+        Nodes { informer: informers.nodes.clone(), troubled }
     }
 
     pub(super) fn problems(&self, pods: &[Arc<PodView>]) -> NodeProblems {
@@ -45,7 +42,7 @@ impl Nodes {
         let names: HashSet<&str> = bound.map(|pod| pod.node.as_str()).collect();
         let of = |name: &str| problem(self.informer.get_key(name).as_deref()).map(|reason| (name.to_owned(), reason));
         let reasons = names.into_iter().filter_map(of).collect();
-        NodeProblems { reasons, unreachable: self.unreachable.load(Ordering::Relaxed) }
+        NodeProblems { reasons, troubled: *self.troubled.lock() }
     }
 }
 

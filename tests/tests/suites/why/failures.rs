@@ -134,6 +134,11 @@ fn a_record_names_the_same_cause_as_its_job() {
         client.kubectl(&["delete", "job", job.name()]).ok();
         assert_eq!(explained(&client, job.name(), "Failed", *expected)["deleted"], true);
     }
+    client.raftsman(&["job", "retry", "late"]).ok();
+    assert!(why(&client, "late")["nextStep"].as_str().unwrap().contains("job why late-r1"));
+    client.kubectl(&["delete", "job", "late-r1"]).ok();
+    assert!(client.raftsman(&["job", "why", "late"]).ok().contains("Retried:   late-r1"));
+    assert!(client.raftsman(&["job", "why", "late", "--uid", "other"]).fails(1).contains("has the UID other"));
 }
 
 /// Runs `raftsman WORDS` as a ServiceAccount that may only get Jobs.
@@ -188,4 +193,5 @@ fn cron_list_keeps_the_result_of_a_run_that_its_ttl_has_deleted() {
     });
     let why = explained(&client, "once", "Failed", ["Error", "exit 7, table is missing", "job retry once"]);
     assert_eq!(why["deleted"], true);
+    assert!(client.raftsman(&["job", "why", "sweep"]).fails(1).contains("job history --cron sweep"));
 }

@@ -50,7 +50,9 @@ fn a_wait_is_written_once_it_lasts_and_not_again_for_other_counts() {
     assert!(world.look().writes.is_empty());
     let tainted = Wait::obstacle("Unschedulable", "0/1 nodes are available: 1 node(s) had untolerated taint(s).");
     world.pods.get_mut(&pod).unwrap().wait = Some(Arc::new(tainted));
-    world.nodes.unreachable = 1;
+    let node = br#"{"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}"#;
+    let node = api::proto::json::decode::<api::proto::core_v1::Node>(node).unwrap().value;
+    world.nodes.troubled.update(None, Some(&node));
     assert!(world.look().deferrable);
     assert!(line(&world).ends_with("taint(s). 1 node(s) are unreachable."), "{}", line(&world));
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use api::proto::batch_v1::JobWaiting;
 use api::time::{self, Instant, to_time};
+use api::why::node::TroubledNodes;
 use api::why::pod::{OBSTACLE_GRACE, Wait};
 use api::why::reason;
 use chrono::TimeDelta;
@@ -19,8 +20,8 @@ use crate::pod_view::PodView;
 pub struct NodeProblems {
     /// The reason, NodeNotFound or NodeUnreachable, by the name of the node.
     pub reasons: BTreeMap<String, &'static str>,
-    /// The number of unreachable nodes in the cluster.
-    pub unreachable: usize,
+    /// Of all nodes in the cluster.
+    pub troubled: TroubledNodes,
 }
 
 /// One Pod's wait.
@@ -102,9 +103,9 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
     }
     let (_, seen) = reasons.into_values().max_by_key(|(pods, _)| *pods)?;
     let mut message = seen.message.to_owned();
-    if nodes.unreachable > 0 && seen.reason == reason::UNSCHEDULABLE && message.contains("untolerated taint") {
+    if seen.reason == reason::UNSCHEDULABLE && message.contains("untolerated taint") {
         // The scheduler sees only their taints.
-        message += &format!(" {} node(s) are unreachable.", nodes.unreachable);
+        message += &nodes.troubled.describe();
     }
     let since = if seen.reason == reason::NODE_UNREACHABLE { now } else { seen.since };
     Some(JobWaiting { reason: seen.reason.to_owned(), message, pods: all, since: Some(to_time(since)), until: None })

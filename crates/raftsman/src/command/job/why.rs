@@ -1,12 +1,13 @@
 //! `raftsman job why`: what a Job waits for or why it failed, and what to do next.
 
+use api::job_state::JobState;
 use api::meta::Object;
 use api::text::printable;
-use api::time;
 use api::why::explanation;
+use api::{retry, time};
 use chrono::Utc;
-use proto::batch_v1::{Job, JobUsage};
-use proto::raftsman_v1::{FailureGroup, JobExplanation};
+use proto::batch_v1::{CronJob, Job, JobUsage};
+use proto::raftsman_v1::{FailureGroup, HistoryListRequest, JobExplanation};
 
 use super::tries;
 use crate::command::connection::{Connection, Session};
@@ -48,15 +49,24 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
         return Err(Failure::Usage("--uid is empty; give a UID from `raftsman job history`, or omit it".to_owned()));
     }
     let (session, uid) = (args.connection.open()?, args.uid.unwrap_or_default());
-    let explained = match session.client.explain_job(&session.namespace, &args.name, &uid).await {
+    let mut explained = match session.client.explain_job(&session.namespace, &args.name, &uid).await {
         Err(error) if error.is_unimplemented() => from_job_alone(&session, &args.name, &uid).await?,
+        Err(error) if error.is_not_found() => return Err(not_found(&session, &args.name, &uid, error).await),
         explained => explained?,
     };
+    let retry = later_retry(&session, &explained).await;
+    if let Some(retry) = &retry {
+        let name = retry.name();
+        explained.next_step = match JobState::of(retry) {
+            JobState::Complete => format!("None: its retry {name} has succeeded."),
+            _ => format!("See its retry: `raftsman job why {name} -n {}`.", session.namespace),
+        };
+    }
     match args.output {
         Some(WhyFormat::Json) => print::value(&explanation::to_json(&explained), Format::Json),
         Some(WhyFormat::Yaml) => print::value(&explanation::to_json(&explained), Format::Yaml),
         None => {
-            print!("{}", text(&explained, later_retry(&session, &explained).await.as_ref()));
+            print!("{}", text(&explained, retry.as_ref()));
             Ok(())
         }
     }
@@ -75,12 +85,33 @@ async fn from_job_alone(session: &Session, name: &str, uid: &str) -> Result<JobE
     Ok(JobExplanation { log_notice, ..explanation::of(&job, Utc::now(), explanation::evidence(&job)) })
 }
 
-/// This is only a hint, so the caller need not be allowed to list Jobs.
+async fn not_found(session: &Session, name: &str, uid: &str, error: client::Error) -> Failure {
+    let (failure, namespace) = (Failure::from(error), &session.namespace);
+    if !uid.is_empty() {
+        let lists = format!("`raftsman job history {name} -n {namespace} -o wide` lists the UIDs of finished ones");
+        failure.and(&format!("no Job of that name has the UID {uid}; {lists}"))
+    } else if session.client.get::<CronJob>(namespace, name).await.is_ok() {
+        failure.and(&format!("that is a CronJob; `raftsman job history --cron {name} -n {namespace}` lists its runs"))
+    } else {
+        failure
+    }
+}
+
+/// The latest retry, live or recorded, from before the Job's name was reused. This is only a hint, so errors are ignored.
 async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Job> {
-    if explained.condition_reason.is_empty() || explained.deleted {
+    if explained.condition_reason.is_empty() {
         return None;
     }
-    tries::all(session, &explained.name).await.ok()?.pop().filter(|latest| latest.uid() != explained.uid)
+    let JobExplanation { namespace, name, uid, .. } = explained;
+    let request = HistoryListRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
+    let records = session.client.job_history(request).await.unwrap_or_default().records;
+    let live = tries::all(session, name).await.unwrap_or_default();
+    let all = records.into_iter().filter_map(|record| record.job).chain(live);
+    let (namesakes, retries): (Vec<Job>, Vec<Job>) = all.partition(|job| job.name() == name);
+    let created = namesakes.iter().find(|job| job.uid() == uid)?.created_at();
+    let reused = namesakes.iter().map(|job| job.created_at()).filter(|at| *at > created).min();
+    let follows = |job: &Job| job.created_at() >= created && reused.is_none_or(|reused| job.created_at() < reused);
+    retries.into_iter().filter(follows).max_by_key(retry::order)
 }
 
 fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
