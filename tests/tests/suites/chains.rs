@@ -138,10 +138,9 @@ fn kubectl_shows_what_a_job_waits_for() {
     create(&client, &job("late", "true", r#""dependsOn": [{"name": "early", "condition": "Finished"}]"#));
     tests::patience::eventually(seconds(60), || {
         let table = client.kubectl(&["get", "jobs", "-o", "wide"]).ok();
-        let cells: Vec<&str> = table.lines().last().unwrap().split("  ").filter(|cell| !cell.is_empty()).collect();
-        match cells[cells.len() - 2..] {
-            [on, waits] if (on.trim(), waits.trim()) == ("early=Finished", "early (Finished)") => Ok(()),
-            _ => Err(table),
-        }
+        let cells = table.lines().last().unwrap().split("  ").map(str::trim);
+        let cells: Vec<&str> = cells.filter(|cell| !cell.is_empty()).collect();
+        let expected = ["early=Finished", "early (Finished)", "waits for early; not found: early"];
+        if cells.ends_with(&expected) { Ok(()) } else { Err(table) }
     });
 }
