@@ -145,11 +145,14 @@ fn replace_stops_a_run_that_a_finalizer_holds() {
     let tick = staged("tick", json!({"schedule": "@every 3s", "concurrencyPolicy": "Replace"}), json!({}));
     stage.cli.create(&tick);
     let hold = r#"{"metadata": {"finalizers": ["example.com/audit"]}}"#;
-    let held = stage.until(|| {
-        let job = stage.pending().first().ok_or("no Pod")?.controller().unwrap().name.clone();
-        let patched = stage.cli.kubectl(&["patch", "job", &job, "--type=merge", "-p", hold]);
-        if patched.code == Some(0) { Ok(job) } else { Err(patched.stderr) }
-    });
+    let active = || stage.cli.get("cronjob", "tick")["status"]["active"][0]["name"].as_str().map(str::to_owned);
+    stage.until(|| active().ok_or("no run".into()));
+    // Paused, so that the finalizer does not race with a replacement that is already decided.
+    stage.cli.raftsman(&["cron", "pause", "tick"]).ok();
+    let held = active().unwrap();
+    stage.pod(&held, None);
+    stage.cli.kubectl(&["patch", "job", &held, "--type=merge", "-p", hold]).ok();
+    stage.cli.raftsman(&["cron", "resume", "tick"]).ok();
     stage.until_no_pod(&held);
     assert!(names(&stage.cli, "jobs").contains(&held));
     stage.cli.kubectl(&["delete", "cronjob", "tick"]).ok();
