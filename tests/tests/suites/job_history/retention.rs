@@ -43,7 +43,10 @@ fn a_flood_displaces_only_its_own_records() {
     for (number, job) in flood.iter_mut().enumerate() {
         job["spec"]["template"]["spec"]["containers"][0]["args"] = json!([number.to_string()]);
     }
-    create_and_delete(&first, &flood, 50);
+    // Records of one Commit are equally old, so the oldest and the newest get Commits of their own.
+    for jobs in [&flood[..1], &flood[1..299], &flood[299..]] {
+        create_and_delete(&first, jobs, 50);
+    }
     eventually(seconds(120), || match metric(&second, "raftsman_history_size_bytes", "") {
         size if size <= 102_400.0 && history(&second, &["--limit", "0"]).len() < 200 => Ok(()),
         size => Err(format!("{size} bytes")),
