@@ -52,6 +52,7 @@ fn a_flood_displaces_only_its_own_records() {
         size => Err(format!("{size} bytes")),
     });
 
+    assert_eq!(members.stop(1), Some(0));
     members.restart(1);
     assert_eq!(history(&second, &["--cron", "nightly"]).len(), 30);
     assert_eq!(history(&members.admin(1, "quiet"), &[]).len(), 3);
