@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::error::RuntimeError;
 
-/// Uids and names become paths: whoever can write a Pod must not choose one.
+/// UIDs and names become path components, so they are checked to prevent path traversal.
 pub(crate) fn is_plain(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }

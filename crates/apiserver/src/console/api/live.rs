@@ -1,7 +1,7 @@
 //! Streams a view as JSON lines: its value, and again whenever that has changed.
 //!
 //! A view is computed only when the client has read the previous line, and the pause in between grows with its cost. Each
-//! computation authorizes anew, so the stream ends when a permission is removed.
+//! computation is authorized again, so the stream ends when a permission is removed.
 
 use std::convert::Infallible;
 use std::future::poll_fn;

@@ -95,7 +95,7 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
     let record = JobRecord {
         job: Some(Job { metadata: Some(metadata), spec: Some(spec), status: Some(status) }),
         result: result(job).unwrap_or(CANCELLED).to_owned(),
-        // Whoever may write a status can claim any time. One in the future would outlast the retention.
+        // A client that may write the status can claim any time. One in the future would outlast the retention.
         end_time: Some(time::to_time(ended_at(job).map_or(now, |ended| ended.min(now)))),
         cron_job: cron_job(job).unwrap_or_default().to_owned(),
         template_hash: String::new(),
