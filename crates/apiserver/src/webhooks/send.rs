@@ -1,7 +1,6 @@
 //! One HTTP request to a receiver. Errors never contain any part of the URL or of the response body, which may repeat it.
 
 use std::error::Error as _;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -111,8 +110,7 @@ impl Sender {
 }
 
 fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    url.host_str().is_some_and(crate::browser::is_loopback)
 }
 
 fn classify(status: StatusCode, retry_after: Option<&str>, now: SystemTime) -> Result<(), Failure> {

@@ -48,8 +48,7 @@ fn retention(text: &str) -> Result<Duration, String> {
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {
-    let bytes = proto::quantity::parse(text).ok().and_then(|(nanos, _)| u64::try_from(nanos / 1_000_000_000).ok());
-    bytes.ok_or("expected a size such as 500Mi or 10Gi")
+    super::requests::bytes(text).ok_or("expected a size such as 500Mi or 10Gi")
 }
 
 fn max_size(text: &str) -> Result<u64, &'static str> {
