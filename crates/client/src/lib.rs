@@ -25,6 +25,7 @@ pub mod output;
 pub mod peers;
 pub mod queue;
 pub mod recorder;
+mod queues;
 mod reload;
 pub mod resource;
 mod retry;
