@@ -20,6 +20,7 @@ pub use k8s::io::api::events::v1 as events_v1;
 pub use k8s::io::api::networking::v1 as networking_v1;
 pub use k8s::io::api::policy::v1 as policy_v1;
 pub use k8s::io::api::rbac::v1 as rbac_v1;
+pub use k8s::io::api::scheduling::v1 as scheduling_v1;
 pub use k8s::io::api::storage::v1 as storage_v1;
 pub use k8s::io::apimachinery::pkg::api::resource;
 pub use k8s::io::apimachinery::pkg::apis::meta::v1 as meta_v1;

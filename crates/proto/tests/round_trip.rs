@@ -131,6 +131,7 @@ const NEWER: &[&str] = &[
     "CronJobStatus.resumedTime",
     "PodSpec.startDeadlineSeconds",
     "PodSpec.requiredNodeFeatures",
+    "PodSpec.resolvedPriorityClass",
     "ContainerStatus.failedRestarts",
     "JobStatus.waiting",
     "JobStatus.failures",
