@@ -24,6 +24,7 @@ pub mod node_features;
 pub mod pod_security;
 pub mod ports;
 pub mod quantity;
+pub mod queue;
 pub mod resources;
 pub mod restore;
 pub mod schedule;

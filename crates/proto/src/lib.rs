@@ -17,6 +17,8 @@ pub use k8s::io::api::coordination::v1 as coordination_v1;
 pub use k8s::io::api::core::v1 as core_v1;
 pub use k8s::io::api::discovery::v1 as discovery_v1;
 pub use k8s::io::api::events::v1 as events_v1;
+pub use k8s::io::api::kueue::v1beta1 as kueue_v1beta1;
+pub use k8s::io::api::kueue::v1beta2 as kueue_v1beta2;
 pub use k8s::io::api::networking::v1 as networking_v1;
 pub use k8s::io::api::policy::v1 as policy_v1;
 pub use k8s::io::api::rbac::v1 as rbac_v1;

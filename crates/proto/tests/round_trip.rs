@@ -198,6 +198,11 @@ kinds! {
     persistent_volume_claim core_v1::PersistentVolumeClaim, "k8s.io.api.core.v1.PersistentVolumeClaim", k8s_pb::api::core::v1::PersistentVolumeClaim;
     storage_class proto::storage_v1::StorageClass, "k8s.io.api.storage.v1.StorageClass", k8s_pb::api::storage::v1::StorageClass;
     network_policy proto::networking_v1::NetworkPolicy, "k8s.io.api.networking.v1.NetworkPolicy", k8s_pb::api::networking::v1::NetworkPolicy;
+    cluster_queue proto::kueue_v1beta2::ClusterQueue, "k8s.io.api.kueue.v1beta2.ClusterQueue";
+    local_queue proto::kueue_v1beta2::LocalQueue, "k8s.io.api.kueue.v1beta2.LocalQueue";
+    resource_flavor proto::kueue_v1beta2::ResourceFlavor, "k8s.io.api.kueue.v1beta2.ResourceFlavor";
+    workload_priority_class proto::kueue_v1beta2::WorkloadPriorityClass, "k8s.io.api.kueue.v1beta2.WorkloadPriorityClass";
+    cohort proto::kueue_v1beta2::Cohort, "k8s.io.api.kueue.v1beta2.Cohort";
     status meta_v1::Status, "k8s.io.apimachinery.pkg.apis.meta.v1.Status";
     delete_options meta_v1::DeleteOptions, "k8s.io.apimachinery.pkg.apis.meta.v1.DeleteOptions";
 }

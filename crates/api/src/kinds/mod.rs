@@ -7,6 +7,7 @@ pub mod endpoint_slice;
 pub mod endpoints;
 pub mod event;
 pub(crate) mod job;
+pub mod kueue;
 mod lease;
 mod namespace;
 pub mod network_policy;
@@ -44,6 +45,11 @@ macro_rules! each_kind {
             batch_v1::Job,
             coordination_v1::Lease,
             discovery_v1::EndpointSlice,
+            kueue_v1beta2::ClusterQueue,
+            kueue_v1beta2::Cohort,
+            kueue_v1beta2::LocalQueue,
+            kueue_v1beta2::ResourceFlavor,
+            kueue_v1beta2::WorkloadPriorityClass,
             networking_v1::NetworkPolicy,
             rbac_v1::ClusterRoleBinding,
             rbac_v1::ClusterRole,
