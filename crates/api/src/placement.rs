@@ -1,0 +1,72 @@
+//! What the scheduler adds to Kubernetes' text in a Pod's `PodScheduled` message, and how other components read it.
+
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+
+use crate::time;
+
+/// Ends the message of a Pod or gang that waiting cannot help. Cordons and `node.kubernetes.io/` taints are temporary, so
+/// they never cause it. Neither does a cluster without nodes.
+pub const NEVER_FITS: &str = "It would not fit even if the nodes were empty.";
+
+/// The reason for a node that has free resources, but holds them for a reservation or a nominated Pod.
+pub const RESERVED_FOR_OTHERS: &str = "node(s) were reserved for other pods";
+
+const RESERVED: &str = "Reserved node ";
+const START_KNOWN: &str = "expected to start by ";
+
+/// Whether a `PodScheduled` message ends with [`NEVER_FITS`].
+pub fn never_fits(message: &str) -> bool {
+    message.ends_with(NEVER_FITS)
+}
+
+/// The nodes that a waiting Pod or its gang has reserved. Displayed as the last sentence of its message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reservation {
+    pub node: String,
+    /// How many more nodes its gang has reserved.
+    pub other_nodes: usize,
+    /// When deadlines end the Pods that it waits for. `None` if one of them has no deadline.
+    pub start: Option<DateTime<Utc>>,
+}
+
+impl fmt::Display for Reservation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{RESERVED}{}", self.node)?;
+        if self.other_nodes > 0 {
+            write!(f, " and {} more", self.other_nodes)?;
+        }
+        match self.start {
+            Some(start) => write!(f, "; {START_KNOWN}{}.", time::rfc3339(start)),
+            None => write!(f, "; expected to start when running Pods end."),
+        }
+    }
+}
+
+/// The reservation that a `PodScheduled` message announces.
+pub fn reservation(message: &str) -> Option<Reservation> {
+    let (nodes, start) = message.rsplit_once(RESERVED)?.1.strip_suffix('.')?.split_once("; ")?;
+    let (node, other_nodes) = match nodes.split_once(" and ") {
+        Some((node, more)) => (node, more.strip_suffix(" more")?.parse().ok()?),
+        None => (nodes, 0),
+    };
+    let start = start.strip_prefix(START_KNOWN).and_then(time::parse_rfc3339);
+    Some(Reservation { node: node.to_owned(), other_nodes, start })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reservation_is_read_back_from_the_message() {
+        let full = "0/2 nodes are available: 2 Insufficient cpu.";
+        for (other_nodes, start) in [(0, None), (3, DateTime::from_timestamp(1_800_000_000, 0))] {
+            let reserved = Reservation { node: "n1.example.com".into(), other_nodes, start };
+            assert_eq!(reservation(&format!("{full} {reserved}")), Some(reserved));
+        }
+        assert_eq!(reservation(full), None);
+        assert!(!never_fits(full) && never_fits(&format!("{full} {NEVER_FITS}")));
+    }
+}
