@@ -21,6 +21,7 @@ pub mod meta;
 pub mod names;
 pub mod network;
 pub mod node_features;
+pub mod placement;
 pub mod pod_security;
 pub mod ports;
 pub mod quantity;

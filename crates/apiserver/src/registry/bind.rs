@@ -57,7 +57,9 @@ fn assign(pod: &mut Pod, name: &str, node: &str, now: proto::meta_v1::Time) -> R
         )));
     }
     spec.node_name = node.to_string();
-    let conditions = &mut pod.status.get_or_insert_default().conditions;
+    let status = pod.status.get_or_insert_default();
+    status.nominated_node_name.clear();
+    let conditions = &mut status.conditions;
     conditions.retain(|condition| condition.r#type != "PodScheduled");
     conditions.push(PodCondition {
         r#type: "PodScheduled".into(),

@@ -42,6 +42,8 @@ pub struct DevArgs {
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
+    scheduler: super::scheduler_flags::SchedulerFlags,
+    #[command(flatten)]
     ranges: super::network::RangeFlags,
     #[command(flatten)]
     requests: RequestFlags,
@@ -127,6 +129,7 @@ pub async fn run(mut args: DevArgs, components: &mut Components) -> Result<Ready
         pod_defaults: PodDefaults { fallback_storage_class: true, ..args.pod_defaults },
         network,
         max_cluster_version: None,
+        scheduler: args.scheduler.settings(),
         node_grace: controllers::node::GRACE,
         metrics: metrics.clone(),
     };

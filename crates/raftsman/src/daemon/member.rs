@@ -45,6 +45,7 @@ pub struct Member {
     pub max_cluster_version: Option<u32>,
     /// How long a node may be silent before it counts as unreachable.
     pub node_grace: Duration,
+    pub scheduler: ::scheduler::Settings,
     pub metrics: Metrics,
 }
 
@@ -118,7 +119,8 @@ impl Member {
         };
         controllers::start(components, config).await?;
         let client = remote::connect(&remote::within(&remote, &inside)?)?;
-        let config = ::scheduler::Config { client, holder, prefer, metrics: metrics.plane.clone(), ready: None };
+        let settings = self.scheduler;
+        let config = ::scheduler::Config { client, holder, prefer, settings, metrics: metrics.plane.clone(), ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
             snapshots::start(components, settings, &name, home, &metrics.plane).await?;

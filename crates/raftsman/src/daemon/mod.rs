@@ -35,6 +35,7 @@ mod metrics;
 pub mod needs;
 mod network;
 mod pod_defaults;
+mod scheduler_flags;
 mod process;
 mod ready;
 pub mod registries;

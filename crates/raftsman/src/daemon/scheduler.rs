@@ -18,6 +18,8 @@ pub struct SchedulerArgs {
     pub common: Common,
     #[command(flatten)]
     remote: RemoteFlags,
+    #[command(flatten)]
+    flags: super::scheduler_flags::SchedulerFlags,
 }
 
 pub async fn run(args: SchedulerArgs, components: &mut Components) -> Result<Ready, Failure> {
@@ -27,6 +29,7 @@ pub async fn run(args: SchedulerArgs, components: &mut Components) -> Result<Rea
         // No raft leader is beside it: nobody is preferred, and the lease's end decides.
         prefer: watch::channel(false).1,
         metrics: args.remote.metrics(components).await?.plane,
+        settings: args.flags.settings(),
         ready: None,
     };
     start(components, config).await?;

@@ -47,6 +47,8 @@ pub struct ServerArgs {
     #[command(flatten)]
     pod_defaults: PodDefaults,
     #[command(flatten)]
+    scheduler: super::scheduler_flags::SchedulerFlags,
+    #[command(flatten)]
     network: super::network::ClusterNetworkFlags,
     #[command(flatten)]
     certificates: CertificateFlags,
@@ -157,6 +159,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         pod_defaults: args.pod_defaults,
         network: args.network.requested(managed.as_ref().is_some_and(Managed::is_initializing)),
         max_cluster_version: args.group.version.max_cluster_version,
+        scheduler: args.scheduler.settings(),
         node_grace: args.controllers.node_grace(),
         metrics,
     };
