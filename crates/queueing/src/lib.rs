@@ -1,0 +1,1 @@
+//! Decides which queued workloads get quota.
