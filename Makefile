@@ -68,7 +68,8 @@ demo: rocksdb
 	@scripts/demo.sh "$(TARGET)/debug/raftsman"
 
 # All commands name the whole workspace, so that they share what they compile. The suites start the binaries, so these
-# are built first; they begin all at once and take turns (tests/src/turn.rs).
+# are built first; they begin all at once and take turns (tests/src/turn.rs). The Docker suite runs alone: its six daemons
+# share one cgroup, which gets no more CPU time than each container of any other test.
 test: rocksdb peers
 	@scripts/needs.sh test
 	@scripts/python.sh
@@ -76,7 +77,8 @@ test: rocksdb peers
 	scripts/console.sh unit
 	cargo build --locked --workspace --bins
 	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests
-	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites
+	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites -- --skip docker::
+	cargo test --locked --workspace --test suites -- docker::
 
 test-install: dist
 	tests/install/run.sh dist
