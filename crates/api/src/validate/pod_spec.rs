@@ -2,7 +2,7 @@
 //!
 //! Most fields that neither the scheduler nor any agent honours are taken as they are. [`crate::warnings`] tells of them.
 
-use proto::core_v1::{PodSpec, PodTemplateSpec};
+use proto::core_v1::{PodGang, PodSpec, PodTemplateSpec};
 
 use super::meta::{annotations, labels};
 use super::{affinity, complain, container, dns, one_of, resources, scheduling, security, volume};
@@ -67,7 +67,24 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
     deadline(spec.active_deadline_seconds, &at.child("activeDeadlineSeconds"), errors);
     deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     required_features(&spec.required_node_features, &at.child("requiredNodeFeatures"), errors);
+    if let Some(gang) = &spec.gang {
+        pod_gang(gang, &at.child("gang"), errors);
+    }
     named(spec, at, errors);
+}
+
+fn pod_gang(gang: &PodGang, at: &Path<'_>, errors: &mut Errors) {
+    if gang.name.is_empty() {
+        errors.push(Error::required(&at.child("name"), ""));
+    } else {
+        complain(names::dns_subdomain(&gang.name), &gang.name, &at.child("name"), errors);
+    }
+    if gang.min_count < 1 {
+        errors.push(Error::invalid(&at.child("minCount"), gang.min_count, "must be greater than or equal to 1"));
+    }
+    if !gang.topology_key.is_empty() {
+        complain(names::label_key(&gang.topology_key), &gang.topology_key, &at.child("topologyKey"), errors);
+    }
 }
 
 fn required_features(features: &[String], at: &Path<'_>, errors: &mut Errors) {

@@ -29,7 +29,7 @@ pub fn cells(job: &Job, now: Instant) -> Vec<Value> {
     let selector = job.spec.as_ref().and_then(|spec| spec.selector.clone());
     vec![
         columns::name(job.meta()),
-        json!(JobState::of(job).word()),
+        json!(state::status_word(job)),
         json!(state::completions(job)),
         json!(duration(job, now)),
         columns::age(job.meta(), now),

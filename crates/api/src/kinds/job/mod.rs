@@ -1,6 +1,8 @@
 //! Jobs.
 
 mod columns;
+pub mod demand;
+pub mod gang;
 mod generated;
 mod policy;
 pub mod record;

@@ -19,7 +19,7 @@ pub const INTERRUPTED: &str = "raftsman.io/interrupted";
 /// What a Job is doing, or how it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobState {
-    /// Other Jobs must end first, or its CronJob has no free slot; it has no Pods yet.
+    /// Other Jobs must end first, or its CronJob has no free slot, or its queue has not admitted it; it creates no Pods.
     Waiting,
     /// Its Pods run, or are about to.
     Running,
@@ -50,10 +50,7 @@ impl JobState {
         let status = job.status.as_ref();
         let holds = |state: &JobState| match state {
             JobState::Terminating => job.is_deleting(),
-            JobState::Waiting => {
-                let mut dependencies = status.iter().flat_map(|status| &status.dependencies);
-                dependencies.any(|dependency| dependency.state == STATE_WAITING) || cron_slot::request(job).is_some()
-            }
+            JobState::Waiting => waits_for_jobs(job) || lacks_admission(job),
             _ => status.is_some_and(|status| state.condition(status).is_some()),
         };
         let order = [
@@ -73,7 +70,7 @@ impl JobState {
         matches!(self, JobState::Complete | JobState::Failed)
     }
 
-    /// The word of kubectl's STATUS column. Where a condition says that a Job is in this state, it is that condition's type.
+    /// The name of the state in tables and RPCs. Where a condition says that a Job is in this state, it is that condition's type.
     pub fn word(self) -> &'static str {
         match self {
             JobState::Waiting => "Waiting",
@@ -91,6 +88,30 @@ impl JobState {
     /// condition.
     pub fn condition(self, status: &JobStatus) -> Option<&JobCondition> {
         condition::find(&status.conditions, self.word()).filter(|condition| condition.status == "True")
+    }
+}
+
+/// Whether a dependency or the slot of its CronJob is missing.
+fn waits_for_jobs(job: &Job) -> bool {
+    let mut dependencies = job.status.iter().flat_map(|status| &status.dependencies);
+    dependencies.any(|dependency| dependency.state == STATE_WAITING) || cron_slot::request(job).is_some()
+}
+
+fn lacks_admission(job: &Job) -> bool {
+    let queue = job.status.as_ref().and_then(|status| status.queue.as_ref());
+    queue.is_some_and(|queue| queue.admission.is_none() || queue.eviction.is_some())
+}
+
+/// Whether the Job is unfinished and queued, and either not admitted or being evicted.
+pub fn is_held(job: &Job) -> bool {
+    lacks_admission(job) && !JobState::of(job).is_finished()
+}
+
+/// The word of kubectl's STATUS column: that of its state, or `Queued` for a Job that waits only for its queue.
+pub fn status_word(job: &Job) -> &'static str {
+    match JobState::of(job) {
+        JobState::Waiting if !waits_for_jobs(job) => "Queued",
+        state => state.word(),
     }
 }
 
@@ -132,8 +153,15 @@ pub fn ended_at(job: &Job) -> Option<Instant> {
     time::opt(&end.last_transition_time)
 }
 
-/// "waits for extract, transform; not found: extract": the dependencies that are not met yet, or else a slot.
+/// "waits for extract, transform; not found: extract": the dependencies that are not met yet, or else a slot or quota.
 pub fn waits_for(job: &Job, status: &JobStatus) -> String {
+    if let Some(queue) = status.queue.as_ref().filter(|_| !waits_for_jobs(job)) {
+        let reserved = condition::find(&status.conditions, super::demand::QUOTA_RESERVED);
+        let refusal = reserved.filter(|reserved| reserved.status == "False").map(|reserved| &reserved.message);
+        let cause = refusal.or(queue.eviction.as_ref().map(|eviction| &eviction.message));
+        let cause = cause.map(|message| format!(": {}", crate::text::printable(message))).unwrap_or_default();
+        return format!("waits in the queue {}{cause}", queue.name);
+    }
     let waiting = status.dependencies.iter().filter(|dependency| dependency.state == STATE_WAITING);
     let names: Vec<&str> = waiting.map(|dependency| dependency.name.as_str()).collect();
     if let Some(request) = cron_slot::request(job).filter(|_| names.is_empty()) {

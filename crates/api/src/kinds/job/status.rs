@@ -11,8 +11,11 @@ use super::state::JobState;
 use crate::condition::{is_false, is_true};
 use crate::field::{Error, Errors, Omitted, Path};
 use crate::indexes::{Indexes, is_indexed};
+use crate::quantity::Quantity;
 use crate::time::{self, Instant};
 use crate::validate::{IMMUTABLE, non_negative};
+
+const TEXT_MAX: usize = 1024;
 
 /// The new status of a Job. Most rules hold only for what changes, so that a Job that breaks one by a changed spec can
 /// still be written.
@@ -28,11 +31,36 @@ pub(super) fn status(new: &Job, old: &Job, errors: &mut Errors) {
     indexes(new, &after, &before, errors);
     never_back(new, &after, &before, errors);
     causes(&after, errors);
+    queue(&after, errors);
+}
+
+/// Bounds `status.queue`, from which the quota in use is derived.
+fn queue(status: &JobStatus, errors: &mut Errors) {
+    let Some(queue) = &status.queue else { return };
+    let at = Path::new("status.queue");
+    non_negative(Some(i64::from(queue.evictions)), &at.child("evictions"), errors);
+    non_negative(Some(queue.past_execution_seconds), &at.child("pastExecutionSeconds"), errors);
+    if let Some(eviction) = &queue.eviction {
+        let texts = [("eviction.reason", &eviction.reason), ("eviction.message", &eviction.message)];
+        let too_long = texts.into_iter().filter(|(_, text)| text.len() > TEXT_MAX);
+        errors.extend(too_long.map(|(name, _)| Error::too_long(&at.child(name), TEXT_MAX)));
+    }
+    let Some(admission) = &queue.admission else { return };
+    let at = at.child("admission");
+    if admission.cluster_queue.is_empty() {
+        errors.push(Error::required(&at.child("clusterQueue"), ""));
+    }
+    non_negative(Some(i64::from(admission.count)), &at.child("count"), errors);
+    for (name, amount) in &admission.requests {
+        if !Quantity::try_from(amount).is_ok_and(|amount| amount.signum() >= 0) {
+            let detail = "must be greater than or equal to 0";
+            errors.push(Error::invalid(&at.child("requests").key(name), &amount.string, detail));
+        }
+    }
 }
 
 /// Bounds `waiting` and `failures`, which are copied into records, events and tables.
 fn causes(status: &JobStatus, errors: &mut Errors) {
-    const TEXT_MAX: usize = 1024;
     const FAILURES_MAX: usize = crate::why::failure::GROUPS_MAX + 1;
     let mut check = |at: &Path<'_>, pods: i32, texts: &[(&str, &String)]| {
         non_negative(Some(i64::from(pods)), &at.child("pods"), errors);
@@ -138,7 +166,8 @@ fn times(job: &Job, new: &JobStatus, old: &JobStatus, errors: &mut Errors) {
     }
     let suspended = job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
     let resuming = is_true(&old.conditions, "Suspended") && is_false(&new.conditions, "Suspended");
-    if started_before.is_some() && started != started_before && !suspended && !resuming {
+    let stopped = suspended || super::demand::is_evicted(new);
+    if started_before.is_some() && started != started_before && !stopped && !resuming {
         let detail = "field is immutable for unsuspended job once set";
         errors.push(Error::invalid(&status.child("startTime"), shown(started), detail));
     }

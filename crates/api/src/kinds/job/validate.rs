@@ -4,7 +4,7 @@ use proto::batch_v1::{Job, JobSpec};
 use proto::core_v1::{Affinity, PodTemplateSpec};
 
 use super::generated::{CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
-use super::policy;
+use super::{gang, policy};
 use crate::field::{Error, Errors, Omitted, Path};
 use crate::indexes::{INDEXED, is_indexed};
 use crate::meta::{Object, same_content};
@@ -117,12 +117,20 @@ pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     policy::failure(spec, &at.child("podFailurePolicy"), errors);
     policy::success(spec, &at.child("successPolicy"), errors);
     policy::replacement(spec, &at.child("podReplacementPolicy"), errors);
+    gang::validate(spec, &at.child("scheduling"), errors);
     template(spec, at, errors);
 }
 
 fn template(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     let template = spec.template.clone().unwrap_or_default();
     pod_spec::template(&template, &at.child("template"), Owner::Job, errors);
+    if template.spec.as_ref().is_some_and(|pod| pod.gang.is_some()) {
+        errors.push(Error::forbidden(&at.child("template.spec.gang"), "is set from the Job's spec.scheduling"));
+    }
+    if template.spec.as_ref().is_some_and(|pod| pod.job_deadline.is_some()) {
+        let detail = "is set from the Job's spec.activeDeadlineSeconds";
+        errors.push(Error::forbidden(&at.child("template.spec.jobDeadline"), detail));
+    }
     let policy = template.spec.as_ref().map_or("", |spec| &spec.restart_policy);
     let at = at.child("template.spec.restartPolicy");
     match policy {
@@ -238,6 +246,7 @@ fn unchanged(new: &JobSpec, old_job: &Job, errors: &mut Errors) {
     same!(backoff_limit_per_index, "backoffLimitPerIndex", |value| *value);
     same!(managed_by, "managedBy", Option::clone);
     same!(success_policy, "successPolicy", |_| Omitted);
+    gang::validate_update(new, old, &spec.child("scheduling"), errors);
 }
 
 /// The template may change only while the Job is suspended and has no Pods, and then only where Pods are placed and what

@@ -1,0 +1,200 @@
+//! When a queued Job asks for quota, and for how many Pods. The queue controller, the Job controller and the API server
+//! all read this from the stored Job, so they agree.
+//!
+//! A Job asks only for what it could use at once. So it never holds quota that a Job it depends on needs.
+
+use proto::batch_v1::{Job, JobAdmission, JobCondition, JobDependency, JobDependencyStatus, JobSpec, JobStatus};
+
+use super::gang;
+use super::state::{JobState, other_manager};
+use crate::dependency::{self, INDEX_COMPLETE, STATE_MET, STATE_PARTIAL};
+use crate::indexes::{Indexes, is_indexed};
+use crate::meta::Object;
+use crate::time::{self, Instant};
+use crate::why::reason;
+use crate::{condition, cron_slot, queue};
+
+/// The condition that says whether a queued Job holds quota, and if not, why.
+pub const QUOTA_RESERVED: &str = "QuotaReserved";
+/// The condition that says whether a queued Job may have Pods.
+pub const ADMITTED: &str = "Admitted";
+/// The condition that is true from an eviction until the next admission.
+pub const EVICTED: &str = "Evicted";
+
+/// The Pods for which a Job asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// As many as it can run at once.
+    pub count: i32,
+    /// As few as it accepts.
+    pub min_count: i32,
+}
+
+/// The work that a Job has left, as the number of Pods that could do it at once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Work {
+    /// Without the indexes that wait for a dependency.
+    pub runnable: i32,
+    /// How many Pods must start together: 1, or what remains of a gang.
+    pub together: i32,
+}
+
+impl Work {
+    /// `settled`: the indexes that need no more Pods. `status` gives the state of `dependencies` and of the queue.
+    pub fn of(
+        spec: &JobSpec,
+        dependencies: &[JobDependency],
+        status: &JobStatus,
+        succeeded: i32,
+        settled: &Indexes,
+    ) -> Work {
+        let parallelism = spec.parallelism.unwrap_or(1);
+        let both = |count: i32| (count, count);
+        let (runnable, possible) = match spec.completions {
+            Some(completions) if is_indexed(spec) => open(completions, dependencies, &status.dependencies, settled),
+            Some(completions) => both(completions.saturating_sub(succeeded)),
+            // After its first success, a work queue gets new Pods only to finish what an eviction has interrupted.
+            None if succeeded > 0 && is_evicted(status) => both(parallelism.saturating_sub(succeeded).max(1)),
+            None if succeeded > 0 => both(0),
+            None => both(parallelism),
+        };
+        let together = gang::min_count(spec).unwrap_or(1).min(parallelism).min(possible);
+        Work { runnable: runnable.min(parallelism).max(0), together: together.max(0) }
+    }
+
+    /// Whether enough Pods can start now.
+    pub fn can_start(self) -> bool {
+        self.runnable >= self.together.max(1)
+    }
+}
+
+/// How many unsettled indexes can run now, and how many can run now or later.
+fn open(completions: i32, on: &[JobDependency], known: &[JobDependencyStatus], settled: &Indexes) -> (i32, i32) {
+    let (mut runnable, mut possible) = (settled.missing(completions), settled.missing(completions));
+    for (_, known) in on.iter().zip(known).filter(|(on, _)| on.condition == INDEX_COMPLETE) {
+        let open = Indexes::known(&known.indexes, completions);
+        runnable = runnable.common(&open);
+        if known.state == STATE_MET {
+            possible = possible.common(&open);
+        }
+    }
+    let count = |indexes: Indexes| i32::try_from(indexes.len()).unwrap_or(i32::MAX);
+    (count(runnable), count(possible))
+}
+
+/// Whether the Job has been evicted and not admitted again.
+pub fn is_evicted(status: &JobStatus) -> bool {
+    status.queue.as_ref().is_some_and(|queue| queue.eviction.is_some())
+}
+
+/// What a queued Job asks for, whether it is admitted or not; `None` if it could not run now even with quota.
+pub fn of(job: &Job) -> Option<Demand> {
+    let (spec, status) = (job.spec.as_ref()?, job.status.as_ref()?);
+    status.queue.as_ref()?;
+    let ends = [JobState::Succeeding, JobState::Failing, JobState::Complete, JobState::Failed];
+    let has_ended = job.is_deleting() || ends.iter().any(|end| end.condition(status).is_some());
+    let lacks_slot = cron_slot::needed_from(job).is_some() && !condition::is_true(&status.conditions, cron_slot::CONDITION);
+    if has_ended || lacks_slot || spec.suspend == Some(true) || other_manager(spec).is_some() || parked(job).is_some() {
+        return None;
+    }
+    let dependencies = dependency::of(job);
+    let is_open = |(on, known): (&JobDependency, &JobDependencyStatus)| {
+        on.name == known.name && [STATE_MET, STATE_PARTIAL].contains(&known.state.as_str())
+    };
+    if dependencies.len() != status.dependencies.len() || !dependencies.iter().zip(&status.dependencies).all(is_open) {
+        return None;
+    }
+    let known = |text: &str| Indexes::known(text, spec.completions.unwrap_or_default());
+    let settled = known(&status.completed_indexes).union(&known(status.failed_indexes.as_deref().unwrap_or_default()));
+    let work = Work::of(spec, &dependencies, status, status.succeeded, &settled);
+    let least = queue::min_parallelism(job.meta()).unwrap_or(work.runnable);
+    work.can_start().then(|| Demand { count: work.runnable, min_count: least.clamp(work.together, work.runnable) })
+}
+
+/// The quota that the Job holds.
+pub fn held(job: &Job) -> Option<&JobAdmission> {
+    queue::of_job(job)?.admission.as_ref().filter(|_| !JobState::of(job).is_finished())
+}
+
+/// The condition of a Job that asks for no quota because its Pods cannot be created, or fit no node.
+pub fn parked(job: &Job) -> Option<&JobCondition> {
+    let reserved = condition::find(&job.status.as_ref()?.conditions, QUOTA_RESERVED)?;
+    let is_parked = [reason::FAILED_CREATE, reason::UNSCHEDULABLE].contains(&reserved.reason.as_str());
+    (reserved.status == "False" && is_parked).then_some(reserved)
+}
+
+/// The seconds that remain of the Job's `max-exec-time-seconds` at its next or current admission.
+fn execution_seconds(job: &Job, status: &JobStatus) -> Option<i64> {
+    let past = status.queue.as_ref()?.past_execution_seconds;
+    Some(queue::max_exec_seconds(job.meta())?.saturating_sub(past).max(0))
+}
+
+/// For how long the Job can run at most, from its admission.
+pub fn max_run_seconds(job: &Job) -> Option<i64> {
+    let execution = job.status.as_ref().and_then(|status| execution_seconds(job, status));
+    execution.into_iter().chain(job.spec.as_ref()?.active_deadline_seconds).min()
+}
+
+/// When an admitted Job with this status reaches its `max-exec-time-seconds`.
+pub fn execution_deadline(job: &Job, status: &JobStatus) -> Option<Instant> {
+    let admitted = time::opt(&status.queue.as_ref()?.admission.as_ref()?.time)?;
+    Some(time::later(admitted, execution_seconds(job, status)?))
+}
+
+/// When a started Job is stopped at the latest.
+pub fn deadline(job: &Job) -> Option<Instant> {
+    deadline_with(job, job.status.as_ref()?)
+}
+
+/// The same for a status that is not stored yet.
+pub fn deadline_with(job: &Job, status: &JobStatus) -> Option<Instant> {
+    let active = time::opt(&status.start_time).zip(job.spec.as_ref()?.active_deadline_seconds);
+    active.map(|(start, seconds)| time::later(start, seconds)).into_iter().chain(execution_deadline(job, status)).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn demand(spec: &Value, status: &Value, min_parallelism: &str) -> Option<(i32, i32)> {
+        let mut job = json!({"metadata": {"annotations": {queue::MIN_PARALLELISM: min_parallelism}}, "spec": spec, "status": status});
+        job["status"]["queue"]["name"] = json!("q");
+        let job = proto::json::decode::<Job>(job.to_string().as_bytes()).expect("valid JSON").value;
+        of(&job).map(|demand| (demand.count, demand.min_count))
+    }
+
+    #[test]
+    fn a_job_asks_for_what_it_can_run_at_once() {
+        let ten = json!({"parallelism": 4, "completions": 10});
+        assert_eq!(demand(&ten, &json!({}), ""), Some((4, 4)));
+        assert_eq!(demand(&ten, &json!({}), "2"), Some((4, 2)));
+        assert_eq!(demand(&ten, &json!({"succeeded": 9}), "2"), Some((1, 1)));
+        assert_eq!(demand(&ten, &json!({"succeeded": 10}), ""), None);
+        assert_eq!(demand(&json!({"parallelism": 0}), &json!({}), ""), None);
+        assert_eq!(demand(&json!({"suspend": true}), &json!({}), ""), None);
+        let workers = json!({"parallelism": 3});
+        assert_eq!(demand(&workers, &json!({"succeeded": 1}), ""), None);
+        assert_eq!(demand(&workers, &json!({"succeeded": 1, "queue": {"eviction": {}}}), ""), Some((2, 2)));
+    }
+
+    #[test]
+    fn indexes_that_wait_for_a_dependency_ask_for_nothing() {
+        let mut spec = json!({
+            "parallelism": 4, "completions": 10, "completionMode": "Indexed",
+            "dependsOn": [{"name": "a", "condition": "IndexComplete"}],
+        });
+        let status = |state: &str, open: &str, done: &str| {
+            json!({"dependencies": [{"name": "a", "state": state, "indexes": open}], "completedIndexes": done})
+        };
+        assert_eq!(demand(&spec, &json!({}), ""), None, "it has not been reconciled");
+        assert_eq!(demand(&spec, &status("Waiting", "", ""), ""), None);
+        assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", "0"), ""), Some((2, 2)));
+        assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", "0-2"), ""), None);
+        spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
+        assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", ""), ""), None, "too few for the gang");
+        assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-4", ""), "1"), Some((4, 4)));
+        assert_eq!(demand(&spec, &status(STATE_MET, "0-2", ""), ""), Some((3, 3)), "no more will open");
+    }
+}

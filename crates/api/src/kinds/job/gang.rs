@@ -1,0 +1,150 @@
+//! `spec.scheduling`: its validation, and the `spec.gang` that it gives to Pods.
+
+use proto::batch_v1::{JobSchedulingConfiguration, JobSpec};
+use proto::core_v1::PodGang;
+
+use crate::field::{Error, Errors, Omitted, Path};
+use crate::names;
+use crate::validate::{complain, immutable};
+
+/// The reason of the condition `DisruptionTarget` on a Pod that the scheduler preempts.
+pub const PREEMPTED: &str = "PreemptionByScheduler";
+
+/// How many Pods must start together; `None` if the Job is not a gang. The default is not stored, so that it follows
+/// `parallelism`.
+pub fn min_count(spec: &JobSpec) -> Option<i32> {
+    let gang = spec.scheduling.as_ref()?.scheduling_policy.as_ref()?.gang.as_ref()?;
+    Some(gang.min_count.or(spec.parallelism).unwrap_or(1))
+}
+
+/// Whether the preemption of one Pod stops all Pods of the Job.
+pub fn is_preempted_whole(spec: &JobSpec) -> bool {
+    let mode = spec.scheduling.as_ref().and_then(|scheduling| scheduling.disruption_mode.as_ref());
+    min_count(spec).is_some() && mode.is_none_or(|mode| mode.single.is_none())
+}
+
+/// `spec.gang` of a new Pod of the Job with this uid, of which `together` Pods must start together.
+pub fn of_pod(spec: &JobSpec, uid: &str, together: i32) -> Option<PodGang> {
+    let topology = spec.scheduling.as_ref()?.scheduling_constraints.as_ref().and_then(|it| it.topology.first());
+    (topology.is_some() || min_count(spec).is_some()).then(|| PodGang {
+        name: uid.to_owned(),
+        min_count: together.max(1),
+        topology_key: topology.map(|topology| topology.key.clone()).unwrap_or_default(),
+        preempt_together: is_preempted_whole(spec),
+    })
+}
+
+/// `at` is the path of `spec.scheduling`.
+pub(super) fn validate(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
+    let Some(scheduling) = &spec.scheduling else { return };
+    if let Some(policy) = &scheduling.scheduling_policy {
+        let at = at.child("schedulingPolicy");
+        exactly_one([("basic", policy.basic.is_some()), ("gang", policy.gang.is_some())], &at, errors);
+        let (at, parallelism) = (at.child("gang.minCount"), spec.parallelism.unwrap_or(1));
+        match policy.gang.as_ref().and_then(|gang| gang.min_count) {
+            Some(count @ ..=0) => errors.push(Error::invalid(&at, count, "must be greater than or equal to 1")),
+            Some(count) if count > parallelism => {
+                let detail = format!("must not be greater than parallelism ({parallelism})");
+                errors.push(Error::invalid(&at, count, &detail));
+            }
+            _ => {}
+        }
+    }
+    let topology = at.child("schedulingConstraints.topology");
+    match scheduling.scheduling_constraints.as_ref().map_or(&[][..], |constraints| &constraints.topology) {
+        [] => {}
+        [one] if one.key.is_empty() => errors.push(Error::required(&topology.index(0).child("key"), "")),
+        [one] => complain(names::label_key(&one.key), &one.key, &topology.index(0).child("key"), errors),
+        many => errors.push(Error::too_many(&topology, many.len(), 1)),
+    }
+    if let Some(mode) = &scheduling.disruption_mode {
+        let at = at.child("disruptionMode");
+        exactly_one([("single", mode.single.is_some()), ("all", mode.all.is_some())], &at, errors);
+        if mode.all.is_some() && min_count(spec).is_none() {
+            let detail = "the disruptionMode `all` is not supported with the Basic scheduling policy";
+            errors.push(Error::invalid(&at, "", detail));
+        }
+    }
+}
+
+fn exactly_one([(first, has_first), (second, has_second)]: [(&str, bool); 2], at: &Path<'_>, errors: &mut Errors) {
+    if has_first && has_second {
+        let detail = format!("must specify exactly one of: `{first}`, `{second}`");
+        errors.push(Error::invalid(at, format!("{{{first}, {second}}}"), &detail));
+    } else if !has_first && !has_second {
+        errors.push(Error::invalid(at, "", &format!("must specify one of: `{first}`, `{second}`")));
+    }
+}
+
+/// Only `gang.minCount` may change.
+pub(super) fn validate_update(new: &JobSpec, old: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
+    let (Some(new), Some(old)) = (&new.scheduling, &old.scheduling) else {
+        return immutable(&new.scheduling, &old.scheduling, at, |_| Omitted, errors);
+    };
+    let is_gang = |it: &JobSchedulingConfiguration| it.scheduling_policy.as_ref().map(|policy| policy.gang.is_some());
+    if is_gang(new) != is_gang(old) {
+        let detail = "field is immutable, except for gang.minCount";
+        errors.push(Error::invalid(&at.child("schedulingPolicy"), Omitted, detail));
+    }
+    let constraints = at.child("schedulingConstraints");
+    immutable(&new.scheduling_constraints, &old.scheduling_constraints, &constraints, |_| Omitted, errors);
+    immutable(&new.disruption_mode, &old.disruption_mode, &at.child("disruptionMode"), |_| Omitted, errors);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GANG: &str = r#"{"schedulingPolicy":{"gang":{}}}"#;
+
+    fn spec(scheduling: &str) -> JobSpec {
+        let json = format!(r#"{{"parallelism":4,"scheduling":{scheduling}}}"#);
+        proto::json::decode::<JobSpec>(json.as_bytes()).expect("valid JSON").value
+    }
+
+    fn fields(check: impl FnOnce(&Path<'_>, &mut Errors)) -> String {
+        let mut errors = Errors::new();
+        check(&Path::new("s"), &mut errors);
+        errors.into_iter().map(|error| error.field).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn invalid_settings_are_named() {
+        for (scheduling, expected) in [
+            ("{}", ""),
+            (r#"{"schedulingPolicy":{"gang":{"minCount":4}},"disruptionMode":{"all":{}}}"#, ""),
+            (r#"{"schedulingPolicy":{}}"#, "s.schedulingPolicy"),
+            (r#"{"schedulingPolicy":{"basic":{},"gang":{}}}"#, "s.schedulingPolicy"),
+            (r#"{"schedulingPolicy":{"gang":{"minCount":0}}}"#, "s.schedulingPolicy.gang.minCount"),
+            (r#"{"schedulingPolicy":{"gang":{"minCount":5}}}"#, "s.schedulingPolicy.gang.minCount"),
+            (r#"{"schedulingConstraints":{"topology":[{"key":"a b"}]}}"#, "s.schedulingConstraints.topology[0].key"),
+            (r#"{"schedulingConstraints":{"topology":[{"key":"a"},{"key":"b"}]}}"#, "s.schedulingConstraints.topology"),
+            (r#"{"disruptionMode":{}}"#, "s.disruptionMode"),
+            (r#"{"disruptionMode":{"all":{}}}"#, "s.disruptionMode"),
+        ] {
+            assert_eq!(fields(|at, errors| validate(&spec(scheduling), at, errors)), expected, "{scheduling}");
+        }
+    }
+
+    #[test]
+    fn only_min_count_can_change() {
+        for (new, expected) in [
+            (r#"{"schedulingPolicy":{"gang":{"minCount":2}}}"#, ""),
+            ("null", "s"),
+            ("{}", "s.schedulingPolicy"),
+            (r#"{"schedulingPolicy":{"basic":{}}}"#, "s.schedulingPolicy"),
+            (r#"{"schedulingPolicy":{"gang":{}},"disruptionMode":{"single":{}}}"#, "s.disruptionMode"),
+        ] {
+            assert_eq!(fields(|at, errors| validate_update(&spec(new), &spec(GANG), at, errors)), expected, "{new}");
+        }
+    }
+
+    #[test]
+    fn pods_get_a_gang_only_where_it_matters() {
+        assert_eq!(min_count(&spec(GANG)), Some(4));
+        assert!(of_pod(&spec(GANG), "u", 4).is_some_and(|gang| gang.preempt_together && gang.min_count == 4));
+        assert_eq!(of_pod(&spec(r#"{"schedulingPolicy":{"basic":{}}}"#), "u", 1), None);
+        let rack = of_pod(&spec(r#"{"schedulingConstraints":{"topology":[{"key":"rack"}]}}"#), "u", 1);
+        assert!(rack.is_some_and(|gang| gang.topology_key == "rack" && !gang.preempt_together));
+    }
+}
