@@ -1,4 +1,4 @@
-//! The peak memory of the server that a URL names, where it runs on this machine.
+//! The memory of the server that a URL names, where it runs on this machine.
 //!
 //! `/proc` tells which socket listens on the port and which process holds that socket, so the figure is
 //! the right process's, whatever else runs here.
@@ -8,12 +8,21 @@ use std::path::Path;
 
 /// Peak resident memory (VmHWM) in bytes of the process that listens on the URL's port; None where it is elsewhere.
 pub fn peak_of_server(url: &str) -> Option<u64> {
+    of_server(url, "VmHWM:")
+}
+
+/// The same for its current resident memory.
+pub fn resident_of_server(url: &str) -> Option<u64> {
+    of_server(url, "VmRSS:")
+}
+
+fn of_server(url: &str, field: &str) -> Option<u64> {
     let port = url.trim_end_matches('/').rsplit(':').next()?.parse().ok()?;
     let inode = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .find_map(|table| listening_inode(&fs::read_to_string(table).ok()?, port))?;
     let pid = holder_of(inode)?;
-    peak(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
+    bytes(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?, field)
 }
 
 /// The inode of the socket that listens on `port`, in the form of `/proc/net/tcp`.
@@ -38,8 +47,8 @@ fn holder_of(inode: u64) -> Option<u32> {
     })
 }
 
-fn peak(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+fn bytes(status: &str, field: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(field))?;
     let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kilobytes * 1024)
 }

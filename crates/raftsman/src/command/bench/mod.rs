@@ -8,7 +8,10 @@ mod growth;
 mod history;
 mod jobs;
 mod memory;
+mod queue;
+mod reservations;
 mod rival;
+mod simulation;
 mod store;
 mod sync;
 mod tool;
@@ -32,6 +35,12 @@ pub enum BenchCommand {
     /// Measure Pod throughput and the server's peak memory
     #[command(after_help = "Example:\n  raftsman bench jobs --pods 10000 --parallelism 2000")]
     Jobs(jobs::JobsArgs),
+    /// Measure how fast a backlog of Jobs drains, and the server's memory per waiting Job; needs simulated nodes
+    #[command(after_help = "Example:\n  raftsman bench queue --jobs 100000 --sizes 3000")]
+    Queue(queue::QueueArgs),
+    /// Measure the utilization of a full cluster, and how long whole-node Jobs wait in it; needs simulated nodes
+    #[command(after_help = "Example:\n  raftsman bench reservations --seconds 60")]
+    Reservations(reservations::ReservationsArgs),
     /// Measure the delay in creating Jobs when many CronJobs are due in the same minute
     #[command(after_help = "Example:\n  raftsman bench cron --cron-jobs 1000")]
     Cron(cron::CronArgs),
@@ -55,6 +64,8 @@ pub enum BenchCommand {
 pub async fn run(command: BenchCommand) -> Result<(), Failure> {
     match command {
         BenchCommand::Jobs(args) => jobs::run(args).await,
+        BenchCommand::Queue(args) => queue::run(args).await,
+        BenchCommand::Reservations(args) => reservations::run(args).await,
         BenchCommand::Cron(args) => cron::run(args).await,
         BenchCommand::History(args) => history::run(args).await,
         BenchCommand::Authorization(args) => {

@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Runs bench.sh before and after bench_kubernetes.py, with the same Jobs, and prints the ratio of the Pod rates. Needs micromamba and Go.
+#   bench_kubernetes.sh RAFTSMAN
+set -euo pipefail
+raftsman=$(realpath "${1:?usage: bench_kubernetes.sh RAFTSMAN}")
+cd "$(dirname "$0")/.."
+. scripts/env.sh
+export PODS="${PODS:-10000}" PARALLELISM="${PARALLELISM:-2000}" JOBS="${JOBS:-500}"
+
+version=1.34.3
+prefix="$RAFTSMAN_CACHE/kubernetes-$version"
+if [ ! -x "$prefix/bin/kube-scheduler" ]; then
+  command -v micromamba >/dev/null || { echo "bench_kubernetes.sh: install micromamba first" >&2; exit 1; }
+  micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "kubernetes-server=$version" >&2
+fi
+[ -x "$prefix/bin/kwok" ] || CGO_ENABLED=0 GOBIN="$prefix/bin" go install sigs.k8s.io/kwok/cmd/kwok@v0.8.0
+scripts/peers.sh etcd
+ln -sf "$RAFTSMAN_PEERS/etcd" "$prefix/bin/etcd"
+
+# Shows a command's report, and prints the rate of its first workload.
+pod_rate() {
+  local report
+  report=$("$@") || exit
+  echo "$report" >&2
+  sed -nE '1s/.* ([0-9]+) Pods\/s.*/\1/p' <<<"$report"
+}
+
+first=$(pod_rate scripts/bench.sh "$raftsman")
+theirs=$(pod_rate scripts/bench_kubernetes.py "$prefix/bin" "$PODS" "$PARALLELISM" "$JOBS")
+second=$(pod_rate scripts/bench.sh "$raftsman")
+third=$(pod_rate scripts/bench.sh "$raftsman")
+ours=$(printf '%s\n' "$first" "$second" "$third" | sort -n | sed -n 2p)
+echo "=> Raftsman $ours Pods/s ($first, $second, $third), Kubernetes $version $theirs Pods/s: $((ours / theirs)) times"

@@ -1,0 +1,49 @@
+//! Tiny forms of the benchmarks of queues and of real processes. Each must run to its end; no figure is judged.
+
+use std::process::Command;
+
+use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
+use tests::process::{Ran, binary, top};
+use tests::turn::LIGHT;
+
+fn names(client: &Client, kinds: &str) -> String {
+    client.kubectl_anywhere(&["get", kinds, "--all-namespaces", "--output=name"]).ok()
+}
+
+#[test]
+fn backlogs_drain_with_and_without_queues() {
+    let cluster = Cluster::start(&["--runtime", "simulated", "--reserve-after", "1s"]);
+    let client = cluster.client();
+    for queues in ["0", "3"] {
+        let report = client.raftsman(&["bench", "queue", "--jobs=12", "--sizes=5", "--queues", queues]).ok();
+        for part in [&format!("12 Jobs of 5 sizes in {queues} queues"), "kB a Job", "all 12 completed"] {
+            assert!(report.contains(part), "{part}: {report}");
+        }
+    }
+    let report = client.raftsman(&["bench", "reservations", "--seconds=1"]).ok();
+    assert!(report.contains("% of 1 nodes") && report.contains(" of 1 started"), "{report}");
+
+    let nodes = client.list("nodes", "raftsman.io/bench");
+    assert!(nodes.is_empty(), "the nodes keep the benchmark's label: {nodes:?}");
+    eventually(seconds(120), || match names(&client, "jobs,localqueues,clusterqueues,resourceflavors") {
+        left if left.trim().is_empty() => Ok(()),
+        left => Err(format!("the benchmarks left {left}")),
+    });
+}
+
+#[test]
+fn a_cluster_with_real_nodes_is_refused() {
+    let refusal = Cluster::shared("bench").raftsman(&["bench", "queue"]).fails(1);
+    assert!(refusal.contains("needs a cluster of simulated nodes"), "{refusal}");
+}
+
+#[test]
+fn real_processes_are_timed() {
+    let _turn = LIGHT.take();
+    let mut command = Command::new(top().join("scripts/netns.sh"));
+    command.arg(top().join("scripts/bench_processes.py")).arg(binary("raftsman"));
+    let report = Ran::run(command.args(["--tasks=4", "--parallel=2", "--rounds=1", "--steps=1", "--systems", "raftsman"])).ok();
+    let figures = report.lines().find(|line| line.starts_with("raftsman: "));
+    assert!(figures.is_some_and(|line| line.contains("tasks/s") && line.contains("in a chain")), "{report}");
+}
