@@ -11,6 +11,8 @@
 # make screenshots     save every view of the console, with sample data, to dist/screenshots
 # make peers           build the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
+# make bench-queues    measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
+# make bench-kubernetes  measure Jobs against tuned Kubernetes; needs micromamba
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
 # make test-console    test the console in Chromium with 10,000 Jobs
@@ -45,7 +47,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help console screenshots test-console demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench peers images rocksdb
+.PHONY: help console screenshots test-console demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -176,7 +178,15 @@ fix: rocksdb
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-bench: build peers
+bench-queues: build
+	@scripts/needs.sh test
+	scripts/bench_queue.sh "$(TARGET)/release/raftsman"
+	scripts/bench_processes.sh "$(TARGET)/release/raftsman"
+
+bench-kubernetes: build
+	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"
+
+bench: build peers bench-queues
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
 	scripts/bench_dns.sh "$(TARGET)/release/raftsman"

@@ -9,6 +9,7 @@ mod alert_rules;
 mod apply;
 mod audit;
 mod backups;
+mod benchmarks;
 mod certificates;
 mod chains;
 mod chaos;
