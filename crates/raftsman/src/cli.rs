@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use crate::command::connection::Connection;
 use crate::command::{
     bench, certificate, completion, cron, doctor, encryption, generate, image, job, join_token, member, node, pki,
-    recovery_key, snapshot, status, storage_class, token, ui, user, version, webhook,
+    queue, recovery_key, snapshot, status, storage_class, token, ui, user, version, webhook,
 };
 use crate::daemon::needs::Needs;
 use crate::daemon::{self, agent, apiserver, controllers, dev, scheduler, server, store};
@@ -47,6 +47,9 @@ pub enum Command {
     /// Manage CronJobs and preview their schedules
     #[command(subcommand, visible_aliases = ["cronjob", "cronjobs", "cj"])]
     Cron(cron::CronCommand),
+    /// Limit how many Jobs run at once, and share the cluster between teams
+    #[command(subcommand, visible_alias = "queues")]
+    Queue(queue::QueueCommand),
     /// Open the web console in a browser, signed in
     #[command(after_help = ui::HELP)]
     Ui(ui::UiArgs),
@@ -203,6 +206,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Version(args) => person(version::run(args)),
         Command::Status(args) => person(status::run(args)),
         Command::User(command) => person(user::run(command)),
+        Command::Queue(command) => person(queue::run(command)),
         Command::Webhook(command) => person(webhook::run(command)),
         Command::StorageClass(command) => person(storage_class::run(command)),
         Command::JoinToken(command) => person(join_token::run(command)),

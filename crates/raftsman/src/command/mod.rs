@@ -20,6 +20,7 @@ pub mod node;
 pub mod order;
 pub mod pki;
 pub mod print;
+pub mod queue;
 pub mod recovery_key;
 pub mod report;
 pub mod restored;

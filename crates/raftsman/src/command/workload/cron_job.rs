@@ -63,7 +63,7 @@ impl Scheduled<'_> {
                 "suspend": policy.suspend.then_some(true),
                 "successfulJobsHistoryLimit": policy.keep_successful,
                 "failedJobsHistoryLimit": policy.keep_failed,
-                "jobTemplate": {"metadata": {"labels": template.labels()}, "spec": self.job_spec},
+                "jobTemplate": {"metadata": {"labels": template.job_labels()}, "spec": self.job_spec},
             },
         }))
     }

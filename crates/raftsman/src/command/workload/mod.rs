@@ -6,7 +6,7 @@ mod after;
 pub mod cron_job;
 pub mod delivery;
 pub mod template;
-mod values;
+pub mod values;
 
 use api::indexes::INDEXED;
 use serde_json::{Value, json};
@@ -33,6 +33,9 @@ pub struct WorkloadArgs {
     /// How many indexes of the array run at once [default: all, up to 1000]
     #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
     parallel: Option<i32>,
+    /// Start the indexes that run at once all together, or none of them
+    #[arg(long, requires = "array")]
+    gang: bool,
     /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
     /// (default), Failed, Finished or IndexComplete. Repeatable
     #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
@@ -57,6 +60,9 @@ impl WorkloadArgs {
             spec["parallelism"] = json!(self.parallel.unwrap_or(size.min(DEFAULT_PARALLEL_MAX)));
             // A failed index must not stop the others.
             spec["backoffLimitPerIndex"] = spec["backoffLimit"].take();
+        }
+        if self.gang {
+            spec["scheduling"] = json!({"schedulingPolicy": {"gang": {"minCount": spec["parallelism"]}}});
         }
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         template::without_unset(spec)

@@ -30,7 +30,7 @@ pub struct TemplateArgs {
     /// How often to retry a failed command (each index of an array separately)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
     retries: i32,
-    /// Fail the Job after this long, such as 90s or 1h30m. Includes retries, but not the wait for dependencies
+    /// Fail the Job after this long, such as 90s or 1h30m. Includes retries, but not the wait for dependencies or in a queue
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     timeout: Option<u32>,
     /// Fail an attempt whose container has not started this long after it was assigned to a node
@@ -42,6 +42,12 @@ pub struct TemplateArgs {
     /// Mount a path of the node, or with CLAIM:PATH a PersistentVolumeClaim, into the container. Repeatable
     #[arg(short, long, value_name = "HOST_PATH[:PATH][:ro]", value_parser = values::volume)]
     volume: Vec<Volume>,
+    /// Wait in this queue until it has quota for the Job
+    #[arg(long, value_name = "NAME")]
+    queue: Option<String>,
+    /// The PriorityClass of the Pods, which also orders the Job in its queue
+    #[arg(long, value_name = "NAME")]
+    priority_class: Option<String>,
     /// Add a label to the created objects and their Pods. Repeatable
     #[arg(short, long, alias = "labels", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = values::label)]
     label: Vec<(String, String)>,
@@ -64,6 +70,13 @@ impl TemplateArgs {
         self.label.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
     }
 
+    /// The labels of a Job. Its Pods and its CronJob do not name the queue.
+    pub fn job_labels(&self) -> BTreeMap<&str, &str> {
+        let mut labels = self.labels();
+        labels.extend(self.queue.as_deref().map(|queue| (api::queue::QUEUE_LABEL, queue)));
+        labels
+    }
+
     /// Whether a `--volume` provides this path of the container.
     pub fn mounts(&self, path: &str) -> bool {
         self.volume.iter().any(|volume| std::path::Path::new(path).starts_with(&volume.container))
@@ -83,6 +96,7 @@ impl TemplateArgs {
                 "metadata": {"labels": self.labels()},
                 "spec": {
                     "restartPolicy": "Never",
+                    "priorityClassName": self.priority_class,
                     // Otherwise the command is PID 1, which ignores every signal that it has no handler for.
                     "shareProcessNamespace": true,
                     "containers": [self.container(process)],

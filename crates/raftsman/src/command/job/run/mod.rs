@@ -28,6 +28,7 @@ Examples:
   raftsman job run --image busybox -- echo hello
   raftsman job run --image busybox --array 10 --parallel 2 -- sh -c 'echo $JOB_COMPLETION_INDEX'
   raftsman job run --image busybox --name load --after extract --detach -- ./load.sh
+  raftsman job run --image busybox --queue nightly --array 4 --gang -- ./train.sh
   raftsman job run --image busybox --memory 1Gi --dry-run -o yaml -- date";
 
 #[derive(Debug, clap::Args)]
@@ -57,7 +58,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     let manifest = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
-        "metadata": {"name": name, "labels": workload.template.labels()},
+        "metadata": {"name": name, "labels": workload.template.job_labels()},
         "spec": workload.job_spec(BareName::Job),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
