@@ -108,6 +108,12 @@ impl Write {
         Self::metadata(kind, seen, MetadataWrite { remove_owner_uids, remove_finalizers, ..Default::default() })
     }
 
+    /// Sets an annotation without sending the object.
+    pub fn annotate(kind: &'static KindInfo, seen: &ObjectMeta, key: &str, value: &str) -> Write {
+        let annotations = [(key.to_owned(), value.to_owned())].into();
+        Self::metadata(kind, seen, MetadataWrite { annotations, ..Default::default() })
+    }
+
     fn metadata(kind: &'static KindInfo, seen: &ObjectMeta, change: MetadataWrite) -> Write {
         let write = MetadataWrite {
             resource: kind.group_resource(),
