@@ -35,6 +35,10 @@ pub const PODS: &str = "pods";
 pub const JOBS: &str = "raftsman.io/jobs";
 /// The annotation of a ClusterQueue that limits the number of its waiting workloads.
 pub const MAX_LENGTH: &str = "raftsman.io/max-length";
+/// The annotation of a ClusterQueue that says whether resources without a quota block a workload: one of [`QUOTA_CHECKS`].
+pub const QUOTA_CHECK: &str = "raftsman.io/quota-check";
+/// The values of [`QUOTA_CHECK`].
+pub const QUOTA_CHECKS: [&str; 2] = ["BlockUndeclared", "IgnoreUndeclared"];
 /// The label of a Namespace that rejects Jobs and Pods without a queue. Its value is `true`.
 pub const REQUIRE_QUEUE: &str = "raftsman.io/require-queue";
 /// The annotation of a queued bare Pod: its [`JobQueueStatus`] as JSON. Only the control plane can write it, or any other

@@ -23,7 +23,7 @@ pub(super) fn gates(gates: &[PodSchedulingGate], at: &Path<'_>, errors: &mut Err
 }
 
 /// Tolerations of taints.
-pub(super) fn tolerations(all: &[Toleration], at: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn tolerations(all: &[Toleration], at: &Path<'_>, errors: &mut Errors) {
     for (i, toleration) in all.iter().enumerate() {
         let at = at.index(i);
         let (operator, effect) = (at.child("operator"), at.child("effect"));

@@ -6,8 +6,10 @@ const MESH: &str = "no service mesh proxy is injected; connect directly, and res
 const SIDECAR: &str = "no sidecar or agent is injected; add it to the Pod's initContainers or to the image";
 const SECRETS: &str = "no secrets are injected; mount a Secret, or fetch them in an init container";
 const CLOUD_IDENTITY: &str = "no cloud credentials are injected; put them in a Secret, and mount it or use envFrom";
-const QUEUE: &str = "Kueue does not run here, so the Job is not queued; remove `suspend: true` to let it start";
-const GANG: &str = "there is no gang scheduling; make the Pods wait for each other when they start";
+const POD_GROUP: &str = "the Pods of a group are admitted one by one; use a Job with spec.scheduling for a gang";
+const TOPOLOGY: &str = "Kueue's topologies are not supported; use spec.scheduling.schedulingConstraints in the Job";
+const WORKLOAD: &str = "Workloads cannot be created or resized; the Job is queued as a whole";
+const GANG: &str = "Pod groups are not supported; use a Job with spec.scheduling.schedulingPolicy.gang";
 const NETWORK: &str = "CNI plugins do not run here; use hostNetwork to reach the node's other interfaces";
 const BANDWIDTH: &str = "bandwidth is not limited; limit it in the application";
 const APPARMOR: &str = "no AppArmor profile is applied; restrict the container with seccompProfile and capabilities";
@@ -35,7 +37,10 @@ const KEYS: &[(&str, &str)] = &[
     ("azure.workload.identity/use", CLOUD_IDENTITY),
     ("azure.workload.identity/client-id", CLOUD_IDENTITY),
     ("aadpodidbinding", CLOUD_IDENTITY),
-    ("kueue.x-k8s.io/queue-name", QUEUE),
+    ("kueue.x-k8s.io/pod-group-name", POD_GROUP),
+    ("kueue.x-k8s.io/podset-", TOPOLOGY),
+    ("kueue.x-k8s.io/prebuilt-workload-name", WORKLOAD),
+    ("kueue.x-k8s.io/elastic-job", WORKLOAD),
     ("scheduling.k8s.io/group-name", GANG),
     ("scheduling.x-k8s.io/pod-group", GANG),
     ("k8s.v1.cni.cncf.io/networks", NETWORK),

@@ -20,6 +20,7 @@ mod place;
 mod set;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use api::kind::KindInfo;
 use api::status::{self, StatusError};
@@ -106,7 +107,7 @@ pub(crate) fn applied(
 ) -> Result<(Value, Vec<ManagedFieldsEntry>), StatusError> {
     let message = message(info).ok_or_else(|| status::internal_error("this kind has no schema"))?;
     let (place, version) = (Place::of(message), info.api_version());
-    let entries = read(known, &version);
+    let entries = read(&versions::shown(info, known), &version);
     let (config, force) = (configuration.content, configuration.force);
     let mut answer = apply::apply(place, entries.clone(), (live, config), writer, force);
     if let Err(conflicts) = &answer
@@ -121,7 +122,31 @@ pub(crate) fn applied(
     if writer.manager == last_applied::MANAGER {
         last_applied::keep(&mut merged, config);
     }
-    Ok((merged, write(entries, &version)))
+    Ok((merged, versions::stored(info, write(entries, &version))))
+}
+
+/// The entries of the managers who own `spec.FIELD`.
+pub(crate) fn owners<'a>(
+    entries: &'a [ManagedFieldsEntry],
+    field: &str,
+) -> impl Iterator<Item = &'a ManagedFieldsEntry> + use<'a> {
+    let step = format!("f:{field}");
+    entries.iter().filter(move |entry| {
+        let fields = entry.fields_v1.as_ref().and_then(|fields| set::Set::parse(&fields.raw));
+        fields.is_some_and(|fields| fields.get("f:spec").is_some_and(|spec| spec.below.get(&step).is_some()))
+    })
+}
+
+/// Takes `spec.FIELD` from its managers, because the server has overridden their value.
+pub(crate) fn disown(entries: &mut [ManagedFieldsEntry], field: &str) {
+    for fields in entries.iter_mut().filter_map(|entry| entry.fields_v1.as_mut()) {
+        let (mut below, mut taken) = (set::Set::default(), set::Set::default());
+        below.add(format!("f:{field}"), true, set::Set::default());
+        taken.add("f:spec".to_owned(), false, below);
+        if let Some(owned) = set::Set::parse(&fields.raw) {
+            fields.raw = owned.without(&taken).json().to_string().into_bytes();
+        }
+    }
 }
 
 /// Whether a configuration fits the kind.

@@ -82,17 +82,29 @@ fn entries(kinds: &[&'static KindInfo], group: &str, version: &str) -> Vec<Entry
     entries
 }
 
-/// Groups with a version, the core group first; then those that only have reviews.
+/// Every group version: the core group first, then those that only have reviews. A group's first version is the preferred one.
 pub fn groups(kinds: &[&'static KindInfo]) -> Vec<(String, String)> {
     let mut groups: Vec<(String, String)> = Vec::new();
     let served = kinds.iter().map(|info| (info.group, info.version));
     let others = [("authentication.k8s.io", "v1"), ("authorization.k8s.io", "v1"), (usage::GROUP, usage::VERSION)];
     for (group, version) in served.chain(others) {
-        if !groups.iter().any(|(known, _)| known == group) {
+        if !groups.iter().any(|known| (known.0.as_str(), known.1.as_str()) == (group, version)) {
             groups.push((group.to_string(), version.to_string()));
         }
     }
     groups
+}
+
+/// Each group once, with its versions.
+fn versions_by_group(kinds: &[&'static KindInfo]) -> Vec<(String, Vec<String>)> {
+    let mut all: Vec<(String, Vec<String>)> = Vec::new();
+    for (group, version) in groups(kinds) {
+        match all.iter_mut().find(|(known, _)| *known == group) {
+            Some((_, versions)) => versions.push(version),
+            None => all.push((group, vec![version])),
+        }
+    }
+    all
 }
 
 pub fn known(kinds: &[&'static KindInfo], group: &str, version: &str) -> bool {
@@ -104,23 +116,24 @@ pub fn core_versions() -> Response {
     answer::json(200, &json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}))
 }
 
-fn group_value(group: &str, version: &str) -> Value {
-    let preferred = json!({"groupVersion": format!("{group}/{version}"), "version": version});
-    json!({"name": group, "versions": [preferred.clone()], "preferredVersion": preferred})
+fn group_value(group: &str, versions: &[String]) -> Value {
+    let value = |version: &String| json!({"groupVersion": format!("{group}/{version}"), "version": version});
+    let versions: Vec<Value> = versions.iter().map(value).collect();
+    json!({"name": group, "versions": versions, "preferredVersion": versions.first()})
 }
 
 /// `/apis` in the old form.
 pub fn group_list(kinds: &[&'static KindInfo]) -> Response {
-    let groups = groups(kinds);
+    let groups = versions_by_group(kinds);
     let named = groups.iter().filter(|(group, _)| !group.is_empty());
-    let values: Vec<Value> = named.map(|(group, version)| group_value(group, version)).collect();
+    let values: Vec<Value> = named.map(|(group, versions)| group_value(group, versions)).collect();
     answer::json(200, &json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": values}))
 }
 
 /// `/apis/G`; `None` for a group that is not served.
 pub fn group(kinds: &[&'static KindInfo], name: &str) -> Option<Response> {
-    let (group, version) = groups(kinds).into_iter().find(|(group, _)| group == name)?;
-    let mut value = group_value(&group, &version);
+    let (group, versions) = versions_by_group(kinds).into_iter().find(|(group, _)| group == name)?;
+    let mut value = group_value(&group, &versions);
     value["kind"] = json!("APIGroup");
     value["apiVersion"] = json!("v1");
     Some(answer::json(200, &value))
@@ -172,7 +185,7 @@ pub fn resource_list(kinds: &[&'static KindInfo], group: &str, version: &str) ->
 
 /// `/api` (`core`) or `/apis` in the aggregated form; `version` is that of apidiscovery.k8s.io.
 pub fn aggregated(kinds: &[&'static KindInfo], core: bool, version: &'static str) -> Response {
-    let groups = groups(kinds);
+    let groups = versions_by_group(kinds);
     let shown = groups.iter().filter(|(group, _)| group.is_empty() == core);
     let items: Vec<Value> = shown.map(|(group, of)| aggregated_group(kinds, group, of)).collect();
     let list = json!({
@@ -188,7 +201,12 @@ pub fn aggregated(kinds: &[&'static KindInfo], core: bool, version: &'static str
     answer::bytes(200, content_type, list.to_string())
 }
 
-fn aggregated_group(kinds: &[&'static KindInfo], group: &str, version: &str) -> Value {
+fn aggregated_group(kinds: &[&'static KindInfo], group: &str, versions: &[String]) -> Value {
+    let versions: Vec<Value> = versions.iter().map(|version| aggregated_version(kinds, group, version)).collect();
+    json!({"metadata": {"name": group, "creationTimestamp": null}, "versions": versions})
+}
+
+fn aggregated_version(kinds: &[&'static KindInfo], group: &str, version: &str) -> Value {
     let mut resources: Vec<Value> = Vec::new();
     // A resource comes before its subresources.
     for entry in entries(kinds, group, version) {
@@ -210,8 +228,5 @@ fn aggregated_group(kinds: &[&'static KindInfo], group: &str, version: &str) -> 
         });
         resources.push(with_names(value, &entry));
     }
-    json!({
-        "metadata": {"name": group, "creationTimestamp": null},
-        "versions": [{"version": version, "resources": resources, "freshness": "Current"}],
-    })
+    json!({"version": version, "resources": resources, "freshness": "Current"})
 }

@@ -2,12 +2,13 @@
 
 use std::any::Any;
 
-use api::kind::{EVENT_V1, Kind, KindInfo};
+use api::kind::{Kind, KindInfo};
 use api::meta::Object as _;
+use api::view::View;
 use client::Client;
 use futures::future::LocalBoxFuture;
 use proto::meta_v1::ObjectMeta;
-use proto::{Root, core_v1, events_v1};
+use proto::{Root, core_v1};
 use serde_json::Value;
 
 use crate::command::workload::delivery;
@@ -110,11 +111,16 @@ pub fn decode(value: &Value) -> Result<Decoded, Error> {
         )*};
     }
     api::each_kind!(stored_kinds);
-    if names(&EVENT_V1) {
-        let decoded = proto::json::decode::<events_v1::Event>(json.as_bytes())?;
-        let object = Box::new(api::kinds::event::view::stored(decoded.value));
-        return Ok(Decoded { info: &EVENT_V1, object, problems: decoded.problems });
+    macro_rules! views {
+        ($($module:ident::$kind:ident,)*) => {$(
+            let info = <proto::$module::$kind as View>::INFO;
+            if names(info) {
+                let decoded = proto::json::decode::<proto::$module::$kind>(json.as_bytes())?;
+                return Ok(Decoded { info, object: Box::new(decoded.value.into_stored()), problems: decoded.problems });
+            }
+        )*};
     }
+    api::each_view!(views);
     Err(match api::kind::ALL.iter().find(|info| info.kind == kind) {
         Some(info) => Error::Version { kind: info.kind, expected: info.api_version(), found: api_version.to_owned() },
         None => Error::Kind(kind.to_owned()),
