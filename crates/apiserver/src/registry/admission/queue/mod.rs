@@ -1,0 +1,54 @@
+//! Decides whether a Job or bare Pod is queued, and keeps users from getting around its queue.
+//!
+//! ```text
+//!  queue label?  -- no -->  LocalQueue `default`?  -- no -->  namespace requires a queue?  -- no -->  not queued
+//!      | yes                     | yes                             | yes
+//!  any queue in the cluster?     |                                403
+//!      | yes      \ no           |
+//!    queued <------+-------------+       (no: not queued, with a warning, unless the namespace requires a queue)
+//! ```
+//!
+//! The decision is recorded where users cannot write: see [`api::queue`]. The maximum length concerns a whole group of writes,
+//! so it is checked in `registry/queue_length.rs`.
+
+mod job;
+mod labels;
+mod placement;
+mod pod;
+mod references;
+mod reserved;
+mod sequence;
+
+use proto::batch_v1::Job;
+use proto::core_v1::Pod;
+pub(crate) use sequence::Sequence;
+
+use super::{Effects, Plugin, Request};
+use crate::object::Object;
+use crate::registry::StatusError;
+
+pub(super) struct Queue;
+
+impl Plugin for Queue {
+    fn admit(&self, request: &Request<'_>, object: &mut dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        if let Some(job) = object.downcast_mut::<Job>() {
+            reserved::keep(request, job.metadata.get_or_insert_default());
+            job::ignore_reapplied_suspend(request, job, effects);
+        } else if let Some(pod) = object.downcast_mut::<Pod>() {
+            reserved::keep(request, pod.metadata.get_or_insert_default());
+            pod::admit(request, pod, effects)?;
+        }
+        Ok(())
+    }
+
+    fn mutate(&self, request: &Request<'_>, object: &mut dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        if let Some(job) = object.downcast_mut::<Job>() {
+            return job::mutate(request, job, effects);
+        }
+        object.downcast_mut::<Pod>().map_or(Ok(()), |pod| pod::mutate(request, pod, effects))
+    }
+
+    fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        references::check(request, object, effects)
+    }
+}
