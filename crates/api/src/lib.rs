@@ -40,6 +40,7 @@ pub mod time;
 pub mod unsupported_kinds;
 pub mod validate;
 pub mod version;
+pub mod view;
 pub mod volumes;
 pub mod warnings;
 pub mod why;

@@ -255,6 +255,7 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         keys,
         event_lease: EventLease::default(),
         write_rate: WriteRate::default(),
+        queue_sequence: crate::registry::QueueSequence::default(),
         unreachable_toleration: config.unreachable_toleration,
         certificates: config.certificates.clone(),
         api_servers: Arc::default(),

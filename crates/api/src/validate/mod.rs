@@ -27,6 +27,7 @@ pub(crate) use affinity::node_selector;
 pub(crate) use container::{port_number, trimmed_images};
 pub(crate) use health::port;
 pub(crate) use meta::standard_finalizer;
+pub(crate) use scheduling::tolerations;
 pub(crate) use volume::{ephemeral_claim_names, host_path, nfs};
 
 use crate::field::{Error, Errors, Path, Value};

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::object::CachedObject;
 use super::ring::{Batch, Ring, Step};
+use super::waiting::Waiting;
 
 /// One kind's objects. One writer (the feed), many readers; the lock is held for moments, never over an await.
 pub struct KindCache {
@@ -23,6 +24,7 @@ struct Inner {
     objects: BTreeMap<Box<str>, Arc<CachedObject>>,
     /// How many objects wait for the one of this key, whether it exists or not.
     awaited: HashMap<String, usize>,
+    waiting: Waiting,
     /// The keys of the objects that are placeholders for unreadable Secrets.
     unreadable: BTreeSet<String>,
     ring: Ring,
@@ -92,6 +94,11 @@ impl KindCache {
         self.inner.read().awaited.contains_key(key)
     }
 
+    /// How many objects of this kind wait in the LocalQueue of this key.
+    pub(crate) fn waiting(&self, queue: &str) -> usize {
+        self.inner.read().waiting.get(queue)
+    }
+
     /// Batches after `position`.
     pub(crate) fn since(&self, position: i64, epoch: u64) -> Since {
         let inner = self.inner.read();
@@ -115,6 +122,8 @@ impl KindCache {
     pub(crate) fn fill(&self, objects: BTreeMap<Box<str>, Arc<CachedObject>>, revision: i64) {
         let mut inner = self.inner.write();
         inner.awaited.clear();
+        inner.waiting = Waiting::default();
+        objects.values().for_each(|object| inner.waiting.moved(None, object.waits_in()));
         objects.values().for_each(|object| inner.waits(object));
         inner.unreadable = objects.values().filter(|one| one.is_unreadable()).map(|one| one.key().to_owned()).collect();
         inner.objects = objects;
@@ -139,6 +148,8 @@ impl KindCache {
                 Some(object) => inner.objects.insert(key, object.clone()),
                 None => inner.objects.remove(&key),
             };
+            let [from, to] = [&before, &after].map(|object| object.as_deref().and_then(CachedObject::waits_in));
+            inner.waiting.moved(from, to);
             after.iter().for_each(|object| inner.waits(object));
             before.iter().for_each(|object| inner.waits_no_more(object));
             if before.is_some() || after.is_some() {

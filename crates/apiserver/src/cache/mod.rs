@@ -21,6 +21,7 @@ mod repair;
 mod ring;
 mod side;
 mod stored;
+mod waiting;
 mod watcher;
 
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub use object::{CachedObject, Fields};
 pub(crate) use repair::repair;
 pub use side::SideKeys;
 pub(crate) use stored::{AtRest, is_secret, read};
+pub(crate) use waiting::waits_in;
 pub use watcher::{WatchStream, Watcher};
 
 use crate::encryption::Encryption;

@@ -33,6 +33,7 @@ pub struct CachedObject {
     raw: Bytes,
     fields: Fields,
     awaits: Box<[String]>,
+    waits_in: Option<Box<str>>,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
     json: Mutex<Weak<Vec<u8>>>,
@@ -70,6 +71,7 @@ impl CachedObject {
             raw,
             fields,
             awaits,
+            waits_in: super::waits_in(&*object).map(String::into_boxed_str),
             at_rest: None,
             json: Mutex::default(),
         })
@@ -94,6 +96,7 @@ impl CachedObject {
             raw: self.raw.clone(),
             fields: self.fields.clone(),
             awaits: self.awaits.clone(),
+            waits_in: self.waits_in.clone(),
             at_rest: self.at_rest.clone(),
             json: Mutex::default(),
         }
@@ -142,6 +145,11 @@ impl CachedObject {
     /// The objects of its kind and namespace that it still waits for.
     pub(crate) fn awaits(&self) -> &[String] {
         &self.awaits
+    }
+
+    /// The LocalQueue in which this Job or Pod waits, as `namespace/name`.
+    pub(crate) fn waits_in(&self) -> Option<&str> {
+        self.waits_in.as_deref()
     }
 
     fn outline(&self) -> OutlineMetadata {

@@ -47,6 +47,7 @@ mod write_rate;
 use std::sync::Arc;
 
 pub(crate) use admission::cluster_ip;
+pub(crate) use admission::queue::Sequence as QueueSequence;
 pub use api::status::StatusError;
 use api::time::Instant;
 pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Part, Refused};
@@ -80,6 +81,7 @@ pub struct Registry {
     pub(crate) keys: Arc<ServiceAccountKeys>,
     pub(crate) event_lease: EventLease,
     pub(crate) write_rate: WriteRate,
+    pub(crate) queue_sequence: QueueSequence,
     /// The index of the Job history.
     pub(crate) records: Arc<crate::job_record::Records>,
     /// `--default-unreachable-toleration`; `None` is Kubernetes' 300 seconds.

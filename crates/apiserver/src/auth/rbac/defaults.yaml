@@ -120,6 +120,7 @@ metadata:
   labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}
 rules:
   - {apiGroups: [metrics.k8s.io], resources: [nodes, pods], verbs: [get, list, watch]}
+  - {apiGroups: [kueue.x-k8s.io], resources: [localqueues, localqueues/status], verbs: [get, list, watch]}
 ---
 kind: ClusterRole
 metadata:

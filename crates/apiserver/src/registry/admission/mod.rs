@@ -18,6 +18,7 @@ mod network_policy;
 mod node_restriction;
 mod pod_cidr;
 mod pod_security;
+pub(super) mod queue;
 mod requirements;
 mod run_names;
 mod service_account;
@@ -44,6 +45,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &escalation::Escalation,
     &cluster_ip::ClusterIp,
     &loopback_endpoints::LoopbackEndpoints,
+    &queue::Queue,
     &requirements::Requirements,
 ];
 
