@@ -76,9 +76,14 @@ pub fn kinds(registry: &Registry) -> Vec<&'static KindInfo> {
 }
 
 impl Served {
+    /// A kind that is served as it is stored.
+    pub fn plain(resource: &'static Resource) -> Served {
+        Served { info: resource.info, resource, view: None }
+    }
+
     pub fn find(registry: &Registry, group: &str, version: &str, plural: &str) -> Option<Served> {
         if let Some(resource) = registry.resource(group, version, plural) {
-            return Some(Served { info: resource.info, resource, view: None });
+            return Some(Served::plain(resource));
         }
         let is_named = |info: &KindInfo| (info.group, info.version, info.resource) == (group, version, plural);
         let view = VIEWS.iter().find(|view| is_named(view.info))?;
