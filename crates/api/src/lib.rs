@@ -53,6 +53,10 @@ pub use kinds::cron_job::records as cron_records;
 pub use kinds::cron_job::run as cron_run;
 /// How manual runs share a CronJob's concurrency limit.
 pub use kinds::cron_job::slot as cron_slot;
+/// When a queued Job asks for quota.
+pub use kinds::job::demand as job_demand;
+/// The gang of a Job.
+pub use kinds::job::gang as job_gang;
 /// What the history keeps of a Job.
 pub use kinds::job::record as job_record;
 /// How a failed Job is run again.

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster_version::ClusterVersion;
 use crate::job;
+use crate::job_view::JobView;
 use crate::object_view::{ObjectView, View};
 use crate::packed::PackedCronJob;
 use crate::pod_view::PodView;
@@ -44,7 +45,7 @@ pub const NODE_LEASES: &str = "kube-node-lease";
 
 pub struct Informers {
     pub pods: Informer<PodView>,
-    pub jobs: Informer<Job>,
+    pub jobs: Informer<JobView>,
     /// There may be many thousands, and most of the time none of them is looked at.
     pub cron_jobs: Informer<PackedCronJob>,
     pub nodes: Informer<Node>,
@@ -70,7 +71,7 @@ impl Informers {
             .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
         let pods = pods.index(ADDRESSED, |pod| pod.address.iter().map(|_| pod.namespace.clone()).collect());
         let pods = start.informer(job::indexed_pods(storage_informers::pods(pods)));
-        let jobs = start.informer(job::indexed_jobs(Builder::<Job, Job>::whole()));
+        let jobs = start.informer(job::indexed_jobs(Builder::<Job, JobView>::of(JobView::of)));
         let cron_jobs = Builder::of_kind(CronJob::INFO, PackedCronJob::new);
         let cron_jobs = start.informer(cron_jobs.index(AWAITING, |cron_job| cron_job.awaits.to_vec()));
         let nodes = start.informer(Builder::<Node, Node>::whole());

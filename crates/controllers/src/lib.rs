@@ -18,6 +18,7 @@ pub mod footing;
 pub mod garbage;
 pub mod informers;
 pub mod job;
+pub mod job_view;
 mod metrics;
 pub mod namespace;
 pub mod node;

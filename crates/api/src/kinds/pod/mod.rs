@@ -98,6 +98,11 @@ impl Kind for Pod {
     fn prepare_update(&mut self, old: &Self) {
         self.status = old.status.clone();
         let spec = self.spec.get_or_insert_default();
+        if let Some(old) = &old.spec {
+            // Clients that are built from the Kubernetes schema drop these fields.
+            spec.gang = spec.gang.take().or_else(|| old.gang.clone());
+            spec.job_deadline = spec.job_deadline.or(old.job_deadline);
+        }
         tolerate(spec, NOT_READY, Some(TOLERATION_SECONDS));
         // An update that omits the toleration keeps the cluster's default from when the Pod was created.
         let mut tolerations = old.spec.iter().flat_map(|spec| &spec.tolerations);
