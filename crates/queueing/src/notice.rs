@@ -1,0 +1,50 @@
+//! Why a workload waits or is evicted, or why a queue is inactive.
+
+use std::sync::Arc;
+
+/// A condition's reason and message. The message names nothing that changes while Jobs come and go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl Notice {
+    pub(crate) fn new(reason: &'static str, message: String) -> Arc<Notice> {
+        Arc::new(Notice { reason, message })
+    }
+}
+
+/// Kueue's reasons.
+pub mod reason {
+    /// The quota is in use, or is reserved for another workload.
+    pub const WAITING_FOR_QUOTA: &str = "WaitingForQuota";
+    /// The workload would not fit even if nothing else were admitted.
+    pub const EXCEEDS_MAX_QUOTA: &str = "ExceedsMaxQuota";
+    /// No flavor of the queue suits the workload's Pods, or has a resource that they request.
+    pub const NO_MATCHING_FLAVOR: &str = "NoMatchingFlavor";
+    /// The workload gets the quota of others once their Pods have ended.
+    pub const WAITING_FOR_PREEMPTED: &str = "WaitingForPreemptedWorkloads";
+    /// A queue or flavor is missing, or the ClusterQueue does not select the namespace.
+    pub const MISCONFIGURED: &str = "Misconfigured";
+    /// A queue is held.
+    pub const SUSPENDED: &str = "Suspended";
+
+    /// Evicted for another workload.
+    pub const PREEMPTED: &str = "Preempted";
+    /// Evicted because the ClusterQueue is being drained.
+    pub const CLUSTER_QUEUE_STOPPED: &str = "ClusterQueueStopped";
+    /// Evicted because the LocalQueue is being drained.
+    pub const LOCAL_QUEUE_STOPPED: &str = "LocalQueueStopped";
+
+    /// The queue has a stop policy.
+    pub const STOPPED: &str = "Stopped";
+    /// The ClusterQueue lists a flavor that does not exist.
+    pub const FLAVOR_NOT_FOUND: &str = "FlavorNotFound";
+    /// The LocalQueue's ClusterQueue is missing.
+    pub const CLUSTER_QUEUE_DOES_NOT_EXIST: &str = "ClusterQueueDoesNotExist";
+    /// The LocalQueue's ClusterQueue is inactive.
+    pub const CLUSTER_QUEUE_IS_INACTIVE: &str = "ClusterQueueIsInactive";
+    /// The queue is being deleted.
+    pub const TERMINATING: &str = "Terminating";
+}

@@ -1,0 +1,130 @@
+//! How much a queue can admit now, with and without the quota that is reserved.
+
+use api::time::{self, Instant};
+
+use crate::amount::Totals;
+use crate::fit::{Assignment, Fit, Request};
+use crate::layout::{Layout, UNLIMITED};
+use crate::minima::Minima;
+use crate::state::{Pool, Queue};
+
+/// What a queue can add in one slot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    /// Without borrowing.
+    pub own: i128,
+    pub all: i128,
+}
+
+/// The quota of a pool that is kept for a blocked workload, against the borrowing of other queues.
+#[derive(Clone, Debug)]
+pub(crate) struct Hold {
+    pub totals: Totals,
+    /// When that workload starts at the latest, if time limits show it.
+    pub start: Option<Instant>,
+}
+
+/// The room in each slot of a queue's layout.
+#[derive(Clone, Debug)]
+pub(crate) struct Rooms {
+    pub free: Vec<Room>,
+    /// `free` without what is reserved.
+    spare: Vec<Room>,
+    /// A workload whose time limit is at most this ends before any reserving workload starts, so it may use `free`.
+    backfill_seconds: Option<i64>,
+}
+
+impl Rooms {
+    pub fn new(queue: &Queue, pool: &Pool, hold: Option<&Hold>, now: Instant) -> Rooms {
+        let (mut free, mut spare) = (Vec::new(), Vec::new());
+        for (slot, quota) in &queue.layout.quotas {
+            let (used, pool_free) = (queue.used.get(slot), pool.free(slot));
+            let all = quota.available(used, pool_free);
+            let own = all.min(quota.limits.nominal - used);
+            let reserved = hold.map_or(0, |hold| hold.totals.get(slot));
+            free.push(Room { own, all });
+            spare.push(Room { own, all: own.max(quota.available(used, pool_free - reserved)) });
+        }
+        Rooms { free, spare, backfill_seconds: hold.map_or(Some(i64::MAX), |hold| seconds_until(hold.start, now)) }
+    }
+
+    /// The room that the queue's own limits leave, whatever its cohort has.
+    pub fn below_ceiling(queue: &Queue) -> Rooms {
+        let all = queue.layout.quotas.iter().map(|(slot, quota)| quota.available(queue.used.get(slot), UNLIMITED));
+        let free: Vec<Room> = all.map(|all| Room { own: 0, all }).collect();
+        Rooms { spare: free.clone(), free, backfill_seconds: Some(i64::MAX) }
+    }
+
+    /// Keeps `needs` for a workload of this queue that starts at `start` at the latest.
+    pub fn reserve(&mut self, needs: &[(usize, i128)], start: Option<Instant>, now: Instant) {
+        for (index, amount) in needs {
+            let Room { own, all } = self.spare[*index];
+            self.spare[*index] = Room { own: own.min(all - amount), all: all - amount };
+        }
+        self.backfill_seconds = self.backfill_seconds.min(seconds_until(start, now));
+    }
+
+    /// The room for a workload with this time limit.
+    pub fn for_limit(&self, time_limit: Option<i64>) -> &[Room] {
+        let ends_in_time = time_limit.zip(self.backfill_seconds).is_some_and(|(limit, seconds)| limit <= seconds);
+        if ends_in_time { &self.free } else { &self.spare }
+    }
+
+    /// True only if none of the shapes in `minima` fits.
+    pub fn excludes_all(&self, layout: &Layout, minima: &Minima) -> bool {
+        let rooms = self.for_limit(minima.shortest_time_limit());
+        minima.excludes_all(|resource, least| {
+            layout.quotas.iter().zip(rooms).all(|((slot, _), room)| slot.resource != *resource || room.all < least)
+        })
+    }
+}
+
+fn seconds_until(start: Option<Instant>, now: Instant) -> Option<i64> {
+    start.map(|start| (start - now).num_seconds())
+}
+
+impl Hold {
+    /// The part of `needs` that the queue would draw from its pool.
+    pub fn new(queue: &Queue, needs: &[(usize, i128)], start: Option<Instant>) -> Hold {
+        let mut totals = Totals::default();
+        for (index, amount) in needs {
+            let (slot, quota) = &queue.layout.quotas[*index];
+            let used = queue.used.get(slot);
+            totals.add(slot, quota.drawn(used + amount) - quota.drawn(used));
+        }
+        Hold { totals, start }
+    }
+}
+
+/// True only if no waiting workload of the pool fits beside `hold`.
+pub(crate) fn is_exhausted(pool: &Pool, hold: Option<&Hold>, now: Instant) -> bool {
+    let earliest_end = pool.minima.shortest_time_limit().map(|seconds| time::later(now, seconds));
+    let hold = hold.filter(|hold| earliest_end.zip(hold.start).is_none_or(|(end, start)| end > start));
+    pool.minima.excludes_all(|resource, least| {
+        // A queue with guaranteed quota may need only a little of the pool.
+        let least = if pool.has_guarantees { 1 } else { least };
+        let mut slots = pool.quota.iter().filter(|(slot, _)| slot.resource == *resource);
+        slots.all(|(slot, _)| pool.free(slot) - hold.map_or(0, |hold| hold.totals.get(slot)) < least)
+    })
+}
+
+/// The flavor in which a request fits now.
+pub(crate) fn choose(queue: &Queue, request: &Request, count: i32, rooms: &[Room]) -> Option<usize> {
+    let own = queue.spec.avoids_borrowing.then(|| request.first_within(count, |index| rooms[index].own));
+    own.flatten().or_else(|| request.first_within(count, |index| rooms[index].all))
+}
+
+/// What a blocked workload reserves: for each request a flavor that fits now, or else the one that lacks the least.
+pub(crate) fn target(fit: &Fit, free: &[Room], below_ceiling: &[Room]) -> Vec<(usize, i128)> {
+    let count = fit.shape.min_count;
+    let nearest = |request: &Request| {
+        let lack = |flavor: &usize| {
+            let amounts = || request.amounts(*flavor, count);
+            let is_capped = amounts().any(|(index, amount)| amount > below_ceiling[index].all);
+            let permille = amounts().map(|(index, amount)| ((amount - free[index].all).max(0) * 1000 + amount - 1) / amount);
+            (is_capped, permille.max())
+        };
+        request.flavors.iter().copied().min_by_key(lack).unwrap_or_default()
+    };
+    fit.amounts(&Assignment { flavors: fit.requests.iter().map(nearest).collect(), count })
+}

@@ -1,0 +1,293 @@
+//! Keeps the engine's indices current as workloads come, change and go.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::meta::split_key;
+use api::queue::StopPolicy;
+
+use crate::amount::{self, Name, Slot, Totals};
+use crate::fit::{self, Fit};
+use crate::notice::{Notice, reason};
+use crate::state::{Class, Decision, Engine, Holder, Place};
+use crate::workload::{Admitted, Id, Shape, Waiting, Workload};
+
+impl Engine {
+    /// Records the state of a workload. Anything but `Admitted` returns the quota that it holds or was granted.
+    pub fn set(&mut self, id: Id, workload: Option<Workload>) {
+        self.refresh();
+        match workload {
+            Some(Workload::Waiting(waiting)) if self.waiting.get(&id) == Some(&waiting) => {}
+            Some(Workload::Admitted(admitted)) => self.set_admitted(id, admitted),
+            workload => {
+                self.remove_waiting(&id);
+                if let Some(holder) = self.holders.get(&id) {
+                    self.note_release(&holder.admitted.cluster_queue.clone(), holder.serial);
+                    self.unlink(&id);
+                }
+                if let Some(Workload::Waiting(waiting)) = workload {
+                    self.add_waiting(id, waiting);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn set_admitted(&mut self, id: Id, admitted: Admitted) {
+        self.remove_waiting(&id);
+        let (serial, is_evicted) = match self.holders.get(&id) {
+            Some(known) if known.admitted == admitted => return,
+            Some(known) => {
+                let (serial, is_evicted) = (known.serial, known.is_evicted);
+                if admitted.count < known.admitted.count {
+                    self.note_release(&admitted.cluster_queue, serial);
+                }
+                self.unlink(&id);
+                (serial, is_evicted)
+            }
+            None => {
+                self.next_serial += 1;
+                (self.next_serial - 1, false)
+            }
+        };
+        self.link(id, Holder { admitted, serial, totals: Totals::default(), is_evicted });
+    }
+
+    fn note_release(&mut self, name: &Name, serial: u64) {
+        let (queue, pool) = self.queue_mut(name);
+        pool.is_freed = true;
+        queue.reservation.note_release(serial);
+        // A queue that stays within its nominal quota is not bound by the reservation, and takes that quota again.
+        if pool.borrowers.contains(name) || pool.reserver.as_ref().is_some_and(|(reserver, _)| reserver == name) {
+            pool.reservation.note_release(serial);
+        }
+    }
+
+    /// Charges a holder and indexes it.
+    pub(crate) fn link(&mut self, id: Id, mut holder: Holder) {
+        let (name, key) = (holder.admitted.cluster_queue.clone(), holder.admitted.local_queue.clone());
+        let (queue, pool) = self.queue_mut(&name);
+        let admitted = &holder.admitted;
+        holder.totals = Totals::default();
+        for (resource, need) in amount::needs(&admitted.requests) {
+            let granted = |flavor: &String| Slot { flavor: flavor.as_str().into(), resource: resource.into() };
+            // The queue may have begun to list the resource after the admission.
+            let slot = admitted.flavors.get(resource).map(granted).or_else(|| queue.layout.first_slot(resource).cloned());
+            if let Some(slot) = slot {
+                holder.totals.add(&slot, need.for_pods(admitted.count));
+            }
+        }
+        queue.holders.insert(holder.victim_key(&id));
+        pool.ending.extend(admitted.ends.map(|at| (at, id.clone())));
+        if holder.is_stopping() {
+            pool.stopping.insert(id.clone());
+        } else if admitted.wanted > admitted.count {
+            pool.growing.insert((admitted.order, id.clone()));
+        }
+        self.local_mut(&key).holders.insert(id.clone());
+        self.account(&holder, 1);
+        self.holders.insert(id.clone(), holder);
+        self.drain(&id);
+    }
+
+    pub(crate) fn unlink(&mut self, id: &Id) -> Option<Holder> {
+        let holder = self.holders.remove(id)?;
+        let admitted = &holder.admitted;
+        let (queue, pool) = self.queue_mut(&admitted.cluster_queue);
+        queue.holders.remove(&holder.victim_key(id));
+        if let Some(at) = admitted.ends {
+            pool.ending.remove(&(at, id.clone()));
+        }
+        pool.stopping.remove(id);
+        pool.growing.remove(&(admitted.order, id.clone()));
+        if !queue.exists {
+            self.unused.cluster_queues.insert(admitted.cluster_queue.clone());
+        }
+        self.local_mut(&admitted.local_queue).holders.remove(id);
+        self.account(&holder, -1);
+        Some(holder)
+    }
+
+    fn account(&mut self, holder: &Holder, sign: i128) {
+        let (name, key) = (&holder.admitted.cluster_queue, &holder.admitted.local_queue);
+        self.charge(name, &holder.totals, sign);
+        let local = self.local_mut(key);
+        holder.totals.iter().for_each(|(slot, amount)| local.used.add(slot, sign * amount));
+        self.touch_local(key);
+        self.changed.cluster_queues.insert(name.clone());
+        self.dirty.insert(name.clone());
+    }
+
+    /// Evicts a holder if one of its queues is being drained.
+    pub(crate) fn drain(&mut self, id: &Id) {
+        let Admitted { cluster_queue, local_queue, .. } = &self.holders[id].admitted;
+        let local = self.locals[local_queue].spec.as_ref();
+        let notice = if self.queues[cluster_queue].spec.stop == StopPolicy::HoldAndDrain {
+            Notice::new(reason::CLUSTER_QUEUE_STOPPED, format!("ClusterQueue {cluster_queue} is being drained"))
+        } else if local.is_some_and(|local| local.stop == StopPolicy::HoldAndDrain) {
+            let message = format!("LocalQueue {} is being drained", split_key(local_queue).1);
+            Notice::new(reason::LOCAL_QUEUE_STOPPED, message)
+        } else {
+            return;
+        };
+        self.evict(id, notice);
+    }
+
+    pub(crate) fn evict(&mut self, id: &Id, notice: Arc<Notice>) {
+        let Some(holder) = self.holders.get_mut(id).filter(|holder| !holder.is_stopping()) else { return };
+        holder.is_evicted = true;
+        let (name, order) = (holder.admitted.cluster_queue.clone(), holder.admitted.order);
+        let (_, pool) = self.queue_mut(&name);
+        pool.stopping.insert(id.clone());
+        pool.growing.remove(&(order, id.clone()));
+        self.decisions.push(Decision::Evict { id: id.clone(), notice });
+    }
+
+    fn add_waiting(&mut self, id: Id, waiting: Waiting) {
+        let (key, priority) = (waiting.shape.local_queue.clone(), waiting.preemption_priority());
+        self.local_mut(&key).pending += 1;
+        self.touch_local(&key);
+        self.waiting.insert(id.clone(), waiting);
+        self.enlist(&id);
+        // A preemptor of lower priority would be admitted only to be preempted by this one.
+        let Some(queue) = self.locals[&key].spec.as_ref().map(|spec| &self.queues[&spec.cluster_queue]) else { return };
+        let outranked = queue.promised.iter().filter(|other| self.waiting[*other].preemption_priority() < priority);
+        for other in outranked.cloned().collect::<Vec<Id>>() {
+            self.requeue(&other);
+        }
+    }
+
+    fn remove_waiting(&mut self, id: &Id) {
+        if !self.waiting.contains_key(id) {
+            return;
+        }
+        if !self.drop_promise(id) {
+            self.delist(id);
+        }
+        if let Some(waiting) = self.waiting.remove(id) {
+            self.local_mut(&waiting.shape.local_queue).pending -= 1;
+            self.touch_local(&waiting.shape.local_queue);
+        }
+    }
+
+    /// Takes a waiting workload's promise back, and returns it to its place in line.
+    pub(crate) fn requeue(&mut self, id: &Id) {
+        if self.drop_promise(id) {
+            self.enlist(id);
+        }
+    }
+
+    /// Returns whether the waiting workload had a promise.
+    fn drop_promise(&mut self, id: &Id) -> bool {
+        let Some(name) = self.promising_queue(id).cloned() else { return false };
+        let (queue, pool) = self.queue_mut(&name);
+        queue.promised.remove(id);
+        pool.promises.retain(|promise| promise.id != *id);
+        pool.is_freed = true;
+        self.dirty.insert(name);
+        true
+    }
+
+    pub(crate) fn promising_queue(&self, id: &Id) -> Option<&Name> {
+        let name = &self.locals[&self.waiting.get(id)?.shape.local_queue].spec.as_ref()?.cluster_queue;
+        self.queues[name].promised.contains(id).then_some(name)
+    }
+
+    /// Adds a waiting workload to its class.
+    fn enlist(&mut self, id: &Id) {
+        let Waiting { shape, order, .. } = self.waiting[id].clone();
+        let place = (order, id.clone());
+        self.unannounced.push(id.clone());
+        let Some((shared, _)) = self.locals[&shape.local_queue].classes.get_key_value(&shape) else {
+            let (fit, notice) = self.evaluate(&shape);
+            let class = Class { members: BTreeSet::from([place]), fit, notice };
+            self.list(&class, 1);
+            self.local_mut(&shape.local_queue).classes.insert(shape.clone(), class);
+            return;
+        };
+        if let Some(waiting) = self.waiting.get_mut(id) {
+            waiting.shape = shared.clone();
+        }
+        self.change_members(&shape, |members| members.insert(place));
+    }
+
+    /// Removes a waiting workload from its class.
+    pub(crate) fn delist(&mut self, id: &Id) {
+        let Waiting { shape, order, .. } = self.waiting[id].clone();
+        if self.locals[&shape.local_queue].classes[&shape].members.len() > 1 {
+            self.change_members(&shape, |members| members.remove(&(order, id.clone())));
+        } else if let Some(class) = self.local_mut(&shape.local_queue).classes.remove(&shape) {
+            self.list(&class, -1);
+        }
+    }
+
+    /// `change` must leave at least one member.
+    fn change_members(&mut self, shape: &Arc<Shape>, change: impl FnOnce(&mut BTreeSet<Place>) -> bool) {
+        let Some(class) = self.local_mut(&shape.local_queue).classes.get_mut(shape) else { return };
+        let before = class.members.first().cloned();
+        change(&mut class.members);
+        if let (Some(before), Some(after), Some(fit)) = (before, class.members.first().cloned(), class.fit.clone())
+            && before != after
+        {
+            self.dirty.insert(fit.queue.clone());
+            let (queue, _) = self.queue_mut(&fit.queue);
+            queue.heads.remove(&before);
+            queue.heads.insert(after, fit);
+        }
+    }
+
+    /// Offers a class to its ClusterQueue if `times` is 1, and withdraws it if `times` is -1.
+    pub(crate) fn list(&mut self, class: &Class, times: isize) {
+        let (Some(fit), Some(head)) = (&class.fit, class.members.first()) else { return };
+        let (queue, pool) = self.queue_mut(&fit.queue);
+        if times > 0 {
+            queue.heads.insert(head.clone(), fit.clone());
+        } else {
+            queue.heads.remove(head);
+        }
+        queue.minima.add(fit, times);
+        pool.minima.add(fit, times);
+        self.dirty.insert(fit.queue.clone());
+    }
+
+    /// Whether workloads of this shape can be admitted, and what they wait for.
+    pub(crate) fn evaluate(&self, shape: &Arc<Shape>) -> (Option<Arc<Fit>>, Arc<Notice>) {
+        let fit = self.open_queue(&shape.local_queue).and_then(|name| {
+            let queue = &self.queues[name];
+            let requests = fit::requests(shape, (name, &queue.spec), &queue.layout, &self.flavors)?;
+            Fit::new(shape, name, &queue.layout, &self.pools[&queue.pool].quota, requests)
+        });
+        match fit {
+            Ok(fit) => {
+                let message = format!("waiting for quota in ClusterQueue {}", fit.queue);
+                (Some(Arc::new(fit)), Notice::new(reason::WAITING_FOR_QUOTA, message))
+            }
+            Err(notice) => (None, notice),
+        }
+    }
+
+    /// The ClusterQueue of a LocalQueue, if both admit its workloads.
+    pub(crate) fn open_queue(&self, key: &str) -> Result<&Name, Arc<Notice>> {
+        let misconfigured = |message| Err(Notice::new(reason::MISCONFIGURED, message));
+        let (namespace, local_name) = split_key(key);
+        let Some(local) = &self.locals[key].spec else {
+            return misconfigured(format!("LocalQueue {local_name} does not exist in namespace {namespace}"));
+        };
+        let (name, queue) = (&local.cluster_queue, &self.queues[&local.cluster_queue]);
+        if !queue.exists {
+            return misconfigured(format!("ClusterQueue {name} of LocalQueue {local_name} does not exist"));
+        }
+        if local.stop != StopPolicy::None {
+            return Err(Notice::new(reason::SUSPENDED, format!("LocalQueue {local_name} is held")));
+        }
+        if let Some(inactive) = &queue.inactive {
+            let reason = if inactive.reason == reason::STOPPED { reason::SUSPENDED } else { reason::MISCONFIGURED };
+            return Err(Notice::new(reason, inactive.message.clone()));
+        }
+        if !queue.spec.namespaces.matches(self.namespaces.get(namespace).unwrap_or(&Default::default())) {
+            return misconfigured(format!(
+                "the namespaceSelector of ClusterQueue {name} does not select namespace {namespace}; {{}} selects all"
+            ));
+        }
+        Ok(name)
+    }
+}
