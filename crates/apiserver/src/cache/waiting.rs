@@ -1,4 +1,4 @@
-//! How many Jobs and Pods wait in each LocalQueue. It is kept current with the cache, so that no request has to count them.
+//! What queue admission needs to know of all Jobs and Pods. The cache keeps it current, so that no request has to scan them.
 
 use std::collections::HashMap;
 
@@ -14,6 +14,16 @@ pub(crate) fn waits_in(object: &dyn Object) -> Option<String> {
         Some(job) => api::queue::job_waits_in(job).map(key),
         None => api::queue::pod_waits_in(object.downcast_ref::<Pod>()?).map(|name| key(&name)),
     }
+}
+
+/// The sequence number of a queued Job or Pod; otherwise 0.
+pub(super) fn sequence(object: &dyn Object) -> i64 {
+    let sequence = match object.downcast_ref::<Job>() {
+        Some(job) => api::queue::of_job(job).map(|place| place.sequence),
+        None => object.downcast_ref::<Pod>().and_then(|_| Some(api::queue::of_pod(object.metadata())?.sequence)),
+    };
+    // Before queues existed, anybody could write the Pod's annotation. The numbers must stay exact in JavaScript.
+    sequence.filter(|sequence| *sequence < 1 << 52).unwrap_or_default()
 }
 
 /// The counts of one kind, by the key of the LocalQueue.

@@ -4,8 +4,8 @@ use api::kind::Kind;
 use api::meta::key_of;
 use api::queue::{self, DEFAULT_QUEUE, PRIORITY_LABEL, QUEUE_LABEL, REQUIRE_QUEUE};
 use api::status;
-use proto::batch_v1::JobQueueStatus;
-use proto::core_v1::{Namespace, PodSpec};
+use proto::batch_v1::{Job, JobQueueStatus};
+use proto::core_v1::{Namespace, Pod, PodSpec};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue, WorkloadPriorityClass};
 use proto::meta_v1::ObjectMeta;
 
@@ -94,7 +94,8 @@ fn warn_if_absent(request: &Request<'_>, name: &str, at: &str, effects: &mut Eff
 pub(super) fn enqueue(request: &Request<'_>, name: &str, place: &mut JobQueueStatus, effects: &mut Effects) {
     effects.needs_fresh = true;
     name.clone_into(&mut place.name);
-    place.sequence = request.registry.queue_sequence.next(|| request.registry.caches.revision());
+    let stored = cache::<Job>(request).last_sequence().max(cache::<Pod>(request).last_sequence());
+    place.sequence = request.registry.queue_sequence.next(stored);
 }
 
 /// Moves a waiting workload to the end of another queue.
