@@ -25,6 +25,7 @@ struct Inner {
     /// How many objects wait for the one of this key, whether it exists or not.
     awaited: HashMap<String, usize>,
     waiting: Waiting,
+    last_sequence: i64,
     /// The keys of the objects that are placeholders for unreadable Secrets.
     unreadable: BTreeSet<String>,
     ring: Ring,
@@ -99,6 +100,11 @@ impl KindCache {
         self.inner.read().waiting.get(queue)
     }
 
+    /// The highest sequence number that a queued object of this kind has had.
+    pub(crate) fn last_sequence(&self) -> i64 {
+        self.inner.read().last_sequence
+    }
+
     /// Batches after `position`.
     pub(crate) fn since(&self, position: i64, epoch: u64) -> Since {
         let inner = self.inner.read();
@@ -165,6 +171,7 @@ impl KindCache {
 
 impl Inner {
     fn waits(&mut self, object: &CachedObject) {
+        self.last_sequence = self.last_sequence.max(object.sequence);
         for name in object.awaits() {
             *self.awaited.entry(format!("{}/{name}", object.namespace())).or_default() += 1;
         }

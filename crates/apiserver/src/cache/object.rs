@@ -34,6 +34,8 @@ pub struct CachedObject {
     fields: Fields,
     awaits: Box<[String]>,
     waits_in: Option<Box<str>>,
+    /// The sequence number of a queued Job or Pod; otherwise 0.
+    pub(super) sequence: i64,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
     json: Mutex<Weak<Vec<u8>>>,
@@ -72,6 +74,7 @@ impl CachedObject {
             fields,
             awaits,
             waits_in: super::waits_in(&*object).map(String::into_boxed_str),
+            sequence: super::waiting::sequence(&*object),
             at_rest: None,
             json: Mutex::default(),
         })
@@ -97,6 +100,7 @@ impl CachedObject {
             fields: self.fields.clone(),
             awaits: self.awaits.clone(),
             waits_in: self.waits_in.clone(),
+            sequence: self.sequence,
             at_rest: self.at_rest.clone(),
             json: Mutex::default(),
         }

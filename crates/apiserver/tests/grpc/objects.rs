@@ -29,6 +29,12 @@ pub fn valid(kind: &str, name: &str) -> Value {
         "PersistentVolume" => {
             json!({"spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "nfs": nfs["nfs"]}})
         }
+        "ClusterQueue" | "Cohort" => {
+            let flavor = json!({"name": "f", "resources": [{"name": "cpu", "nominalQuota": "1"}]});
+            json!({"spec": {"resourceGroups": [{"coveredResources": ["cpu"], "flavors": [flavor]}]}})
+        }
+        "LocalQueue" => json!({"spec": {"clusterQueue": "stored"}}),
+        "WorkloadPriorityClass" => json!({"value": 1}),
         "StorageClass" => json!({"provisioner": "raftsman.io/local"}),
         _ => json!({}),
     };

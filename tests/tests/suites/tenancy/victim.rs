@@ -46,6 +46,7 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
             json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}})
         }
         "NetworkPolicy" => json!({"spec": {"podSelector": {"matchLabels": {"no-pod-has": content}}}}),
+        "LocalQueue" => json!({"spec": {"clusterQueue": content}}),
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
         "RoleBinding" => {
