@@ -1,31 +1,32 @@
 //! Decides whether a Job or bare Pod is queued, and keeps users from getting around its queue.
 //!
-//! ```text
-//!  queue label?  -- no -->  LocalQueue `default`?  -- no -->  namespace requires a queue?  -- no -->  not queued
-//!      | yes                     | yes                             | yes
-//!  any queue in the cluster?     |                                403
-//!      | yes      \ no           |
-//!    queued <------+-------------+       (no: not queued, with a warning, unless the namespace requires a queue)
-//! ```
+//! | The workload | Result |
+//! |---|---|
+//! | Has a queue label, and the cluster has any queue or the namespace requires one | Queued |
+//! | Has a queue label otherwise | Not queued, with a warning |
+//! | Has none, and the namespace has a LocalQueue `default` | Queued there |
+//! | Has none otherwise | Not queued; 403 if the namespace requires a queue |
 //!
-//! The decision is recorded where users cannot write: see [`api::queue`]. The maximum length concerns a whole group of writes,
-//! so it is checked in `registry/queue_length.rs`.
+//! The decision is recorded where users cannot write: see [`api::queue`].
 
 mod job;
 mod labels;
+mod length;
 mod placement;
 mod pod;
 mod references;
 mod reserved;
 mod sequence;
 
+use api::kind::Kind;
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 pub(crate) use sequence::Sequence;
 
 use super::{Effects, Plugin, Request};
+use crate::cache::KindCache;
 use crate::object::Object;
-use crate::registry::StatusError;
+use crate::registry::{StatusError, resource_of};
 
 pub(super) struct Queue;
 
@@ -51,4 +52,8 @@ impl Plugin for Queue {
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
         references::check(request, object, effects)
     }
+}
+
+fn cache<'a, K: Kind>(request: &Request<'a>) -> &'a KindCache {
+    request.registry.caches.kind(resource_of::<K>())
 }

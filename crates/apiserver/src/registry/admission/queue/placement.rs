@@ -1,6 +1,5 @@
 //! Which queue a workload goes to, and its place there.
 
-use api::kind::Kind;
 use api::meta::key_of;
 use api::queue::{self, DEFAULT_QUEUE, PRIORITY_LABEL, QUEUE_LABEL, REQUIRE_QUEUE};
 use api::status;
@@ -9,15 +8,10 @@ use proto::core_v1::{Namespace, Pod, PodSpec};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue, WorkloadPriorityClass};
 use proto::meta_v1::ObjectMeta;
 
-use super::{Effects, Request};
-use crate::cache::KindCache;
+use super::{Effects, Request, cache, length};
 use crate::commit::Condition;
 use crate::registry::{StatusError, resource_of};
 use crate::{keys, version};
-
-pub(super) fn cache<'a, K: Kind>(request: &Request<'a>) -> &'a KindCache {
-    request.registry.caches.kind(resource_of::<K>())
-}
 
 /// The value of the queue label. An empty one names no queue.
 pub(super) fn label(meta: &ObjectMeta) -> Option<&str> {
@@ -90,9 +84,10 @@ fn warn_if_absent(request: &Request<'_>, name: &str, at: &str, effects: &mut Eff
     }
 }
 
-/// The end of the queue `name`.
+/// Moves `place` to the end of the queue `name`.
 pub(super) fn enqueue(request: &Request<'_>, name: &str, place: &mut JobQueueStatus, effects: &mut Effects) {
     effects.needs_fresh = true;
+    length::reserve(request, &place.name, name, effects);
     name.clone_into(&mut place.name);
     let stored = cache::<Job>(request).last_sequence().max(cache::<Pod>(request).last_sequence());
     place.sequence = request.registry.queue_sequence.next(stored);

@@ -9,7 +9,7 @@ use api::status;
 use proto::batch_v1::{Job, JobQueueStatus};
 use proto::core_v1::{Pod, PodSchedulingGate};
 
-use super::{Effects, Request, labels, placement, reserved};
+use super::{Effects, Request, cache, labels, placement, reserved};
 use crate::auth::everything;
 use crate::registry::{Part, StatusError};
 
@@ -25,6 +25,8 @@ pub(super) fn admit(request: &Request<'_>, pod: &mut Pod, effects: &mut Effects)
     if request.old.is_some() || is_from_job_controller(request, pod) {
         return Ok(());
     }
+    // Nothing would enforce this deadline, and the scheduler lets Pods that have one into reserved nodes.
+    pod.spec.get_or_insert_default().job_deadline = None;
     let is_gated = queue::is_gated(pod);
     let meta = pod.metadata.get_or_insert_default();
     // An administrator may be copying an admitted Pod.
@@ -103,7 +105,7 @@ fn require_same_job(request: &Request<'_>, pod: &Pod, old: &Pod) -> Result<(), S
         return Ok(());
     }
     let is_selected = || {
-        let job = placement::cache::<Job>(request).get(&key_of(old.namespace(), &owner.name));
+        let job = cache::<Job>(request).get(&key_of(old.namespace(), &owner.name));
         let selector = job.and_then(|job| job.decode().downcast::<Job>()?.spec?.selector);
         let selector = selector.and_then(|selector| LabelSelector::from_meta(Some(&selector)).ok());
         selector.is_none_or(|selector| selector.matches(&pod.meta().labels))

@@ -9,7 +9,7 @@ use proto::core_v1::Namespace;
 use proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor, ResourceGroup};
 use proto::meta_v1::ObjectMeta;
 
-use super::{Effects, Request, labels, placement};
+use super::{Effects, Request, cache, labels, placement};
 use crate::object::Object;
 use crate::registry::{Part, StatusError};
 
@@ -22,7 +22,7 @@ pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Ef
     } else if let Some(spec) = object.downcast_ref::<Cohort>().and_then(|cohort| cohort.spec.as_ref()) {
         warn_of_flavors(request, &spec.resource_groups, "its quota cannot be used", effects);
     } else if let Some(spec) = object.downcast_ref::<LocalQueue>().and_then(|queue| queue.spec.as_ref()) {
-        if placement::cache::<ClusterQueue>(request).get(&spec.cluster_queue).is_none() {
+        if cache::<ClusterQueue>(request).get(&spec.cluster_queue).is_none() {
             let name = &spec.cluster_queue;
             let warning = format!("spec.clusterQueue: ClusterQueue {name:?} does not exist; Jobs wait until it is created");
             warn(warning, effects);
@@ -45,7 +45,7 @@ fn warn(warning: String, effects: &mut Effects) {
 
 fn warn_of_flavors(request: &Request<'_>, groups: &[ResourceGroup], consequence: &str, effects: &mut Effects) {
     let names = groups.iter().flat_map(|group| &group.flavors).map(|flavor| flavor.name.as_str());
-    let missing: BTreeSet<&str> = names.filter(|name| placement::cache::<ResourceFlavor>(request).get(name).is_none()).collect();
+    let missing: BTreeSet<&str> = names.filter(|name| cache::<ResourceFlavor>(request).get(name).is_none()).collect();
     let Some(first) = missing.first() else { return };
     let others = if missing.len() > 1 { format!(", nor do {} more", missing.len() - 1) } else { String::new() };
     let warning =
