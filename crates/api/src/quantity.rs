@@ -83,6 +83,29 @@ impl Quantity {
         Quantity { nanos: self.nanos.saturating_sub(other.nanos), ..self }
     }
 
+    /// The amount `count` times, written as `self` is; capped.
+    #[must_use]
+    pub fn times(self, count: i64) -> Quantity {
+        Quantity { nanos: self.nanos.saturating_mul(count.into()), ..self }
+    }
+
+    /// How many times the amount fits in `room`. An amount that is not positive fits any number of times.
+    pub fn fits_in(self, room: Quantity) -> u64 {
+        if self.nanos <= 0 { u64::MAX } else { u64::try_from(room.nanos.max(0) / self.nanos).unwrap_or(u64::MAX) }
+    }
+
+    /// The same amount of bytes, with binary suffixes if they are shorter than decimal ones.
+    #[must_use]
+    pub fn shortest(self) -> Quantity {
+        let [decimal, binary] = [Format::DecimalSi, Format::BinarySi].map(|format| Quantity { format, ..self });
+        if self.is_whole() && binary.to_string().len() < decimal.to_string().len() { binary } else { decimal }
+    }
+
+    /// The amount divided by `other`.
+    pub fn ratio_to(self, other: Quantity) -> f64 {
+        self.nanos as f64 / other.nanos as f64
+    }
+
     fn in_units_of(&self, unit: i128) -> i64 {
         let rounded = self.nanos / unit + if self.nanos % unit == 0 { 0 } else { self.nanos.signum() };
         rounded.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64
@@ -95,6 +118,12 @@ impl TryFrom<&resource::Quantity> for Quantity {
     /// The empty text, which protobuf gives for an unset quantity, is zero.
     fn try_from(quantity: &resource::Quantity) -> Result<Self, QuantityError> {
         if quantity.string.is_empty() { Ok(Quantity::ZERO) } else { Quantity::parse(&quantity.string) }
+    }
+}
+
+impl From<Quantity> for resource::Quantity {
+    fn from(quantity: Quantity) -> Self {
+        resource::Quantity { string: quantity.to_string() }
     }
 }
 

@@ -73,22 +73,72 @@ fn amounts(all: &Quantities) -> BTreeMap<&str, Quantity> {
     all.iter().filter_map(|(name, amount)| Some((name.as_str(), parse(amount)?))).collect()
 }
 
-fn is_huge_page(name: &str) -> bool {
+pub(crate) fn is_huge_page(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
 /// Names without a domain, or of Kubernetes' own.
-fn is_native(name: &str) -> bool {
+pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
+/// The names without a domain that quotas know, apart from huge pages and [`COUNTS`].
+const QUOTA_AMOUNTS: [&str; 10] = [
+    "cpu",
+    "memory",
+    "ephemeral-storage",
+    "requests.cpu",
+    "requests.memory",
+    "requests.ephemeral-storage",
+    "requests.storage",
+    "limits.cpu",
+    "limits.memory",
+    "limits.ephemeral-storage",
+];
+
+/// The names without a domain that count objects.
+pub(crate) const COUNTS: [&str; 9] = [
+    "configmaps",
+    "persistentvolumeclaims",
+    "pods",
+    "replicationcontrollers",
+    "resourcequotas",
+    "secrets",
+    "services",
+    "services.loadbalancers",
+    "services.nodeports",
+];
+
+/// Whether quotas know this name although it has no domain.
+pub(crate) fn is_standard_for_quota(name: &str) -> bool {
+    let is_huge_page = is_huge_page(name.strip_prefix("requests.").unwrap_or(name));
+    QUOTA_AMOUNTS.contains(&name) || COUNTS.contains(&name) || is_huge_page
+}
+
+/// Whether a container can request this name although it has no domain.
+pub(crate) fn is_standard_for_containers(name: &str) -> bool {
+    matches!(name, "cpu" | "memory" | "ephemeral-storage") || is_huge_page(name)
+}
+
+/// A resource name in a quota or limit range: a standard one, or one with a domain.
+pub(crate) fn resource_name(name: &str, at: &Path<'_>, errors: &mut Errors) {
+    let problems = names::label_key(name);
+    if !problems.is_empty() {
+        complain(problems, name, at, errors);
+    } else if !name.contains('/') && name != "storage" && !is_standard_for_quota(name) {
+        errors.push(Error::invalid(at, name, "must be a standard resource type or fully qualified"));
+    }
+}
+
 fn amount(name: &str, amount: Quantity, of: Of, at: &Path<'_>, errors: &mut Errors) {
-    let standard = matches!(name, "cpu" | "memory" | "ephemeral-storage") || is_huge_page(name);
+    let standard = is_standard_for_containers(name);
     let problems = names::label_key(name);
     if !problems.is_empty() {
         complain(problems, name, at, errors);
     } else if !name.contains('/') && !standard {
         errors.push(Error::invalid(at, name, "must be a standard resource for containers"));
+    } else if name == crate::queue::JOBS {
+        errors.push(Error::invalid(at, name, "is counted by queues, and may not be requested"));
     } else if of == Of::Pod && (!standard || name == "ephemeral-storage") {
         errors.push(Error::not_supported(at, name, &["cpu", "hugepages-", "memory"]));
     }

@@ -7,19 +7,23 @@
 //!        +----------------------------------------------+
 //! ```
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
+use api::kind::Kind;
 use api::status;
 use bytes::Bytes;
+use proto::scheduling_v1::PriorityClass;
 
 use super::ask::{Ask, Check, Done, Effect, GroupAnswer, GroupAsk, Refused};
+use super::commit_limits::{require_limits, require_writer};
 use super::essential::is_essential;
+use super::guards::Held;
 use super::prepare::Prepared;
+use super::quota::{self, Charge, Tally};
 use super::{Registry, StatusError};
-use crate::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
-use crate::commit::{self, Condition, MAX_BYTES, MAX_GROUP_OPERATIONS, MAX_GROUPS, Outcome, PreparedGroup};
-use crate::context::{Identity, RequestContext};
+use crate::commit::{self, Condition, MAX_BYTES, Outcome, PreparedGroup};
+use crate::context::RequestContext;
 use crate::job_record::write::{Attachment, attach};
 use crate::{encryption, keys};
 
@@ -27,8 +31,8 @@ use crate::{encryption, keys};
 const MAX_ATTEMPTS: u32 = 6;
 /// After this many lost rounds, a group writes the templates of its records instead of comparing them.
 const UNCONDITIONAL_AFTER: u32 = 3;
-/// Bytes of a claim's name.
-const MAX_CLAIM: usize = 253;
+/// Rounds that a group may lose on a key that many writes share. Each loss means that another server has made progress.
+const MAX_SHARED_CONFLICTS: u32 = 200;
 
 /// Where a condition came from.
 #[derive(Clone, Copy)]
@@ -50,24 +54,35 @@ struct Ready {
     needs_fresh: bool,
     /// The attachments for which the group has no room.
     late: Vec<Attachment>,
+    charge: Charge,
+}
+
+/// What all rounds of a Commit have in common.
+struct Call<'a> {
+    ctx: &'a RequestContext,
+    groups: &'a [GroupAsk<'a>],
+    dry_run: bool,
+    lease: i64,
 }
 
 /// Groups that are sent together.
 struct Round {
     indices: Vec<usize>,
+    /// One for each index, and then those that rewrite guards.
     groups: Vec<PreparedGroup>,
     rests: Vec<(Vec<Source>, Vec<Prepared>, Vec<Attachment>)>,
     txn: Bytes,
 }
 
 impl Round {
-    fn new(ready: Vec<(usize, Ready)>) -> Self {
+    fn new(ready: Vec<(usize, Ready)>, bumps: Vec<PreparedGroup>) -> Self {
         let (mut indices, mut groups, mut rests) = (Vec::new(), Vec::new(), Vec::new());
         for (index, ready) in ready {
             indices.push(index);
             groups.push(ready.group);
             rests.push((ready.sources, ready.writes, ready.late));
         }
+        groups.extend(bumps);
         let txn = commit::encode(&groups);
         Round { indices, groups, rests, txn }
     }
@@ -78,6 +93,7 @@ impl Round {
 struct Progress {
     answer: Option<GroupAnswer>,
     attempts: u32,
+    shared_conflicts: u32,
     /// The cache was as new as the store when this group began its current attempt.
     fresh: bool,
     /// It may be written while the store has raised an alarm.
@@ -132,54 +148,25 @@ impl Registry {
         require_writer(&self.authorizer, &ctx.identity, groups, hold)?;
         let lease = if dry_run { 0 } else { self.lease_for(groups).await? };
         let mut progress: Vec<Progress> = groups.iter().map(|group| Progress::new(ctx, group)).collect();
+        let mut wanted = BTreeSet::new();
         while progress.iter().any(|group| group.answer.is_none()) {
-            let mut round = Vec::new();
-            let mut taken = HashSet::new();
-            let (mut bytes, mut widest) = (0, 0);
-            let mut lagging = false;
-            for (index, (group, state)) in groups.iter().zip(&mut progress).enumerate() {
-                if state.answer.is_some() {
-                    continue;
-                }
-                match self.ready(ctx, group, lease).map(|ready| self.attached(ready, state)) {
-                    Err(_) if !state.fresh => lagging = true,
-                    Err(refused) => state.answer = Some(Err(refused)),
-                    // Nothing to write, or nothing to be written: the answer must be true of the store, not of a lagging cache.
-                    Ok(ready) if !state.fresh && (dry_run || ready.needs_fresh || ready.group.changes.is_empty()) => {
-                        lagging = true;
-                    }
-                    Ok(ready) if dry_run || (ready.group.changes.is_empty() && group.writes.len() == 1) => {
-                        state.answer = Some(self.unsent(ready));
-                    }
-                    Ok(ready) => {
-                        // A key twice in one Txn, or too many bytes, is refused by the store: the later group waits for
-                        // the next round.
-                        let most = widest.max(ready.group.width());
-                        let fits = round.is_empty()
-                            || bytes + ready.group.bytes() <= MAX_BYTES
-                                && round.len() + 1 + most <= self.committer.room();
-                        if fits && ready.group.changes.iter().all(|change| !taken.contains(change.key())) {
-                            let leave = self.write_rate.take(&ctx.identity, ready.group.bytes(), Instant::now());
-                            if let Err(error) = leave.and_then(|()| charge_events(&ready.writes)) {
-                                state.answer = Some(Err(Refused { error, index: 0 }));
-                                continue;
-                            }
-                            taken.extend(ready.group.changes.iter().map(|change| change.key().to_string()));
-                            bytes += ready.group.bytes();
-                            widest = most;
-                            round.push((index, ready));
-                        }
-                    }
-                }
-            }
-            let round = (!round.is_empty()).then(|| Round::new(round));
+            let mut held = self.locks.acquire(wanted).await;
+            // Locks are not kept during a hold. A group that conflicts after it takes them then.
+            let locks = (hold.is_zero() || tokio::time::Instant::now() >= due).then_some(&mut held);
+            let (round, lagging) = self.round(&Call { ctx, groups, dry_run, lease }, &mut progress, locks);
             if !hold.is_zero() {
                 tokio::time::sleep_until(due).await;
             }
             if let Some(round) = round {
-                let _turn = if hold.is_zero() { None } else { Some(self.committer.turn().await) };
-                self.send(round, &mut progress).await;
+                let turn = if hold.is_zero() || !held.is_empty() { None } else { Some(self.committer.turn().await) };
+                let revision = self.send(round, &mut progress).await;
+                drop(turn);
+                if !held.is_empty() {
+                    // The next holder counts what was written. After a timeout it conflicts instead.
+                    self.caches.reached(revision).await.ok();
+                }
             }
+            wanted = held.release();
             if lagging {
                 let fresh = self.caches.consistent().await;
                 progress.iter_mut().for_each(|group| group.read(&fresh));
@@ -191,8 +178,67 @@ impl Registry {
         Ok(progress.into_iter().map(|group| group.answer.expect("the loop ended")).collect())
     }
 
+    /// Prepares the groups without an answer, and returns those that go into the next Txn. The flag says that others wait for
+    /// a consistent read.
+    fn round(&self, call: &Call<'_>, progress: &mut [Progress], mut locks: Option<&mut Held<'_>>) -> (Option<Round>, bool) {
+        let (mut round, mut taken, mut guards) = (Vec::new(), HashSet::new(), HashSet::new());
+        let mut tally = Tally::new(&self.caches, &self.ledger);
+        let (mut bytes, mut widest, mut lagging) = (0, 0, false);
+        let pending = call.groups.iter().zip(progress).enumerate().filter(|(_, (_, state))| state.answer.is_none());
+        for (index, (group, state)) in pending {
+            match self.ready(call.ctx, group, call.lease, &mut tally).map(|ready| self.attached(ready, state)) {
+                Err(_) if !state.fresh => lagging = true,
+                // It may fit a limit after all, if a group before it fails.
+                Err(_) if !call.dry_run && !tally.is_empty() => {}
+                Err(refused) => state.answer = Some(Err(refused)),
+                // Nothing to write, or nothing to be written: the answer must be true of the store, not of a lagging cache.
+                Ok(ready) if !state.fresh && (call.dry_run || ready.needs_fresh || ready.group.changes.is_empty()) => {
+                    lagging = true;
+                }
+                Ok(mut ready) if call.dry_run || (ready.group.changes.is_empty() && group.writes.len() == 1) => {
+                    let charge = std::mem::take(&mut ready.charge);
+                    if state.answer.insert(self.unsent(ready)).is_ok() && call.dry_run {
+                        tally.accept(&charge);
+                    }
+                }
+                Ok(ready) => {
+                    // A key twice in one Txn, or too many bytes, is refused by the store: the later group waits for
+                    // the next round.
+                    let most = widest.max(ready.group.width());
+                    let nested = round.len() + 1 + guards.len() + ready.charge.guards.len();
+                    let fits = round.is_empty()
+                        || bytes + ready.group.bytes() <= MAX_BYTES && nested + most <= self.committer.room();
+                    if !fits
+                        || ready.group.changes.iter().any(|change| taken.contains(change.key()))
+                        || locks.as_mut().is_some_and(|locks| !locks.try_take(&ready.charge.guards))
+                    {
+                        continue;
+                    }
+                    let leave = self.write_rate.take(&call.ctx.identity, ready.group.bytes(), Instant::now());
+                    if let Err(error) = leave.and_then(|()| charge_events(&ready.writes)) {
+                        state.answer = Some(Err(Refused { error, index: 0 }));
+                        continue;
+                    }
+                    taken.extend(ready.group.changes.iter().map(|change| change.key().to_string()));
+                    guards.extend(ready.charge.guards.iter().map(|guard| guard.key.clone()));
+                    tally.accept(&ready.charge);
+                    bytes += ready.group.bytes();
+                    widest = most;
+                    round.push((index, ready));
+                }
+            }
+        }
+        ((!round.is_empty()).then(|| Round::new(round, tally.bumps())), lagging)
+    }
+
     /// Prepares all writes and checks of one group.
-    fn ready(&self, ctx: &RequestContext, group: &GroupAsk<'_>, lease: i64) -> Result<Ready, Refused> {
+    fn ready(
+        &self,
+        ctx: &RequestContext,
+        group: &GroupAsk<'_>,
+        lease: i64,
+        tally: &mut Tally<'_>,
+    ) -> Result<Ready, Refused> {
         let mut ready = Ready::default();
         for (index, ask) in group.writes.iter().enumerate() {
             let refused = |error| Refused { error, index: i32::try_from(index).unwrap_or(i32::MAX) };
@@ -234,10 +280,17 @@ impl Registry {
             ready.group.conditions.push(Condition { key: keys::claim(&fence.claim), revision: fence.epoch });
             ready.sources.push(Source::Fence);
         }
+        ready.charge = tally.check(&group.writes, &ready.writes)?;
+        for condition in ready.charge.guards.iter().chain(&ready.charge.namespaces) {
+            if !ready.group.conditions.contains(condition) {
+                ready.group.conditions.push(condition.clone());
+            }
+        }
+        quota::touch_namespaces(&self.caches, &group.writes, &ready.writes, &mut ready.group);
         encryption::delete_unreadable_with_namespace(&self.caches, &mut ready.group);
         encryption::encrypt_secrets(&self.caches, &mut ready.group).map_err(|error| Refused { error, index: 0 })?;
         ready.sources.resize(ready.group.conditions.len(), Source::Beside);
-        let (width, room) = (ready.group.width(), self.committer.room());
+        let (width, room) = (ready.group.width() + ready.charge.guards.len(), self.committer.room());
         if width >= room {
             let error = status::request_entity_too_large(format!(
                 "a group's writes and preconditions need {width} compare operations; the store's limit is {room}"
@@ -257,7 +310,7 @@ impl Registry {
                 attachments.push(write.attachment.take(state.attempts < UNCONDITIONAL_AFTER));
             }
         }
-        ready.late = attach(&mut ready.group, attachments, self.committer.room());
+        ready.late = attach(&mut ready.group, attachments, self.committer.room() - ready.charge.guards.len());
         ready.sources.resize(ready.group.conditions.len(), Source::Beside);
         ready
     }
@@ -325,13 +378,14 @@ impl Registry {
         Ok((0, done.collect()))
     }
 
-    async fn send(&self, round: Round, progress: &mut [Progress]) {
+    /// Returns the revision of the Txn; 0 if nothing is known to be written.
+    async fn send(&self, round: Round, progress: &mut [Progress]) -> i64 {
         let Round { indices, groups, rests, txn } = round;
         let essential = indices.iter().all(|index| progress[*index].essential);
         let outcomes = match self.committer.send(&groups, txn, essential).await {
             Ok(outcomes) => outcomes,
             // They go again, in smaller Txns.
-            Err(failure) if self.committer.was_too_much(&groups, &failure) => return,
+            Err(failure) if self.committer.was_too_much(&groups, &failure) => return 0,
             Err(failure) => {
                 if failure.message().contains("requested lease not found") {
                     self.event_lease.forget().await;
@@ -346,15 +400,19 @@ impl Registry {
                         progress[index].answer = Some(Err(Refused { error: error.clone(), index: 0 }));
                     }
                 }
-                return;
+                return 0;
             }
         };
-        for ((index, outcome), (sources, writes, late)) in indices.into_iter().zip(outcomes).zip(rests) {
+        let mut written = 0;
+        let results = outcomes.into_iter().zip(&groups);
+        for ((index, (outcome, group)), (sources, writes, late)) in indices.into_iter().zip(results).zip(rests) {
             let state = &mut progress[index];
             match outcome {
                 Outcome::Done { revision } => {
-                    if writes.iter().any(|write| write.object.kind().group == api::kinds::rbac::GROUP) {
-                        // The next request to this server is authorized with the change. A timeout does not undo the write.
+                    written = revision;
+                    let policy_groups = [api::kinds::rbac::GROUP, PriorityClass::INFO.group];
+                    if writes.iter().any(|write| policy_groups.contains(&write.object.kind().group)) {
+                        // The next request to this server is decided with the change. A timeout does not undo the write.
                         self.caches.reached(revision).await.ok();
                     }
                     let dropped = writes.iter().filter_map(|write| write.attachment.dropped);
@@ -363,7 +421,9 @@ impl Registry {
                     state.answer = Some(Ok((revision, finished(writes, revision))));
                 }
                 Outcome::Conflict { found, revision } => {
-                    state.attempts += 1;
+                    let is_shared = found.iter().all(|(at, _)| quota::is_shared(&group.conditions[*at].key));
+                    state.shared_conflicts += u32::from(is_shared);
+                    state.attempts += u32::from(!is_shared || state.shared_conflicts > MAX_SHARED_CONFLICTS);
                     let error = lost(&found, &sources, &writes, state.attempts);
                     if let Some(refused) = error {
                         state.answer = Some(Err(self.leaving(refused, &writes)));
@@ -375,6 +435,7 @@ impl Registry {
                 }
             }
         }
+        written
     }
 }
 
@@ -422,52 +483,6 @@ fn lost(found: &[(usize, i64)], sources: &[Source], writes: &[Prepared], attempt
         return Some(Refused { error, index: 0 });
     }
     None
-}
-
-/// Fences, held Commits and groups without writes need the permission to hold leader locks, which normally only the control plane
-/// has. A held Commit takes memory until its time, and an empty group still goes through the log.
-fn require_writer(
-    authorizer: &Authorizer,
-    identity: &Identity,
-    groups: &[GroupAsk<'_>],
-    hold: Duration,
-) -> Result<(), StatusError> {
-    if hold.is_zero() && groups.iter().all(|group| group.fence.is_none() && !group.writes.is_empty()) {
-        return Ok(());
-    }
-    authorizer.authorize(identity, &Attributes::Resource(Deed::cluster_wide("update", OWN_GROUP, "claims")))
-}
-
-/// `operations` has the number of writes and preconditions of each group.
-///
-/// # Errors
-/// 413.
-pub(crate) fn require_commit_size(mut operations: impl ExactSizeIterator<Item = usize>) -> Result<(), StatusError> {
-    let groups = operations.len();
-    let problem = match operations.find(|operations| *operations > MAX_GROUP_OPERATIONS) {
-        _ if groups > MAX_GROUPS => format!("a Commit may have at most {MAX_GROUPS} groups, got {groups}"),
-        Some(operations) => {
-            format!("a group may have at most {MAX_GROUP_OPERATIONS} writes and preconditions, got {operations}")
-        }
-        None => return Ok(()),
-    };
-    Err(status::request_entity_too_large(problem))
-}
-
-fn require_limits(groups: &[GroupAsk<'_>]) -> Result<(), StatusError> {
-    require_commit_size(groups.iter().map(|group| group.writes.len() + group.checks.len()))?;
-    for group in groups {
-        if group.fence.as_ref().is_some_and(|fence| fence.claim.is_empty() || fence.epoch <= 0) {
-            // Epoch 0 would compare with "nobody holds it", which is the opposite of a fence.
-            return Err(status::bad_request(
-                "a fence must specify `claim` and the `epoch` in which the leader lock was acquired",
-            ));
-        }
-        if group.fence.as_ref().is_some_and(|fence| fence.claim.len() > MAX_CLAIM) {
-            return Err(status::bad_request(format!("`claim` may not be longer than {MAX_CLAIM} bytes")));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl Plugin for PodSecurity {
     }
 }
 
-fn template(object: &dyn Object) -> Option<&PodTemplateSpec> {
+pub(super) fn template(object: &dyn Object) -> Option<&PodTemplateSpec> {
     if let Some(job) = object.downcast_ref::<Job>() {
         return job.spec.as_ref()?.template.as_ref();
     }
@@ -59,7 +59,7 @@ fn template(object: &dyn Object) -> Option<&PodTemplateSpec> {
 }
 
 /// The policy of the request's namespace. For a create, the store compares that namespace's revision.
-fn policy(request: &Request<'_>) -> Policy {
+pub(super) fn policy(request: &Request<'_>) -> Policy {
     let namespace = request.registry.caches.kind(crate::strategy::namespaces()).get(request.target.namespace);
     namespace.map(|namespace| Policy::of(&namespace.labels()).0).unwrap_or_default()
 }

@@ -1,0 +1,89 @@
+//! Reports the usage of ResourceQuotas in their status.
+//!
+//! Admission does not read the status; both come from the ledger (`registry/quota/`). Every API server does this. The result
+//! depends only on the stored objects and each write is conditional, so they need no leader.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::meta::Object as _;
+use api::resources::Amounts;
+use api::status::StatusError;
+use proto::core_v1::ResourceQuota;
+
+use crate::cache::CachedObject;
+use crate::commit::MAX_GROUPS;
+use crate::context::{Identity, RequestContext};
+use crate::object::AnyObject;
+use crate::registry::{Ask, GroupAsk, Part, Registry, Target, resource_of};
+
+/// The least time between two writes of a status. Jobs that wait for quota go on when they see it.
+const INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs until it is aborted.
+pub(crate) async fn run(registry: Arc<Registry>) {
+    let (caches, cache) = (&registry.caches, registry.caches.kind(resource_of::<ResourceQuota>()));
+    let (mut any_change, mut quota_change) = (caches.subscribe(), cache.subscribe());
+    // The revision at which each quota was last looked at.
+    let mut seen: HashMap<String, i64> = HashMap::new();
+    loop {
+        any_change.mark_unchanged();
+        quota_change.mark_unchanged();
+        let quotas = cache.view("", 0).objects;
+        let limited: HashSet<&str> = quotas.iter().map(|quota| quota.namespace()).collect();
+        let changed = registry.ledger.take_changed(caches, |namespace| limited.contains(namespace));
+        let due = quotas.iter().filter(|quota| {
+            changed.contains(quota.namespace()) || seen.get(quota.key()) != Some(&quota.revision())
+        });
+        let outdated: Vec<ResourceQuota> = due.filter_map(|quota| with_new_status(&registry, quota)).collect();
+        seen = quotas.iter().map(|quota| (quota.key().to_owned(), quota.revision())).collect();
+        if let Err(error) = write(&registry, &outdated).await {
+            tracing::debug!(%error, "cannot update the status of a ResourceQuota; retrying");
+            seen.clear();
+            tokio::time::sleep(RETRY_PAUSE).await;
+            continue;
+        }
+        tokio::time::sleep(INTERVAL).await;
+        let next = if quotas.is_empty() { &mut quota_change } else { &mut any_change };
+        if next.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// `None` if the stored status is right.
+fn with_new_status(registry: &Registry, stored: &CachedObject) -> Option<ResourceQuota> {
+    let quota = stored.decode().downcast::<ResourceQuota>()?;
+    let spec = quota.spec.as_ref()?;
+    let kinds: Vec<_> = spec.hard.keys().filter_map(|name| api::quota::kind_of(name)).collect();
+    let mut used = Amounts::new();
+    for resource in registry.resources().iter().filter(|resource| kinds.contains(&resource.info)) {
+        used.extend(registry.ledger.used(&registry.caches, resource, stored.namespace(), spec));
+    }
+    let status = api::quota::status(spec, &used);
+    (quota.status.clone().unwrap_or_default() != status).then(|| ResourceQuota { status: Some(status), ..quota })
+}
+
+async fn write(registry: &Registry, quotas: &[ResourceQuota]) -> Result<(), StatusError> {
+    let (resource, mut result) = (resource_of::<ResourceQuota>(), Ok(()));
+    for quotas in quotas.chunks(MAX_GROUPS) {
+        let ctx = RequestContext::new(Arc::new(Identity::internal()), registry.now());
+        let mut groups = Vec::new();
+        for quota in quotas {
+            let target = Target { resource, namespace: quota.namespace(), name: quota.name() };
+            let permit = registry.permit(&ctx, "update", target, "status")?;
+            let modify = move |_: &AnyObject| -> Result<AnyObject, StatusError> { Ok(Box::new(quota.clone())) };
+            let update = Ask::Update { permit, part: Part::Status, modify: Box::new(modify), whole: true };
+            groups.push(GroupAsk { writes: vec![update], ..GroupAsk::default() });
+        }
+        let answers = registry.commit(&ctx, &mut groups, false, Duration::ZERO).await?;
+        // After a conflict, the quota's new revision makes it due again.
+        let mut errors = answers.into_iter().filter_map(|answer| answer.err()).map(|refused| refused.error);
+        if let Some(error) = errors.find(|error| !error.is_conflict() && !error.is_not_found()) {
+            result = Err(error);
+        }
+    }
+    result
+}

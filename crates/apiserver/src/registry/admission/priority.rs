@@ -1,0 +1,91 @@
+//! Priority admission: gives a new Pod the priority of its class, and allows one default class. The rules are in `api::priority`.
+
+use std::sync::LazyLock;
+
+use api::meta::Object as _;
+use api::pod_security::Level;
+use api::priority::{self, Classes, Resolved};
+use api::status;
+use proto::batch_v1::{CronJob, Job};
+use proto::core_v1::{Pod, PodSpec};
+use proto::scheduling_v1::PriorityClass;
+
+use super::{Effects, Plugin, Request, pod_security};
+use crate::object::Object;
+use crate::registry::{Part, Resource, StatusError, is_component, resource_of};
+
+static CLASSES: LazyLock<&'static Resource> = LazyLock::new(resource_of::<PriorityClass>);
+
+pub(super) struct Priority;
+
+impl Plugin for Priority {
+    fn admit(&self, request: &Request<'_>, object: &mut dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        let Some(Pod { spec: Some(spec), .. }) = object.downcast_mut::<Pod>() else { return Ok(()) };
+        match request.old.and_then(|old| old.downcast_ref::<Pod>()) {
+            None => {
+                let resolved = of_template(request, effects, spec);
+                resolved.apply(spec);
+                effects.warnings.extend(resolved.warnings.iter().map(|warning| format!("spec.{warning}")));
+            }
+            Some(Pod { spec: Some(old), .. }) if request.part == Part::Main => priority::keep(spec, old),
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        if object.downcast_ref::<PriorityClass>().is_some_and(|class| class.global_default) {
+            return require_only_default(request, effects);
+        }
+        if let Some(spec) = new_template(request, object) {
+            let at = if object.downcast_ref::<CronJob>().is_some() {
+                "spec.jobTemplate.spec.template.spec"
+            } else if object.downcast_ref::<Job>().is_some() {
+                "spec.template.spec"
+            } else {
+                "template.spec"
+            };
+            let warnings = of_template(request, effects, spec).warnings;
+            effects.warnings.extend(warnings.iter().map(|warning| format!("{at}.{warning}")));
+        }
+        Ok(())
+    }
+}
+
+/// The Pod template that a user creates or changes. Nobody reads the warnings of controllers.
+pub(super) fn new_template<'a>(request: &Request<'_>, object: &'a dyn Object) -> Option<&'a PodSpec> {
+    if request.part != Part::Main || is_component(&request.ctx.identity) {
+        return None;
+    }
+    let spec = pod_security::template(object)?.spec.as_ref()?;
+    let old = request.old.and_then(pod_security::template).and_then(|old| old.spec.as_ref());
+    (old != Some(spec)).then_some(spec)
+}
+
+/// The priority that a new Pod with this spec gets in the request's namespace.
+pub(super) fn of_template(request: &Request<'_>, effects: &mut Effects, spec: &PodSpec) -> Resolved {
+    let name = &spec.priority_class_name;
+    let named = request.registry.caches.kind(&CLASSES).get(name).and_then(|class| class.decode().downcast::<PriorityClass>());
+    // The previous request may have created it.
+    effects.needs_fresh |= named.is_none() && !name.is_empty();
+    let allows_system =
+        name.starts_with(priority::SYSTEM_PREFIX) && pod_security::policy(request).enforce.level == Level::Privileged;
+    let defaults = defaults(request);
+    priority::resolve(spec, Classes { named: named.as_ref(), default: priority::global_default(&defaults), allows_system })
+}
+
+fn defaults(request: &Request<'_>) -> Vec<PriorityClass> {
+    let classes = request.registry.caches.kind(&CLASSES).view("", 0).objects;
+    let defaults = classes.iter().filter(|class| class.field("globalDefault") == "true");
+    defaults.filter_map(|class| class.decode().downcast()).collect()
+}
+
+fn require_only_default(request: &Request<'_>, effects: &mut Effects) -> Result<(), StatusError> {
+    if request.old.and_then(|old| old.downcast_ref::<PriorityClass>()).is_some_and(|old| old.global_default) {
+        return Ok(());
+    }
+    effects.needs_fresh = true;
+    let Some(other) = defaults(request).into_iter().find(|other| other.name() != request.target.name) else { return Ok(()) };
+    let cause = format!("PriorityClass {} is already marked as default. Only one default can exist", other.name());
+    Err(status::forbidden(CLASSES.info, request.target.name, &cause))
+}
