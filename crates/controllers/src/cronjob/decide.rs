@@ -24,6 +24,8 @@ const DELETES_MAX: usize = 60;
 const NEXT_TIMES: usize = 3;
 /// A start that comes later than this after its time is counted as late.
 const LATE: TimeDelta = TimeDelta::seconds(10);
+/// A run with many Pods that is still to be replaced this long after the new run's time is deleted in the foreground.
+const REPLACE_IN_BACKGROUND: TimeDelta = TimeDelta::seconds(2);
 
 /// All that a decision rests on.
 pub struct Snapshot {
@@ -124,7 +126,7 @@ impl<'s> Decision<'s> {
         let (successful, failed) = (self.spec.successful_jobs_history_limit, self.spec.failed_jobs_history_limit);
         let snapshot = self.snapshot;
         for job in history::expired(&snapshot.jobs, successful, failed) {
-            if self.delete(job, "Background") {
+            if self.delete(job, "Background", None) {
                 self.remember(job);
             }
         }
@@ -278,7 +280,7 @@ impl<'s> Decision<'s> {
         self.grant_slots(Some(scheduled));
         while self.is_full() {
             let Some(replaced) = self.replaceable() else { return self.wait(scheduled, is_new_time) };
-            if !self.delete(replaced, job_state::stopping_propagation(replaced)) {
+            if !self.stop(replaced, now - scheduled) {
                 return "replacing previous Jobs in batches";
             }
             self.status.active.retain(|active| active.name != replaced.name());
@@ -325,8 +327,22 @@ impl<'s> Decision<'s> {
         })
     }
 
+    /// Deletes a run so that its Pods stop. `delay`: how long the run that replaces it has been due.
+    ///
+    /// In the background, a finalizer that was added since the Job was seen would keep its Pods running, so that needs the Job
+    /// to be unchanged. A Job with many Pods may change all the time. The foreground needs no such precondition.
+    fn stop(&mut self, job: &Job, delay: TimeDelta) -> bool {
+        let has_many_pods = job.spec.as_ref().is_some_and(|spec| spec.parallelism.max(spec.completions) > Some(1));
+        match job_state::stopping_propagation(job) {
+            "Background" if !has_many_pods || delay <= REPLACE_IN_BACKGROUND => {
+                self.delete(job, "Background", Some(job.resource_version().to_owned()))
+            }
+            _ => self.delete(job, "Foreground", None),
+        }
+    }
+
     /// False: the delete is left to a later group, because this one is full or the API has rejected it.
-    fn delete(&mut self, job: &Job, propagation: &str) -> bool {
+    fn delete(&mut self, job: &Job, propagation: &str, resource_version: Option<String>) -> bool {
         let name = job.name();
         if self.deletes == DELETES_MAX || !self.snapshot.rejected.allows_named(Job::INFO, job.namespace(), name) {
             return false;
@@ -334,7 +350,7 @@ impl<'s> Decision<'s> {
         self.deletes += 1;
         let options = DeleteOptions {
             propagation_policy: Some(propagation.to_owned()),
-            preconditions: Some(Preconditions { uid: Some(job.uid().to_owned()), resource_version: None }),
+            preconditions: Some(Preconditions { uid: Some(job.uid().to_owned()), resource_version }),
             ..Default::default()
         };
         self.plan.writes.push(Write::delete(Job::INFO, job.namespace(), name, options));

@@ -400,6 +400,23 @@ fn a_rejected_delete_of_an_old_job_does_not_block_the_next_run() {
 }
 
 #[test]
+fn a_finalizer_that_was_not_seen_cannot_keep_a_replaced_run_going() {
+    let mut replacing = every_minute();
+    spec(&mut replacing).concurrency_policy = "Replace".into();
+    let mut first = job(&replacing, "hello-30000001", 60, None);
+    first.metadata.get_or_insert_default().resource_version = "9".into();
+    first.spec.get_or_insert_default().parallelism = Some(50);
+    let replacing = running(replacing, 60, std::slice::from_ref(&first));
+    for (now, propagation, version) in [(120, "Background", Some("9")), (123, "Foreground", None)] {
+        let plan = plan(&replacing, std::slice::from_ref(&first), now);
+        let Op::Delete(delete) = plan.writes[1].op() else { panic!("the run is deleted") };
+        let options = delete.options.clone().unwrap();
+        assert_eq!(options.propagation_policy.as_deref(), Some(propagation));
+        assert_eq!(options.preconditions.unwrap().resource_version.as_deref(), version);
+    }
+}
+
+#[test]
 fn a_job_that_counts_does_not_wake_its_cron_job() {
     let runs = job(&every_minute(), "hello-30000001", 60, None);
     let mut counts = runs.clone();

@@ -31,6 +31,7 @@ use client::WorkQueue;
 use crate::driver::Controller;
 use crate::footing::Footing;
 use crate::informers::{AWAITING, Informers, OWNER};
+use crate::job_view::JobView;
 use crate::plan::{EventDraft, Plan};
 use crate::rejected::Rejected;
 
@@ -53,6 +54,7 @@ impl CronJobs {
         informers.cluster_version.on_rise(move || cron_jobs.keys().iter().for_each(|key| wake.add(&**key)));
         informers.jobs.on_change(move |delta| {
             let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
+            let (old, new) = (old.and_then(JobView::decoded), new.and_then(JobView::decoded));
             if old.map(matters) != new.map(matters) {
                 // As it was and as it is: a change may bring or take an owner.
                 let keys = [old, new].into_iter().flatten().filter_map(owner_key);
@@ -67,7 +69,7 @@ impl Controller for CronJobs {
     fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(cron_job) = self.informers.cron_jobs.get_key(key) else { return Plan::nothing("it is gone") };
         let cron_job = Arc::new(cron_job.read());
-        let mut jobs = self.informers.jobs.by_index(OWNER, cron_job.uid());
+        let mut jobs: Vec<_> = self.informers.jobs.by_index(OWNER, cron_job.uid()).iter().map(|job| job.read()).collect();
         // It may be an owner among others, which doesn't manage the Job.
         jobs.retain(|job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid()));
         // Anyone can write this uid into an owner reference in their own namespace.
@@ -79,7 +81,7 @@ impl Controller for CronJobs {
         // A Job of its own that has appeared since `jobs` was read makes the create conflict, and is seen next time.
         let owner = cron_job.uid().to_owned();
         let is_foreign = |job: Arc<Job>| job.controller().is_none_or(|controller| controller.uid != owner);
-        let exists = |name: &str| self.informers.jobs.get(&namespace, name).is_some_and(is_foreign);
+        let exists = |name: &str| self.informers.jobs.get(&namespace, name).map(|job| job.read()).is_some_and(is_foreign);
         ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone(), is_awaited, cluster_version }, &exists)
     }
 
