@@ -134,7 +134,6 @@ fn ignored_with_advice(spec: &PodSpec) -> Vec<Ignored> {
             "runtimeClassName",
             "containers share the node's kernel, so remove the field. GPUs need only a limit such as `nvidia.com/gpu: 1`",
         ),
-        (!spec.priority_class_name.is_empty(), "priorityClassName", "set the number `priority` instead"),
         (spec.host_users == Some(false), "hostUsers", USER_NAMESPACE),
         (!spec.resource_claims.is_empty(), "resourceClaims", DEVICES),
         (has_node_sysctl, "securityContext.sysctls", "set all but the IPC and net.* parameters on the nodes"),

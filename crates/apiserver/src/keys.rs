@@ -4,6 +4,7 @@
 //!  /registry/jobs/default/pi                 objects: Kubernetes' own layout (api::storage)
 //!  /registry/raftsman.io/claims/NAME         leadership; value: the holder
 //!  /registry/raftsman.io/guards/NAMESPACE    one writer of dependencies at a time
+//!  /registry/raftsman.io/limits/...          one writer at a time adds to a quota or a queue (registry::guards)
 //!  /registry/raftsman.io/service-ips/IP      one writer of a cluster IP at a time; value: the Service
 //!  /registry/raftsman.io/version             the cluster version of the API
 //!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports

@@ -255,6 +255,8 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         keys,
         event_lease: EventLease::default(),
         write_rate: WriteRate::default(),
+        ledger: Default::default(),
+        locks: Default::default(),
         queue_sequence: crate::registry::QueueSequence::default(),
         unreachable_toleration: config.unreachable_toleration,
         certificates: config.certificates.clone(),
@@ -280,6 +282,7 @@ fn spawn_tasks(registry: &Arc<Registry>, discover_store: bool) -> JoinSet<()> {
     tasks.spawn(auth::rbac::run(registry.clone()));
     tasks.spawn(certificates::run(registry.clone()));
     tasks.spawn(crate::network::run(registry.clone()));
+    tasks.spawn(crate::quota_status::run(registry.clone()));
     tasks.spawn(token_controller::run(registry.clone()));
     tasks.spawn(users::share_tokens_file(registry.clone(), registry.authenticator.clone()));
     tasks
@@ -313,6 +316,7 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
         bootstrap::run(registry.clone(), ready.address.port()).await;
         // An existing cluster must be served even if it takes no writes now. `ensure` keeps trying.
         crate::default_storage_class::create_once(&registry, config.fallback_storage_class).await.ok();
+        crate::system_priority_classes::create(&registry).await.ok();
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
         advertiser.advertise().await.ok();
         let listener = ready.address;
@@ -321,7 +325,8 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
             told.send(ready).ok();
         }
         let default_class = crate::default_storage_class::ensure(&registry, config.fallback_storage_class);
-        tokio::join!(advertiser.run(), default_class, crate::system_services::run(&registry, listener));
+        let priority_classes = crate::system_priority_classes::ensure(&registry);
+        tokio::join!(advertiser.run(), default_class, priority_classes, crate::system_services::run(&registry, listener));
         std::future::pending().await
     };
     tokio::select! {

@@ -9,6 +9,8 @@ use api::kind::{self, Kind, KindInfo};
 use api::proto::batch_v1::{CronJob, Job};
 use api::proto::coordination_v1::Lease;
 use api::proto::core_v1::{Endpoints, Event, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
+use api::proto::core_v1::{LimitRange, ResourceQuota};
+use api::proto::scheduling_v1::PriorityClass;
 use api::proto::discovery_v1::EndpointSlice;
 use api::proto::storage_v1::StorageClass;
 use client::Client;
@@ -23,6 +25,7 @@ use crate::job_view::JobView;
 use crate::object_view::{ObjectView, View};
 use crate::packed::PackedCronJob;
 use crate::pod_view::PodView;
+use crate::policies::{self, Policies};
 use crate::storage_informers;
 
 /// Index: the objects that name this uid as an owner.
@@ -57,6 +60,7 @@ pub struct Informers {
     pub services: Informer<Service>,
     pub endpoints: Informer<Endpoints>,
     pub endpoint_slices: Informer<EndpointSlice>,
+    pub policies: Policies,
     /// All informers, those above included.
     pub all: Vec<(&'static KindInfo, Box<dyn AnyInformer>)>,
     pub cluster_version: ClusterVersion,
@@ -99,6 +103,7 @@ impl Informers {
             (Endpoints::INFO, Box::new(endpoints.clone())),
             (EndpointSlice::INFO, Box::new(endpoint_slices.clone())),
         ];
+        let policies = start.policies(&namespaces, &mut all);
         // Events own nothing, are owned by nothing, and go by themselves after an hour.
         for kind in kind::ALL.iter().filter(|kind| **kind != Event::INFO) {
             if all.iter().all(|(followed, _)| followed != kind) {
@@ -119,6 +124,7 @@ impl Informers {
             services,
             endpoints,
             endpoint_slices,
+            policies,
             all,
             cluster_version: ClusterVersion::follow(client, shutdown),
         }
@@ -233,6 +239,21 @@ struct Start<'a> {
 }
 
 impl Start<'_> {
+    /// Starts the informers of admission policies, and adds them to `all`.
+    fn policies(
+        &self,
+        namespaces: &Informer<Namespace>,
+        all: &mut Vec<(&'static KindInfo, Box<dyn AnyInformer>)>,
+    ) -> Policies {
+        let limit_ranges = self.informer(policies::namespaced::<LimitRange>());
+        let quotas = self.informer(policies::namespaced::<ResourceQuota>());
+        let priority_classes = self.informer(Builder::<PriorityClass, PriorityClass>::whole());
+        all.push((LimitRange::INFO, Box::new(limit_ranges.clone())));
+        all.push((ResourceQuota::INFO, Box::new(quotas.clone())));
+        all.push((PriorityClass::INFO, Box::new(priority_classes.clone())));
+        Policies { limit_ranges, quotas, priority_classes, namespaces: namespaces.clone() }
+    }
+
     fn informer<K: Watched, V: View>(&self, builder: Builder<K, V>) -> Informer<V> {
         builder
             .index(OWNER, |object| object.view().owners.iter().map(|owner| owner.uid.clone()).collect())

@@ -29,6 +29,8 @@ pub mod plan;
 pub mod pod_address;
 pub mod pod_claims;
 pub mod pod_view;
+pub mod policies;
+pub mod quota_waiters;
 pub mod rejected;
 pub mod rush;
 mod standby;

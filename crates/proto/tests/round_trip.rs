@@ -203,6 +203,9 @@ kinds! {
     resource_flavor proto::kueue_v1beta2::ResourceFlavor, "k8s.io.api.kueue.v1beta2.ResourceFlavor";
     workload_priority_class proto::kueue_v1beta2::WorkloadPriorityClass, "k8s.io.api.kueue.v1beta2.WorkloadPriorityClass";
     cohort proto::kueue_v1beta2::Cohort, "k8s.io.api.kueue.v1beta2.Cohort";
+    limit_range core_v1::LimitRange, "k8s.io.api.core.v1.LimitRange", k8s_pb::api::core::v1::LimitRange;
+    resource_quota core_v1::ResourceQuota, "k8s.io.api.core.v1.ResourceQuota", k8s_pb::api::core::v1::ResourceQuota;
+    priority_class proto::scheduling_v1::PriorityClass, "k8s.io.api.scheduling.v1.PriorityClass", k8s_pb::api::scheduling::v1::PriorityClass;
     status meta_v1::Status, "k8s.io.apimachinery.pkg.apis.meta.v1.Status";
     delete_options meta_v1::DeleteOptions, "k8s.io.apimachinery.pkg.apis.meta.v1.DeleteOptions";
 }

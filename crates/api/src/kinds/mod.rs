@@ -9,12 +9,15 @@ pub mod event;
 pub(crate) mod job;
 pub mod kueue;
 mod lease;
+mod limit_range;
 mod namespace;
 pub mod network_policy;
 pub(crate) mod node;
 pub(crate) mod pod;
 mod pod_template;
+mod priority_class;
 pub mod rbac;
+mod resource_quota;
 mod secret;
 pub mod service;
 mod service_account;
@@ -32,6 +35,9 @@ macro_rules! each_kind {
             core_v1::ConfigMap,
             core_v1::Endpoints,
             core_v1::Event,
+            // The watch cache applies a revision in this order, and these two must not lag behind their Namespace.
+            core_v1::LimitRange,
+            core_v1::ResourceQuota,
             core_v1::Namespace,
             core_v1::Node,
             core_v1::PersistentVolumeClaim,
@@ -55,6 +61,7 @@ macro_rules! each_kind {
             rbac_v1::ClusterRole,
             rbac_v1::RoleBinding,
             rbac_v1::Role,
+            scheduling_v1::PriorityClass,
             storage_v1::StorageClass,
         }
     };

@@ -14,7 +14,7 @@ mod path;
 pub(crate) mod pod_spec;
 mod projection;
 mod reference;
-mod resources;
+pub(crate) mod resources;
 mod scheduling;
 mod security;
 mod volume;

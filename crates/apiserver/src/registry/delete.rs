@@ -71,7 +71,7 @@ pub(super) fn require(target: Target<'_>, object: &dyn Object, options: &DeleteO
     Ok(())
 }
 
-/// Namespaces that a cluster cannot be without.
+/// Namespaces and PriorityClasses that a cluster cannot be without.
 ///
 /// # Errors
 /// 403 as Kubernetes' admission words it.
@@ -79,6 +79,10 @@ pub(super) fn require_mortal(target: Target<'_>) -> Result<(), StatusError> {
     let namespaces = crate::strategy::namespaces();
     if target.resource.index == namespaces.index && matches!(target.name, "default" | "kube-system") {
         return Err(status::forbidden(namespaces.info, target.name, "this namespace may not be deleted"));
+    }
+    if target.resource.info.kind == "PriorityClass" && target.name.starts_with(api::priority::SYSTEM_PREFIX) {
+        let cause = "this is a system priority class and cannot be deleted";
+        return Err(status::forbidden(target.resource.info, target.name, cause));
     }
     Ok(())
 }

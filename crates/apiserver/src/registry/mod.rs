@@ -18,6 +18,7 @@ mod admission;
 mod ask;
 mod bind;
 mod cancel;
+mod commit_limits;
 mod committing;
 mod companions;
 pub(crate) mod delete;
@@ -28,12 +29,14 @@ mod event_lease;
 mod follow;
 mod freshness;
 mod gate;
+mod guards;
 mod history;
 mod manifest;
 mod metadata;
 mod options;
 mod page;
 mod prepare;
+mod quota;
 mod read;
 mod resource;
 mod restriction;
@@ -52,7 +55,7 @@ pub use api::status::StatusError;
 use api::time::Instant;
 pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Part, Refused};
 pub(crate) use bind::{binding_ask, pods};
-pub(crate) use committing::require_commit_size;
+pub(crate) use commit_limits::require_commit_size;
 pub(crate) use event_lease::EventLease;
 pub(crate) use follow::Followed;
 pub(crate) use manifest::{Action, Applied, ApplyOptions};
@@ -81,6 +84,10 @@ pub struct Registry {
     pub(crate) keys: Arc<ServiceAccountKeys>,
     pub(crate) event_lease: EventLease,
     pub(crate) write_rate: WriteRate,
+    /// What the namespaces with quotas use.
+    pub(crate) ledger: quota::Ledger,
+    /// Queues the writes that add to the same limit.
+    pub(crate) locks: guards::Locks,
     pub(crate) queue_sequence: QueueSequence,
     /// The index of the Job history.
     pub(crate) records: Arc<crate::job_record::Records>,

@@ -32,6 +32,7 @@ pub(super) struct Prepared {
     pub retry: bool,
     /// The decision hangs on other objects: it must be taken on a cache that is as new as the store.
     pub needs_fresh: bool,
+    pub slots: Vec<super::guards::Slot>,
     /// The record of a Job that ends, and webhook events.
     pub attachment: Attachment,
 }
@@ -71,6 +72,7 @@ impl Prepared {
             warnings: effects.warnings,
             retry: true,
             needs_fresh: effects.needs_fresh,
+            slots: effects.slots,
             attachment: Attachment::default(),
         }
     }

@@ -28,7 +28,7 @@ PLACES = {
     'resourceVersion': 'the two servers count differently',
     'ephemeralContainers': 'only their subresource can set them',
     'selfLink': 'it has no meaning since Kubernetes 1.20, and we keep none',
-    'priority': 'we have no PriorityClasses, and take what is written',
+    'priority': 'we accept a number without a class, and an unknown class',
     'priorityClassName': 'as priority',
     'preemptionPolicy': 'as priority',
     'runtimeClassName': 'we have no RuntimeClasses, and take what is written',
@@ -37,7 +37,7 @@ PLACES = {
 # Answers that speak of how that server is set up, or of what we don't have.
 ANSWERS = {
     'disallowed by cluster policy': 'it runs without --allow-privileged',
-    'PriorityClass': 'we have none',
+    'PriorityClass': 'as priority',
     'RuntimeClass': 'we have none',
     'downwarAPI': 'a slip in the name of the field',
 }

@@ -47,6 +47,8 @@ pub fn object(api_version: &str, kind: &str, namespace: &str, content: &str) -> 
         }
         "NetworkPolicy" => json!({"spec": {"podSelector": {"matchLabels": {"no-pod-has": content}}}}),
         "LocalQueue" => json!({"spec": {"clusterQueue": content}}),
+        "LimitRange" => json!({"spec": {"limits": [{"type": "PersistentVolumeClaim", "max": {"storage": "1Ti"}}]}}),
+        "ResourceQuota" => json!({"spec": {"hard": {"services.nodeports": "0"}}}),
         "Lease" => json!({"spec": {"holderIdentity": content}}),
         "Role" | "ServiceAccount" => json!({}),
         "RoleBinding" => {

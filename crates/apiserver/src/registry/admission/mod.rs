@@ -12,12 +12,14 @@
 pub(crate) mod cluster_ip;
 mod ephemeral_containers;
 mod escalation;
+mod limit_ranger;
 mod loopback_endpoints;
 mod namespace_lifecycle;
 mod network_policy;
 mod node_restriction;
 mod pod_cidr;
 mod pod_security;
+mod priority;
 pub(super) mod queue;
 mod requirements;
 mod run_names;
@@ -38,6 +40,8 @@ const CHAIN: &[&dyn Plugin] = &[
     &run_names::RunNames,
     &service_account::ServiceAccount,
     &pod_cidr::PodCidr,
+    &priority::Priority,
+    &limit_ranger::LimitRanger,
     &pod_security::PodSecurity,
     &storage::Storage,
     &ephemeral_containers::EphemeralContainers,
@@ -73,6 +77,8 @@ pub(super) struct Effects {
     pub conditions: Vec<Condition>,
     /// The write may only be accepted on a cache that is as new as the store.
     pub needs_fresh: bool,
+    /// The limited places that the write takes.
+    pub slots: Vec<super::guards::Slot>,
 }
 
 /// A step of the chain. The first error rejects the write.
