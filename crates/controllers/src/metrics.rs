@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use api::condition;
 use api::job_state::JobState;
-use api::proto::batch_v1::Job;
 use api::proto::core_v1::Node;
 use client::{Fence, QueueMetrics, SharedRegistry};
 use prometheus_client::collector::Collector;
@@ -84,7 +83,7 @@ impl Collector for Census {
         let pods = count(&Phase::ALL.map(Phase::word), informers.pods.list().iter().map(|pod| pod.phase.word()));
         let help = "Number of Pods in the cluster, by phase.";
         states(&mut encoder, "raftsman_pods", help, "phase", &pods)?;
-        let jobs = count(&JOB_STATES, informers.jobs.list().iter().map(|job| job_state(job)));
+        let jobs = count(&JOB_STATES, informers.jobs.list().iter().map(|job| job_state(job.state)));
         let help = "Number of Jobs in the cluster, by state: active, suspended, complete or failed.";
         states(&mut encoder, "raftsman_jobs", help, "state", &jobs)?;
         let nodes = count(&READINESS, informers.nodes.list().iter().map(|node| readiness(node)));
@@ -96,8 +95,8 @@ impl Collector for Census {
 const JOB_STATES: [&str; 4] = ["active", "suspended", "complete", "failed"];
 const READINESS: [&str; 3] = ["true", "false", "unknown"];
 
-fn job_state(job: &Job) -> &'static str {
-    match JobState::of(job) {
+fn job_state(state: JobState) -> &'static str {
+    match state {
         JobState::Complete => "complete",
         JobState::Failed => "failed",
         JobState::Suspended => "suspended",

@@ -14,12 +14,13 @@ use api::proto::meta_v1::OwnerReference;
 use api::resources::is_sidecar;
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Wait};
-use api::{condition, indexes, meta, why};
+use api::{condition, indexes, job_gang, meta, placement, why};
 use parking_lot::Mutex;
 
 use crate::object_view::{ObjectView, View};
 use crate::pod_address::PodAddress;
 use crate::pod_claims::{self, PodClaim};
+use crate::pod_queue::PodQueue;
 
 pub use api::job_state::JOB_TRACKING;
 
@@ -108,6 +109,16 @@ pub struct PodView {
     pub failure: Option<Box<Failure>>,
     /// What its finished containers have used.
     pub usage: JobUsage,
+    /// The scheduler deleted it before it had finished, to make room for another Pod.
+    pub preempted: bool,
+    /// The scheduler says that it would fit no node even if all were empty.
+    pub never_fits: bool,
+    /// The scheduler has chosen a node for it, but not bound it yet.
+    pub is_nominated: bool,
+    /// `spec.gang.minCount`; 0 if it is not in a gang.
+    pub gang_min_count: i32,
+    /// Its place in a queue, or the quota that it is charged.
+    pub queue: Option<Box<PodQueue>>,
 }
 
 /// Failures of one index of a Job.
@@ -140,6 +151,7 @@ impl View for PodView {
 impl PodView {
     /// Takes what is kept.
     pub fn of(pod: Pod) -> PodView {
+        let queue = PodQueue::of(&pod);
         let meta = pod.metadata.unwrap_or_default();
         let spec = pod.spec.unwrap_or_default();
         let status = pod.status.unwrap_or_default();
@@ -164,7 +176,14 @@ impl PodView {
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
         let (wait, waits_since) = wait(&spec, &status, is_tracked).unzip();
+        let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
+        let scheduled = condition::find(&status.conditions, "PodScheduled").filter(|_| spec.node_name.is_empty());
         PodView {
+            queue,
+            preempted: was_cut_short && is_disrupted(&status, job_gang::PREEMPTED),
+            never_fits: scheduled.is_some_and(|scheduled| placement::never_fits(&scheduled.message)),
+            is_nominated: !status.nominated_node_name.is_empty(),
+            gang_min_count: spec.gang.as_ref().map_or(0, |gang| gang.min_count),
             wait,
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
@@ -189,7 +208,7 @@ impl PodView {
             finished,
             output: message.filter(|_| !output_damaged).map(|message| message.trim_end().into()),
             output_damaged,
-            interrupted: was_deleted || was_stopped_by_agent(&status),
+            interrupted: was_deleted || is_disrupted(&status, "TerminationByKubelet"),
             conditions: conditions(status),
             labels: labels(meta.labels),
             object,
@@ -302,9 +321,9 @@ fn is_damaged(message: &str) -> bool {
     message.len() >= OUTPUT_MAX || message.contains(['\0', char::REPLACEMENT_CHARACTER])
 }
 
-fn was_stopped_by_agent(status: &PodStatus) -> bool {
+fn is_disrupted(status: &PodStatus, reason: &str) -> bool {
     let disruption = condition::find(&status.conditions, "DisruptionTarget");
-    disruption.is_some_and(|disruption| disruption.status == "True" && disruption.reason == "TerminationByKubelet")
+    disruption.is_some_and(|disruption| disruption.status == "True" && disruption.reason == reason)
 }
 
 /// The containers that run until their Pod ends: sidecars, but no other init containers.

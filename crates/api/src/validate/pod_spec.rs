@@ -7,7 +7,7 @@ use proto::core_v1::{PodGang, PodSpec, PodTemplateSpec};
 use super::meta::{annotations, labels};
 use super::{affinity, complain, container, dns, one_of, resources, scheduling, security, volume};
 use crate::field::{Error, Errors, Path};
-use crate::{names, node_features};
+use crate::{job_gang, names, node_features};
 
 /// Linux takes no longer hostname.
 const HOSTNAME_MAX: usize = 64;
@@ -79,8 +79,9 @@ fn pod_gang(gang: &PodGang, at: &Path<'_>, errors: &mut Errors) {
     } else {
         complain(names::dns_subdomain(&gang.name), &gang.name, &at.child("name"), errors);
     }
-    if gang.min_count < 1 {
-        errors.push(Error::invalid(&at.child("minCount"), gang.min_count, "must be greater than or equal to 1"));
+    if !(1..=job_gang::MIN_COUNT_MAX).contains(&gang.min_count) {
+        let detail = format!("must be between 1 and {}, inclusive", job_gang::MIN_COUNT_MAX);
+        errors.push(Error::invalid(&at.child("minCount"), gang.min_count, &detail));
     }
     if !gang.topology_key.is_empty() {
         complain(names::label_key(&gang.topology_key), &gang.topology_key, &at.child("topologyKey"), errors);

@@ -9,14 +9,15 @@ mod nodes;
 mod observe;
 mod outputs;
 mod template;
+mod waiters;
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use api::dependency;
-use api::meta::{self, Object};
-use api::proto::batch_v1::JobDependency;
+use api::job_state::JobState;
+use api::meta::Object;
+use api::proto::batch_v1::Job;
 use api::proto::meta_v1::Status;
 use api::time::Instant;
 use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
@@ -25,6 +26,7 @@ use client::{EventDraft, WorkQueue};
 pub use decide::{Snapshot, decide};
 pub use observe::{indexed_jobs, indexed_pods};
 
+use crate::directives::Directives;
 use crate::driver::Controller;
 use crate::footing::Footing;
 use crate::informers::Informers;
@@ -35,16 +37,32 @@ use crate::rejected::Rejected;
 pub struct JobController {
     informers: Arc<Informers>,
     nodes: nodes::Nodes,
+    directives: Directives,
+    waiters: waiters::Waiters,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
 }
 
 impl JobController {
     /// Puts into `queue` the Jobs that there are, and from now on those that change or whose Pods do.
-    pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
+    pub fn start(informers: &Arc<Informers>, queue: WorkQueue, directives: Directives) -> Self {
         observe::enqueue_changes(informers, &queue);
         let nodes = nodes::Nodes::follow(informers, &queue);
-        JobController { informers: informers.clone(), nodes, group_max: GROUP_OPS_MAX.into() }
+        let waiters = waiters::Waiters::start(informers, &queue);
+        directives.notify_jobs(queue);
+        JobController { informers: informers.clone(), nodes, directives, waiters, group_max: GROUP_OPS_MAX.into() }
+    }
+
+    fn limits(&self, key: &str, job: &Job) -> decide::Limits {
+        let template = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
+        let Some(template) = template.filter(|_| !JobState::of(job).is_finished()) else { return decide::Limits::default() };
+        let (policies, namespace) = (&self.informers.policies, job.namespace());
+        let defaulted = match policies.admitted_spec(namespace, template) {
+            Cow::Owned(spec) => Some(spec),
+            Cow::Borrowed(_) => None,
+        };
+        let is_other_assembling = self.waiters.is_other_assembling(namespace, key);
+        decide::Limits { defaulted, quotas: policies.quotas(namespace), is_other_assembling }
     }
 }
 
@@ -52,15 +70,17 @@ impl Controller for JobController {
     fn plan(&self, key: &str, now: Instant, rejected: &Rejected) -> Plan {
         let (jobs, all_pods) = (&self.informers.jobs, &self.informers.pods);
         let group_max = self.group_max.load(Ordering::Relaxed);
-        let job = jobs.get_key(key);
+        let job = jobs.get_key(key).map(|job| job.read());
         let (pods, mut orphans) = observe::pods(all_pods, key, job.as_deref());
         orphans.retain(|pod| rejected.allows(pod));
         if !orphans.is_empty() {
             return observe::release_orphans(&orphans, group_max);
         }
-        let Some(job) = job else { return Plan::nothing("there is no such Job") };
-        let parent = |on: &JobDependency| Some((on.name.clone(), observe::parent(&self.informers, &job, on)?));
-        let parents: BTreeMap<_, _> = dependency::of(&job).iter().filter_map(parent).collect();
+        let Some(job) = job else {
+            self.waiters.forget(key);
+            return Plan::nothing("there is no such Job");
+        };
+        let parents = observe::parents(&self.informers, &job);
         let waited_for = observe::is_waited_for(&self.informers, &job);
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));
         let namespace = job.namespace().to_owned();
@@ -72,6 +92,9 @@ impl Controller for JobController {
             now,
             seed,
             group_max,
+            directive: api::queue::of_job(&job).and_then(|_| self.directives.get(job.uid(), job.resource_version())),
+            limits: self.limits(key, &job),
+            nodes_changed: self.waiters.nodes_changed(),
             job,
             nodes: self.nodes.problems(&pods),
             pods,
@@ -83,14 +106,16 @@ impl Controller for JobController {
             cluster_version,
             rejected,
         };
-        decide(&snapshot, &is_taken)
+        let decision = decide(&snapshot, &is_taken);
+        self.waiters.record(key, &snapshot.job, &decision.needs, snapshot.nodes_changed);
+        decision.plan
     }
 
     fn footing(&self, key: &str) -> Option<Footing> {
         let job = self.informers.jobs.get_key(key)?;
-        let footing =
-            if observe::misses_run(&self.informers.jobs, &job) { Footing::on_absence } else { Footing::in_doubt };
-        Some(footing(job.resource_version()))
+        let misses_run = job.decoded().is_some_and(|job| observe::misses_run(&self.informers.jobs, job));
+        let footing = if misses_run { Footing::on_absence } else { Footing::in_doubt };
+        Some(footing(&job.resource_version))
     }
 
     fn refused(&self, key: &str, status: &Status, creating: bool) -> Option<EventDraft> {
@@ -101,6 +126,6 @@ impl Controller for JobController {
         let job = self.informers.jobs.get_key(key)?;
         let (reason, doing) = if creating { ("FailedCreate", "creating") } else { ("FailedUpdate", "updating") };
         let message = format!("Error {doing}: {}", status.message);
-        Some(EventDraft::warning(meta::object_reference(&*job), reason, message))
+        Some(EventDraft::warning(job.reference(), reason, message))
     }
 }

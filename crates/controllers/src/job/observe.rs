@@ -1,6 +1,7 @@
 //! Which Pods belong to a Job, and which changes of Jobs and Pods call for a look at which Job.
 
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use client::{Informer, WorkQueue};
 
 use super::decide::dependencies::awaits;
 use crate::informers::Informers;
+use crate::job_view::JobView;
 use crate::packed::PackedCronJob;
 use crate::plan::{Plan, Write};
 use crate::pod_view::{JOB_TRACKING, Phase, PodView};
@@ -52,9 +54,13 @@ pub fn indexed_pods(builder: Builder<Pod, PodView>) -> Builder<Pod, PodView> {
 }
 
 /// The indices that this controller needs of Jobs.
-pub fn indexed_jobs(builder: Builder<Job, Job>) -> Builder<Job, Job> {
-    let builder = builder.index(JOBS_BY_PARENT, jobs_by_parent).index(JOBS_BY_CRON_JOB, jobs_by_cron_job);
-    builder.index(NEEDING_SLOT, needing_slot).index(RETRIES, retries).index(SELECTING_JOBS, selecting_jobs)
+pub fn indexed_jobs(builder: Builder<Job, JobView>) -> Builder<Job, JobView> {
+    builder
+        .index(JOBS_BY_PARENT, |job| job.decoded().map(jobs_by_parent).unwrap_or_default())
+        .index(JOBS_BY_CRON_JOB, |job| job.decoded().map(jobs_by_cron_job).unwrap_or_default())
+        .index(NEEDING_SLOT, |job| job.decoded().map(needing_slot).unwrap_or_default())
+        .index(RETRIES, |job| job.decoded().map(retries).unwrap_or_default())
+        .index(SELECTING_JOBS, |job| job.decoded().map(selecting_jobs).unwrap_or_default())
 }
 
 /// The values of [`PODS_BY_JOB`]. A Pod that has lost its owner may still be held to be counted. It has the key of the Job that its
@@ -127,8 +133,25 @@ fn known_key(job: &Job) -> String {
     meta::key_of(job.namespace(), retry::known_as(job))
 }
 
+fn key(job: &JobView) -> String {
+    meta::key_of(&job.namespace, &job.name)
+}
+
+/// The Jobs that `dependent` depends on, by name. Those that can no longer matter are not decoded.
+pub(super) fn parents(informers: &Informers, dependent: &Job) -> BTreeMap<String, Arc<Job>> {
+    let (jobs, known) = (&informers.jobs, dependencies(Some(dependent)));
+    let is_final = |at: usize, on: &JobDependency| {
+        let is_met = known.get(at).is_some_and(|known| known.name == on.name && known.state == dependency::STATE_MET);
+        let key = meta::key_of(dependent.namespace(), &on.name);
+        let is_encoded = || jobs.get_key(&key).is_some_and(|parent| parent.decoded().is_none());
+        is_met && on.condition != dependency::INDEX_COMPLETE && is_encoded() && jobs.by_index(RETRIES, &key).is_empty()
+    };
+    let open = dependency::of(dependent).into_iter().enumerate().filter(|(at, on)| !is_final(*at, on));
+    open.filter_map(|(_, on)| parent(informers, dependent, &on).map(|parent| (on.name, parent))).collect()
+}
+
 /// The Job that `dependent` depends on, or what is known of it where it is gone.
-pub(super) fn parent(informers: &Informers, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
+fn parent(informers: &Informers, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
     meant(&informers.jobs, dependent, &on.name).or_else(|| {
         let cron_job = informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
         let cron_job = cron_job.filter(|_| needs_record(dependent, on))?;
@@ -137,7 +160,7 @@ pub(super) fn parent(informers: &Informers, dependent: &Job, on: &JobDependency)
 }
 
 /// Whether `dependent` waits for a run of a CronJob whose Job is not there.
-pub(super) fn misses_run(jobs: &Informer<Job>, dependent: &Job) -> bool {
+pub(super) fn misses_run(jobs: &Informer<JobView>, dependent: &Job) -> bool {
     let awaited = dependency::awaited(dependent);
     let misses = |on: &JobDependency| {
         !on.cron_job.is_empty() && awaited.contains(&on.name) && meant(jobs, dependent, &on.name).is_none()
@@ -146,19 +169,20 @@ pub(super) fn misses_run(jobs: &Informer<Job>, dependent: &Job) -> bool {
 }
 
 /// The Job that `dependent` means by this name.
-fn meant(jobs: &Informer<Job>, dependent: &Job, name: &str) -> Option<Arc<Job>> {
+fn meant(jobs: &Informer<JobView>, dependent: &Job, name: &str) -> Option<Arc<Job>> {
     let key = meta::key_of(dependent.namespace(), name);
-    retry::latest(jobs.get_key(&key), jobs.by_index(RETRIES, &key), dependent.created_at())
+    let retries = jobs.by_index(RETRIES, &key).iter().map(|retry| retry.read()).collect();
+    retry::latest(jobs.get_key(&key).map(|first| first.read()), retries, dependent.created_at())
 }
 
 /// Whether some Job still has to record how this one ends.
 pub(super) fn is_waited_for(informers: &Informers, job: &Job) -> bool {
     let (jobs, version) = (&informers.jobs, informers.cluster_version.get());
     let name = retry::known_as(job);
-    let waits = |other: &Arc<Job>| {
+    let waits = |other: &Job| {
         awaits(other, name, job, version) && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
     };
-    jobs.by_index(JOBS_BY_PARENT, &known_key(job)).iter().any(waits)
+    jobs.by_index(JOBS_BY_PARENT, &known_key(job)).iter().filter_map(|other| other.decoded()).any(waits)
 }
 
 /// The values of [`SELECTING_JOBS`].
@@ -225,34 +249,35 @@ pub(super) fn enqueue_changes(informers: &Informers, queue: &WorkQueue) {
     informers.pods.on_change(move |delta| pod_changed(&jobs, &queue, delta));
 }
 
-fn cron_job_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<PackedCronJob>) {
-    jobs.visit_index(JOBS_BY_CRON_JOB, &delta.key, |job| queue.add(job.key()));
+fn cron_job_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<PackedCronJob>) {
+    jobs.visit_index(JOBS_BY_CRON_JOB, &delta.key, |job| queue.add(key(job)));
     let cron_job = LazyCell::new(|| delta.new.as_ref().map(|cron_job| cron_job.read()));
     jobs.visit_index(NEEDING_SLOT, &delta.key, |job| {
-        if cron_slot::is_granted(cron_job.as_ref(), job) {
-            queue.add(job.key());
+        if cron_slot::is_granted(cron_job.as_ref(), &job.read()) {
+            queue.add(key(job));
         }
     });
 }
 
-fn job_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<Job>) {
+fn job_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<JobView>) {
     queue.add(&*delta.key);
-    let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
-    let ended = |job: Option<&Job>| job.is_some_and(|job| JobState::of(job).is_finished());
-    let uid = |job: Option<&Job>| job.map(|job| job.uid().to_owned());
-    let known_as = new.or(old).map(known_key).unwrap_or_default();
-    if ended(old) != ended(new) || uid(old) != uid(new) {
+    let views = [delta.old.as_deref(), delta.new.as_deref()];
+    let [was, is] = views.map(|job| job.map(|job| (&job.uid, job.state.is_finished())));
+    // A Job that stays encoded depends on nothing and retries nothing.
+    let [old, new] = views.map(|job| job?.decoded());
+    let known_as = new.or(old).map_or_else(|| delta.key.to_string(), known_key);
+    if was != is {
         // Those that wait for this one.
-        jobs.visit_index(JOBS_BY_PARENT, &known_as, |other| queue.add(other.key()));
+        jobs.visit_index(JOBS_BY_PARENT, &known_as, |other| queue.add(key(other)));
     } else if indexes(old) != indexes(new) {
         // Those that wait for single indexes.
-        jobs.visit_index(JOBS_BY_PARENT, &known_as, |other| queue.add_paced(other.key(), POD_PACE));
+        jobs.visit_index(JOBS_BY_PARENT, &known_as, |other| queue.add_paced(key(other), POD_PACE));
     }
-    if dependencies(old) != dependencies(new) || ended(old) != ended(new) || old.is_none() != new.is_none() {
+    if dependencies(old) != dependencies(new) || was != is {
         // Those that it waits for, and that may be held for it.
         let parents = [old, new].into_iter().flatten().flat_map(jobs_by_parent);
         for parent in parents {
-            jobs.visit_index(RETRIES, &parent, |retry| queue.add(retry.key()));
+            jobs.visit_index(RETRIES, &parent, |retry| queue.add(key(retry)));
             queue.add(parent);
         }
     }
@@ -269,11 +294,12 @@ fn indexes(job: Option<&Job>) -> Option<(&str, Option<&str>)> {
     Some((&status.completed_indexes, status.failed_indexes.as_deref()))
 }
 
-fn pod_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<PodView>) {
+fn pod_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<PodView>) {
     let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
     let matters = |pod: &PodView| {
         let life = (pod.phase, pod.ready, pod.deletion, pod.is_tracked(), pod.restarts, pod.failed_restarts);
-        (life, pod.labels.clone(), pods_by_job(pod), unowned(pod))
+        let scheduling = (pod.preempted, pod.never_fits, pod.is_nominated);
+        (life, scheduling, pod.labels.clone(), pods_by_job(pod), unowned(pod))
     };
     if old.map(matters) == new.map(matters) {
         if let Some(pod) = new.filter(|new| old.is_some_and(|old| old.wait != new.wait)) {
@@ -288,7 +314,7 @@ fn pod_changed(jobs: &Informer<Job>, queue: &WorkQueue, delta: &Delta<PodView>) 
         if let Some(name) = pod.labels.get(JOB_NAME) {
             queue.add_paced(meta::key_of(&pod.namespace, name), POD_PACE);
         }
-        jobs.visit_index(SELECTING_JOBS, &pod.namespace, |job| queue.add_paced(job.key(), POD_PACE));
+        jobs.visit_index(SELECTING_JOBS, &pod.namespace, |job| queue.add_paced(key(job), POD_PACE));
     }
 }
 

@@ -4,52 +4,52 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::condition;
+use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobCondition};
+use api::time::Instant;
 
 use super::family::{Family, Sample, label, time, value};
 use super::quota::{self, Class, Selection};
+use crate::job_view::JobView;
 
 const CLASS_MAX: usize = 1000;
 const OTHER_COMPLETE_MAX: usize = 500;
 const OWNERS_MAX: usize = 4;
 
 /// Each class has a limit of its own, so that no flood of one kind of Job hides another.
-pub fn select(jobs: &[Arc<Job>]) -> Selection<'_, Job> {
+pub fn select(jobs: &[Arc<JobView>]) -> Selection<'_, JobView> {
     let [mut failed, mut unfinished, mut latest] =
         ["failed_jobs", "unfinished_jobs", "latest_cronjob_runs"].map(|name| Class::new(name, CLASS_MAX));
     let mut complete = Class::new("other_complete_jobs", OTHER_COMPLETE_MAX);
-    let mut runs: HashMap<&str, &Job> = HashMap::new();
+    let mut runs: HashMap<&str, &JobView> = HashMap::new();
     for job in jobs.iter().map(|job| &**job) {
-        let has = |kind| condition(job, kind).filter(|condition| condition.status == "True");
-        if let Some(failure) = has("Failed") {
-            let failed_at = failure.last_transition_time.as_ref().and_then(|time| time.seconds).unwrap_or(0);
-            failed.add(job.namespace(), (false, failed_at.saturating_neg(), job.name()), job);
-        } else if has("Complete").is_none() {
+        if job.state == JobState::Failed {
+            failed.add(&job.namespace, (false, -seconds(job.ended), job.name.as_str()), job);
+        } else if job.state != JobState::Complete {
             // The oldest that have Pods are the ones that may be stuck.
-            let is_idle = job.status.as_ref().is_none_or(|status| status.active == 0);
-            unfinished.add(job.namespace(), (is_idle, created(job), job.name()), job);
+            unfinished.add(&job.namespace, (!job.has_active_pods, seconds(job.created), job.name.as_str()), job);
         } else {
             let mut other = Some(job);
-            if let Some(owner) = job.controller().filter(|owner| owner.kind == "CronJob") {
+            if let Some(owner) = job.owners.iter().find(|owner| owner.controller == Some(true) && owner.kind == "CronJob") {
                 let is_newer = runs.get(&*owner.uid).is_none_or(|known| newest_first(job) < newest_first(known));
                 other = if is_newer { runs.insert(&owner.uid, job) } else { other };
             }
             if let Some(other) = other {
-                complete.add(other.namespace(), newest_first(other), other);
+                complete.add(&other.namespace, newest_first(other), other);
             }
         }
     }
-    runs.into_values().for_each(|job| latest.add(job.namespace(), newest_first(job), job));
+    runs.into_values().for_each(|job| latest.add(&job.namespace, newest_first(job), job));
     quota::select([failed, unfinished, latest, complete])
 }
 
-fn created(job: &Job) -> i64 {
-    job.meta().creation_timestamp.as_ref().and_then(|time| time.seconds).unwrap_or(0)
+fn seconds(at: Option<Instant>) -> i64 {
+    at.map_or(0, |at| at.timestamp())
 }
 
-fn newest_first(job: &Job) -> (bool, i64, &str) {
-    (false, -created(job), job.name())
+fn newest_first(job: &JobView) -> (bool, i64, &str) {
+    (false, -seconds(job.created), &job.name)
 }
 
 fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
 
-    fn job(name: &str, seconds: i64, result: &str, cron_job: Option<&str>) -> Arc<Job> {
+    fn job(name: &str, seconds: i64, result: &str, cron_job: Option<&str>) -> Arc<JobView> {
         let owner = |name: &str| OwnerReference {
             kind: "CronJob".into(),
             name: name.into(),
@@ -187,7 +187,7 @@ mod tests {
         };
         let conditions = vec![condition::job(result, true, "PodFailurePolicy", "", Default::default())];
         let status = JobStatus { conditions, failed: 2, ..JobStatus::default() };
-        Arc::new(Job { metadata: Some(metadata), spec: None, status: Some(status) })
+        Arc::new(JobView::of(Job { metadata: Some(metadata), spec: None, status: Some(status) }))
     }
 
     #[test]
@@ -198,14 +198,14 @@ mod tests {
         );
         jobs.extend((0..2000).map(|number| job(&number.to_string(), 10 + number, "Complete", None)));
         let selection = select(&jobs);
-        let names: Vec<&str> = selection.objects.iter().map(|job| job.name()).collect();
+        let names: Vec<&str> = selection.objects.iter().map(|job| job.name.as_str()).collect();
         assert_eq!((&names[..4], names.len()), (&["failed", "stuck", "latest", "1999"][..], 503));
         assert_eq!(selection.omitted[3], ("other_complete_jobs", 1502));
     }
 
     #[test]
     fn another_reason_has_the_number_of_failed_pods_and_equal_owners_are_one_series() {
-        let mut failed = (*job("failed", 1, "Failed", Some("c"))).clone();
+        let mut failed = (*job("failed", 1, "Failed", Some("c")).read()).clone();
         let values: Vec<(&str, i64)> =
             failures(&failed).into_iter().map(|(labels, value)| (labels[0].1, value)).collect();
         assert_eq!(values, [("BackoffLimitExceeded", 0), ("DeadlineExceeded", 0), ("Evicted", 0), ("", 2)]);

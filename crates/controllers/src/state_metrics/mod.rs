@@ -33,7 +33,8 @@ impl Collector for StateMetrics {
         let Some(informers) = self.0.upgrade() else { return Ok(()) };
         let (all_jobs, all_cron_jobs) = (informers.jobs.list(), informers.cron_jobs.list());
         let (jobs, cron_jobs) = (jobs::select(&all_jobs), cron_jobs::select(&all_cron_jobs));
-        family::encode(&mut encoder, jobs::FAMILIES, "job_name", &jobs.objects)?;
+        let decoded: Vec<_> = jobs.objects.iter().map(|view| view.read()).collect();
+        family::encode(&mut encoder, jobs::FAMILIES, "job_name", &Vec::from_iter(decoded.iter().map(|job| &**job)))?;
         let decoded: Vec<_> = cron_jobs.objects.iter().map(|packed| packed.read()).collect();
         family::encode(&mut encoder, cron_jobs::FAMILIES, "cronjob", &Vec::from_iter(&decoded))?;
         let help = "Jobs and CronJobs that have no series because their class is over its limit.";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::kind::Kind;
-use api::meta::Object;
+use api::meta::{Object, key_of};
 use api::proto::batch_v1::Job;
 use api::proto::meta_v1::{DeleteOptions, Preconditions};
 use api::{cron_records, job_state, job_summary};
@@ -20,16 +20,16 @@ pub struct Ttl {
 }
 
 impl Ttl {
-    /// A Job is looked at when it changes and has a TTL, and when its CronJob may have noted its end.
+    /// A Job is looked at when it changes, has finished and has a TTL, and when its CronJob may have noted its end.
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
         let (jobs, noted) = (informers.jobs.clone(), queue.clone());
         informers.cron_jobs.on_change(move |delta| {
             let Some(cron_job) = &delta.old else { return };
             let owned = jobs.by_index(OWNER, &cron_job.view.uid);
-            owned.iter().filter(|job| ttl(job).is_some()).for_each(|job| noted.add(job.key()));
+            owned.iter().filter(|job| job.has_ttl).for_each(|job| noted.add(key_of(&job.namespace, &job.name)));
         });
         informers.jobs.on_change(move |delta| {
-            if delta.new.as_ref().is_some_and(|job| ttl(job).is_some()) {
+            if delta.new.as_ref().is_some_and(|job| job.has_ttl && job.state.is_finished()) {
                 queue.add(&*delta.key);
             }
         });
@@ -41,6 +41,7 @@ impl Controller for Ttl {
     /// A Plan has one write, so there is nothing to leave out.
     fn plan(&self, key: &str, now: DateTime<Utc>, _rejected: &Rejected) -> Plan {
         let Some(job) = self.informers.jobs.get_key(key) else { return Plan::nothing("it is gone") };
+        let job = job.read();
         let plan = decide(&job, now);
         let owner = job.controller().filter(|_| !plan.writes.is_empty());
         let cron_job = owner.and_then(|owner| {

@@ -3,16 +3,21 @@
 //!
 //! A Job asks only for what it could use at once. So it never holds quota that a Job it depends on needs.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use proto::batch_v1::{Job, JobAdmission, JobCondition, JobDependency, JobDependencyStatus, JobSpec, JobStatus};
+use proto::core_v1::LimitRange;
 
 use super::gang;
 use super::state::{JobState, other_manager};
 use crate::dependency::{self, INDEX_COMPLETE, STATE_MET, STATE_PARTIAL};
 use crate::indexes::{Indexes, is_indexed};
 use crate::meta::Object;
+use crate::quantity::Quantity;
 use crate::time::{self, Instant};
 use crate::why::reason;
-use crate::{condition, cron_slot, queue};
+use crate::{condition, cron_slot, limit_range, queue, resources};
 
 /// The condition that says whether a queued Job holds quota, and if not, why.
 pub const QUOTA_RESERVED: &str = "QuotaReserved";
@@ -111,6 +116,19 @@ pub fn of(job: &Job) -> Option<Demand> {
     work.can_start().then(|| Demand { count: work.runnable, min_count: least.clamp(work.together, work.runnable) })
 }
 
+/// What each Pod of the Job will request, with the defaults of its namespace's LimitRanges.
+pub fn pod_requests(job: &Job, limit_ranges: &[Arc<LimitRange>]) -> BTreeMap<String, Quantity> {
+    let Some(spec) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else {
+        return BTreeMap::new();
+    };
+    if limit_ranges.is_empty() {
+        return resources::pod_requests(spec);
+    }
+    let mut spec = spec.clone();
+    limit_range::apply(limit_ranges, &mut spec);
+    resources::pod_requests(&spec)
+}
+
 /// The quota that the Job holds.
 pub fn held(job: &Job) -> Option<&JobAdmission> {
     queue::of_job(job)?.admission.as_ref().filter(|_| !JobState::of(job).is_finished())
@@ -118,7 +136,12 @@ pub fn held(job: &Job) -> Option<&JobAdmission> {
 
 /// The condition of a Job that asks for no quota because its Pods cannot be created, or fit no node.
 pub fn parked(job: &Job) -> Option<&JobCondition> {
-    let reserved = condition::find(&job.status.as_ref()?.conditions, QUOTA_RESERVED)?;
+    parked_with(job.status.as_ref()?)
+}
+
+/// The same for a status that is not stored yet.
+pub fn parked_with(status: &JobStatus) -> Option<&JobCondition> {
+    let reserved = condition::find(&status.conditions, QUOTA_RESERVED)?;
     let is_parked = [reason::FAILED_CREATE, reason::UNSCHEDULABLE].contains(&reserved.reason.as_str());
     (reserved.status == "False" && is_parked).then_some(reserved)
 }

@@ -10,6 +10,9 @@ use crate::validate::{complain, immutable};
 /// The reason of the condition `DisruptionTarget` on a Pod that the scheduler preempts.
 pub const PREEMPTED: &str = "PreemptionByScheduler";
 
+/// The most Pods that can be required to start together.
+pub const MIN_COUNT_MAX: i32 = 10_000;
+
 /// How many Pods must start together; `None` if the Job is not a gang. The default is not stored, so that it follows
 /// `parallelism`.
 pub fn min_count(spec: &JobSpec) -> Option<i32> {
@@ -48,6 +51,10 @@ pub(super) fn validate(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
                 errors.push(Error::invalid(&at, count, &detail));
             }
             _ => {}
+        }
+        if let Some(count) = min_count(spec).filter(|count| *count > MIN_COUNT_MAX) {
+            let detail = format!("must be less than or equal to {MIN_COUNT_MAX}; it defaults to parallelism");
+            errors.push(Error::invalid(&at, count, &detail));
         }
     }
     let topology = at.child("schedulingConstraints.topology");

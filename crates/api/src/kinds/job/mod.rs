@@ -41,7 +41,7 @@ impl Kind for Job {
             Subresource { name: "cancel", group_version: None, kind: "Job", verbs: &["create"] },
             Subresource { name: "retry", group_version: None, kind: "JobList", verbs: &["create"] },
         ],
-        fields: &["status.successful", "status.retryOf"],
+        fields: &["status.successful", "status.retryOf", "status.queue.name"],
         columns: columns::COLUMNS,
         ..KindInfo::CORE
     };
@@ -116,6 +116,7 @@ impl Kind for Job {
     fn field(&self, name: &str) -> String {
         match name {
             "status.retryOf" => self.status.as_ref().map(|status| status.retry_of.clone()).unwrap_or_default(),
+            "status.queue.name" => crate::queue::of_job(self).map(|queue| queue.name.clone()).unwrap_or_default(),
             _ => self.status.as_ref().map_or(0, |status| status.succeeded).to_string(),
         }
     }

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use api::indexes::is_indexed;
+use api::job_gang;
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
 
@@ -41,7 +42,7 @@ pub(super) struct Ended<'a> {
 pub(super) enum Outcome {
     Succeeded,
     Failed(Failure),
-    /// The Job has no such index (any more), or the Pod's result was lost in a restore.
+    /// The Job has no such index (any more), the Pod's result was lost in a restore, or its gang was preempted.
     Void,
 }
 
@@ -108,6 +109,11 @@ impl<'a> Pods<'a> {
     pub(super) fn lingering(&self) -> usize {
         self.terminating() + self.strays.len()
     }
+
+    /// All Pods that have not ended.
+    pub(super) fn alive(&self) -> usize {
+        self.active.len() + self.lingering()
+    }
 }
 
 impl<'a> Ended<'a> {
@@ -115,7 +121,9 @@ impl<'a> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
         let outcome = if is_indexed(spec) && !pod.index.is_some_and(exists) {
             Outcome::Void
-        } else if pod.phase == Phase::Succeeded && (!pod.interrupted || only_replace_failed(spec)) {
+        } else if pod.preempted && job_gang::min_count(spec).is_some() && failure(pod, spec).fails_job.is_none() {
+            Outcome::Void
+        } else if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || only_replace_failed(spec)) {
             // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.
             Outcome::Succeeded
         } else {

@@ -13,7 +13,9 @@
 //!                                          |
 //!            verdict: fails? done? --> state: Waiting, Suspended, Running, Failing, Succeeding
 //!                                          |
-//!                   slots: which Pods are too many, which are missing (backoff: not yet)
+//!                admission: a queued Job takes, keeps or returns its quota
+//!                                          |
+//!        slots: which Pods are too many, which are missing (backoff: not yet; gang: all or none)
 //!                                          |
 //!      scale: count ended Pods, create, release or delete Pods, then write the status: one group
 //! ```
@@ -31,16 +33,20 @@
 //!
 //! The rules are those of Kubernetes' Job controller. Where ours differ, a comment says so.
 
+mod admission;
 mod backoff;
 mod belong;
 mod by_index;
 pub(super) mod dependencies;
 mod failures;
 mod fate;
+mod gang;
 mod gate;
 mod index_failures;
 mod ledger;
+mod placement;
 mod policy;
+mod room;
 mod scale;
 mod slots;
 mod turn;
@@ -50,9 +56,13 @@ mod waiting;
 #[cfg(test)]
 mod cause_tests;
 #[cfg(test)]
+mod gang_tests;
+#[cfg(test)]
 mod golden_tests;
 #[cfg(test)]
 mod property_tests;
+#[cfg(test)]
+mod queue_tests;
 #[cfg(test)]
 mod world;
 
@@ -60,16 +70,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::indexes::INDEXED;
+use api::job_demand::{self, Work};
 use api::job_state::{JobState, other_manager};
 use api::meta::{self, Object};
-use api::proto::batch_v1::{Job, JobSpec};
+use api::proto::batch_v1::{Job, JobSpec, JobWaiting};
+use api::quota::Shortage;
 use api::time::{self, Instant};
+use api::{dependency, job_gang};
 
+use crate::directives::Directive;
 use crate::plan::{EventDraft, Plan};
 use crate::pod_view::PodView;
 use crate::rejected::Rejected;
 
 use fate::Pods;
+use gate::Gate;
+use ledger::Ledger;
+pub use room::Limits;
 use scale::Predecessors;
 use slots::Slots;
 use turn::Turn;
@@ -102,10 +119,31 @@ pub struct Snapshot {
     pub cluster_version: u32,
     /// A Pod whose write was rejected is not released, so it is not counted either, and the Job does not finish without it.
     pub rejected: Rejected,
+    /// What the queue controller has decided about this version of the Job.
+    pub directive: Option<Directive>,
+    pub limits: Limits,
+    /// When a node was last added, or changed in what it can run.
+    pub nodes_changed: Option<Instant>,
+}
+
+pub struct Decision {
+    pub plan: Plan,
+    pub needs: Needs,
+}
+
+/// What the Job waits for, apart from its Pods, other Jobs and its queue.
+#[derive(Debug, Default)]
+pub struct Needs {
+    /// Room for so many Pods in a ResourceQuota.
+    pub quota: Option<(Shortage, usize)>,
+    /// A node on which its Pods fit.
+    pub other_nodes: bool,
+    /// It is creating a gang in several Commits, and other gangs of its namespace should wait.
+    pub is_assembling: bool,
 }
 
 /// Decides. Never fails: what can't be done is told in the Plan. `is_taken` tells whether a Pod of the Job's namespace has a name.
-pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Plan {
+pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision {
     let job = &*snapshot.job;
     let no_spec = JobSpec::default();
     let spec = job.spec.as_ref().unwrap_or(&no_spec);
@@ -116,7 +154,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Plan {
         return turn.plan(&format!("managed by {manager}"));
     }
     if !knows_mode(spec) {
-        return unknown_mode(job);
+        return Decision { plan: unknown_mode(job), needs: Needs::default() };
     }
     let mut pods = Pods::of(&snapshot.pods, spec);
     if api::restore::is_paused(api::meta::Object::meta(&*snapshot.job), spec.suspend) {
@@ -137,44 +175,46 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Plan {
 }
 
 /// A Job that has not ended.
-fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) -> Plan {
-    let (spec, now) = (turn.spec, turn.snapshot.now);
+fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) -> Decision {
+    let (snapshot, spec) = (turn.snapshot, turn.spec);
     let gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
+    if gang::is_preempted(&turn) {
+        gang::excuse_failures(&mut pods);
+    }
     let mut all = turn.counted.clone();
     pods.ended.iter().for_each(|ended| all.add(ended));
-    let stops_pods = spec.suspend == Some(true) && !turn.is_paused_by_restore();
-    let facts = Facts { spec, now, started: turn.started(), stops_pods, gate: &gate, pods: &pods, all: &all };
-    let decided = decided_end(&turn.snapshot.job);
-    let end = decided.or_else(|| {
-        let end = verdict::judge(&facts)?;
-        // Recorded before the last Pods are gone.
-        turn.set_condition(end.state.word(), true, end.reason, &end.message);
-        Some(end.state)
-    });
-    let state = match end {
+    let decided = decided_end(&snapshot.job);
+    let end = decided.or_else(|| judge_end(&mut turn, &gate, &pods, &all));
+    let mut state = match end {
         Some(end) => end,
         None if spec.suspend == Some(true) => JobState::Suspended,
         None if gate.waits || turn.waits_for_slot() => JobState::Waiting,
         None => JobState::Running,
     };
+    let mut work = work(&turn, state, &all);
+    if end.is_none() && turn.status.queue.is_some() {
+        state = admission::advance(&mut turn, state, &pods, &mut work);
+    }
+    if gang::is_placed(&pods) {
+        // Those that run may be waiting for a replacement.
+        work.together = work.together.min(work.runnable);
+    }
     turn.start(state);
     if state != JobState::Running {
         turn.stop_waiting(&pods.active, decided.is_none());
     }
+    watch_deadlines(&mut turn, state);
+    if state == JobState::Waiting && is_idle_in_queue(&turn, &gate) {
+        return turn.plan("waiting in its queue");
+    }
+    turn.only_informs = false;
     if state == JobState::Failing {
         pods.fail_all(spec);
     }
     let predecessors = if end.is_none() { scale::hold_predecessors(&mut pods, &all) } else { Predecessors::new() };
     scale::delete_strays(&mut turn, &pods);
-    let slots = match state {
-        JobState::Running => slots::judge(spec, &pods, &all, &gate.shut, turn.room()),
-        JobState::Suspended if !stops_pods => slots::judge(spec, &pods, &all, &gate.shut, 0),
-        JobState::Suspended | JobState::Succeeding => {
-            Slots { surplus: slots::in_order(&pods.active), ..Slots::default() }
-        }
-        _ => Slots::default(),
-    };
+    let (slots, mut unmade) = slots(&mut turn, state, &mut pods, &all, &gate, work);
     // Where both counting and creating have much to do, each gets half of the group.
     let reserved = (slots.surplus.len() + slots.missing.len()).min(turn.room() / 2);
     scale::count(&mut turn, &mut pods, reserved);
@@ -182,26 +222,106 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     if state == JobState::Succeeding {
         scale::release_leaving(&mut turn, &pods);
     }
-    let mut unmade = None;
     if !slots.missing.is_empty() {
-        match all.back_off().left(now) {
+        match all.back_off().left(snapshot.now).filter(|_| !turn.is_newly_admitted) {
             Some(left) => turn.back_off(left),
-            None => unmade = scale::create(&mut turn, &slots.missing, predecessors, is_taken),
+            None => unmade = scale::create(&mut turn, &slots.missing, work.together, predecessors, is_taken),
         }
+        let is_partial = (1..work.together).contains(&turn.active_change) && !gang::is_placed(&pods);
+        turn.needs.is_assembling = is_partial && !snapshot.limits.quotas.is_empty();
     }
     if state == JobState::Running && turn.records_causes() {
         waiting::update(&mut turn, &pods.active, unmade);
     }
-    let started = time::opt(&turn.status.start_time).filter(|_| state == JobState::Running);
-    if let Some(left) = started.and_then(|started| verdict::time_left(spec, started, now)) {
-        turn.look_again(left);
+    if end.is_none() {
+        admission::give_back(&mut turn, &pods, work);
     }
     scale::prune(&mut turn);
     turn.finish(state, &pods)
 }
 
+/// Decides whether the Job ends, and records that before the last Pods are gone.
+fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) -> Option<JobState> {
+    let (spec, job) = (turn.spec, &turn.snapshot.job);
+    let is_running = admission::current(turn).is_some() && spec.suspend != Some(true);
+    let end = verdict::judge(&Facts {
+        spec,
+        now: turn.snapshot.now,
+        started: turn.started(),
+        stops_pods: spec.suspend == Some(true) && !turn.is_paused_by_restore(),
+        is_evicted: job_demand::is_evicted(&turn.status),
+        execution_deadline: job_demand::execution_deadline(job, &turn.status).filter(|_| is_running),
+        gate,
+        pods,
+        all,
+    })?;
+    turn.set_condition(end.state.word(), true, end.reason, &end.message);
+    Some(end.state)
+}
+
+/// What a queued Job or a gang could run now. Other Jobs need only their slots.
+fn work(turn: &Turn<'_>, state: JobState, all: &Ledger) -> Work {
+    if state != JobState::Running || (turn.status.queue.is_none() && job_gang::min_count(turn.spec).is_none()) {
+        return Work::default();
+    }
+    Work::of(turn.spec, &dependency::of(&turn.snapshot.job), &turn.status, all.succeeded(), &all.settled())
+}
+
+fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {
+    if !matches!(state, JobState::Running | JobState::Waiting) {
+        return;
+    }
+    let now = turn.snapshot.now;
+    let active = time::opt(&turn.status.start_time).and_then(|started| verdict::time_left(turn.spec, started, now));
+    let execution = job_demand::execution_deadline(&turn.snapshot.job, &turn.status);
+    let execution = execution.filter(|_| state == JobState::Running).map(|at| (at - now).to_std().unwrap_or_default());
+    if let Some(left) = active.into_iter().chain(execution).min() {
+        turn.look_again(left);
+    }
+}
+
+/// A queued Job without quota and Pods has nothing to count. Leaving its counters unset saves it a write.
+fn is_idle_in_queue(turn: &Turn<'_>, gate: &Gate) -> bool {
+    let (snapshot, status) = (turn.snapshot, &turn.status);
+    status.queue.as_ref().is_some_and(|queue| queue.admission.is_none())
+        && (snapshot.pods.is_empty() && snapshot.failed.is_empty() && gate.lost.is_empty())
+        && (status.active == 0 && status.terminating.unwrap_or_default() == 0)
+}
+
+/// Which Pods to stop and to create, and why the missing Pods of a gang are not created.
+fn slots<'a>(
+    turn: &mut Turn<'_>,
+    state: JobState,
+    pods: &mut Pods<'a>,
+    all: &Ledger,
+    gate: &Gate,
+    work: Work,
+) -> (Slots<'a>, Option<JobWaiting>) {
+    let (spec, is_queued) = (turn.spec, turn.status.queue.is_some());
+    let lacks_quota = is_queued && admission::current(turn).is_none();
+    let stop_all = || Slots { surplus: slots::in_order(&pods.active), ..Slots::default() };
+    let mut slots = match state {
+        JobState::Running => slots::judge(spec, pods, all, &gate.shut, turn.room()),
+        JobState::Suspended if turn.is_paused_by_restore() && !lacks_quota => {
+            return (slots::judge(spec, pods, all, &gate.shut, 0), None);
+        }
+        JobState::Suspended | JobState::Succeeding => return (stop_all(), None),
+        JobState::Waiting if is_queued => return (stop_all(), None),
+        _ => return (Slots::default(), None),
+    };
+    if let Some(admission) = admission::current(turn) {
+        if turn.is_newly_admitted && spec.completions.is_none() {
+            // Also after a success, if an eviction has stopped the other workers.
+            slots.missing = vec![None; turn.room()];
+        }
+        slots.limit(pods, admission.count, work);
+    }
+    let unmade = job_gang::min_count(spec).and_then(|_| gang::adapt(turn, pods, work, &mut slots));
+    (slots, unmade)
+}
+
 /// A finished Job: its Pods are held by nobody.
-fn clean_up(mut turn: Turn<'_>, pods: &Pods<'_>) -> Plan {
+fn clean_up(mut turn: Turn<'_>, pods: &Pods<'_>) -> Decision {
     scale::delete_strays(&mut turn, pods);
     scale::release_all(&mut turn, pods);
     scale::prune(&mut turn);
@@ -210,7 +330,7 @@ fn clean_up(mut turn: Turn<'_>, pods: &Pods<'_>) -> Plan {
 
 /// A Job that is being deleted: nothing is created, ended Pods still count, all are released; the garbage collector does the
 /// rest. A Pod that was released is active as long as it runs.
-fn let_go(mut turn: Turn<'_>, mut pods: Pods<'_>) -> Plan {
+fn let_go(mut turn: Turn<'_>, mut pods: Pods<'_>) -> Decision {
     scale::count(&mut turn, &mut pods, 0);
     scale::release_all(&mut turn, &pods);
     turn.write_counters();

@@ -11,7 +11,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
-use super::{backoff, waiting};
+use super::{backoff, placement, room, waiting};
 use crate::job::{outputs, template};
 use crate::plan::Write;
 use crate::pod_view::{Failures, JOB_TRACKING, PodView};
@@ -75,10 +75,12 @@ pub(super) fn hold_predecessors<'a>(pods: &mut Pods<'a>, all: &Ledger) -> Predec
     latest
 }
 
-/// Creates what is missing, as far as the back-off and the group's room allow. Returns what holds up the others.
+/// Creates what is missing, as far as the back-off, the ResourceQuotas and the group's room allow. Returns what holds up the
+/// others. `together`: how many Pods must start together.
 pub(super) fn create(
     turn: &mut Turn<'_>,
     missing: &[Option<i32>],
+    together: i32,
     predecessors: Predecessors<'_>,
     is_taken: &dyn Fn(&str) -> bool,
 ) -> Option<JobWaiting> {
@@ -101,14 +103,20 @@ pub(super) fn create(
         turn.why("waiting to retry the rejected Pods");
         return waiting::rejected(turn);
     }
-    let due: Vec<Option<i32>> = due.into_iter().map(|(index, _)| index).collect();
-    create_due(turn, &due, predecessors, is_taken);
+    let mut due: Vec<Option<i32>> = due.into_iter().map(|(index, _)| index).collect();
+    if let Some(shortage) = room::shortage(turn, due.len()) {
+        due.truncate(shortage.fit);
+        unmade = Some(waiting::failed_create(&shortage.message));
+        turn.needs.quota = Some((shortage, 1));
+    }
+    create_due(turn, &due, together, predecessors, is_taken);
     unmade
 }
 
 fn create_due(
     turn: &mut Turn<'_>,
     due: &[Option<i32>],
+    together: i32,
     mut predecessors: Predecessors<'_>,
     is_taken: &dyn Fn(&str) -> bool,
 ) {
@@ -130,6 +138,7 @@ fn create_due(
         let name = free_name(base, &mut random, |name| names.contains(name) || is_taken(name));
         let mut pod = template::pod(job, name.clone(), *index, failures);
         outputs::give(&mut pod, &dependencies, &turn.status.dependencies, *index);
+        placement::stamp(turn, &mut pod, together);
         let write = Write::create(pod);
         bytes += write.encoded_len();
         turn.write(write);

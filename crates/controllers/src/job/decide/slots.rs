@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use api::indexes::{Indexes, is_indexed};
+use api::job_demand::Work;
 use api::proto::batch_v1::JobSpec;
 
 use super::fate::{Pods, only_replace_failed};
@@ -17,6 +18,18 @@ pub(super) struct Slots<'a> {
     pub surplus: Vec<&'a PodView>,
     /// To be created, each with its index; `None`: it has none. Nothing is created while there is a surplus.
     pub missing: Vec<Option<i32>>,
+}
+
+impl<'a> Slots<'a> {
+    /// Keeps a queued Job within the `count` of its admission. Terminating Pods still use quota.
+    pub(super) fn limit(&mut self, pods: &Pods<'a>, count: i32, work: Work) {
+        let count = usize::try_from(count).unwrap_or_default();
+        if self.surplus.is_empty() && pods.active.len() > count {
+            self.surplus = in_order(&pods.active);
+            self.surplus.truncate(pods.active.len() - count);
+        }
+        self.missing.truncate(if work.runnable > 0 { count.saturating_sub(pods.alive()) } else { 0 });
+    }
 }
 
 /// `shut`: the indexes that must not start yet. No more than `most` are named as missing.

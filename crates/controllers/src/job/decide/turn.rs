@@ -7,13 +7,12 @@ use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobSpec, JobStatus, UncountedTerminatedPods};
 use api::proto::meta_v1::Time;
 use api::time::{self, Instant, to_time};
-use api::{condition, cron_slot, dependency};
+use api::{condition, cron_slot, dependency, job_demand};
 
-use super::Snapshot;
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
-use super::{failures, scale, waiting};
+use super::{Decision, Needs, Snapshot, failures, scale, waiting};
 use crate::job::outputs;
 use crate::plan::{EventDraft, Plan, Write};
 use crate::pod_view::{Phase, PodView};
@@ -27,6 +26,11 @@ pub(super) struct Turn<'a> {
     pub index_failures: IndexFailures,
     /// Active Pods that this turn created, less those that it released.
     pub active_change: i32,
+    pub needs: Needs,
+    /// Its queue has admitted it in this turn.
+    pub is_newly_admitted: bool,
+    /// The only change is the reason for which it waits in its queue.
+    pub only_informs: bool,
     /// Pods that run were released; the next look deletes them.
     strays: bool,
     finalizers: Vec<String>,
@@ -43,6 +47,9 @@ impl<'a> Turn<'a> {
             index_failures: IndexFailures::of(&status),
             status,
             active_change: 0,
+            needs: Needs::default(),
+            is_newly_admitted: false,
+            only_informs: false,
             strays: false,
             finalizers: snapshot.job.meta().finalizers.clone(),
             plan: Plan::default(),
@@ -76,11 +83,20 @@ impl<'a> Turn<'a> {
         self.snapshot.cluster_version >= failures::SINCE
     }
 
+    /// Nothing about the Job has changed in this turn so far.
+    pub(super) fn is_unchanged(&self) -> bool {
+        let job = &self.snapshot.job;
+        job.status.as_ref() == Some(&self.status) && self.finalizers == job.meta().finalizers && !self.has_writes()
+    }
+
     // What is decided.
 
     /// The Job is not running, so its Pods wait for nothing. But what they waited for may explain a missed deadline.
     pub(super) fn stop_waiting(&mut self, active: &[&PodView], is_new_state: bool) {
         let failing = JobState::Failing.condition(&self.status);
+        if failing.is_none() && job_demand::parked_with(&self.status).is_some() {
+            return;
+        }
         if failing.is_none_or(|failing| failing.reason != api::why::reason::DEADLINE_EXCEEDED) {
             self.status.waiting = None;
         } else if is_new_state && self.records_causes() {
@@ -172,7 +188,8 @@ impl<'a> Turn<'a> {
             self.set_condition(cron_slot::CONDITION, false, "WaitingForSlot", &message);
             return true;
         }
-        if cron_slot::request(job).is_some() {
+        // The queue controller sees only the Job, so a queued one also records a slot that it did not have to ask for.
+        if cron_slot::request(job).is_some() || (self.status.queue.is_some() && cron_slot::needed_from(job).is_some()) {
             self.set_condition(cron_slot::CONDITION, true, "SlotGranted", "The CronJob has a free slot");
         }
         false
@@ -247,7 +264,9 @@ impl<'a> Turn<'a> {
             }
             // It has not started. If it fails while it waits, it gets a start with its end, for a finished Job must have one.
             JobState::Waiting => {
-                self.resume();
+                if self.resume() {
+                    self.status.start_time = None;
+                }
             }
             JobState::Running if self.resume() => self.status.start_time = Some(exactly(self.snapshot.now)),
             _ => {
@@ -282,13 +301,14 @@ impl<'a> Turn<'a> {
     }
 
     /// Writes the counters, ends the Job if nothing of it is left, and makes the Plan.
-    pub(super) fn finish(mut self, state: JobState, pods: &Pods<'_>) -> Plan {
+    pub(super) fn finish(mut self, state: JobState, pods: &Pods<'_>) -> Decision {
         self.write_counters();
         self.count_pods(pods);
         if matches!(state, JobState::Succeeding | JobState::Failing) {
             self.end(state, pods);
         }
         let why = match state {
+            JobState::Waiting if self.status.queue.is_some() => "waiting for dependencies or quota",
             JobState::Waiting => "waiting for dependencies",
             JobState::Suspended => "suspended",
             JobState::Succeeding => "succeeding",
@@ -333,7 +353,7 @@ impl<'a> Turn<'a> {
     }
 
     /// The Plan: the Job's own write first, if anything changes at all.
-    pub(super) fn plan(mut self, why: &str) -> Plan {
+    pub(super) fn plan(mut self, why: &str) -> Decision {
         self.plan.why.insert_str(0, why);
         let before = &*self.snapshot.job;
         let none = JobStatus::default();
@@ -341,6 +361,7 @@ impl<'a> Turn<'a> {
         let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
         let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();
         self.plan.deferrable = !must_write && waiting::is_news(old.waiting.as_ref(), waiting.as_ref());
+        self.plan.deferrable |= self.only_informs && !self.has_writes();
         self.status.waiting = waiting;
         if must_write || self.plan.deferrable {
             let mut job = before.clone();
@@ -348,7 +369,7 @@ impl<'a> Turn<'a> {
             job.status = Some(self.status);
             self.plan.writes.insert(0, Write::update_status(job));
         }
-        self.plan
+        Decision { plan: self.plan, needs: self.needs }
     }
 }
 
@@ -357,6 +378,6 @@ fn count(pods: usize) -> i32 {
 }
 
 /// The moment with its fraction of a second, unlike other times of a status: activeDeadlineSeconds are counted from it.
-fn exactly(at: Instant) -> Time {
+pub(super) fn exactly(at: Instant) -> Time {
     Time { nanos: i32::try_from(at.timestamp_subsec_nanos()).ok(), ..to_time(at) }
 }

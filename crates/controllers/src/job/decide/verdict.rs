@@ -22,6 +22,10 @@ pub(super) struct Facts<'a> {
     pub started: Option<Instant>,
     /// It is suspended in a way that ends its active Pods.
     pub stops_pods: bool,
+    /// Its queue has evicted it, and not admitted it again.
+    pub is_evicted: bool,
+    /// When it has been admitted for as long as its label `max-exec-time-seconds` allows.
+    pub execution_deadline: Option<Instant>,
     pub gate: &'a Gate,
     pub pods: &'a Pods<'a>,
     /// With all Pods that have ended.
@@ -39,11 +43,12 @@ pub(super) struct End {
 
 type Rule = fn(&Facts<'_>) -> Option<End>;
 
-const RULES: [Rule; 9] = [
+const RULES: [Rule; 10] = [
     dependency_failed,
     pod_fails_job,
     past_backoff_limit,
     past_deadline,
+    past_execution_time,
     too_many_failed_indexes,
     failed_indexes,
     success_policy,
@@ -92,6 +97,11 @@ fn past_deadline(facts: &Facts<'_>) -> Option<End> {
     fails("DeadlineExceeded", "Job was active longer than specified deadline").filter(|_| left.is_zero())
 }
 
+fn past_execution_time(facts: &Facts<'_>) -> Option<End> {
+    let message = "Job was admitted for longer than its label kueue.x-k8s.io/max-exec-time-seconds allows";
+    facts.execution_deadline.filter(|deadline| *deadline <= facts.now).and_then(|_| fails("DeadlineExceeded", message))
+}
+
 /// What is left of activeDeadlineSeconds; `None`: there is no deadline. One that no clock can hold is far away.
 pub(super) fn time_left(spec: &JobSpec, started: Instant, now: Instant) -> Option<Duration> {
     let deadline = TimeDelta::try_seconds(spec.active_deadline_seconds?).unwrap_or(TimeDelta::MAX);
@@ -130,7 +140,9 @@ fn only_stranded_indexes(facts: &Facts<'_>) -> Option<End> {
 fn completions_reached(facts: &Facts<'_>) -> Option<End> {
     let is_reached = facts.all.succeeded() >= facts.spec.completions.unwrap_or(1);
     let is_busy = !facts.pods.active.is_empty() && !facts.stops_pods;
-    let waits = facts.gate.waits || is_busy;
+    // The workers that an eviction has stopped may have held unfinished items.
+    let was_cut_short = facts.is_evicted && facts.spec.completions.is_none();
+    let waits = facts.gate.waits || is_busy || was_cut_short;
     succeeds("CompletionsReached", "Reached expected number of succeeded pods").filter(|_| is_reached && !waits)
 }
 

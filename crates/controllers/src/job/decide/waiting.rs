@@ -50,6 +50,10 @@ pub(super) fn update(turn: &mut Turn<'_>, active: &[&PodView], unmade: Option<Jo
     if let Some(new) = &mut waiting {
         let old = turn.status.waiting.as_ref().filter(|old| old.reason == new.reason);
         new.since = old.and_then(|old| old.since).or(new.since).or(Some(to_time(turn.snapshot.now)));
+        // The driver reports Pods that the API rejects, but these were never sent.
+        if old.is_none() && new.reason == reason::FAILED_CREATE && turn.needs.quota.is_some() {
+            turn.warning(reason::FAILED_CREATE, &format!("Error creating: {}", new.message));
+        }
     }
     turn.status.waiting = waiting;
 }
@@ -65,11 +69,18 @@ pub(super) fn rejected(turn: &Turn<'_>) -> Option<JobWaiting> {
     let Some(error) = turn.snapshot.rejected.create_error() else {
         return turn.status.waiting.clone().filter(|waiting| waiting.reason == reason::FAILED_CREATE);
     };
-    // The prefix names a Pod that never existed, and another one in each attempt.
+    Some(failed_create(cause(error)))
+}
+
+/// The API's error without its prefix, which names a Pod that never existed, and another one in each attempt.
+pub(super) fn cause(error: &str) -> &str {
     let parts = error.split_once(" is forbidden: ").or_else(|| error.split_once(" is invalid: "));
-    let error = parts.map_or(error, |(_, cause)| cause);
-    let Wait { reason, message, .. } = Wait::obstacle(reason::FAILED_CREATE, error);
-    Some(JobWaiting { reason, message, ..JobWaiting::default() })
+    parts.map_or(error, |(_, cause)| cause)
+}
+
+pub(super) fn failed_create(cause: &str) -> JobWaiting {
+    let Wait { reason, message, .. } = Wait::obstacle(reason::FAILED_CREATE, cause);
+    JobWaiting { reason, message, ..JobWaiting::default() }
 }
 
 /// An index is retried at `until`. Its failed Pod is not counted before then, so the message describes that failure.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::indexes::INDEXED;
 use api::meta::Object;
-use api::proto::batch_v1::{Job, JobFailure, JobSpec, JobUsage};
+use api::proto::batch_v1::{Job, JobFailure, JobSpec, JobStatus, JobUsage};
 use api::proto::core_v1::{PodSpec, PodTemplateSpec};
 use api::proto::meta_v1::{LabelSelector, ObjectMeta};
 use api::proto::raftsman_v1::object::Object as Kind;
@@ -14,8 +14,10 @@ use api::time::{Instant, to_time};
 use api::why::pod::{Failure, Wait};
 use chrono::DateTime;
 use client::commit::GROUP_OPS_ETCD;
+use serde_json::{Value, json};
 
-use crate::job::decide::{NodeProblems, Snapshot, decide};
+use crate::directives::Directive;
+use crate::job::decide::{Limits, NodeProblems, Snapshot, decide};
 use crate::job::observe::{failed_by_job, pods_by_job};
 use crate::plan::Plan;
 use crate::pod_view::{Phase, PodView};
@@ -31,6 +33,9 @@ pub(super) struct World {
     pub rejected: Rejected,
     pub nodes: NodeProblems,
     pub cluster_version: u32,
+    pub directive: Option<Directive>,
+    pub limits: Limits,
+    pub nodes_changed: Option<Instant>,
     /// The names of all Pods that were ever created, in order.
     pub created: Vec<String>,
     revision: u64,
@@ -67,10 +72,57 @@ impl World {
             rejected: Rejected::default(),
             nodes: NodeProblems::default(),
             cluster_version: api::proto::CLUSTER_VERSION,
+            directive: None,
+            limits: Limits::default(),
+            nodes_changed: None,
             created: Vec::new(),
             revision: 1,
             seed: 0,
         }
+    }
+
+    /// From a spec in JSON.
+    pub(super) fn of(spec: &Value) -> World {
+        World::new(api::proto::json::decode(spec.to_string().as_bytes()).unwrap().value)
+    }
+
+    pub(super) fn status(&self) -> JobStatus {
+        self.job.status.clone().unwrap_or_default()
+    }
+
+    /// The Pods that have not ended.
+    pub(super) fn alive(&self) -> Vec<PodView> {
+        self.pods.values().filter(|pod| !pod.is_terminal()).cloned().collect()
+    }
+
+    pub(super) fn report_all(&mut self, phase: Phase) {
+        self.alive().iter().for_each(|pod| self.report(&pod.name, phase));
+    }
+
+    /// Lets time pass, and settles.
+    pub(super) fn wait(&mut self, seconds: i64) {
+        self.now += chrono::TimeDelta::seconds(seconds);
+        self.settle();
+    }
+
+    /// Edits the spec, and settles.
+    pub(super) fn change(&mut self, edit: impl FnOnce(&mut JobSpec)) {
+        edit(self.job.spec.as_mut().unwrap());
+        self.touch_job();
+        self.settle();
+    }
+
+    /// The scheduler preempts a Pod.
+    pub(super) fn preempt(&mut self, name: &str) {
+        self.pods.get_mut(name).unwrap().preempted = true;
+        self.delete(name);
+    }
+
+    /// The namespace has a ResourceQuota of so many Pods.
+    pub(super) fn pod_quota(&mut self, hard: i32, used: i32) {
+        let (hard, used) = (json!({"pods": hard.to_string()}), json!({"pods": used.to_string()}));
+        let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": hard}, "status": {"hard": hard, "used": used}});
+        self.limits.quotas = vec![Arc::new(api::proto::json::decode(quota.to_string().as_bytes()).unwrap().value)];
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {
@@ -91,6 +143,9 @@ impl World {
             nodes: self.nodes.clone(),
             cluster_version: self.cluster_version,
             rejected: self.rejected.clone(),
+            directive: self.directive.clone(),
+            limits: self.limits.clone(),
+            nodes_changed: self.nodes_changed,
         }
     }
 
@@ -103,7 +158,7 @@ impl World {
     }
 
     pub(super) fn decide(&self) -> Plan {
-        decide(&self.snapshot(), &|name| self.pods.contains_key(name))
+        decide(&self.snapshot(), &|name| self.pods.contains_key(name)).plan
     }
 
     /// Looks until a Plan neither writes nor asks to look again at once.

@@ -1,0 +1,97 @@
+//! The Pods of a gang are created, replaced and restarted so that the scheduler can always place them together.
+//!
+//! ```text
+//!  a member was preempted            stop all others; create none until all have ended
+//!  not all members can be created    remove those that exist, so that they hold no ResourceQuota
+//!  fewer remain than a pending Pod's minCount    replace that Pod: its spec cannot change
+//! ```
+//!
+//! None of these counts as a failure.
+
+use api::job_demand::Work;
+use api::job_gang;
+use api::proto::batch_v1::JobWaiting;
+
+use super::fate::{Outcome, Pods};
+use super::room::{self, Obstacle};
+use super::slots::Slots;
+use super::turn::Turn;
+use super::waiting;
+use crate::pod_view::PodView;
+
+/// Whether a member that has not been told to stop has a node.
+pub(super) fn is_placed(pods: &Pods<'_>) -> bool {
+    pods.active.iter().any(|pod| !pod.node.is_empty())
+}
+
+/// Whether the whole gang is being stopped, because the scheduler has preempted a Pod that is not counted yet.
+pub(super) fn is_preempted(turn: &Turn<'_>) -> bool {
+    job_gang::is_preempted_whole(turn.spec) && turn.snapshot.pods.iter().any(|pod| pod.preempted && pod.is_tracked())
+}
+
+/// Members that fail during a preemption have probably lost their peers.
+pub(super) fn excuse_failures(pods: &mut Pods<'_>) {
+    for ended in &mut pods.ended {
+        if ended.failure().is_some_and(|failure| failure.fails_job.is_none()) {
+            ended.outcome = Outcome::Void;
+        }
+    }
+}
+
+/// Adapts the slots of a running gang. Returns why its missing Pods are not created.
+pub(super) fn adapt<'a>(
+    turn: &mut Turn<'_>,
+    pods: &mut Pods<'a>,
+    work: Work,
+    slots: &mut Slots<'a>,
+) -> Option<JobWaiting> {
+    if is_preempted(turn) {
+        restart(turn, pods, slots);
+        return None;
+    }
+    if !slots.surplus.is_empty() {
+        return None;
+    }
+    let is_placed = is_placed(pods);
+    slots.surplus = pods.active.iter().copied().filter(|pod| is_outdated(turn, pod, pods, work, is_placed)).collect();
+    // The members of a new start must not meet those of the previous one.
+    if !slots.surplus.is_empty() || !work.can_start() || (!is_placed && pods.lingering() > 0) {
+        slots.missing.clear();
+    }
+    let lacking = usize::try_from(work.together).unwrap_or_default().saturating_sub(pods.active.len());
+    if is_placed || lacking == 0 || slots.missing.is_empty() {
+        return None;
+    }
+    match room::obstacle(turn, lacking)? {
+        // It has begun, so it is its turn; or the retry is left to `scale::create`.
+        Obstacle::OtherGang if !pods.active.is_empty() => None,
+        Obstacle::Rejected(None) => None,
+        obstacle => {
+            *slots = Slots { surplus: pods.active.clone(), missing: Vec::new() };
+            obstacle.message().map(waiting::failed_create)
+        }
+    }
+}
+
+/// The preempted Pods are counted last. Until then they tell any leader that the restart is not finished.
+fn restart<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, slots: &mut Slots<'a>) {
+    *slots = Slots { surplus: pods.active.clone(), missing: Vec::new() };
+    if !pods.active.is_empty() {
+        pods.ended.retain(|ended| !ended.pod.preempted);
+    } else if pods.ended.iter().any(|ended| ended.pod.preempted) {
+        turn.normal("Preempted", "The scheduler preempted the gang. It restarts when all its Pods have ended");
+    }
+}
+
+/// Whether a pending Pod waits for the wrong number of members.
+fn is_outdated(turn: &Turn<'_>, pod: &PodView, pods: &Pods<'_>, work: Work, is_placed: bool) -> bool {
+    // A large gang is bound in several Commits, and its first members may have finished. The scheduler binds the rest.
+    if !pod.node.is_empty() || pod.is_nominated || pod.gang_min_count == 0 {
+        return false;
+    }
+    if turn.spec.completions.is_none() && work.runnable == 0 {
+        // A work queue that has had a success gets no more Pods.
+        return usize::try_from(pod.gang_min_count).is_ok_and(|count| count > pods.active.len());
+    }
+    !work.can_start() || pod.gang_min_count > work.together || (!is_placed && pod.gang_min_count < work.together)
+}

@@ -1,0 +1,255 @@
+//! Queued Jobs: examples, and properties under random directives, Pod results and edits.
+
+use std::sync::Arc;
+
+use api::job_demand;
+use api::job_state::JobState;
+use api::proto::batch_v1::{JobAdmission, JobQueueStatus};
+use api::proto::core_v1::PodSpec;
+use api::time;
+use proptest::prelude::*;
+use queueing::Notice;
+use serde_json::{Value, json};
+
+use super::world::World;
+use crate::directives::Directive;
+use crate::pod_view::Phase;
+
+fn queued(spec: &Value) -> World {
+    let mut world = World::of(spec);
+    world.job.status.get_or_insert_default().queue = Some(JobQueueStatus { name: "q".into(), ..Default::default() });
+    world
+}
+
+fn notice(reason: &'static str) -> Arc<Notice> {
+    Arc::new(Notice { reason, message: "a test".to_owned() })
+}
+
+impl World {
+    /// The directive holds for one version of the Job.
+    fn direct(&mut self, directive: Directive) {
+        self.directive = Some(directive);
+        self.look();
+        self.directive = None;
+    }
+
+    /// Grants what the Job asks for, if it asks.
+    fn grant(&mut self) {
+        if let Some(demand) = job_demand::of(&self.job) {
+            let grant = JobAdmission { cluster_queue: "cq".into(), count: demand.count, ..Default::default() };
+            self.direct(Directive::Grant(Arc::new(grant)));
+        }
+    }
+
+    fn held(&self) -> Option<i32> {
+        job_demand::held(&self.job).map(|admission| admission.count)
+    }
+}
+
+#[test]
+fn a_waiting_job_costs_one_write_and_its_clock_starts_at_admission() {
+    let mut world = queued(&json!({"parallelism": 2, "completions": 3, "activeDeadlineSeconds": 60}));
+    assert_eq!(world.look().writes.len(), 0);
+    world.directive = Some(Directive::Wait(notice("WaitingForQuota")));
+    let plan = world.look();
+    assert_eq!((plan.writes.len(), plan.deferrable, world.look().writes.len()), (1, true, 0));
+    world.wait(300);
+    world.grant();
+    assert_eq!((world.held(), world.alive().len(), time::opt(&world.status().start_time)), (Some(2), 2, Some(world.now)));
+    world.report_all(Phase::Succeeded);
+    world.wait(59);
+    assert_eq!((world.held(), JobState::of(&world.job)), (Some(1), JobState::Running), "the tail needs less");
+    world.wait(1);
+    assert_eq!(JobState::of(&world.job), JobState::Failed);
+}
+
+#[test]
+fn an_evicted_job_keeps_its_quota_until_its_pods_have_ended() {
+    let mut world = queued(&json!({"parallelism": 1, "completions": 1, "backoffLimit": 0}));
+    world.job.metadata.as_mut().unwrap().labels.insert(api::queue::MAX_EXEC_TIME_LABEL.into(), "100".into());
+    world.grant();
+    world.report_all(Phase::Running);
+    world.wait(70);
+    world.direct(Directive::Evict(notice("Preempted")));
+    world.settle();
+    assert_eq!((world.held(), world.status().terminating), (Some(1), Some(1)));
+    world.report_all(Phase::Succeeded);
+    world.wait(0);
+    assert_eq!((world.held(), world.status().succeeded, world.status().failed), (None, 0, 0));
+    world.wait(1000);
+    world.grant();
+    world.wait(29);
+    assert_eq!(JobState::of(&world.job), JobState::Running);
+    world.wait(1);
+    assert_eq!(JobState::of(&world.job), JobState::Failed, "both admissions count towards max-exec-time");
+}
+
+#[test]
+fn an_evicted_work_queue_is_not_complete() {
+    let mut world = queued(&json!({"parallelism": 3}));
+    world.grant();
+    world.report(&world.created[0].clone(), Phase::Succeeded);
+    world.direct(Directive::Evict(notice("Preempted")));
+    world.settle();
+    world.grant();
+    world.settle();
+    assert_eq!((JobState::of(&world.job), world.alive().len()), (JobState::Running, 2));
+}
+
+#[test]
+fn a_job_returns_its_quota_while_its_indexes_wait() {
+    let on = json!([{"name": "a", "condition": "IndexComplete"}]);
+    let mut world = queued(&json!({"parallelism": 4, "completions": 4, "completionMode": "Indexed", "dependsOn": on}));
+    for (open, count) in [("0", 1), ("0-2", 2)] {
+        world.parent("a", "Running", Some((open, "", 4)));
+        world.settle();
+        world.grant();
+        assert_eq!(world.held(), Some(count));
+        world.report_all(Phase::Succeeded);
+        world.settle();
+        assert_eq!((world.held(), job_demand::of(&world.job)), (None, None));
+    }
+}
+
+#[test]
+fn pods_that_would_request_more_need_a_new_admission() {
+    let mut world = queued(&json!({"parallelism": 1, "completions": 2}));
+    world.grant();
+    let pod = r#"{"containers":[{"resources":{"requests":{"cpu":"1"}}}]}"#;
+    world.limits.defaulted = Some(api::proto::json::decode::<PodSpec>(pod.as_bytes()).unwrap().value);
+    world.settle();
+    assert_eq!(world.alive().len(), 1, "the running Pod is left alone");
+    world.report_all(Phase::Succeeded);
+    world.settle();
+    world.grant();
+    assert_eq!((world.held(), world.alive().len()), (None, 0), "the grant is for no CPU");
+}
+
+#[test]
+fn a_job_that_cannot_run_is_parked_until_its_cause_may_be_gone() {
+    let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
+    world.pod_quota(1, 1);
+    world.grant();
+    world.wait(3600);
+    assert_eq!((world.held(), job_demand::of(&world.job)), (None, None));
+    world.pod_quota(1, 0);
+    world.settle();
+    world.grant();
+    world.pods.values_mut().for_each(|pod| pod.never_fits = true);
+    world.wait(60);
+    assert_eq!(job_demand::parked(&world.job).map(|condition| condition.reason.as_str()), Some("Unschedulable"));
+    assert_eq!((world.held(), world.alive().len(), world.status().failed), (None, 0, 0));
+    world.nodes_changed = Some(world.now);
+    world.settle();
+    assert!(job_demand::of(&world.job).is_some());
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Look,
+    Grant,
+    Evict,
+    Schedule,
+    /// The nth Pod that has not ended, if it has a node.
+    End(usize, Phase),
+    Delete(usize),
+    Preempt(usize),
+    Wait(i64),
+    Parallelism(i32),
+    Suspend(bool),
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let step = prop_oneof![
+        6 => Just(Step::Look),
+        5 => Just(Step::Grant),
+        1 => Just(Step::Evict),
+        4 => Just(Step::Schedule),
+        5 => (0..8usize).prop_map(|n| Step::End(n, Phase::Succeeded)),
+        2 => (0..8usize).prop_map(|n| Step::End(n, Phase::Failed)),
+        1 => (0..8usize).prop_map(Step::Delete),
+        1 => (0..8usize).prop_map(Step::Preempt),
+        2 => (1..700i64).prop_map(Step::Wait),
+        1 => (0..6i32).prop_map(Step::Parallelism),
+        1 => any::<bool>().prop_map(Step::Suspend),
+    ];
+    prop::collection::vec(step, 1..100)
+}
+
+fn specs() -> impl Strategy<Value = Value> {
+    (1..6i32, prop::option::of(1..12i32), any::<[bool; 4]>()).prop_map(|(parallelism, completions, flags)| {
+        let [is_gang, is_indexed, is_per_index, replaces_late] = flags;
+        let is_indexed = is_indexed && completions.is_some();
+        json!({
+            "parallelism": parallelism,
+            "completions": completions,
+            "backoffLimit": 1000,
+            "completionMode": is_indexed.then_some("Indexed"),
+            "backoffLimitPerIndex": (is_indexed && is_per_index).then_some(1),
+            "podReplacementPolicy": replaces_late.then_some("Failed"),
+            "scheduling": is_gang.then(|| json!({"schedulingPolicy": {"gang": {}}})),
+        })
+    })
+}
+
+/// Binds the pending Pods whose gang has enough members.
+fn schedule(world: &mut World) {
+    let members: Vec<_> = world.alive().into_iter().filter(|pod| pod.deletion.is_none()).collect();
+    for pod in members.iter().filter(|pod| usize::try_from(pod.gang_min_count).unwrap() <= members.len()) {
+        world.report(&pod.name, Phase::Running);
+    }
+}
+
+fn end_bound(world: &mut World) {
+    for pod in world.alive().iter().filter(|pod| !pod.node.is_empty()) {
+        world.report(&pod.name, Phase::Succeeded);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_queued_job_stays_within_its_admission_and_ends(spec in specs(), steps in steps()) {
+        let mut world = queued(&spec);
+        let (mut successes, mut failures) = (0, 0);
+        for step in steps {
+            let bound: Vec<_> = world.alive().into_iter().filter(|pod| !pod.node.is_empty()).collect();
+            let nth = |n: usize| bound.get(n % bound.len().max(1));
+            match step {
+                Step::Look => drop(world.look()),
+                Step::Grant => world.grant(),
+                Step::Evict => world.direct(Directive::Evict(notice("Preempted"))),
+                Step::Schedule => schedule(&mut world),
+                Step::End(n, phase) => if let Some(pod) = nth(n) {
+                    successes += i32::from(phase == Phase::Succeeded && pod.is_tracked() && !pod.preempted);
+                    failures += i32::from(phase == Phase::Failed && pod.is_tracked());
+                    world.report(&pod.name, phase);
+                },
+                Step::Delete(n) => if let Some(pod) = nth(n) {
+                    failures += 1;
+                    world.delete(&pod.name);
+                },
+                Step::Preempt(n) => if let Some(pod) = nth(n) {
+                    failures += i32::from(spec["scheduling"].is_null());
+                    world.preempt(&pod.name);
+                },
+                Step::Wait(seconds) => world.wait(seconds),
+                Step::Parallelism(count) => world.change(|spec| spec.parallelism = Some(count)),
+                Step::Suspend(suspend) => world.change(|spec| spec.suspend = Some(suspend)),
+            }
+            let (alive, status) = (i32::try_from(world.alive().len()).unwrap(), world.status());
+            prop_assert!(alive <= world.held().unwrap_or_default(), "{alive} Pods: {status:?}");
+            prop_assert!(status.succeeded <= successes && status.failed <= failures, "{status:?}");
+        }
+        world.change(|spec| (spec.suspend, spec.parallelism) = (Some(false), Some(3)));
+        for _ in 0..30 {
+            world.grant();
+            world.wait(600);
+            schedule(&mut world);
+            end_bound(&mut world);
+            world.settle();
+        }
+        prop_assert!(JobState::of(&world.job).is_finished(), "{:?}", world.job.status);
+    }
+}

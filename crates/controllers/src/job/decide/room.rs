@@ -1,0 +1,73 @@
+//! Whether the API server would accept more Pods of a Job. A group is atomic, so a Job creates only as many as fit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::kind::Kind;
+use api::proto::core_v1::{Pod, PodSpec, ResourceQuota};
+use api::quota::{self, Shortage};
+
+use super::turn::Turn;
+use super::waiting;
+
+/// How often a gang checks whether it is its turn to be created.
+const TURN_POLL: Duration = Duration::from_millis(250);
+
+/// What the Job's namespace imposes on its Pods.
+#[derive(Clone, Debug, Default)]
+pub struct Limits {
+    /// The template's spec with the defaults of LimitRanges, if there are any.
+    pub defaulted: Option<PodSpec>,
+    pub quotas: Vec<Arc<ResourceQuota>>,
+    /// Another gang is being created in several Commits. Two of them could each take half of a ResourceQuota.
+    pub is_other_assembling: bool,
+}
+
+/// Why Pods cannot be created now.
+pub(super) enum Obstacle {
+    Quota(Shortage),
+    /// The API server has rejected them. Its message is known once that has lasted.
+    Rejected(Option<String>),
+    OtherGang,
+}
+
+impl Obstacle {
+    /// `None` if the obstacle is expected to pass at once.
+    pub(super) fn message(&self) -> Option<&str> {
+        match self {
+            Obstacle::Quota(shortage) => Some(&shortage.message),
+            Obstacle::Rejected(message) => message.as_deref(),
+            Obstacle::OtherGang => None,
+        }
+    }
+}
+
+/// The spec of the Job's Pods, as far as their resources are concerned.
+pub(super) fn pod_spec<'a>(turn: &Turn<'a>) -> Option<&'a PodSpec> {
+    let (snapshot, spec) = (turn.snapshot, turn.spec);
+    snapshot.limits.defaulted.as_ref().or_else(|| spec.template.as_ref()?.spec.as_ref())
+}
+
+/// Why the ResourceQuotas have no room for so many more Pods.
+pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
+    let quotas = &turn.snapshot.limits.quotas;
+    let spec = pod_spec(turn).filter(|_| !quotas.is_empty())?;
+    quota::check_pods(quotas, spec, pods).err()
+}
+
+/// What keeps so many Pods from being created together. Arranges for the Job to be reconciled when that may have changed.
+pub(super) fn obstacle(turn: &mut Turn<'_>, pods: usize) -> Option<Obstacle> {
+    if let Some(shortage) = shortage(turn, pods) {
+        turn.needs.quota = Some((shortage.clone(), pods));
+        return Some(Obstacle::Quota(shortage));
+    }
+    let rejected = &turn.snapshot.rejected;
+    if !rejected.allows_create(Pod::INFO) {
+        return Some(Obstacle::Rejected(rejected.create_error().map(|error| waiting::cause(error).to_owned())));
+    }
+    if pods > 1 && turn.snapshot.limits.is_other_assembling {
+        turn.look_again(TURN_POLL);
+        return Some(Obstacle::OtherGang);
+    }
+    None
+}
