@@ -13,12 +13,15 @@ use tests::process::{Ran, binary};
 use tests::simulated;
 use tests::small_disk::SmallDisk;
 
-use super::script::{MEMBERS, NODES, Step};
+use super::script::{MEMBERS, NODES, QUEUES, Step, URGENT};
+use crate::queue_jobs::audit::Audit;
 
 pub struct Cluster {
     pub members: Members,
     /// `None`: the node is dead.
     pub nodes: Vec<Option<Daemon>>,
+    /// Set once the cluster has started.
+    pub audit: Option<Audit>,
     disks: Vec<SmallDisk>,
     /// Of each disk that is being kept full, how many percent are free.
     full: [Option<u64>; MEMBERS],
@@ -35,6 +38,7 @@ impl Cluster {
         Cluster {
             members,
             nodes: Vec::new(),
+            audit: None,
             disks: Vec::new(),
             full: [None; MEMBERS],
             dead: None,
@@ -51,6 +55,12 @@ impl Cluster {
         }
         (0..MEMBERS).for_each(|member| self.members.wait_ready(member));
         self.nodes = (0..NODES).map(|node| Some(simulated::add_node(&self.members, &format!("n{node}")))).collect();
+        let admin = self.members.admin(0, "default");
+        admin.kubectl(&["create", "priorityclass", URGENT, "--value=100"]).ok();
+        for (name, quota, _) in QUEUES {
+            admin.raftsman(&["queue", "create", name, quota, "--preempt"]).ok();
+        }
+        self.audit = Some(Audit::start(&self.members, &QUEUES.map(|(name, _, limit)| (name, limit))));
     }
 
     pub fn note(&self, text: &str) {

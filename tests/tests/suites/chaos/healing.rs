@@ -6,6 +6,8 @@ use client::api::job_state::JobState;
 use client::api::meta::Object;
 use client::api::proto::batch_v1::{CronJob, Job};
 use client::api::proto::core_v1::{Namespace, Node, Pod};
+use client::api::proto::kueue_v1beta2::ClusterQueue;
+use client::api::queue::StopPolicy;
 use client::api::{dependency, restore, retry};
 use client::{Client, Config, ListOptions};
 use serde_json::json;
@@ -29,6 +31,9 @@ pub fn verify(cluster: &mut Cluster) {
         stuck.extend(steps.iter().map(|step| format!("the user has to repeat {step:?}")));
         if stuck.is_empty() { Ok(()) } else { Err(format!("stuck:\n  {}", stuck.join("\n  "))) }
     });
+    let findings = cluster.audit.as_ref().unwrap().findings();
+    cluster.note(&format!("{} Pods ran in queues", findings.started.len()));
+    assert_eq!(findings.violations, Vec::<String>::new());
     cluster.wait_for_voters();
     for member in 0..MEMBERS {
         assert!(cluster.members.runs(member), "member {} has exited", cluster.members.name(member));
@@ -58,6 +63,7 @@ struct Objects {
     pods: Vec<Pod>,
     namespaces: Vec<Namespace>,
     nodes: Vec<Node>,
+    queues: Vec<ClusterQueue>,
 }
 
 impl Objects {
@@ -71,11 +77,12 @@ impl Objects {
                 pods: client.list(all()).await?.items,
                 namespaces: client.list(all()).await?.items,
                 nodes: client.list(all()).await?.items,
+                queues: client.list(all()).await?.items,
             })
         })
     }
 
-    /// What only the user can end: schedules, suspensions, cordons, endless work, and waiting for a Job that is gone.
+    /// What only the user can end: schedules, suspensions, holds, cordons, endless work, and waiting for a Job that is gone.
     fn user_steps(&self) -> Vec<Step> {
         let mut lines = Vec::new();
         for cron_job in &self.cron_jobs {
@@ -95,6 +102,11 @@ impl Objects {
                 lines.push(format!("job resume {target}"));
             } else if job.label(ENDLESS).is_some() || self.waits_for_nothing(job) {
                 lines.push(format!("job cancel {target}"));
+            }
+        }
+        for queue in &self.queues {
+            if StopPolicy::of(queue.spec.as_ref().unwrap().stop_policy.as_deref()) != StopPolicy::None {
+                lines.push(format!("queue resume {}", queue.name()));
             }
         }
         lines.dedup();
@@ -161,6 +173,12 @@ impl Objects {
                 .filter(is_active)
                 .map(|cron_job| format!("CronJob {} lists active Jobs", cron_job.key())),
         );
+        for queue in &self.queues {
+            let status = queue.status.clone().unwrap_or_default();
+            if status.pending_workloads + status.admitted_workloads > 0 {
+                stuck.push(format!("queue {} is not empty: {status:?}", queue.name()));
+            }
+        }
         let terminating = self.namespaces.iter().filter(|namespace| namespace.is_deleting());
         stuck.extend(terminating.map(|namespace| format!("namespace {} is being deleted", namespace.name())));
         stuck

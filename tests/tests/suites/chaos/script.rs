@@ -7,10 +7,18 @@ use serde_json::{Value, json};
 use tests::dice::Dice;
 use tests::simulated;
 
+use crate::queue_jobs::audit::Limit;
+
 pub const MEMBERS: usize = 3;
 pub const NODES: usize = 3;
 /// The label of Jobs that run until a user cancels them.
 pub const ENDLESS: &str = "endless";
+/// The queues of the namespace `default`, which preempt. The first runs one Job, and the second the CPUs of three Pods.
+pub const QUEUES: [(&str, &str, Limit); 2] = [("serial", "--jobs=1", Limit::Jobs(1)), ("wide", "--cpu=90", Limit::Pods(3))];
+/// A PriorityClass.
+pub const URGENT: &str = "urgent";
+/// Two such Pods fit a node.
+const LARGE_CPU: &str = "30";
 
 #[derive(Clone, Debug)]
 pub enum Step {
@@ -113,7 +121,7 @@ impl Script {
     fn action(&mut self) {
         let (job, node) = (self.below(self.jobs.len()), self.below(NODES));
         let target = format!("j{job} -n {}", self.jobs[job]);
-        let step = match self.below(24) {
+        let step = match self.below(26) {
             0..=6 => return self.submit_job(),
             7 => return self.submit_cron_job(),
             8..=10 => Step::Raftsman(format!("job cancel {target}")),
@@ -131,6 +139,10 @@ impl Script {
                 Step::Kubectl(format!("delete job {target} --wait=false --cascade={cascade}"))
             }
             22 => Step::Kubectl(format!("delete pods -n {} -l job-name=j{job} --wait=false", self.jobs[job])),
+            23..=24 => {
+                let ((queue, ..), action) = (self.pick(&QUEUES), self.pick(&["hold", "hold --drain", "resume", "resume"]));
+                Step::Raftsman(format!("queue {action} {queue}"))
+            }
             _ => {
                 self.steps.push(Step::Kubectl(format!("delete namespace ns{} --wait=false", self.namespaces)));
                 return self.new_namespace();
@@ -176,13 +188,30 @@ impl Script {
         }
         let mut job = simulated::job(&name, simulate, spec);
         if simulate == "run=1h" && !has_deadline {
-            job["spec"]["template"]["metadata"]["labels"] = json!({ENDLESS: "true"});
+            job["metadata"]["labels"] = json!({ENDLESS: "true"});
         }
+        self.compete(&mut job, &namespace);
         if simulate.ends_with("exit=1") || (simulate == "run=1h" && has_deadline) {
             self.failing.push(self.jobs.len());
         }
         self.jobs.push(namespace.clone());
         self.steps.push(Step::Submit(namespace, job));
+    }
+
+    /// Makes some Jobs gangs, and makes some large enough to wait for quota or nodes, and to preempt or be preempted.
+    fn compete(&mut self, job: &mut Value, namespace: &str) {
+        if self.below(3) == 0 {
+            job["spec"]["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
+        }
+        let is_queued = namespace == "default" && self.below(4) > 0;
+        if is_queued {
+            job["metadata"]["labels"]["kueue.x-k8s.io/queue-name"] = json!(self.pick(&QUEUES).0);
+        }
+        if is_queued || self.below(2) == 0 {
+            let pod = &mut job["spec"]["template"]["spec"];
+            pod["containers"][0]["resources"] = json!({"requests": {"cpu": LARGE_CPU}});
+            pod["priorityClassName"] = json!(self.pick(&["", "", URGENT]));
+        }
     }
 
     fn submit_cron_job(&mut self) {

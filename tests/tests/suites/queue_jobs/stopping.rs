@@ -1,0 +1,102 @@
+//! Real containers that take their time to stop, or exit 0 when they are told to.
+
+use serde_json::{Value, json};
+use tests::cluster::{self, Client, Cluster};
+use tests::patience::{eventually, seconds};
+
+use super::{create_queue, pods, queued, resources, run_cases, wait_complete, wait_held, wait_ready, wait_until};
+
+#[test]
+fn stopped_pods_keep_their_quota_and_do_not_succeed() {
+    let cluster = Cluster::start(&[]);
+    cluster.client().kubectl(&["create", "priorityclass", "high", "--value=100"]).ok();
+    run_cases(&cluster, &[("deleted", deleted), ("preempted", preempted), ("scheduler", preempted_by_the_scheduler)]);
+}
+
+fn job(name: &str, script: &str, spec: &str) -> Value {
+    let mut job: Value = serde_json::from_str(&cluster::job(name, script, spec)).unwrap();
+    job["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = json!(600);
+    job
+}
+
+fn urgent(name: &str) -> Value {
+    let mut job = job(name, "true", "");
+    job["spec"]["template"]["spec"]["priorityClassName"] = json!("high");
+    job
+}
+
+/// Waits until the Job's only Pod has printed this line, and returns its name.
+fn wait_for_line(client: &Client, job: &str, line: &str) -> String {
+    eventually(seconds(120), || {
+        let pod = pods(client, job).pop().ok_or("no Pod")?["metadata"]["name"].as_str().unwrap().to_owned();
+        match client.kubectl(&["logs", &pod]) {
+            ran if ran.stdout.contains(line) => Ok(pod),
+            ran => Err(ran.to_string()),
+        }
+    })
+}
+
+/// On SIGTERM it goes on until `finish` is called, and then exits 0.
+const SLOW: &str = "trap 'echo stopping' TERM; trap 'exit 0' USR1; echo running; while :; do sleep 0.5 & wait; done";
+
+fn finish(client: &Client, pod: &str) {
+    // The command may be killed with the container.
+    client.kubectl(&["exec", pod, "--", "/bin/sh", "-c", "kill -USR1 1"]);
+}
+
+/// The Job stays without Pods for a while.
+fn expect_waiting(client: &Client, name: &str) {
+    std::thread::sleep(seconds(1));
+    assert_eq!(pods(client, name), Vec::<Value>::new(), "{name} overlaps a Pod that is stopping");
+}
+
+fn deleted(client: &Client) {
+    create_queue(client, &["--jobs", "1"]);
+    client.create(&queued(client, job("first", SLOW, "")));
+    client.create(&queued(client, job("second", "true", "")));
+    let pod = wait_for_line(client, "first", "running");
+    wait_held(client, "second", "WaitingForQuota");
+    assert!(client.kubectl(&["get", "job", "second"]).ok().contains(" Queued "));
+    client.kubectl(&["delete", "job", "first", "--wait=false"]).ok();
+    wait_for_line(client, "first", "stopping");
+    expect_waiting(client, "second");
+    finish(client, &pod);
+    wait_complete(client, "second");
+}
+
+fn preempted(client: &Client) {
+    create_queue(client, &["--jobs", "1", "--preempt"]);
+    client.create(&queued(client, job("low", SLOW, r#""backoffLimit": 0, "podReplacementPolicy": "Failed""#)));
+    client.create(&job("dependent", "true", r#""dependsOn": [{"name": "low"}]"#));
+    let pod = wait_for_line(client, "low", "running");
+    client.create(&queued(client, urgent("high")));
+    wait_for_line(client, "low", "stopping");
+    expect_waiting(client, "high");
+    finish(client, &pod);
+    wait_complete(client, "high");
+    let status = wait_ready(client, "low", 1)["status"].take();
+    assert_eq!((&status["succeeded"], &status["failed"]), (&Value::Null, &Value::Null), "{status}");
+    assert_eq!(status["queue"]["evictions"], 1);
+    assert_eq!(pods(client, "dependent"), Vec::<Value>::new());
+    finish(client, &wait_for_line(client, "low", "running"));
+    wait_complete(client, "dependent");
+    eventually(seconds(60), || match client.kubectl(&["events", "--for", "job/low"]).ok() {
+        events if ["QuotaReserved", "Admitted", "Preempted"].iter().all(|reason| events.contains(reason)) => Ok(()),
+        events => Err(events),
+    });
+}
+
+fn preempted_by_the_scheduler(client: &Client) {
+    let memory = client.kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].status.allocatable.memory}"]).ok();
+    let mut jobs = [job("low", SLOW, r#""podReplacementPolicy": "Failed""#), urgent("high")];
+    jobs.iter_mut().for_each(|job| *resources(job) = json!({"requests": {"memory": memory}}));
+    client.create(&jobs[0]);
+    let pod = wait_for_line(client, "low", "running");
+    client.create(&jobs[1]);
+    wait_for_line(client, "low", "stopping");
+    finish(client, &pod);
+    let low = wait_until(client, "low", |status| status["failed"] == 1 || status["succeeded"] == 1);
+    assert_eq!(low["status"]["succeeded"], Value::Null);
+    wait_complete(client, "high");
+    client.kubectl(&["delete", "job", "low", "--wait=false"]).ok();
+}
