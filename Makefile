@@ -17,6 +17,7 @@
 # make test-upgrade    run a rolling upgrade from the last release
 # make test-console    test the console in Chromium with 10,000 Jobs
 # make test-chaos      inject random faults for 30 minutes
+# make test-queues     run 100 queued Jobs through ten leader kills, and two gangs of 1,000
 # make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
@@ -47,7 +48,7 @@ export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 TARGET := $(CARGO_TARGET_DIR)
 LAST_RELEASE := d2052af
 
-.PHONY: help console screenshots test-console demo build dist test test-install test-upgrade test-chaos test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb
+.PHONY: help console screenshots test-console demo build dist test test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -106,6 +107,11 @@ test-console: rocksdb
 	@scripts/console.sh install
 	cargo build --locked --workspace --bins
 	RAFTSMAN_CONSOLE_JOBS=10000 cargo test --locked --workspace --test suites -- --nocapture console::browser
+
+test-queues: rocksdb peers
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 cargo test --locked --workspace --test suites -- --nocapture queue_jobs::
 
 test-chaos: rocksdb peers
 	@scripts/needs.sh test

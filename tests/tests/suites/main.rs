@@ -75,6 +75,7 @@ mod pod_fields;
 mod pod_network;
 mod pod_security;
 mod queue_commands;
+mod queue_jobs;
 mod queue_kinds;
 mod rbac;
 mod reboot;
