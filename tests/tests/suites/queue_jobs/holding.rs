@@ -18,7 +18,7 @@ fn a_job_holds_only_the_quota_that_it_can_use() {
         ("defaults", limit_range_defaults_are_charged),
         ("deadlines", deadlines_start_at_admission),
         ("dependencies", dependents_leave_the_quota_to_their_parents),
-        ("suspension", a_suspended_or_cancelled_job_returns_its_quota),
+        ("suspension", a_suspended_or_failed_job_returns_its_quota),
         ("cron", manual_runs_need_a_slot_and_quota),
     ]);
     run_cases(&cluster, &[
@@ -81,9 +81,9 @@ fn dependents_leave_the_quota_to_their_parents(client: &Client) {
     wait_complete(client, "last");
 }
 
-fn a_suspended_or_cancelled_job_returns_its_quota(client: &Client) {
+fn a_suspended_or_failed_job_returns_its_quota(client: &Client) {
     create_queue(client, &["--jobs", "1"]);
-    for name in ["a", "b", "c", "d"] {
+    for name in ["a", "b", "c"] {
         client.create(&queued(client, job(name, "run=1h", json!({}))));
     }
     wait_ready(client, "a", 1);
@@ -91,13 +91,12 @@ fn a_suspended_or_cancelled_job_returns_its_quota(client: &Client) {
     wait_ready(client, "b", 1);
     client.raftsman(&["job", "resume", "a"]).ok();
     wait_held(client, "a", "WaitingForQuota");
-    for name in ["d", "b"] {
-        client.raftsman(&["job", "cancel", name]).ok();
-        client.wait_for_job(name, "Failed", seconds(120));
-    }
+    client.kubectl(&["patch", "job", "b", "-p", r#"{"spec":{"activeDeadlineSeconds":1}}"#]).ok();
     assert_eq!(wait_ready(client, "a", 1)["status"]["failed"], Value::Null, "it has kept its place before c");
     client.raftsman(&["job", "retry", "b"]).ok();
     wait_held(client, "b-r1", "WaitingForQuota");
+    client.raftsman(&["job", "cancel", "a"]).ok();
+    wait_ready(client, "c", 1);
 }
 
 fn manual_runs_need_a_slot_and_quota(client: &Client) {

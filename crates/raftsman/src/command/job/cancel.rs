@@ -45,14 +45,14 @@ pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
     report.always_list().each(&targets, act).await
 }
 
-/// The end of one Job can start another: a dependent, or the next run in a CronJob's queue. So those come first.
+/// The end of one Job can start another: a dependent, or the next one of a CronJob or a queue. So those come first.
 fn waiting_first<T>(jobs: Vec<(T, Job)>) -> Vec<(T, Job)> {
     let awaited = |(_, job): &(T, Job)| {
         let dependencies = dependency::of(job).into_iter().filter(|_| !JobState::of(job).is_finished());
         dependencies.map(|on| (job.namespace().to_owned(), on.name)).collect()
     };
     let is_waiting = |job: &Job| {
-        let may_wait = cron_run::is_by_user(job) || !dependency::of(job).is_empty();
+        let may_wait = cron_run::is_by_user(job) || !dependency::of(job).is_empty() || job_state::is_held(job);
         may_wait && !JobState::of(job).is_finished() && !job.status.as_ref().is_some_and(job_state::has_started)
     };
     let mut jobs = order::dependents_first(jobs, |(_, job)| tries::identity(job), awaited);
