@@ -1,5 +1,7 @@
 //! A watch: changes as they happen, in batches of whole revisions.
 
+use std::marker::PhantomData;
+
 use api::kind::KindInfo;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
@@ -15,6 +17,9 @@ use crate::wire::{WatchEvent, WatchResponse};
 
 /// The annotation of the bookmark that ends the initial objects.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
+
+/// The type of the event for an object that is gone, or no longer selected.
+pub(crate) const DELETED: &str = "DELETED";
 
 /// What to watch. Empty strings are absent.
 #[derive(Clone, Debug, Default)]
@@ -48,9 +53,10 @@ pub struct Batch<K> {
 
 /// A running watch.
 pub struct Watch<K: Watched> {
-    stream: Stream<WatchResponse<K>>,
+    stream: Stream<WatchResponse>,
     /// The messages so far of a revision that the server has split.
     begun: Vec<u8>,
+    read_as: PhantomData<fn() -> K>,
 }
 
 /// A watch message of any kind, without its events.
@@ -126,7 +132,7 @@ impl Client {
             allow_bookmarks: true,
             ..Default::default()
         };
-        Ok(Watch { stream: self.stream(path, request).await?, begun: Vec::new() })
+        Ok(Watch { stream: self.stream(path, request).await?, begun: Vec::new(), read_as: PhantomData })
     }
 
     /// Asks `server` to send every watch of this connection a bookmark at the store's current revision, and answers that
@@ -152,10 +158,10 @@ impl<K: Watched> Watch<K> {
     /// The next batch; None when the server ended the watch (resume from the last revision). An error with
     /// [`Error::is_expired`] means that the revision is gone: start anew.
     pub async fn next(&mut self) -> Result<Option<Batch<K>>, Error> {
-        match self.receive().await? {
-            Some(unread) => self.read(unread).map(Some),
-            None => Ok(None),
-        }
+        let Some(unread) = self.receive().await? else { return Ok(None) };
+        let WatchResponse { revision, events } = self.read(unread)?;
+        let events = events.into_iter().map(|event| self.decode(event)).collect::<Result<_, _>>()?;
+        Ok(Some(Batch { revision, events }))
     }
 
     /// As `next`, for who has no time to read it now. Cancel-safe.
@@ -175,33 +181,36 @@ impl<K: Watched> Watch<K> {
         Ok(None)
     }
 
-    pub(crate) fn read(&self, Unread(message): Unread) -> Result<Batch<K>, Error> {
-        let answer = self.stream.read(message)?;
-        let events = answer.events.into_iter().map(decode).collect::<Result<_, _>>()?;
-        Ok(Batch { revision: answer.revision, events })
+    /// Splits a batch into its events, whose objects stay encoded.
+    pub(crate) fn read(&self, Unread(message): Unread) -> Result<WatchResponse, Error> {
+        self.stream.read(message)
+    }
+
+    /// Decodes one event of [`Watch::read`], as `K` or as less of it.
+    pub(crate) fn decode<T: Watched>(&self, event: WatchEvent) -> Result<Event<T>, Error> {
+        let mut object = Box::<T>::default();
+        T::merge(&mut object, &event.object[..]).map_err(|error| {
+            Error::from_grpc(&self.server().url, tonic::Status::internal(format!("cannot decode an object: {error}")))
+        })?;
+        match event.r#type.as_str() {
+            "ADDED" => Ok(Event::Added(object)),
+            "MODIFIED" => Ok(Event::Modified(object)),
+            DELETED => Ok(Event::Deleted(object)),
+            "BOOKMARK" => {
+                let annotations = object.about().map(|metadata| &metadata.annotations);
+                let initial_end = annotations.is_some_and(|annotations| annotations.contains_key(INITIAL_EVENTS_END));
+                Ok(Event::Bookmark { initial_end })
+            }
+            "ERROR" => Err(Error::Api { status: event.status.unwrap_or_default() }),
+            other => {
+                let message = format!("unknown watch event type {other:?}");
+                Err(Error::Api { status: Box::new(Status { message, ..Default::default() }) })
+            }
+        }
     }
 
     pub(crate) fn server(&self) -> &Server {
         self.stream.server()
-    }
-}
-
-fn decode<K: Watched>(event: WatchEvent<K>) -> Result<Event<K>, Error> {
-    let object = event.object.unwrap_or_default();
-    match event.r#type.as_str() {
-        "ADDED" => Ok(Event::Added(object)),
-        "MODIFIED" => Ok(Event::Modified(object)),
-        "DELETED" => Ok(Event::Deleted(object)),
-        "BOOKMARK" => {
-            let annotations = object.about().map(|metadata| &metadata.annotations);
-            let initial_end = annotations.is_some_and(|annotations| annotations.contains_key(INITIAL_EVENTS_END));
-            Ok(Event::Bookmark { initial_end })
-        }
-        "ERROR" => Err(Error::Api { status: Box::new(event.status.unwrap_or_default()) }),
-        other => {
-            let message = format!("unknown watch event type {other:?}");
-            Err(Error::Api { status: Box::new(Status { message, ..Default::default() }) })
-        }
     }
 }
 

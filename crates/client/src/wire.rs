@@ -4,6 +4,7 @@
 //! `PodCreateRequest` ...). On the wire they differ in the object's type alone, so here they are one generic message each.
 //! A test compares them with the generated ones.
 
+use bytes::Bytes;
 use proto::meta_v1::Status;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -22,22 +23,22 @@ pub(crate) struct DeleteResponse<K: prost::Message + Default + std::fmt::Debug> 
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct WatchResponse<K: prost::Message + Default + std::fmt::Debug> {
+pub(crate) struct WatchResponse {
     #[prost(int64, tag = "1")]
     pub revision: i64,
     #[prost(message, repeated, tag = "2")]
-    pub events: Vec<WatchEvent<K>>,
+    pub events: Vec<WatchEvent>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct WatchEvent<K: prost::Message + Default + std::fmt::Debug> {
+pub(crate) struct WatchEvent {
     #[prost(string, tag = "1")]
     pub r#type: String,
-    // Boxed, for a Job has 2.7 kB, and hundreds of events come at once: as they gather, only pointers move.
-    #[prost(message, optional, boxed, tag = "2")]
-    pub object: Option<Box<K>>,
-    #[prost(message, optional, tag = "3")]
-    pub status: Option<Status>,
+    /// Still encoded, so that the hundreds of objects in a response can be decoded one at a time.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub object: Bytes,
+    #[prost(message, optional, boxed, tag = "3")]
+    pub status: Option<Box<Status>>,
 }
 
 /// What became of a Commit. What each write wrote is not read: a watch brings the objects.
@@ -80,8 +81,9 @@ mod tests {
         let status = Status { reason: "Expired".into(), ..Default::default() };
         let event = generated::JobEvent { r#type: "ERROR".into(), job: Some(job()), status: Some(status.clone()) };
         let watch = generated::JobWatchResponse { revision: 7, events: vec![event], partial: false };
-        let generic = WatchResponse::<Job>::decode(&*watch.encode_to_vec()).unwrap();
-        let event = WatchEvent { r#type: "ERROR".into(), object: Some(job().into()), status: Some(status.clone()) };
+        let generic = WatchResponse::decode(&*watch.encode_to_vec()).unwrap();
+        let object = job().encode_to_vec().into();
+        let event = WatchEvent { r#type: "ERROR".into(), object, status: Some(status.clone().into()) };
         assert_eq!(generic, WatchResponse { revision: 7, events: vec![event] });
 
         let written = vec![generated::Written { name: "a".into(), ..Default::default() }];

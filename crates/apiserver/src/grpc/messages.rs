@@ -13,6 +13,9 @@ use proto::meta_v1::{ListMeta, ObjectMeta, Status};
 use crate::cache::CachedObject;
 use crate::registry::{Listed, WatchEvent, WatchItem};
 
+/// The bytes around an object in a watch response, about.
+const EVENT_FRAMING: usize = 20;
+
 /// Create, Update and UpdateStatus of any kind.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WriteRequest {
@@ -56,6 +59,8 @@ pub(super) fn watch_responses(item: &WatchItem) -> Vec<Bytes> {
     match item {
         WatchItem::Initial(events) => events.iter().for_each(|event| put_change(event, &mut buffer)),
         WatchItem::Events { revision, events } => {
+            let size: usize = events.iter().map(|event| event.object.message_len() + EVENT_FRAMING).sum();
+            buffer.reserve(size.min(super::OBJECTS_MAX) + EVENT_FRAMING);
             for event in events {
                 if !buffer.is_empty() && buffer.len() + event.object.message_len() > super::OBJECTS_MAX {
                     // A client that resumes from here, even one that does not know `partial`, gets the whole revision again.

@@ -17,7 +17,7 @@ use proto::raftsman_v1::{ProgressRequest, ProgressResponse};
 
 use crate::error::Error;
 use crate::resource::object_key;
-use crate::watch::{Batch, Event, Unread, Watch, WatchOptions, Watched};
+use crate::watch::{DELETED, Event, Metadata, Unread, Watch, WatchOptions, Watched};
 
 use super::store::Delta;
 use super::{Shared, Transform, Turn};
@@ -34,6 +34,31 @@ enum State<V> {
     Listing(Buffer<V>),
     /// Everything up to this revision is in the store.
     Following(i64),
+}
+
+/// A batch of events, reduced to what the informer keeps.
+struct Batch<V> {
+    revision: i64,
+    changes: Vec<Change<V>>,
+}
+
+enum Change<V> {
+    Put { key: String, object: V, revision: i64 },
+    Remove { key: String },
+    Bookmark { initial_end: bool },
+}
+
+impl<V> Change<V> {
+    fn of<K: Watched>(event: Event<K>, transform: &Transform<K, V>) -> Self {
+        match event {
+            Event::Added(object) | Event::Modified(object) => {
+                let (key, revision) = identify(&*object);
+                Change::Put { key, object: transform(*object), revision }
+            }
+            Event::Deleted(object) => Change::Remove { key: identify(&*object).0 },
+            Event::Bookmark { initial_end } => Change::Bookmark { initial_end },
+        }
+    }
 }
 
 pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
@@ -109,8 +134,8 @@ async fn follow<K: Watched, V: Send + Sync + 'static>(
         let (unread, end) = gather(&mut watch, turn).await;
         // Also when the watch has ended: the last answer may say why.
         for next in unread {
-            match watch.read(next) {
-                Ok(batch) => take(shared, batch, state, transform),
+            match read(&watch, next, transform) {
+                Ok(batch) => take(shared, batch, state),
                 Err(error) => return Some(error),
             }
             tokio::task::yield_now().await;
@@ -149,29 +174,37 @@ async fn gather<K: Watched>(watch: &mut Watch<K>, turn: Option<&Turn>) -> (Vec<U
     (unread, None)
 }
 
+/// Transforms each object before it decodes the next. Their many small allocations are then reused while they are in the CPU's cache.
+fn read<K: Watched, V>(watch: &Watch<K>, unread: Unread, transform: &Transform<K, V>) -> Result<Batch<V>, Error> {
+    let response = watch.read(unread)?;
+    let mut changes = Vec::with_capacity(response.events.len());
+    for event in response.events {
+        if event.r#type != DELETED {
+            changes.push(Change::of(watch.decode(event)?, transform));
+        } else if let Event::Deleted(object) = watch.decode::<Metadata>(event)? {
+            changes.push(Change::Remove { key: identify(&*object).0 });
+        }
+    }
+    Ok(Batch { revision: response.revision, changes })
+}
+
 /// Takes one batch: into the buffer while listing, into the store afterwards.
-fn take<K: Watched, V: Send + Sync + 'static>(
-    shared: &Shared<V>,
-    batch: Batch<K>,
-    state: &mut State<V>,
-    transform: &Transform<K, V>,
-) {
+fn take<V: Send + Sync + 'static>(shared: &Shared<V>, batch: Batch<V>, state: &mut State<V>) {
     let State::Listing(buffer) = state else {
-        apply(shared, batch, transform);
+        apply(shared, batch);
         *state = State::Following(shared.progress.revision());
         return;
     };
     let mut complete = false;
-    for event in batch.events {
-        match event {
-            Event::Added(object) | Event::Modified(object) => {
-                let (key, revision) = identify(&*object);
-                buffer.insert(key, (transform(*object), revision));
+    for change in batch.changes {
+        match change {
+            Change::Put { key, object, revision } => {
+                buffer.insert(key, (object, revision));
             }
-            Event::Deleted(object) => {
-                buffer.remove(&identify(&*object).0);
+            Change::Remove { key } => {
+                buffer.remove(&key);
             }
-            Event::Bookmark { initial_end } => complete |= initial_end,
+            Change::Bookmark { initial_end } => complete |= initial_end,
         }
     }
     if complete {
@@ -185,20 +218,17 @@ fn take<K: Watched, V: Send + Sync + 'static>(
     }
 }
 
-fn apply<K: Watched, V: Send + Sync + 'static>(shared: &Shared<V>, batch: Batch<K>, transform: &Transform<K, V>) {
+fn apply<V: Send + Sync + 'static>(shared: &Shared<V>, batch: Batch<V>) {
     let handlers = shared.handlers.lock();
-    let mut deltas = Vec::with_capacity(batch.events.len());
+    let mut deltas = Vec::with_capacity(batch.changes.len());
     {
         // One hold for the whole batch: no reader sees half of a revision.
         let mut store = shared.store.write();
-        for event in batch.events {
-            match event {
-                Event::Added(object) | Event::Modified(object) => {
-                    let (key, revision) = identify(&*object);
-                    deltas.push(store.put(&key, transform(*object), revision));
-                }
-                Event::Deleted(object) => deltas.extend(store.remove(&identify(&*object).0)),
-                Event::Bookmark { .. } => {}
+        for change in batch.changes {
+            match change {
+                Change::Put { key, object, revision } => deltas.push(store.put(&key, object, revision)),
+                Change::Remove { key } => deltas.extend(store.remove(&key)),
+                Change::Bookmark { .. } => {}
             }
         }
     }

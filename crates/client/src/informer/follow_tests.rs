@@ -34,8 +34,8 @@ fn version(pod: Pod) -> String {
     pod.metadata.unwrap().resource_version
 }
 
-fn batch(revision: i64, events: Vec<Event<Pod>>) -> Batch<Pod> {
-    Batch { revision, events }
+fn batch(revision: i64, events: Vec<Event<Pod>>) -> Batch<String> {
+    Batch { revision, changes: events.into_iter().map(|event| Change::of(event, &version)).collect() }
 }
 
 /// What a handler has heard: `+a`, `~a`, `-a`.
@@ -60,9 +60,9 @@ async fn a_list_becomes_known_as_a_whole() {
     let informer = informer();
     let heard = record(&informer);
     let mut state = State::Listing(HashMap::new());
-    take(&informer.shared, batch(0, vec![Event::Added(pod("a", 3)), Event::Added(pod("b", 4))]), &mut state, &version);
+    take(&informer.shared, batch(0, vec![Event::Added(pod("a", 3)), Event::Added(pod("b", 4))]), &mut state);
     assert_eq!((informer.list().len(), informer.progress().revision()), (0, 0));
-    take(&informer.shared, batch(9, vec![END]), &mut state, &version);
+    take(&informer.shared, batch(9, vec![END]), &mut state);
     assert_eq!((informer.list().len(), informer.progress().revision()), (2, 9));
     assert_eq!(informer.get("ns", "a").as_deref().map(String::as_str), Some("3"));
     heard.lock().sort();
@@ -74,11 +74,11 @@ async fn a_list_becomes_known_as_a_whole() {
 async fn changes_follow_in_order_and_move_the_revision() {
     let informer = informer();
     let mut state = State::Listing(HashMap::new());
-    take(&informer.shared, batch(9, vec![Event::Added(pod("a", 3)), END]), &mut state, &version);
+    take(&informer.shared, batch(9, vec![Event::Added(pod("a", 3)), END]), &mut state);
     let heard = record(&informer);
     let changes = vec![Event::Modified(pod("a", 11)), Event::Added(pod("b", 11)), Event::Deleted(pod("a", 12))];
-    take(&informer.shared, batch(12, changes), &mut state, &version);
-    take(&informer.shared, batch(20, vec![Event::Bookmark { initial_end: false }]), &mut state, &version);
+    take(&informer.shared, batch(12, changes), &mut state);
+    take(&informer.shared, batch(20, vec![Event::Bookmark { initial_end: false }]), &mut state);
     assert_eq!(*heard.lock(), ["+ns/a", "~ns/a", "+ns/b", "-ns/a"]);
     assert_eq!(informer.progress().revision(), 20);
     assert!(matches!(state, State::Following(20)));
@@ -90,12 +90,12 @@ async fn listing_again_tells_what_was_missed() {
     let informer = informer();
     let mut state = State::Listing(HashMap::new());
     let first = vec![Event::Added(pod("same", 3)), Event::Added(pod("gone", 4)), Event::Added(pod("old", 5)), END];
-    take(&informer.shared, batch(9, first), &mut state, &version);
+    take(&informer.shared, batch(9, first), &mut state);
     let heard = record(&informer);
     heard.lock().clear();
     state = State::Listing(HashMap::new());
     let second = vec![Event::Added(pod("same", 3)), Event::Added(pod("old", 15)), Event::Added(pod("new", 16)), END];
-    take(&informer.shared, batch(19, second), &mut state, &version);
+    take(&informer.shared, batch(19, second), &mut state);
     heard.lock().sort();
     assert_eq!(*heard.lock(), ["+ns/new", "-ns/gone", "~ns/old"]);
     assert_eq!(informer.progress().revision(), 19);
