@@ -37,7 +37,7 @@ pub const STATE: &str = "state";
 pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<u8, String> {
     // SAFETY: the shim opened it for this program alone.
     let mut answer = unsafe { File::from_raw_fd(told) };
-    let made = make(dir, AtTheGate { gate, told, terminal: None });
+    let made = make(dir, AtTheGate { gate, told, terminal: None, is_rootless: false });
     let text = match &made {
         Ok(pid) => format!("{pid}\n"),
         Err(error) => error.clone(),
@@ -52,6 +52,7 @@ fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<i32, String> {
         Some(namespace) => user::join_root(namespace)?,
         None => user::become_root()?,
     }
+    at_the_gate.is_rootless = program::is_none(&spec) && user::is_in_user_namespace();
     let owner = spec.process().as_ref().map_or(0, |process| process.user().uid());
     (0..3).for_each(|stream| own_stream(stream, owner));
     let with_terminal = spec.process().as_ref().is_some_and(|process| process.terminal() == Some(true));
@@ -107,6 +108,8 @@ pub struct AtTheGate {
     told: RawFd,
     /// The two ends of the line on which it gets its terminal, if it has one. The second one is its own.
     terminal: Option<[RawFd; 2]>,
+    /// Of a pause container: it is in a user namespace. It has no `/proc` in which to look that up.
+    is_rootless: bool,
 }
 
 impl Executor for AtTheGate {
@@ -125,7 +128,7 @@ impl Executor for AtTheGate {
         let mut byte = [0];
         let CannotRun { code, message } = match (gate.read(&mut byte), taken) {
             // It closes both.
-            (Ok(1), Ok(())) if program::is_none(spec) => program::wait_for_ever(),
+            (Ok(1), Ok(())) if program::is_none(spec) => program::wait_for_ever(self.is_rootless),
             (Ok(1), Ok(())) => program::become_program(spec),
             (Ok(1), Err(error)) => {
                 CannotRun { code: 128, message: format!("cannot set up the container's terminal: {error}") }

@@ -82,17 +82,22 @@ pub fn config(spec: &Spec) -> CgroupConfig {
 fn join_old(group: &Path, resources: &LinuxResources) -> io::Result<()> {
     let group = group.strip_prefix("/").unwrap_or(group);
     let folder = |tree: &str| Path::new(TREES).join(tree).join(group);
-    // The file must be there: without the tree, a new one would limit nothing.
-    let write = |file: PathBuf, text: &str| {
-        let written = File::options().write(true).open(&file).and_then(|mut file| file.write_all(text.as_bytes()));
-        written.map_err(|error| io::Error::other(format!("cannot write {text:?} to {}: {error}", file.display())))
+    // The file must be there: without the tree, a new one would limit nothing. The kernel takes one value per write.
+    let write = |path: PathBuf, values: &[&str]| {
+        let failed = |what: String, error| io::Error::other(format!("cannot {what} {}: {error}", path.display()));
+        let mut file = File::options().write(true).open(&path).map_err(|error| failed("open".to_owned(), error))?;
+        values.iter().try_for_each(|text| {
+            file.write_all(text.as_bytes()).map_err(|error| failed(format!("write {text:?} to"), error))
+        })
     };
     OLD.iter().try_for_each(|tree| fs::create_dir_all(folder(tree)))?;
-    for (tree, file, value) in limits(resources) {
-        write(folder(tree).join(format!("{tree}.{file}")), &value)?;
+    for same_file in limits(resources).chunk_by(|one, next| (one.0, one.1) == (next.0, next.1)) {
+        let (tree, file, _) = same_file[0];
+        let values: Vec<&str> = same_file.iter().map(|(_, _, value)| value.as_str()).collect();
+        write(folder(tree).join(format!("{tree}.{file}")), &values)?;
     }
     // Writing 0 to `tasks` moves this thread, our only one. `cgroup.procs` would block every fork on the node meanwhile.
-    OLD.iter().try_for_each(|tree| write(folder(tree).join("tasks"), "0"))
+    OLD.iter().try_for_each(|tree| write(folder(tree).join("tasks"), &["0"]))
 }
 
 /// The tree, the file in it, and what is written there.

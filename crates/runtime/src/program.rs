@@ -5,8 +5,6 @@ use std::io;
 
 use libcontainer::oci_spec::runtime::Spec;
 
-use crate::user;
-
 /// Why the program could not be run.
 #[derive(Debug, PartialEq)]
 pub struct CannotRun {
@@ -24,13 +22,13 @@ pub fn is_none(spec: &Spec) -> bool {
 
 /// The kernel gives the first process of a namespace all those whose parents have ended, and takes them off the process table itself when
 /// it hears that nobody asks for them.
-pub fn wait_for_ever() -> ! {
+pub fn wait_for_ever(is_rootless: bool) -> ! {
     // SAFETY: both values are valid for the signal, and the name is a C string. Containers of the Pod see it.
     unsafe {
         libc::signal(libc::SIGCHLD, libc::SIG_IGN);
         libc::prctl(libc::PR_SET_NAME, c"holder".as_ptr());
     }
-    if user::is_in_user_namespace() {
+    if is_rootless {
         // An agent that is not root could not open its namespaces otherwise.
         // SAFETY: no pointers.
         unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 1) };

@@ -5,9 +5,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, symlink};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 use std::sync::Arc;
 
 use shim::spec::Spec;
@@ -17,8 +15,9 @@ use super::error::RuntimeError;
 use super::folder::fill;
 use super::leftovers::{RUN, Trash, clear, prune, remove_empty, undo};
 use super::namespaces::Joined;
-use super::programs::{Programs, SHIM};
+use super::programs::Programs;
 use super::settings::Settings;
+use super::spawn::{SHIM, Shim};
 use crate::cdi::Devices;
 use crate::launch::Launch;
 use crate::memory::Memory;
@@ -82,9 +81,7 @@ impl Beginning {
         fill(dir, id, launch, &self.joined, &edits, &self.programs, self.settings).map_err(&failed)?;
         let mut shim = self.shim(lock)?;
         let mut word = String::new();
-        if let Some(mut stdout) = shim.stdout.take() {
-            stdout.read_to_string(&mut word).map_err(&failed)?;
-        }
+        shim.stdout.read_to_string(&mut word).map_err(&failed)?;
         if word.trim() == "exited"
             && let Some(exit) = record::Exit::read(dir).map_err(&failed)?
         {
@@ -114,22 +111,10 @@ impl Beginning {
     }
 
     /// Starts the shim. Its stdin is the lock, which is held from then on for as long as the shim lives.
-    fn shim(&self, lock: File) -> Result<Child, RuntimeError> {
+    fn shim(&self, lock: File) -> Result<Shim, RuntimeError> {
         let errors = File::create(self.dir.join("shim.err")).map_err(RuntimeError::at(&self.dir))?;
-        let inherited = self.joined.descriptors();
-        let mut command = self.programs.shim();
-        command.arg(&self.dir).env_clear().current_dir("/").stdin(lock).stdout(Stdio::piped()).stderr(errors);
-        // With something to do before the program, this process would be copied first, and it may be big.
-        if !inherited.is_empty() {
-            // SAFETY: between fork and exec this makes system calls without pointers.
-            unsafe {
-                command.pre_exec(move || {
-                    let keep = |descriptor: &i32| libc::fcntl(*descriptor, libc::F_SETFD, 0) != -1;
-                    if inherited.iter().all(keep) { Ok(()) } else { Err(io::Error::last_os_error()) }
-                });
-            }
-        }
-        command.spawn().map_err(RuntimeError::at(Path::new(SHIM)))
+        Shim::spawn(self.programs.shim(), &self.dir, lock, errors, &self.joined.descriptors())
+            .map_err(RuntimeError::at(Path::new(SHIM)))
     }
 }
 

@@ -102,6 +102,16 @@ pub fn config(launch: &Launch, machine: &Machine, joined: &Joined) -> Value {
     })
 }
 
+/// Reduces the configuration to that of a pause container, which runs no program and so needs no file systems. Only libcontainer
+/// wants a `/dev`. Without `/proc` and `/sys`, there is nothing to mask.
+pub fn strip_for_pause(config: &mut Value) {
+    if let Some(mounts) = config["mounts"].as_array_mut() {
+        mounts.retain(|mount| mount["destination"] == "/dev");
+    }
+    config["linux"]["maskedPaths"] = Value::Null;
+    config["linux"]["readonlyPaths"] = Value::Null;
+}
+
 /// Those that the Pod does not mount something at, which may be a file.
 fn image_volumes(launch: &Launch) -> Vec<&String> {
     let is_mounted =

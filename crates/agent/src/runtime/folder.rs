@@ -12,7 +12,7 @@ use serde_json::json;
 use shim::output::LAST_WORDS;
 
 use super::leftovers::{POSTSTOP, RUN};
-use super::namespaces::Joined;
+use super::namespaces::{HOLDER, Joined};
 use super::programs::Programs;
 use super::settings::Settings;
 use super::{bundle, cgroup, devices, own_files};
@@ -75,6 +75,9 @@ pub fn fill(
         devices: if launch.security.privileged { devices::all() } else { Vec::new() },
     };
     let mut config = bundle::config(&launch, &machine, joined);
+    if id.container == HOLDER {
+        bundle::strip_for_pause(&mut config);
+    }
     config["annotations"]["raftsman.io/volatile"] = is_volatile.to_string().into();
     if let Some(filter) = programs.filter(&launch.security)? {
         config["annotations"]["raftsman.io/filter"] = filter.into();

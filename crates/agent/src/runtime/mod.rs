@@ -21,6 +21,7 @@ mod seccomp;
 mod settings;
 mod shutdown;
 pub mod simulated;
+mod spawn;
 
 pub use cgroup::Usage;
 pub use error::RuntimeError;

@@ -1,7 +1,6 @@
 //! The two binaries that run containers, and the runtime's commands that the agent calls itself.
 
 use std::io::{self, Write};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -13,9 +12,6 @@ use crate::types::architecture;
 
 /// Filters of system calls that are remembered. Nearly all containers have the same one.
 const FILTERS_MAX: usize = 50;
-
-/// The shim's name in messages and process lists. Its path is only a file descriptor's number.
-pub const SHIM: &str = "raftsman-shim";
 
 /// The paths of the two binaries.
 #[derive(Clone, Debug)]
@@ -65,11 +61,8 @@ impl Programs {
         self.helpers.runtime.clone()
     }
 
-    /// A command that runs the shim, under its own name in `ps`.
-    pub fn shim(&self) -> Command {
-        let mut command = Command::new(&self.helpers.shim);
-        command.arg0(SHIM);
-        command
+    pub fn shim(&self) -> &Path {
+        &self.helpers.shim
     }
 
     /// The filter of system calls for a container, as `raftsman-runtime` loads it. `None`: it may make all.
