@@ -54,6 +54,9 @@ use mailbox::Mailbox;
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
 const AFTER_SHIMS: TimeDelta = TimeDelta::seconds(2);
 
+/// How long the status of a Pod's only container is held back after its start, in case it ends at once.
+const QUICK_END: Duration = Duration::from_millis(20);
+
 type End = Pin<Box<dyn Future<Output = (usize, Exit)> + Send>>;
 
 /// How a worker ended.
@@ -160,6 +163,7 @@ impl Worker {
             if plan.steps.iter().any(|step| matches!(step, Step::Start { .. })) {
                 // Its outcome decides what comes next.
                 self.report_when_it_matters();
+                self.wait_for_quick_end().await;
                 continue;
             }
             if plan.over {
@@ -196,6 +200,15 @@ impl Worker {
     /// Everything that has ended by now.
     fn take_ended(&mut self) {
         while let Some(Some((index, exit))) = futures::FutureExt::now_or_never(self.ends.next()) {
+            self.ended(index, exit);
+        }
+    }
+
+    /// Saves the write of `Running`, which every watcher of the Pod would decode, if the final status follows anyway.
+    async fn wait_for_quick_end(&mut self) {
+        if self.lives.len() == 1
+            && let Ok(Some((index, exit))) = tokio::time::timeout(QUICK_END, self.ends.next()).await
+        {
             self.ended(index, exit);
         }
     }
