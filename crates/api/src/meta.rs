@@ -82,7 +82,7 @@ pub fn key(meta: &ObjectMeta) -> String {
 
 /// `namespace/name`; the name alone where the namespace is empty.
 pub fn key_of(namespace: &str, name: &str) -> String {
-    if namespace.is_empty() { name.to_string() } else { format!("{namespace}/{name}") }
+    if namespace.is_empty() { name.to_string() } else { [namespace, name].join("/") }
 }
 
 /// Namespace (may be empty) and name of a key.

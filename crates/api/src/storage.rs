@@ -24,9 +24,9 @@ pub const MAGIC: &[u8; 4] = b"k8s\0";
 /// The key of one object; `namespace` is ignored for kinds that have none.
 pub fn key(prefix: &str, info: &KindInfo, namespace: &str, name: &str) -> String {
     if info.namespaced {
-        format!("{prefix}/{}/{namespace}/{name}", info.resource)
+        [prefix, info.resource, namespace, name].join("/")
     } else {
-        format!("{prefix}/{}/{name}", info.resource)
+        [prefix, info.resource, name].join("/")
     }
 }
 

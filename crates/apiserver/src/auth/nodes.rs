@@ -47,7 +47,7 @@ pub(super) fn may(agent: Agent<'_>, deed: &Deed<'_>) -> Option<Reach> {
         };
     }
     let mut kinds = kind::ALL.iter().copied().chain([&kind::EVENT_V1]);
-    let kind = kinds.find(|kind| (kind.group, kind.resource) == (deed.group, deed.resource))?;
+    let kind = kinds.find(|kind| kind.resource == deed.resource && kind.group == deed.group)?;
     let mut rights = kind.agents.iter().filter(|right| right.subresource == deed.subresource);
     match rights.find(|right| right.verbs.contains(&deed.verb))?.objects {
         Objects::All => Some(Reach::All),
