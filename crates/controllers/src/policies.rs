@@ -24,7 +24,7 @@ pub struct Policies {
 }
 
 /// The informer of a namespaced policy.
-pub fn namespaced<K: Kind + client::Resource>() -> Builder<K, K> {
+pub fn namespaced<K: Kind>() -> Builder<K, K> {
     Builder::<K, K>::whole().index(APPLYING_IN, |policy| vec![Object::namespace(policy).to_owned()])
 }
 
