@@ -77,6 +77,7 @@ mod pod_security;
 mod queue_commands;
 mod queue_jobs;
 mod queue_kinds;
+mod quotas;
 mod rbac;
 mod reboot;
 mod reference;
