@@ -9,7 +9,6 @@ use api::pod_security::{Level, Policy};
 use api::priority::{self, Classes};
 use api::proto::core_v1::{LimitRange, Namespace, PodSpec, ResourceQuota};
 use api::proto::scheduling_v1::PriorityClass;
-use api::quota::{self, Shortage};
 use api::limit_range;
 use client::informer::{Builder, Informer};
 
@@ -58,18 +57,5 @@ impl Policies {
         };
         priority::resolve(template, classes).apply(&mut spec);
         Cow::Owned(spec)
-    }
-
-    /// Checks that the namespace's limit ranges and quotas allow `pods` more Pods with a spec from [`Policies::admitted_spec`].
-    ///
-    /// # Errors
-    /// How many they allow, and why no more.
-    pub fn check(&self, namespace: &str, admitted: &PodSpec, pods: usize) -> Result<(), Shortage> {
-        if pods == 0 {
-            return Ok(());
-        }
-        limit_range::check_pod(&self.limit_ranges(namespace), admitted)
-            .map_err(|violation| Shortage::of_invalid(pods, violation.to_string()))?;
-        quota::check_pods(&self.quotas(namespace), admitted, pods)
     }
 }
