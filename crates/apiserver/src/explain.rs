@@ -20,6 +20,7 @@ use tracing::Instrument;
 use crate::context::RequestContext;
 use crate::history;
 use crate::log_archive::{LogArchive, Runs};
+use crate::queues::{self, Places};
 use crate::registry::{Registry, StatusError, Target, pods};
 
 /// Logs that one request reads. Each group gets at least one.
@@ -66,7 +67,18 @@ impl Explainer {
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {
             explained.state = record.result;
         }
-        Ok(explained)
+        if explained.deleted || api::queue::of_job(&job).is_none() || JobState::of(&job).is_finished() {
+            return Ok(explained);
+        }
+        let (registry, ctx) = (self.registry.clone(), ctx.clone());
+        queues::compute(move || {
+            let (place, cause) = Places::new(&registry, &ctx).explain(&job).unzip();
+            if let Some(cause) = cause.flatten() {
+                explanation::set_queue_cause(&mut explained, &job, cause.reason, &cause.message);
+            }
+            Ok(JobExplanation { queue: place, ..explained })
+        })
+        .await
     }
 
     /// The error says why some or all logs are missing.

@@ -157,7 +157,8 @@ macro_rules! resources {
 }
 api::each_kind!(resources);
 
-fn resource<K: Kind>() -> Resource {
+/// The resource of a kind, before it is given a cache.
+pub(crate) fn resource<K: Kind>() -> Resource {
     let strategy = Box::leak(Box::new(Erased::<K>(PhantomData)));
     Resource { info: K::INFO, strategy, expires: K::EXPIRES, spec_apart: K::SPEC_APART, index: 0 }
 }

@@ -11,7 +11,7 @@ use proto::meta_v1::Time;
 use proto::raftsman_v1::{FailureGroup, JobExplanation, LogRun};
 use serde_json::{Value, json};
 
-use super::{Cause, REASON_MAX, TEXT_MAX, failure, reason, with_lead};
+use super::{Cause, REASON_MAX, TEXT_MAX, failure, queue, queue_text, reason, with_lead};
 use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::text;
@@ -102,6 +102,15 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         usage: status.and_then(|status| status.usage),
         ..JobExplanation::default()
     }
+}
+
+/// Replaces the cause of a Job that waits for quota with a newer one than its condition has.
+pub fn set_queue_cause(explained: &mut JobExplanation, job: &Job, reason: &str, message: &str) {
+    let Some(place) = crate::queue::of_job(job) else { return };
+    let cause = queue::waiting(job, place, reason, message);
+    explained.reason = text::line(&cause.reason, REASON_MAX);
+    explained.message = text::line(&cause.line, TEXT_MAX);
+    explained.next_step = text::line(&cause.next_step, TEXT_MAX);
 }
 
 fn split(job: &Job, evidence: &Evidence, total: i32) -> Vec<FailureGroup> {
@@ -212,6 +221,7 @@ pub fn to_json(explanation: &JobExplanation) -> Value {
         "failures": explanation.failures.iter().map(group_to_json).collect::<Vec<_>>(),
         "usage": usage,
         "logNotice": explanation.log_notice,
+        "queue": explanation.queue.as_ref().map(queue_text::place_json),
     })
 }
 

@@ -163,6 +163,9 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
             format!("Raise activeDeadlineSeconds in the Pod template, or see where it hung: {logs}.")
         }
         ("StartDeadlineExceeded", _) => waiting::container_step(job, &group.message),
+        (reason::EVICTED, _) if group.message.to_lowercase().contains("preempt") => {
+            format!("A Pod of higher priority needed the node. Give the Job a higher priorityClassName. {tolerate}")
+        }
         (reason::EVICTED, _) if group.message.contains("limit") => {
             "Raise the storage limit that the message names, or write less data.".to_owned()
         }

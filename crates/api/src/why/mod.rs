@@ -12,6 +12,8 @@ pub mod explanation;
 pub mod failure;
 pub mod node;
 pub mod pod;
+mod queue;
+pub mod queue_text;
 pub mod reason;
 mod result;
 #[cfg(test)]
@@ -33,6 +35,8 @@ use waiting::Obstacle;
 const TEXT_MAX: usize = 700;
 /// Bytes of a reason.
 pub const REASON_MAX: usize = 64;
+/// A Job's Pod template is immutable.
+const RESUBMIT: &str = "and submit the Job again";
 
 /// The state of a Job and its cause. The texts contain no control characters.
 #[derive(Clone, Debug, PartialEq, Eq)]

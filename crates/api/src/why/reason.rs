@@ -21,6 +21,19 @@ pub const FAILED_CREATE: &str = "FailedCreate";
 /// Failed Pods are replaced after a delay.
 pub const BACK_OFF: &str = "BackOff";
 
+// Of the condition `QuotaReserved`, and of evictions. These are Kueue's.
+pub const WAITING_FOR_QUOTA: &str = "WaitingForQuota";
+pub const WAITING_FOR_PREEMPTED: &str = "WaitingForPreemptedWorkloads";
+pub const EXCEEDS_MAX_QUOTA: &str = "ExceedsMaxQuota";
+pub const NO_MATCHING_FLAVOR: &str = "NoMatchingFlavor";
+pub const MISCONFIGURED: &str = "Misconfigured";
+/// The queue is held or draining.
+pub const QUEUE_STOPPED: &str = "Suspended";
+pub const PENDING_EVALUATION: &str = "PendingEvaluation";
+/// The Job has no Pods to run.
+pub const INADMISSIBLE: &str = "Inadmissible";
+pub const PREEMPTED: &str = "Preempted";
+
 // Failures.
 pub const ERROR: &str = "Error";
 pub const OOM_KILLED: &str = "OOMKilled";

@@ -6,7 +6,7 @@ use super::{Cause, command, reason, waiting};
 use crate::dependency::{self, STATE_FAILED};
 use crate::job_state::JobState;
 use crate::meta::Object;
-use crate::text;
+use crate::{job_demand, queue, text};
 
 /// Bytes of a list of indexes in a line.
 const INDEXES_MAX: usize = 60;
@@ -55,10 +55,16 @@ fn needs_new_spec(reason: &str) -> bool {
 }
 
 fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
-    let seconds = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
+    let active = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
+    let execution = status.queue.as_ref().and_then(|_| queue::max_exec_seconds(job.meta()));
+    let is_execution = execution.is_some() && (active.is_none() || job_demand::max_run_seconds(job) < active);
+    let (seconds, setting, raise) = if is_execution {
+        (execution, queue::MAX_EXEC_TIME_LABEL, "that label and submit the Job again")
+    } else {
+        (active, "activeDeadlineSeconds", "activeDeadlineSeconds (`--timeout` for `job run`) and submit the Job again")
+    };
     let seconds = seconds.map(|seconds| format!(" of {seconds}s")).unwrap_or_default();
-    let line = format!("exceeded its deadline{seconds} (activeDeadlineSeconds)");
-    let raise = "activeDeadlineSeconds (`--timeout` for `job run`) and submit the Job again";
+    let line = format!("exceeded its deadline{seconds} ({setting})");
     let (line, step) = match (&status.waiting, lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);

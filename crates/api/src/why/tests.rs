@@ -167,3 +167,50 @@ proptest! {
         prop_assert_eq!(groups.iter().map(|group| group.pods).sum::<i32>(), i32::try_from(codes.len()).unwrap());
     }
 }
+
+fn queued(queue: Value, reason: &str, message: &str) -> super::Why {
+    let refusal = json!({"type": "QuotaReserved", "status": "False", "reason": reason, "message": message});
+    of(&job(json!({}), json!({"queue": queue, "conditions": [refusal]})), NOW)
+}
+
+#[test]
+fn each_reason_of_a_queue_has_its_own_remedy() {
+    for (reason, message, remedy) in [
+        ("WaitingForQuota", "insufficient quota", "`raftsman queue show q -n ns`"),
+        ("ExceedsMaxQuota", "too large", "raise the quota"),
+        ("Suspended", "held", "`raftsman queue resume q -n ns`"),
+        ("Misconfigured", "LocalQueue q does not exist", "--overwrite kueue.x-k8s.io/queue-name=QUEUE"),
+        ("Misconfigured", "ResourceFlavor f does not exist", "create the ResourceFlavor"),
+    ] {
+        let why = queued(json!({"name": "q"}), reason, message);
+        assert_eq!((why.state, &*why.reason), (JobState::Waiting, reason));
+        assert_eq!(why.line, format!("waits in the queue q: {message}"));
+        assert!(why.next_step.contains(remedy), "{why:?}");
+    }
+    let parked = queued(json!({"name": "q"}), "FailedCreate", "exceeded quota: team");
+    assert!(parked.next_step.contains("describe quota -n ns") && parked.next_step.contains("holds no quota"));
+}
+
+#[test]
+fn a_preemption_is_reported_until_the_next_admission() {
+    let mut queue = json!({"name": "q", "eviction": {"reason": "Preempted", "message": "for another Job"}});
+    let line = queued(queue.clone(), "WaitingForQuota", "full").line;
+    assert_eq!(line, "waits in the queue q: full; it was preempted: for another Job");
+    queue["admission"] = json!({"clusterQueue": "c"});
+    let why = queued(queue, "", "");
+    assert_eq!((&*why.reason, &*why.line), ("Preempted", "is being preempted in the queue q: for another Job"));
+}
+
+#[test]
+fn gangs_and_reservations_change_the_remedy() {
+    let why = |spec: Value, end: &str| {
+        let message = format!("0/2 nodes are available: 2 Insufficient cpu. {end}");
+        of(&job(spec, json!({"active": 1, "waiting": {"reason": "Unschedulable", "message": message, "pods": 1}})), NOW)
+    };
+    let reserved = why(json!({}), "Reserved node n1; expected to start when running Pods end.");
+    assert!(reserved.next_step.starts_with("It starts when the Pods on its reserved node have"), "{reserved:?}");
+    assert!(why(json!({}), crate::placement::NEVER_FITS).next_step.starts_with("No suitable node is large enough"));
+    let gang = json!({"parallelism": 4, "scheduling": {"schedulingPolicy": {"gang": {}}}});
+    let gang = why(gang, crate::placement::NEVER_FITS);
+    assert!(gang.line.contains("gang of 4 Pods") && gang.next_step.contains("minCount"), "{gang:?}");
+}

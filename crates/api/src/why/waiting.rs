@@ -3,16 +3,14 @@
 use proto::batch_v1::{Job, JobWaiting};
 
 use super::node::TROUBLES;
-use super::{Cause, command, describe_pods, pod_spec, reason, running};
-use crate::cron_slot;
+use super::{Cause, RESUBMIT, command, describe_pods, pod_spec, queue, reason, running};
 use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::quantity::Quantity;
 use crate::time::{self, Instant};
+use crate::{cron_slot, job_demand, job_gang, placement};
 
-/// A Job's Pod template is immutable.
-const RESUBMIT: &str = "and submit the Job again";
 /// Remedies that are offered for a Pod that nodes refuse for different reasons.
 const STEPS_MAX: usize = 3;
 
@@ -104,9 +102,12 @@ pub(super) fn suspended(job: &Job) -> Cause {
     Cause::new("Suspended", line, format!("Resume it: {}.", command(job, "resume")))
 }
 
-/// A Job that waits for its dependencies or for a slot of its CronJob.
+/// A Job that waits for its dependencies, for a slot of its CronJob, or in its queue.
 pub(super) fn not_started(job: &Job) -> Cause {
     let Some(status) = &job.status else { return Cause::default() };
+    if job_state::status_word(job) == "Queued" {
+        return parked(job).or_else(|| queue::held(job)).unwrap_or_default();
+    }
     let (line, namespace) = (job_state::waits_for(job, status), job.namespace());
     let note = |note: &str| {
         let (_, names) = line.split_once(&format!("{}{note}: ", dependency::NOTE))?;
@@ -131,6 +132,15 @@ pub(super) fn not_started(job: &Job) -> Cause {
     Cause::new("WaitingForDependencies", line, step)
 }
 
+/// A queued Job that has returned its quota because its Pods cannot be created or placed.
+fn parked(job: &Job) -> Option<Cause> {
+    let parked = job_demand::parked(job)?;
+    let waiting = JobWaiting { reason: parked.reason.clone(), message: parked.message.clone(), ..Default::default() };
+    let mut cause = reported(job, &waiting, None);
+    cause.next_step += " Meanwhile it holds no quota of its queue and blocks no other Job.";
+    Some(cause)
+}
+
 fn follow(job: &Job, other: &str) -> String {
     format!("See what that Job is doing: `raftsman job why {other} -n {}`.", job.namespace())
 }
@@ -150,7 +160,7 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
     let message = waiting.message.as_str();
     let agent = format!("Check that the agent on {message} runs and reaches a server: `raftsman node list`.");
     let (line, step) = match waiting.reason.as_str() {
-        reason::UNSCHEDULABLE => (format!("waits for a node: {message}"), scheduling_step(job, message)),
+        reason::UNSCHEDULABLE => (unschedulable(job, message), placement_step(job, message)),
         reason::SCHEDULING_GATED => (
             format!("waits for its scheduling gates to be removed: {message}"),
             format!(
@@ -200,6 +210,33 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
     Cause::new(&waiting.reason, line, step)
 }
 
+/// The size of the Job's gang, if several Pods must start together.
+fn gang_size(job: &Job) -> Option<i32> {
+    job_gang::min_count(job.spec.as_ref()?).filter(|pods| *pods > 1)
+}
+
+fn unschedulable(job: &Job, message: &str) -> String {
+    match gang_size(job) {
+        Some(pods) => format!("waits for nodes for its gang of {pods} Pods: {message}"),
+        None => format!("waits for a node: {message}"),
+    }
+}
+
+fn placement_step(job: &Job, message: &str) -> String {
+    if let Some(reservation) = placement::reservation(message) {
+        let nodes = if reservation.other_nodes > 0 { "nodes" } else { "node" };
+        return format!("It starts when the Pods on its reserved {nodes} have ended. To start it sooner, add a node.");
+    }
+    let step = scheduling_step(job, message);
+    match gang_size(job) {
+        Some(_) if placement::never_fits(message) => {
+            format!("The cluster cannot hold the whole gang. Add nodes, or lower its parallelism or minCount. {step}")
+        }
+        Some(pods) => format!("No Pod starts until {pods} fit at once. {step}"),
+        None => step,
+    }
+}
+
 fn scheduling_step(job: &Job, message: &str) -> String {
     let namespace = job.namespace();
     if let Some(claim) = missing(message, "persistentvolumeclaim") {
@@ -218,7 +255,7 @@ fn scheduling_step(job: &Job, message: &str) -> String {
 }
 
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
-fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
+fn node_steps(job: &Job, message: &str) -> [Option<String>; 8] {
     let has = |text: &str| message.contains(text);
     let scarcest = counted(message, "Insufficient ").max_by_key(|(nodes, _)| *nodes);
     let resource = scarcest.and_then(|(_, rest)| rest.split([',', ' ']).next());
@@ -229,7 +266,12 @@ fn node_steps(job: &Job, message: &str) -> [Option<String>; 7] {
         (has("affinity rules") || has("topology spread")).then(|| {
             format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")
         }),
-        resource.map(|resource| resource_step(job, resource.trim_end_matches('.'))),
+        has(placement::RESERVED_FOR_OTHERS).then(|| {
+            "Nodes are kept free for Pods that have waited longer. A Job may use them if its activeDeadlineSeconds ends \
+             it before those Pods can start."
+                .to_owned()
+        }),
+        resource.map(|resource| resource_step(job, resource.trim_end_matches('.'), placement::never_fits(message))),
         (has("Too many pods") || has("free ports"))
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
         trouble.map(|trouble| trouble.next_step.to_owned()),
@@ -261,7 +303,7 @@ fn selector_step(job: &Job) -> String {
     format!("Label a node (`kubectl label node NODE {labels}`), or correct nodeSelector or affinity {RESUBMIT}.")
 }
 
-fn resource_step(job: &Job, resource: &str) -> String {
+fn resource_step(job: &Job, resource: &str, never_fits: bool) -> String {
     let requested = pod_spec(job).and_then(|spec| {
         // A request defaults to the limit in the Pod, but not yet in its template.
         let amounts = spec.containers.iter().filter_map(|container| {
@@ -271,6 +313,12 @@ fn resource_step(job: &Job, resource: &str) -> String {
         amounts.reduce(Quantity::plus)
     });
     let requested = requested.map(|amount| format!(" ({amount})")).unwrap_or_default();
+    if never_fits && gang_size(job).is_none() {
+        return format!(
+            "No suitable node is large enough for the Pod's request for {resource}{requested}; see `kubectl describe \
+             nodes`. Add a larger node, or lower the request {RESUBMIT}."
+        );
+    }
     format!(
         "Compare the Pod's request for {resource}{requested} with `kubectl describe nodes`. If a node has that much, \
          the Pod starts when others finish. Otherwise add such a node, or lower the request {RESUBMIT}."
@@ -281,6 +329,15 @@ fn creation_step(job: &Job, message: &str) -> String {
     let (name, namespace) = (job.name(), job.namespace());
     if let Some(account) = missing(message, "serviceaccount") {
         format!("Create the ServiceAccount: `kubectl create serviceaccount {account} -n {namespace}`.")
+    } else if message.contains("exceeded quota") {
+        format!(
+            "It continues when other Pods of the namespace end, or an administrator raises the ResourceQuota. If it \
+             needs more than the whole quota, lower its requests {RESUBMIT}. See `kubectl describe quota -n {namespace}`."
+        )
+    } else if message.contains("failed quota") {
+        format!("Add the requests or limits that the ResourceQuota requires to every container {RESUBMIT}.")
+    } else if ["usage per ", "limit to request ratio"].iter().any(|words| message.contains(words)) {
+        format!("Keep the requests and limits within `kubectl describe limitrange -n {namespace}` {RESUBMIT}.")
     } else if message.contains("PodSecurity") {
         format!(
             "Remove what the policy forbids from the Pod template {RESUBMIT}, or have an administrator change the \

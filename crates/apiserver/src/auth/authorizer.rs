@@ -79,6 +79,11 @@ impl<'a> Permit<'a> {
         Permit { target: Target { resource: self.target.resource, namespace, name }, ..*self }
     }
 
+    /// For the stored objects from which its own are computed: the Jobs of Workloads.
+    pub(crate) fn for_source(self, target: Target<'a>) -> Permit<'a> {
+        Permit { target, ..self }
+    }
+
     fn deed(&self) -> Deed<'a> {
         deed(self.group, self.verb, self.target, self.subresource)
     }

@@ -26,13 +26,18 @@ pub(crate) struct Attachment {
     pub dropped: Option<&'static str>,
 }
 
+/// The hash under which an encoded template is stored.
+pub(crate) fn template_hash(template: &[u8]) -> String {
+    hex::encode(&Sha256::digest(template)[..16])
+}
+
 impl Records {
     /// The record of a Job that has finished, or is deleted at `now`.
     pub fn attachment(&self, namespace_uid: &str, job: &Job, now: Instant) -> Attachment {
         let limits = self.limits();
         let (mut record, template) = api::job_record::split(job, now, limits.template);
         if let Some(template) = &template {
-            record.template_hash = hex::encode(&Sha256::digest(template)[..16]);
+            record.template_hash = template_hash(template);
         }
         let hash = record.template_hash.as_str();
         let index = self.index();

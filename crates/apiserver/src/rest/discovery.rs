@@ -6,9 +6,10 @@ use axum::response::Response;
 use serde_json::{Value, json};
 
 use super::review::Review;
-use super::{answer, usage};
-use api::kind::KindInfo;
+use super::{answer, usage, visibility, workloads};
+use api::kind::{Kind, KindInfo};
 use api::unsupported_kinds;
+use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 
 /// Verbs of every kind's collection and objects.
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -49,16 +50,18 @@ fn entries(kinds: &[&'static KindInfo], group: &str, version: &str) -> Vec<Entry
         usage::GROUP => {
             vec![Entry::measured("NodeMetrics", "nodes", false), Entry::measured("PodMetrics", "pods", true)]
         }
+        visibility::GROUP => visibility_entries(),
         _ => Review::of_group(group).map(|review| Entry::question(review.kind(), review.is_namespaced())).collect(),
     };
     for info in kinds.iter().filter(|info| info.group == group && info.version == version) {
         let is_unsupported = unsupported_kinds::find(group, version, info.resource).is_some();
+        let verbs = if workloads::is_served(group, info.resource) { workloads::VERBS } else { VERBS };
         entries.push(Entry {
             name: info.resource.to_string(),
             singular: info.singular(),
             namespaced: info.namespaced,
             kind: info.kind,
-            verbs: if is_unsupported { READ_VERBS } else { VERBS }.to_vec(),
+            verbs: if is_unsupported { READ_VERBS } else { verbs }.to_vec(),
             short_names: info.short_names,
             categories: info.categories,
             ..Entry::default()
@@ -82,12 +85,24 @@ fn entries(kinds: &[&'static KindInfo], group: &str, version: &str) -> Vec<Entry
     entries
 }
 
+/// The queues have no verbs here, only a subresource.
+fn visibility_entries() -> Vec<Entry> {
+    let of = |info: &KindInfo| {
+        let entry = |name, kind, verbs| Entry { name, kind, verbs, namespaced: info.namespaced, ..Entry::default() };
+        [
+            Entry { singular: info.singular(), ..entry(info.resource.to_owned(), info.kind, Vec::new()) },
+            entry(format!("{}/{}", info.resource, visibility::SUBRESOURCE), visibility::KIND, vec!["get"]),
+        ]
+    };
+    [ClusterQueue::INFO, LocalQueue::INFO].into_iter().flat_map(of).collect()
+}
+
 /// Every group version: the core group first, then those that only have reviews. A group's first version is the preferred one.
 pub fn groups(kinds: &[&'static KindInfo]) -> Vec<(String, String)> {
     let mut groups: Vec<(String, String)> = Vec::new();
     let served = kinds.iter().map(|info| (info.group, info.version));
     let others = [("authentication.k8s.io", "v1"), ("authorization.k8s.io", "v1"), (usage::GROUP, usage::VERSION)];
-    for (group, version) in served.chain(others) {
+    for (group, version) in served.chain(others).chain(visibility::VERSIONS.map(|it| (visibility::GROUP, it))) {
         if !groups.iter().any(|known| (known.0.as_str(), known.1.as_str()) == (group, version)) {
             groups.push((group.to_string(), version.to_string()));
         }

@@ -6,6 +6,7 @@
 //!     Resource(path) -> registry.resource(..)    unknown: NotFound, or a page that is not found
 //!        GET       read::{get, list}  watch::serve   pods/log   session::{exec, attach, forward}
 //!                  usage::serve       unsupported::serve, for Deployments and the like
+//!                  workloads::serve   visibility::serve, computed from queued Jobs
 //!        POST      write::create      subresource::{bind, evict, token, retry}, review
 //!        PUT       write::update      PATCH  write::patch -> patch::{json, merge, strategic}, apply
 //!        DELETE    delete::{one, collection}
@@ -36,12 +37,15 @@ mod subresource;
 mod table;
 mod unsupported;
 mod usage;
+mod visibility;
 mod watch;
+mod workloads;
 mod write;
 mod yaml;
 
 use std::sync::Arc;
 
+use api::kind::KindInfo;
 use api::selector::FieldSelector;
 use api::status::{self, StatusError};
 use axum::Router;
@@ -293,7 +297,9 @@ fn counted(registry: &Registry, route: &Route, verb: &str) -> metrics::Call {
     };
     let Route::Resource(path) = route else { return metrics::Call { verb, ..Default::default() } };
     let served = Served::find(registry, &path.group, &path.version, &path.resource);
-    let Some(Served { info, .. }) = served else { return metrics::Call { verb, ..Default::default() } };
+    let is_workload = |info: &&KindInfo| workloads::is_served(&path.group, &path.resource) && info.version == path.version;
+    let info = served.map(|served| served.info).or_else(|| api::workload::VERSIONS.into_iter().find(is_workload));
+    let Some(info) = info else { return metrics::Call { verb, ..Default::default() } };
     let mut subresources = info.subresources.iter().map(|known| known.name).chain(info.status.then_some("status"));
     metrics::Call {
         verb,
@@ -314,6 +320,12 @@ async fn serve(call: Call, path: ResourcePath) -> Result<Response, StatusError> 
     }
     if path.group == usage::GROUP {
         return usage::serve(call, &path).await;
+    }
+    if path.group == visibility::GROUP {
+        return visibility::serve(call, path).await;
+    }
+    if workloads::is_served(&path.group, &path.resource) {
+        return workloads::serve(call, &path).await;
     }
     if let Some(kind) = api::unsupported_kinds::find(&path.group, &path.version, &path.resource) {
         return unsupported::serve(call, kind, &path).await;

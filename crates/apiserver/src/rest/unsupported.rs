@@ -66,7 +66,7 @@ async fn watch(call: Call, info: &'static KindInfo) -> Result<Response, StatusEr
         Some((WatchItem::Bookmark { revision: registry.caches.revision().max(start) }, registry))
     });
     let items = futures::stream::iter(initial.map(|revision| WatchItem::InitialEnd { revision })).chain(bookmarks);
-    watch::without_objects(call, info, &options, Box::pin(items.take_until(draining.cancelled_owned())))
+    watch::of_stream(call, info, None, &options, Box::pin(items.take_until(draining.cancelled_owned())))
 }
 
 /// A revision of the store that is not older than `minimum`. The collection is empty at any revision, so the cache's will do.

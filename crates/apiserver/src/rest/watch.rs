@@ -42,14 +42,16 @@ pub async fn serve(mut call: Call, served: Served, permit: Permit<'_>) -> Result
     Ok(respond(stream, limit, writer, relay))
 }
 
-/// A watch of a kind that has no objects, so that `stream` has only bookmarks.
-pub fn without_objects(
+/// A watch whose items do not come straight from the cache. Without `served` the kind has no objects, and `stream` has only
+/// bookmarks.
+pub fn of_stream(
     mut call: Call,
     info: &'static KindInfo,
+    served: Option<Served>,
     options: &WatchOptions,
     stream: WatchStream,
 ) -> Result<Response, StatusError> {
-    let writer = Writer::new(&call, info, None, options)?;
+    let writer = Writer::new(&call, info, served, options)?;
     Ok(respond(stream, limit(&call)?, writer, Relay::requested(&mut call)?))
 }
 

@@ -138,7 +138,7 @@ pub async fn patch(call: Call, served: Served, permit: Permit<'_>, part: Part) -
     Ok(told(&wanted, served, 200, written, warnings.into_inner()))
 }
 
-fn parse(sent: &Bytes) -> Result<Value, StatusError> {
+pub fn parse(sent: &Bytes) -> Result<Value, StatusError> {
     let refused = |problem: String| status::bad_request(format!("error decoding patch: {problem}"));
     let json = body::to_json(super::negotiate::Encoding::Json, sent).map_err(refused)?;
     if body::depth(&json) > MAX_DEPTH {
@@ -149,7 +149,7 @@ fn parse(sent: &Bytes) -> Result<Value, StatusError> {
 }
 
 /// The object that `patch` makes of `current`, and the fields that a strict decoder minds.
-fn patched(
+pub fn patched(
     served: Served,
     patch_type: PatchType,
     current: &AnyObject,

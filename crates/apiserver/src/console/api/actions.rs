@@ -3,10 +3,12 @@
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::Object;
+use api::queue::StopPolicy;
 use api::status::{self, StatusError};
 use api::{cron_run, suspension};
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Node, Pod};
+use proto::kueue_v1beta2::ClusterQueue;
 use proto::meta_v1::{DeleteOptions, Preconditions};
 use proto::policy_v1::Eviction;
 use serde_json::{Value, json};
@@ -37,6 +39,8 @@ pub(super) async fn perform(call: &Call, action: &str) -> Result<Value, StatusEr
         "cordon" => said("Node", "cordoned", cordon(call, true).await?),
         "uncordon" => said("Node", "uncordoned", cordon(call, false).await?),
         "drain" => drain(call).await?,
+        "hold" => said("Queue", "held", stop(call, StopPolicy::Hold).await?),
+        "release" => said("Queue", "resumed", stop(call, StopPolicy::None).await?),
         _ => return Err(status::no_such_resource()),
     };
     // The page reads from the cache next. If that is late, its stream still shows the change.
@@ -139,6 +143,14 @@ async fn run(call: &Call) -> Result<Value, StatusError> {
 async fn cordon(call: &Call, cordoned: bool) -> Result<bool, StatusError> {
     let change = |node: &mut Node| {
         node.spec.get_or_insert_default().unschedulable = cordoned;
+        Ok(())
+    };
+    patch(call, change).await
+}
+
+async fn stop(call: &Call, policy: StopPolicy) -> Result<bool, StatusError> {
+    let change = |queue: &mut ClusterQueue| {
+        queue.spec.get_or_insert_default().stop_policy = Some(policy.as_str().to_owned());
         Ok(())
     };
     patch(call, change).await

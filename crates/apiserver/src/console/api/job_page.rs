@@ -18,6 +18,7 @@ use super::pods::{self, PodSummary};
 use super::summaries::Table;
 use crate::history;
 use crate::log_archive::Runs;
+use crate::queues::Places;
 
 const ATTEMPTS_MAX: usize = 20;
 const EVENTS_MAX: usize = 20;
@@ -93,8 +94,9 @@ pub(super) async fn compute(
     let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
     let usage = job.status.as_ref().and_then(|status| status.usage.as_ref());
     let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
+    let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
     let mut page = json!({
-        "job": jobs::row(call, &job, is_deleted),
+        "job": if is_deleted { jobs::row(call, &job, true) } else { live_row() },
         "nextStep": why::of(&job, call.ctx.now).next_step,
         "createdBy": non_empty(&job_record::started_by(&job)),
         "parallelism": spec.and_then(|spec| spec.parallelism),

@@ -14,10 +14,11 @@ use proto::raftsman_v1::HistoryListRequest;
 use serde_json::{Value, json};
 
 use super::call::{Call, decode, derived_prefix, millis, non_empty};
-use super::params;
 use super::summaries::{Entry, Summary, Table};
 use super::window::Window;
+use super::{params, queues};
 use crate::history;
+use crate::queues::Places;
 
 /// In the order of `sort=state`, which does not separate the last two.
 const STATES: [&str; 6] = ["failed", "waiting", "running", "suspended", "succeeded", "cancelled"];
@@ -170,7 +171,16 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, St
         if is_reversed { b.order.cmp(&a.order) } else { a.order.cmp(&b.order) }.then(a.position.cmp(&b.position))
     };
     let window = Window::of(matching.collect(), params, |listed| listed.state, order);
-    Ok(window.to_json(window.rows.iter().map(|listed| row(call, &decode(&listed.entry.object), false)).collect()))
+    let mut places = Places::new(call.registry(), &call.ctx);
+    let rows = window.rows.iter().map(|listed| placed_row(call, &decode(&listed.entry.object), &mut places));
+    Ok(window.to_json(rows.collect()))
+}
+
+/// The row of a live Job, with its place in its queue.
+pub(super) fn placed_row(call: &Call, job: &Job, places: &mut Places<'_>) -> Value {
+    let mut row = row(call, job, false);
+    row["queue"] = queues::of_job(places, job);
+    row
 }
 
 /// The name of the Job that this one is a retry of, or else its own.

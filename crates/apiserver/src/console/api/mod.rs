@@ -1,7 +1,7 @@
 //! The console's private endpoints. `crates/console/web/src/api/types.ts` is their contract.
 //!
 //! ```text
-//!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes ---------> live.rs --> GET  /ui/rows/KIND
+//!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
 //!  history ----------------------/
 //!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
 //!  registry   <--  actions.rs <-------------------------------------------------------- POST /ui/api/actions/...
@@ -23,6 +23,7 @@ mod logs;
 mod nodes;
 mod params;
 mod pods;
+mod queues;
 mod summaries;
 mod window;
 
@@ -37,6 +38,7 @@ use axum::{Extension, Router};
 use http::{Method, Uri};
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::Node;
+use proto::kueue_v1beta2::LocalQueue;
 use serde_json::{Value, json};
 use tracing::Instrument;
 
@@ -51,12 +53,14 @@ use live::View;
 use params::Params;
 
 /// The routes that return a stream of changes, each with its name in metrics.
-const WATCHES: [(&str, &str); 6] = [
+const WATCHES: [(&str, &str); 8] = [
     ("/ui/rows/jobs", "jobs"),
     ("/ui/rows/history", "history"),
     ("/ui/rows/job", "job"),
     ("/ui/rows/crons", "crons"),
     ("/ui/rows/nodes", "nodes"),
+    ("/ui/rows/queues", "queues"),
+    ("/ui/rows/queue", "queue"),
     ("/ui/api/logs", "logs"),
 ];
 const GETS: [(&str, &str); 3] =
@@ -131,6 +135,8 @@ async fn serve(server: &Server, ctx: RequestContext, route: &str, uri: &Uri) -> 
         "history" => Page::History,
         "job" => Page::Job(job_page::JobPage::default()),
         "crons" => Page::Crons,
+        "queues" => Page::Queues,
+        "queue" => Page::Queue,
         _ => Page::Nodes,
     };
     live::serve(call, (server.summaries.clone(), view)).await
@@ -143,6 +149,8 @@ enum Page {
     Job(job_page::JobPage),
     Crons,
     Nodes,
+    Queues,
+    Queue,
 }
 
 impl View for (Arc<Summaries>, Page) {
@@ -154,6 +162,8 @@ impl View for (Arc<Summaries>, Page) {
             Page::Job(page) => job_page::compute(call, &tables.jobs, &tables.pods, page).await,
             Page::Crons => crons::window(call, &tables.crons, &tables.jobs).await,
             Page::Nodes => nodes::window(call, &tables.nodes, &tables.pods),
+            Page::Queues => queues::window(call),
+            Page::Queue => queues::page(call),
         }
     }
 }
@@ -167,5 +177,6 @@ fn me(call: &Call) -> Value {
         "now": call.ctx.now.timestamp_millis(),
         "namespaces": namespaces,
         "nodes": call.may_list::<Node>(""),
+        "queues": call.scope::<LocalQueue>("").is_ok(),
     })
 }

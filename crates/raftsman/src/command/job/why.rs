@@ -3,11 +3,11 @@
 use api::job_state::JobState;
 use api::meta::Object;
 use api::text::printable;
-use api::why::explanation;
+use api::why::{explanation, queue_text};
 use api::{retry, time};
 use chrono::Utc;
 use proto::batch_v1::{CronJob, Job, JobUsage};
-use proto::raftsman_v1::{FailureGroup, HistoryListRequest, JobExplanation};
+use proto::raftsman_v1::{FailureGroup, HistoryListRequest, JobExplanation, QueueEntry, QueuePlace};
 
 use super::tries;
 use crate::command::connection::{Connection, Session};
@@ -15,7 +15,8 @@ use crate::command::print::{self, Format};
 use crate::failure::Failure;
 
 const AFTER_HELP: &str = "\
-Also explains a Job that has been deleted, from its record. Log lines are shown only if you may read logs. Exits with 0 \
+Also explains a Job that has been deleted, from its record. Log lines are shown only if you may read logs. For a Job in \
+a queue, it shows the position, what is ahead, and an expected start if deadlines or earlier runs allow one. Exits with 0 \
 if the Job could be explained, whatever its state.
 
 Examples:
@@ -132,6 +133,7 @@ fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
     ];
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     let mut lines: Vec<String> = fields.map(|(label, value)| format!("{label:11}{value}")).collect();
+    lines.extend(explained.queue.iter().flat_map(|place| queue_lines(place, namespace)));
     if !explained.failures.is_empty() {
         lines.extend([String::new(), "Failed Pods:".to_owned()]);
     }
@@ -139,6 +141,54 @@ fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
         lines.extend(group_lines(group, &explained.next_step));
     }
     lines.iter().map(|line| format!("{}\n", printable(line).trim_end())).collect()
+}
+
+fn queue_lines(place: &QueuePlace, namespace: &str) -> Vec<String> {
+    let QueuePlace { local_queue, cluster_queue, position, waiting, .. } = place;
+    let is_distinct = !cluster_queue.is_empty() && cluster_queue != local_queue;
+    let behind = if is_distinct { format!(" (ClusterQueue {cluster_queue})") } else { String::new() };
+    let mut lines = vec![format!("{:11}{local_queue}{behind}", "Queue:")];
+    if *position == 0 {
+        return lines;
+    }
+    let start = place.expected_start.as_ref().map(|start| queue_text::estimate(start, Utc::now()));
+    let start = start.unwrap_or_else(|| format!("unknown: {}", place.no_estimate));
+    lines.push(format!("{:11}{position} of {waiting}, with {} ahead", "Position:", position - 1));
+    for (index, shortage) in place.shortages.iter().enumerate() {
+        lines.push(format!("{:11}{}", if index == 0 { "Missing:" } else { "" }, queue_text::shortage(shortage)));
+    }
+    lines.push(format!("{:11}expected start {start}", "Estimate:"));
+    lines.extend(entry_lines("Ahead in the queue", &place.ahead, position - 1, namespace));
+    lines.extend(entry_lines("Holding the quota", &place.holders, place.admitted, namespace));
+    lines
+}
+
+/// `total` includes the entries that the server has left out, or that the user may not see.
+fn entry_lines(title: &str, entries: &[QueueEntry], total: i32, namespace: &str) -> Vec<String> {
+    if total == 0 {
+        return Vec::new();
+    }
+    let mut lines = vec![String::new(), format!("{title} ({total}):")];
+    for entry in entries {
+        let position = if entry.position > 0 { format!("{}. ", entry.position) } else { String::new() };
+        let place = if entry.namespace == namespace { String::new() } else { format!("{}/", entry.namespace) };
+        let when = |verb, estimate| format!("{verb} {}", queue_text::when(estimate, Utc::now()));
+        let facts = [
+            Some(format!("{} Pod{}", entry.pods, if entry.pods == 1 { "" } else { "s" })),
+            (!entry.requests.is_empty()).then(|| queue_text::amounts(&entry.requests)),
+            (entry.priority != 0).then(|| format!("priority {}", entry.priority)),
+            entry.expected_start.as_ref().map(|start| when("starts", start)),
+            entry.expected_end.as_ref().map(|end| when("ends", end)),
+        ];
+        let facts: Vec<String> = facts.into_iter().flatten().collect();
+        lines.push(format!("  {position}{} {place}{}: {}", entry.kind, entry.name, facts.join(", ")));
+    }
+    match usize::try_from(total).unwrap_or(0).saturating_sub(entries.len()) {
+        0 => {}
+        more if entries.is_empty() => lines.push(format!("  {more} that you may not see")),
+        more => lines.push(format!("  and {more} more")),
+    }
+    lines
 }
 
 /// `overall`: the next step for the whole Job, which is not repeated.

@@ -1,0 +1,129 @@
+//! Positions, what is ahead, and expected starts.
+
+use std::process::Command;
+
+use client::api::time::parse_rfc3339;
+use serde_json::{Value, json};
+use tests::cluster::Client;
+use tests::patience::{eventually, seconds};
+use tests::process::{Ran, binary};
+
+use super::{cluster_queue, create, each, has, job, local_queue, namespace, parse, why};
+
+const VISIBILITY: &str = "/apis/visibility.kueue.x-k8s.io/v1beta2";
+
+fn unix(time: &Value) -> i64 {
+    parse_rfc3339(time.as_str().unwrap_or_else(|| panic!("{time} is not a time"))).unwrap().timestamp()
+}
+
+/// The CLI and kubectl of a user with the role `view` in one namespace.
+struct Viewer<'a> {
+    admin: &'a Client,
+    kubeconfig: tempfile::NamedTempFile,
+}
+
+impl<'a> Viewer<'a> {
+    fn new(admin: &'a Client) -> Viewer<'a> {
+        let kubeconfig = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&kubeconfig, admin.raftsman(&["user", "add", "viewer", "--role=view", "--out", "-"]).ok()).unwrap();
+        let viewer = Viewer { admin, kubeconfig };
+        eventually(seconds(60), || match viewer.raftsman("queue list") {
+            listed if listed.code == Some(0) => Ok(()),
+            listed => Err(listed.to_string()),
+        });
+        viewer
+    }
+
+    fn raftsman(&self, line: &str) -> Ran {
+        Ran::run(Command::new(binary("raftsman")).args(line.split(' ')).env("RAFTSMAN_KUBECONFIG", self.kubeconfig.path()))
+    }
+
+    fn get(&self, path: &str) -> Ran {
+        Ran::run(self.admin.kubectl_command(&["get", "--raw", path]).env("KUBECONFIG", self.kubeconfig.path()))
+    }
+}
+
+pub fn tenants_see_positions_and_only_their_own_names(admin: &Client) {
+    let (own, other) = (namespace(admin, "own"), namespace(admin, "secret"));
+    let deadline = |seconds: i64| json!({"activeDeadlineSeconds": seconds});
+    let queues = [cluster_queue("shared", "any", "100m"), cluster_queue("secret", "any", "1"), local_queue("secret", "shared")];
+    create(&other, &[&queues[..], &[job("secret-holder", "secret", "100m", deadline(7200))]].concat());
+    let started = unix(&other.wait_for_job("secret-holder", "Admitted", seconds(120))["status"]["startTime"]);
+    create(&other, &[job("secret-first", "secret", "100m", deadline(600))]);
+    let mut urgent = job("urgent", "q", "100m", deadline(60));
+    urgent["spec"]["template"]["spec"]["priority"] = json!(5);
+    let [mine, last] = ["mine", "last"].map(|name| job(name, "q", "100m", json!({})));
+    let paused = job("paused", "q", "100m", json!({"dependsOn": [{"name": "last"}]}));
+    create(&own, &[local_queue("q", "shared"), paused, mine, last, urgent]);
+
+    let place = &why(&own, "mine", |why| why["reason"] == "WaitingForQuota")["queue"];
+    assert_eq!([&place["position"], &place["waiting"], &place["admitted"]], [3, 4, 1], "{place:#}");
+    assert_eq!(each(&place["ahead"], "/name"), json!(["urgent", "secret-first"]));
+    assert_eq!(each(&place["holders"], "/name"), json!(["secret-holder"]));
+    let short = json!([{"flavor": "any", "resource": "cpu", "requested": "100m", "free": "0", "maximum": "100m"}]);
+    assert_eq!(place["shortages"], short);
+    assert_eq!((unix(&place["expectedStart"]["time"]), &place["expectedStart"]["basis"]), (started + 7860, &json!("deadlines")));
+    let place = &why(&own, "last", |_| true)["queue"];
+    assert!(place["expectedStart"].is_null(), "nothing tells how long `mine` runs: {place:#}");
+    has(place["noEstimate"].as_str().unwrap(), "deadline");
+    let paused = why(&own, "paused", |why| why["reason"] == "WaitingForDependencies");
+    assert_eq!(paused["queue"]["position"], 0);
+
+    a_viewer_learns_counts_but_no_other_names(&own);
+    the_visibility_api_pages_through_the_same_order(&own);
+}
+
+fn a_viewer_learns_counts_but_no_other_names(own: &Client) {
+    let viewer = Viewer::new(own);
+    let text = viewer.raftsman("job why mine").ok();
+    for words in ["3 of 4, with 2 ahead", "based on deadlines", "1. Job urgent", "and 1 more", "1 that you may not see"] {
+        has(&text, words);
+    }
+    let shown = parse(&viewer.raftsman("queue show q -o json").ok());
+    assert_eq!(each(&shown["waiting"], "/position"), json!([1, 3, 4]));
+    assert_eq!([&shown["admittedHidden"], &shown["waitingHidden"], &shown["queue"]["waiting"]], [1, 1, 4]);
+    assert_eq!(shown["queue"]["quotas"][0]["used"], "100m");
+    let listed = viewer.raftsman("queue list -A -o json").ok();
+    has(&listed, "shared");
+    let console = ["queues?", "queue?name=shared&", "jobs?", "job?ns=own&name=mine&"];
+    let console = console.map(|view| viewer.get(&format!("/ui/rows/{view}follow=false")).ok());
+    assert_eq!(parse(&console[3])["job"]["queue"]["position"], 3);
+    let local = viewer.get(&format!("{VISIBILITY}/namespaces/own/localqueues/q/pendingworkloads")).ok();
+    for output in [text, shown.to_string(), listed, local].iter().chain(&console) {
+        assert!(!output.contains("secret"), "{output}");
+    }
+    has(&viewer.raftsman("queue show secret").fails(1), "not found");
+    has(&viewer.raftsman("queue show secret -n secret").fails(1), "cannot get");
+    has(&viewer.get(&format!("{VISIBILITY}/clusterqueues/shared/pendingworkloads")).fails(1), "Forbidden");
+}
+
+fn the_visibility_api_pages_through_the_same_order(own: &Client) {
+    let get = |path: &str| own.kubectl(&["get", "--raw", &format!("{VISIBILITY}/{path}")]);
+    let items = |path: &str| parse(&get(path).ok())["items"].take();
+    let all = items("clusterqueues/shared/pendingworkloads");
+    assert_eq!(each(&all, "/metadata/ownerReferences/0/name"), json!(["urgent", "secret-first", "mine", "last"]));
+    assert_eq!(each(&all, "/positionInLocalQueue"), json!([0, 0, 1, 2]));
+    own.kubectl(&["get", "workload", all[0]["metadata"]["name"].as_str().unwrap()]).ok();
+    assert_eq!(items("clusterqueues/shared/pendingworkloads?offset=1&limit=2"), json!([all[1], all[2]]));
+    assert_eq!(items("namespaces/own/localqueues/q/pendingworkloads?offset=1"), json!([all[2], all[3]]));
+    assert_eq!(items("clusterqueues/shared/pendingworkloads?offset=4"), json!([]));
+    has(&get("clusterqueues/shared/pendingworkloads?limit=-1").fails(1), "must not be negative");
+    has(&get("clusterqueues/absent/pendingworkloads").fails(1), "NotFound");
+}
+
+pub fn earlier_runs_give_an_estimate(admin: &Client) {
+    let client = namespace(admin, "history");
+    let short = |name: &str| {
+        let mut job = job(name, "q", "100m", json!({}));
+        job["spec"]["template"]["metadata"]["annotations"]["raftsman.io/simulate"] = json!("run=2s");
+        job
+    };
+    create(&client, &[cluster_queue("history", "any", "100m"), local_queue("q", "history"), short("earlier")]);
+    let status = &client.wait_for_job("earlier", "Complete", seconds(120))["status"];
+    let took = unix(&status["completionTime"]) - unix(&status["startTime"]);
+    client.kubectl(&["delete", "job", "earlier"]).ok();
+    create(&client, &[job("holder", "q", "100m", json!({"activeDeadlineSeconds": 7200})), short("first"), short("second")]);
+    let started = unix(&client.wait_for_job("holder", "Admitted", seconds(120))["status"]["startTime"]);
+    let start = &why(&client, "second", |why| !why["queue"]["expectedStart"].is_null())["queue"]["expectedStart"];
+    assert_eq!((unix(&start["time"]), &start["basis"]), (started + 7200 + took, &json!("deadlines and earlier runs")));
+}
