@@ -47,6 +47,7 @@ pub mod view;
 pub mod volumes;
 pub mod warnings;
 pub mod why;
+pub mod workload;
 
 /// A CronJob's thresholds for `late` alerts.
 pub use kinds::cron_job::lateness as cron_lateness;

@@ -42,6 +42,7 @@ mod network_view;
 mod node_volumes;
 pub mod object;
 mod quota_status;
+mod queues;
 pub mod records;
 pub mod registry;
 mod request_info;

@@ -74,6 +74,7 @@ mod pod_faults;
 mod pod_fields;
 mod pod_network;
 mod pod_security;
+mod queue_answers;
 mod queue_commands;
 mod queue_jobs;
 mod queue_kinds;

@@ -17,7 +17,7 @@ use bytes::{BufMut, Bytes};
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::AtRest;
+use super::{AtRest, Queued};
 use crate::object::AnyObject;
 use crate::registry::Resource;
 
@@ -34,6 +34,7 @@ pub struct CachedObject {
     fields: Fields,
     awaits: Box<[String]>,
     waits_in: Option<Box<str>>,
+    queued: Option<Arc<Queued>>,
     /// The sequence number of a queued Job or Pod; otherwise 0.
     pub(super) sequence: i64,
     at_rest: Option<Arc<AtRest>>,
@@ -73,6 +74,7 @@ impl CachedObject {
             raw,
             fields,
             awaits,
+            queued: super::queued::of(&*object).map(Arc::new),
             waits_in: super::waits_in(&*object).map(String::into_boxed_str),
             sequence: super::waiting::sequence(&*object),
             at_rest: None,
@@ -99,6 +101,7 @@ impl CachedObject {
             raw: self.raw.clone(),
             fields: self.fields.clone(),
             awaits: self.awaits.clone(),
+            queued: self.queued.clone(),
             waits_in: self.waits_in.clone(),
             sequence: self.sequence,
             at_rest: self.at_rest.clone(),
@@ -154,6 +157,11 @@ impl CachedObject {
     /// The LocalQueue in which this Job or Pod waits, as `namespace/name`.
     pub(crate) fn waits_in(&self) -> Option<&str> {
         self.waits_in.as_deref()
+    }
+
+    /// What this Job or Pod is to its queue.
+    pub(crate) fn queued(&self) -> Option<&Queued> {
+        self.queued.as_deref()
     }
 
     fn outline(&self) -> OutlineMetadata {

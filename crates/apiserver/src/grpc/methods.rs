@@ -87,6 +87,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
             return Attributes::Path { verb: "get", path };
         }
         ("History", _) => of_kind("Job", "Get"),
+        ("Queue", _) => of_kind("LocalQueue", method),
         ("Explain", _) => of_kind("Job", "Get"),
         ("Manifest", _) => of_kind("Job", "Create"),
         ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => {

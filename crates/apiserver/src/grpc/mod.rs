@@ -20,6 +20,7 @@ mod namespace;
 mod network_view;
 mod output;
 pub(crate) mod progress;
+mod queue;
 mod review;
 mod status;
 mod unknown;
@@ -86,6 +87,7 @@ pub fn router(registry: &Arc<Registry>, others: Router) -> Result<Router, tonic_
             ManifestServiceServer::new(manifest::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX),
         )
         .add_service(HistoryServiceServer::new(history::Service(registry.clone())).max_decoding_message_size(QUESTION))
+        .add_service(queue::server(registry))
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let routes = add_management(routes, registry);
@@ -148,6 +150,7 @@ fn services(registry: &Registry) -> Vec<String> {
         "Manifest",
         "NetworkView",
         "Output",
+        "Queue",
         "Watch",
     ]
     .into_iter()

@@ -48,6 +48,8 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
         ("HistoryService", "List" | "Get") => Denied(vec![named, json!({"namespace": namespace})]),
+        ("QueueService", "List") => Denied(vec![json!({"namespace": namespace})]),
+        ("QueueService", "Get") => Denied(vec![named]),
         ("NetworkViewService", "Watch") => Denied(vec![json!({"node": name})]),
         ("LogArchiveService", "ListRuns") => Denied(vec![json!({"namespace": namespace, "job": name})]),
         ("LogArchiveService", "ReadRun") => Denied(vec![json!({"run": {"namespace": namespace, "pod": name}})]),

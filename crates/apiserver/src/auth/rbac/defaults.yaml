@@ -120,7 +120,10 @@ metadata:
   labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}
 rules:
   - {apiGroups: [metrics.k8s.io], resources: [nodes, pods], verbs: [get, list, watch]}
-  - {apiGroups: [kueue.x-k8s.io], resources: [localqueues, localqueues/status], verbs: [get, list, watch]}
+  - {apiGroups: [kueue.x-k8s.io], resources: [localqueues, localqueues/status, workloads], verbs: [get, list, watch]}
+  - apiGroups: [visibility.kueue.x-k8s.io]
+    resources: [clusterqueues/pendingworkloads, localqueues/pendingworkloads]
+    verbs: [get]
 ---
 kind: ClusterRole
 metadata:
@@ -128,6 +131,7 @@ metadata:
   labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true"}
 rules:
   - {apiGroups: [batch], resources: [jobs/cancel, jobs/retry], verbs: [create]}
+  - {apiGroups: [kueue.x-k8s.io], resources: [workloads], verbs: [patch]}
 ---
 kind: ClusterRole
 metadata: {name: "system:basic-user"}

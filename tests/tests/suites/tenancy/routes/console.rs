@@ -8,9 +8,9 @@ use super::Walk;
 use crate::tenancy::victim::{Address, NAME, anonymized};
 
 const OBJECTS: [&str; 5] = ["rows/job?", "rows/job?graph=true&", "api/explain?", "api/logs?", "api/download?"];
-const LISTS: [&str; 3] = ["rows/jobs?", "rows/history?", "rows/crons?"];
-const ACTIONS: [&str; 10] =
-    ["retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain"];
+const LISTS: [&str; 4] = ["rows/jobs?", "rows/history?", "rows/crons?", "rows/queues?"];
+const ACTIONS: [&str; 12] =
+    ["retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain", "hold", "release"];
 
 pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
     let reads = OBJECTS.iter().chain(&LISTS).chain(&["rows/nodes?"]).map(|path| ("GET", format!("/ui/{path}")));
@@ -32,6 +32,9 @@ pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
         ] {
             walk.fails("GET", &format!("/ui/{path}{query}&follow=false"), &Value::Null).await;
         }
+    }
+    for name in [NAME.to_owned(), format!("{other}%2F{NAME}")] {
+        walk.fails("GET", &format!("/ui/rows/queue?ns={other}&name={name}&follow=false"), &Value::Null).await;
     }
     // Without a namespace, a list covers those that the caller may list.
     for path in LISTS {
