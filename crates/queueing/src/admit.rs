@@ -200,7 +200,7 @@ impl Engine {
             } else {
                 format!("preempted to return borrowed quota to ClusterQueue {name}")
             };
-            self.evict(&victim, Notice::new(reason::PREEMPTED, message));
+            self.evict(&victim, Notice::new(reason::PREEMPTED, message), Some(name.clone()));
         }
         self.delist(&promise.id);
         self.unannounced.push(promise.id.clone());

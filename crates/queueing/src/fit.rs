@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use api::proto::core_v1::{NodeSelectorTerm, PodSpec};
 use api::proto::kueue_v1beta2::ResourceFlavorSpec;
+use api::queue::QUOTA_CHECK;
 use api::selector::node::any_term_matches;
 use api::taint;
 
 use crate::amount::{self, Name, Need, Totals, quantity};
 use crate::layout::{CAPACITY_FLAVOR, Layout};
 use crate::notice::{Notice, reason};
-use crate::spec::{QUOTA_CHECK, QueueSpec};
+use crate::spec::QueueSpec;
 use crate::workload::Shape;
 
 pub(crate) type Flavors = HashMap<Name, ResourceFlavorSpec>;

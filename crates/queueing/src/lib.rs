@@ -25,8 +25,6 @@ mod room;
 mod search;
 mod spec;
 mod state;
-#[cfg(test)]
-mod tests;
 mod track;
 mod trial;
 mod workload;
@@ -37,3 +35,6 @@ pub use notice::{Notice, reason};
 pub use report::{Explanation, QueueReport, Shortage, Usage};
 pub use state::{Changed, Decision, Engine};
 pub use workload::{Admitted, Id, Order, Shape, Waiting, Workload};
+
+#[cfg(test)]
+mod tests;

@@ -4,13 +4,10 @@ use api::meta::Object;
 use api::proto::kueue_v1beta2::{ClusterQueue, LocalQueue, ResourceGroup};
 use api::proto::resource;
 use api::quantity::Quantity;
-use api::queue::{JOBS, StopPolicy};
+use api::queue::{JOBS, QUOTA_CHECK, StopPolicy};
 use api::selector::LabelSelector;
 
 use crate::amount::{self, Name};
-
-/// The annotation of a ClusterQueue that says what happens to requests for resources that it does not list.
-pub(crate) const QUOTA_CHECK: &str = "raftsman.io/quota-check";
 
 /// The quota of one resource in one flavor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -30,7 +30,8 @@ pub enum Decision {
     /// The workload has this quota from now on. For one that was already admitted, only the count is new.
     Grant { id: Id, admission: JobAdmission },
     /// The workload must stop. It holds its quota until the caller reports otherwise.
-    Evict { id: Id, notice: Arc<Notice> },
+    /// `preemptor` is the ClusterQueue that gets the quota, if any.
+    Evict { id: Id, notice: Arc<Notice>, preemptor: Option<Name> },
     /// The workload has begun to wait, or the reason has changed.
     Wait { id: Id, notice: Arc<Notice> },
 }

@@ -129,17 +129,17 @@ impl Engine {
         } else {
             return;
         };
-        self.evict(id, notice);
+        self.evict(id, notice, None);
     }
 
-    pub(crate) fn evict(&mut self, id: &Id, notice: Arc<Notice>) {
+    pub(crate) fn evict(&mut self, id: &Id, notice: Arc<Notice>, preemptor: Option<Name>) {
         let Some(holder) = self.holders.get_mut(id).filter(|holder| !holder.is_stopping()) else { return };
         holder.is_evicted = true;
         let (name, order) = (holder.admitted.cluster_queue.clone(), holder.admitted.order);
         let (_, pool) = self.queue_mut(&name);
         pool.stopping.insert(id.clone());
         pool.growing.remove(&(order, id.clone()));
-        self.decisions.push(Decision::Evict { id: id.clone(), notice });
+        self.decisions.push(Decision::Evict { id: id.clone(), notice, preemptor });
     }
 
     fn add_waiting(&mut self, id: Id, waiting: Waiting) {

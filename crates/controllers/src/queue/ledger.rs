@@ -1,0 +1,250 @@
+//! Combines what is stored with what has been granted, and tells the engine what each workload holds.
+//!
+//! ```text
+//!  waiting --grant--> granted --the admission shows--> admitted --finished, evicted, deleted--> its last Pod ends
+//!     ^                  |
+//!     +------------------+  a newer version asks for something else
+//!                     |<----------------------------- the quota is in use ------------------------------------->|
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use api::proto::batch_v1::JobAdmission;
+use api::time::Instant;
+use queueing::{Admitted, Charge, Decision, Engine, Id, Name, Notice, Workload};
+
+use crate::directives::{Directive, Issued};
+
+/// The object to which a directive applies, by its key.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Subject {
+    Job(Arc<str>),
+    Pod(Arc<str>),
+}
+
+/// A workload's current directive, and the objects to reconcile if it is new.
+pub struct Update {
+    pub id: Id,
+    pub issued: Option<Issued>,
+    pub subjects: Vec<Subject>,
+}
+
+/// A decision, as metrics count it.
+pub enum Counted {
+    Granted { queue: Name, waited_seconds: f64 },
+    Evicted { queue: Name, reason: &'static str, preemptor: Option<Name> },
+}
+
+/// The unfinished Pods of a Job.
+struct Pods {
+    /// What the annotation of the first of them says.
+    charge: Option<Admitted>,
+    /// Whether each is being deleted, by key.
+    deleting: BTreeMap<Arc<str>, bool>,
+}
+
+#[derive(Default)]
+struct Record {
+    /// `None` once the Job is gone or being deleted.
+    subject: Option<Subject>,
+    version: i64,
+    stored: Option<Workload>,
+    grant: Option<Arc<JobAdmission>>,
+    eviction: Option<Arc<Notice>>,
+    wait: Option<Arc<Notice>>,
+    pods: Option<Box<Pods>>,
+    /// What a deleted Job held, until the Pod informer knows all of its Pods.
+    lingering: Option<Box<Admitted>>,
+}
+
+impl Record {
+    /// What the engine must count.
+    fn workload(&self) -> Option<Workload> {
+        let live = self.pods.as_ref().map_or(0, |pods| i32::try_from(pods.deleting.len()).unwrap_or(i32::MAX));
+        let admitted = match (&self.stored, &self.grant) {
+            (Some(Workload::Admitted(admitted)), grant) => {
+                Admitted { count: admitted.count.max(grant.as_ref().map_or(0, |grant| grant.count)), ..admitted.clone() }
+            }
+            (Some(Workload::Waiting(waiting)), Some(grant)) => waiting.admitted(grant),
+            (stored, _) => match self.lingering.as_deref().cloned().or_else(|| self.remaining()) {
+                Some(remaining) => remaining,
+                None => return stored.clone(),
+            },
+        };
+        Some(Workload::Admitted(Admitted { count: admitted.count.max(live), ..admitted }))
+    }
+
+    /// What the Pods of a Job hold that has no admission any more. Those of a deleted Job run on if they were orphaned.
+    fn remaining(&self) -> Option<Admitted> {
+        let pods = self.pods.as_ref()?;
+        let stopping = self.subject.is_some() || pods.deleting.values().all(|deleting| *deleting);
+        Some(Admitted { stopping, ..pods.charge.clone()? })
+    }
+
+    /// Whether the grant is still needed now that a newer version shows `stored`.
+    fn keeps_grant(&self, stored: Option<&Workload>) -> bool {
+        match (&self.stored, stored, &self.grant) {
+            _ if self.eviction.is_some() => false,
+            (Some(Workload::Waiting(old)), Some(Workload::Waiting(new)), _) => old.shape == new.shape,
+            (Some(Workload::Admitted(_)), Some(Workload::Admitted(new)), Some(grant)) => {
+                new.count < grant.count && grant.count <= new.wanted
+            }
+            _ => false,
+        }
+    }
+
+    fn directive(&self) -> Option<Issued> {
+        let is_waiting = matches!(self.stored, Some(Workload::Waiting(_)));
+        match (&self.eviction, &self.grant, &self.wait) {
+            (Some(notice), _, _) if !is_waiting => Some((Directive::Evict(notice.clone()), None)),
+            (_, Some(grant), _) => Some((Directive::Grant(grant.clone()), Some(self.version))),
+            (_, _, Some(notice)) => Some((Directive::Wait(notice.clone()), None)),
+            _ => None,
+        }
+    }
+
+    fn subjects(&self) -> Vec<Subject> {
+        let orphans = self.pods.iter().flat_map(|pods| pods.deleting.keys()).map(|key| Subject::Pod(key.clone()));
+        match &self.subject {
+            Some(subject) => vec![subject.clone()],
+            None => orphans.filter(|_| self.eviction.is_some()).collect(),
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Ledger {
+    pub engine: Engine,
+    records: HashMap<Id, Box<Record>>,
+    /// The deleted Jobs that linger, by the revision that the Pod informer must reach.
+    lingering: BTreeSet<(i64, Id)>,
+    /// The records that have changed since the engine was told.
+    touched: BTreeSet<Id>,
+}
+
+impl Ledger {
+    /// The version at which a workload was last observed.
+    pub fn version(&self, id: &str) -> Option<i64> {
+        self.records.get(id).map(|record| record.version)
+    }
+
+    fn touch(&mut self, id: &Id) -> &mut Record {
+        self.touched.insert(id.clone());
+        self.records.entry(id.clone()).or_default()
+    }
+
+    /// Records the state of a Job or bare Pod.
+    pub fn observe(&mut self, id: &Id, subject: Subject, version: i64, stored: Option<Workload>) {
+        let record = self.touch(id);
+        if record.grant.is_some() && record.version == version {
+            // It may be being written.
+            return;
+        }
+        if !record.keeps_grant(stored.as_ref()) {
+            record.grant = None;
+        }
+        (record.subject, record.version, record.stored) = (Some(subject), version, stored);
+    }
+
+    /// A Job is gone, or is being deleted. All of its Pods were created by `revision`.
+    pub fn remove_job(&mut self, id: &Id, revision: i64) {
+        let record = self.touch(id);
+        let held = record.stored.as_ref().and(record.workload());
+        (record.subject, record.stored, record.grant) = (None, None, None);
+        if let Some(Workload::Admitted(held)) = held {
+            record.lingering = Some(Box::new(Admitted { wanted: 0, ..held }));
+            self.lingering.insert((revision, id.clone()));
+        }
+    }
+
+    /// Records an unfinished Pod of the Job `id`.
+    pub fn add_pod(&mut self, id: &Id, key: Arc<str>, charge: &Charge, is_deleting: bool) {
+        let charged = || Admitted::of(api::meta::split_key(&key).0, &charge.status()?);
+        let first = || Box::new(Pods { charge: charged(), deleting: BTreeMap::new() });
+        self.touch(id).pods.get_or_insert_with(first).deleting.insert(key, is_deleting);
+    }
+
+    /// A Pod of the Job `id`, or the bare Pod `id`, has ended or is gone.
+    pub fn remove_pod(&mut self, id: &Id, key: &str) {
+        let record = self.touch(id);
+        if matches!(record.subject, Some(Subject::Pod(_))) {
+            *record = Record::default();
+        }
+        record.pods.take_if(|pods| {
+            pods.deleting.remove(key);
+            pods.deleting.is_empty()
+        });
+    }
+
+    /// All changes of Pods up to `revision` have been recorded.
+    pub fn pods_reached(&mut self, revision: i64) {
+        while self.awaited_pods_revision().is_some_and(|awaited| awaited <= revision)
+            && let Some((_, id)) = self.lingering.pop_first()
+        {
+            self.touch(&id).lingering = None;
+        }
+    }
+
+    pub fn awaited_pods_revision(&self) -> Option<i64> {
+        self.lingering.first().map(|(revision, _)| *revision)
+    }
+
+    /// Tells the engine of all changes, and lets it decide.
+    pub fn decide(&mut self, now: Instant) -> (Vec<Update>, Vec<Counted>) {
+        let mut touched = Vec::from_iter(std::mem::take(&mut self.touched));
+        for id in &touched {
+            let Some(record) = self.records.get_mut(id) else { continue };
+            let workload = record.workload();
+            match workload {
+                Some(Workload::Admitted(_)) => record.wait = None,
+                _ => record.eviction = None,
+            }
+            if workload.is_none() && record.pods.is_none() {
+                self.records.remove(id);
+            }
+            self.engine.set(id.clone(), workload);
+        }
+        let mut counted = Vec::new();
+        // Decisions come last and in their order, so that Jobs are reconciled in the order of their grants.
+        for decision in self.engine.decide(now) {
+            touched.push(self.apply(decision, now, &mut counted));
+        }
+        let update = |id: Id| {
+            let record = self.records.get(&id);
+            let subjects = record.map(|record| record.subjects()).unwrap_or_default();
+            Update { issued: record.and_then(|record| record.directive()), subjects, id }
+        };
+        let mut seen = BTreeSet::new();
+        let mut updates: Vec<Update> = touched.into_iter().rev().filter(|id| seen.insert(id.clone())).map(update).collect();
+        updates.reverse();
+        (updates, counted)
+    }
+
+    fn apply(&mut self, decision: Decision, now: Instant, counted: &mut Vec<Counted>) -> Id {
+        let (Decision::Grant { id, .. } | Decision::Evict { id, .. } | Decision::Wait { id, .. }) = &decision;
+        let id = id.clone();
+        let Some(record) = self.records.get_mut(&id) else { return id };
+        match decision {
+            Decision::Grant { admission, .. } => {
+                if let Some(Workload::Waiting(waiting)) = &record.stored {
+                    let waited_seconds = (now - waiting.since).as_seconds_f64().max(0.0);
+                    counted.push(Counted::Granted { queue: admission.cluster_queue.as_str().into(), waited_seconds });
+                }
+                (record.grant, record.wait) = (Some(Arc::new(admission)), None);
+            }
+            Decision::Evict { notice, preemptor, .. } => {
+                if let Some(Workload::Admitted(admitted)) = record.workload() {
+                    counted.push(Counted::Evicted { queue: admitted.cluster_queue, reason: notice.reason, preemptor });
+                }
+                record.eviction = Some(notice);
+            }
+            Decision::Wait { notice, .. } => record.wait = Some(notice),
+        }
+        id
+    }
+}
+
+#[cfg(test)]
+#[path = "ledger_tests.rs"]
+mod tests;

@@ -1,0 +1,83 @@
+use api::proto::batch_v1::Job;
+use api::proto::json::decode;
+
+use super::*;
+
+/// A ledger with the queue `ns/q`, which runs one Job at a time.
+fn one_at_a_time() -> Ledger {
+    let mut ledger = Ledger::default();
+    let queue = br#"{"spec": {"namespaceSelector": {}, "resourceGroups": [{"coveredResources": ["raftsman.io/jobs"],
+        "flavors": [{"name": "f", "resources": [{"name": "raftsman.io/jobs", "nominalQuota": "1"}]}]}]}}"#;
+    ledger.engine.set_flavor("f", Some(&Default::default()));
+    ledger.engine.set_cluster_queue("q", Some(&decode(queue).unwrap().value));
+    ledger.engine.set_local_queue("ns", "q", Some(&decode(br#"{"spec": {"clusterQueue": "q"}}"#).unwrap().value));
+    ledger
+}
+
+/// The sequence is the name's letter.
+fn job(name: &str, is_admitted: bool) -> Job {
+    let admission = if is_admitted { r#", "admission": {"clusterQueue": "q", "count": 1}"# } else { "" };
+    let json = format!(
+        r#"{{"metadata": {{"namespace": "ns", "uid": "{name}"}}, "spec": {{"template": {{"spec": {{}}}}}},
+            "status": {{"queue": {{"name": "q", "sequence": {}{admission}}}}}}}"#,
+        name.as_bytes()[0]
+    );
+    decode(json.as_bytes()).unwrap().value
+}
+
+fn observe(ledger: &mut Ledger, name: &str, version: i64, is_admitted: bool) {
+    ledger.observe(&name.into(), Subject::Job(name.into()), version, Workload::of_job(&job(name, is_admitted), &[]));
+}
+
+fn add_pod(ledger: &mut Ledger, name: &str) {
+    let job = job(name, true);
+    let charge = Charge::of_job(&job, api::job_demand::held(&job).unwrap());
+    ledger.add_pod(&name.into(), "ns/pod".into(), &charge, false);
+}
+
+/// The grants that are issued now, as `NAME@VERSION`.
+fn grants(ledger: &mut Ledger) -> Vec<String> {
+    let updates = ledger.decide(Instant::default()).0.into_iter();
+    updates.filter_map(|update| Some(format!("{}@{}", update.id, update.issued?.1?))).collect()
+}
+
+#[test]
+fn a_grant_holds_quota_until_a_newer_version_declines_it() {
+    let mut ledger = one_at_a_time();
+    observe(&mut ledger, "b", 2, false);
+    observe(&mut ledger, "a", 1, false);
+    assert_eq!(grants(&mut ledger), ["a@1"]);
+    ledger.observe(&"a".into(), Subject::Job("a".into()), 1, None);
+    assert_eq!(grants(&mut ledger), ["a@1"], "the same version may be being written");
+    observe(&mut ledger, "a", 3, false);
+    assert_eq!(grants(&mut ledger), ["a@3"]);
+    ledger.observe(&"a".into(), Subject::Job("a".into()), 4, None);
+    assert_eq!(grants(&mut ledger), ["b@2"]);
+}
+
+#[test]
+fn a_deleted_job_holds_quota_for_pods_that_the_informer_has_not_reported_yet() {
+    let mut ledger = one_at_a_time();
+    observe(&mut ledger, "a", 1, false);
+    observe(&mut ledger, "b", 2, false);
+    assert_eq!(grants(&mut ledger), ["a@1"]);
+    ledger.remove_job(&"a".into(), 5);
+    ledger.pods_reached(4);
+    assert_eq!(grants(&mut ledger), [""; 0]);
+    add_pod(&mut ledger, "a");
+    ledger.pods_reached(5);
+    assert_eq!(grants(&mut ledger), [""; 0]);
+    ledger.remove_pod(&"a".into(), "ns/pod");
+    assert_eq!(grants(&mut ledger), ["b@2"]);
+    assert_eq!(ledger.records.len(), 1);
+}
+
+#[test]
+fn a_new_leader_charges_the_pods_of_a_job_that_it_never_saw() {
+    let mut ledger = one_at_a_time();
+    observe(&mut ledger, "b", 2, false);
+    add_pod(&mut ledger, "a");
+    assert_eq!(grants(&mut ledger), [""; 0]);
+    ledger.remove_pod(&"a".into(), "ns/pod");
+    assert_eq!(grants(&mut ledger), ["b@2"]);
+}

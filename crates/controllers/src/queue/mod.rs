@@ -1,0 +1,92 @@
+//! The queue controller. It runs the `queueing` engine in the leader.
+//!
+//! ```text
+//!  informers --> inbox --> leader: ledger + engine --+--> directives --> Job controller: admission and first Pods
+//!                                                    |               +-> this driver: admits and deletes bare Pods
+//!                                                    +--> reports ------> this driver: queue status; metrics
+//! ```
+//!
+//! Nothing here is stored. A new leader derives the quota in use from the Jobs and Pods.
+
+mod inbox;
+mod keys;
+mod leader;
+mod ledger;
+mod metrics;
+mod pods;
+mod reports;
+mod status;
+
+use std::sync::Arc;
+
+use api::time::Instant;
+use client::{Client, Fence, SharedRegistry, WorkQueue};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use self::inbox::Inbox;
+use self::keys::Key;
+use self::leader::Context;
+use self::metrics::Metrics;
+use self::reports::Reports;
+use crate::directives::Directives;
+use crate::driver::Controller;
+use crate::informers::Informers;
+use crate::plan::Plan;
+use crate::rejected::Rejected;
+
+/// What the queue controller needs besides the informers.
+pub struct Config<'a> {
+    pub client: &'a Client,
+    pub fence: &'a watch::Receiver<Option<Fence>>,
+    pub directives: &'a Directives,
+    pub metrics: &'a SharedRegistry,
+    pub stop: &'a CancellationToken,
+}
+
+/// Writes what the engine has decided about bare Pods, and the status of queues.
+pub struct Queues {
+    informers: Arc<Informers>,
+    directives: Directives,
+    reports: Arc<Reports>,
+}
+
+impl Queues {
+    pub fn start(informers: &Arc<Informers>, queue: WorkQueue, config: &Config<'_>) -> Queues {
+        let reports = Arc::new(Reports::default());
+        let context = Context {
+            client: config.client.clone(),
+            informers: informers.clone(),
+            inbox: Inbox::follow(informers),
+            directives: config.directives.clone(),
+            reports: reports.clone(),
+            metrics: Metrics::register(config.metrics, reports.clone()),
+            queue,
+        };
+        let (stop, fence) = (config.stop.clone(), config.fence.clone());
+        tokio::spawn(async move { stop.run_until_cancelled(leader::run(context, fence)).await });
+        Queues { informers: informers.clone(), directives: config.directives.clone(), reports }
+    }
+}
+
+impl Controller for Queues {
+    fn plan(&self, key: &str, now: Instant, _rejected: &Rejected) -> Plan {
+        let informers = &self.informers;
+        let plan = Key::parse(key).and_then(|key| match key {
+            Key::Pod(key) => {
+                let pod = informers.pods.get_key(key)?;
+                let directive = self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version)?;
+                pods::decide(&pod, &directive)
+            }
+            Key::ClusterQueue(name) => {
+                let (queue, report) = (informers.queues.cluster_queues.get_key(name)?, self.reports.get(key)?);
+                status::of_cluster_queue(&queue, &report, now)
+            }
+            Key::LocalQueue(name) => {
+                let (queue, report) = (informers.queues.local_queues.get_key(name)?, self.reports.get(key)?);
+                status::of_local_queue(&queue, &report, now)
+            }
+        });
+        plan.unwrap_or_else(|| Plan::nothing("nothing to write"))
+    }
+}
