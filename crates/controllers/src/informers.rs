@@ -26,6 +26,7 @@ use crate::object_view::{ObjectView, View};
 use crate::packed::PackedCronJob;
 use crate::pod_view::PodView;
 use crate::policies::{self, Policies};
+use crate::queue_informers::QueueInformers;
 use crate::storage_informers;
 
 /// Index: the objects that name this uid as an owner.
@@ -61,6 +62,7 @@ pub struct Informers {
     pub endpoints: Informer<Endpoints>,
     pub endpoint_slices: Informer<EndpointSlice>,
     pub policies: Policies,
+    pub queues: QueueInformers,
     /// All informers, those above included.
     pub all: Vec<(&'static KindInfo, Box<dyn AnyInformer>)>,
     pub cluster_version: ClusterVersion,
@@ -103,7 +105,7 @@ impl Informers {
             (Endpoints::INFO, Box::new(endpoints.clone())),
             (EndpointSlice::INFO, Box::new(endpoint_slices.clone())),
         ];
-        let policies = start.policies(&namespaces, &mut all);
+        let (policies, queues) = (start.policies(&namespaces, &mut all), start.queues(&mut all));
         // Events own nothing, are owned by nothing, and go by themselves after an hour.
         for kind in kind::ALL.iter().filter(|kind| **kind != Event::INFO) {
             if all.iter().all(|(followed, _)| followed != kind) {
@@ -125,6 +127,7 @@ impl Informers {
             endpoints,
             endpoint_slices,
             policies,
+            queues,
             all,
             cluster_version: ClusterVersion::follow(client, shutdown),
         }
@@ -252,6 +255,22 @@ impl Start<'_> {
         all.push((ResourceQuota::INFO, Box::new(quotas.clone())));
         all.push((PriorityClass::INFO, Box::new(priority_classes.clone())));
         Policies { limit_ranges, quotas, priority_classes, namespaces: namespaces.clone() }
+    }
+
+    /// Starts the informers of the kinds that configure queues, and adds them to `all`.
+    fn queues(&self, all: &mut Vec<(&'static KindInfo, Box<dyn AnyInformer>)>) -> QueueInformers {
+        QueueInformers {
+            cluster_queues: self.whole(all),
+            local_queues: self.whole(all),
+            flavors: self.whole(all),
+            cohorts: self.whole(all),
+        }
+    }
+
+    fn whole<K: Kind>(&self, all: &mut Vec<(&'static KindInfo, Box<dyn AnyInformer>)>) -> Informer<K> {
+        let informer = self.informer(Builder::<K, K>::whole());
+        all.push((K::INFO, Box::new(informer.clone())));
+        informer
     }
 
     fn informer<K: Watched, V: View>(&self, builder: Builder<K, V>) -> Informer<V> {

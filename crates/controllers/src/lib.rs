@@ -12,6 +12,7 @@
 
 pub mod cluster_version;
 pub mod cronjob;
+pub mod directives;
 pub mod driver;
 pub mod endpoints;
 pub mod footing;
@@ -28,8 +29,11 @@ pub mod packed;
 pub mod plan;
 pub mod pod_address;
 pub mod pod_claims;
+pub mod pod_queue;
 pub mod pod_view;
 pub mod policies;
+mod queue;
+pub mod queue_informers;
 pub mod quota_waiters;
 pub mod rejected;
 pub mod rush;
@@ -48,6 +52,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::directives::Directives;
 use crate::driver::{Controller, Driver};
 use crate::informers::Informers;
 use crate::metrics::Metrics;
@@ -78,16 +83,19 @@ pub struct Config {
     pub ready: Option<oneshot::Sender<()>>,
 }
 
+fn cancelled_at(shutdown: impl Future<Output = ()> + Send + 'static) -> CancellationToken {
+    let stop = CancellationToken::new();
+    let cancel = stop.clone();
+    tokio::spawn(async move {
+        shutdown.await;
+        cancel.cancel();
+    });
+    stop
+}
+
 /// Runs all controllers until `shutdown`, then gives the claim up.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'static) {
-    let stop = CancellationToken::new();
-    tokio::spawn({
-        let stop = stop.clone();
-        async move {
-            shutdown.await;
-            stop.cancel();
-        }
-    });
+    let stop = cancelled_at(shutdown);
     tracing::info!(
         version = api::schedule::tzdb::version(),
         "using this time zone database version; it should be the same on all servers"
@@ -121,7 +129,10 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
         };
         drivers.spawn(driver::run(driver, stop.clone()));
     };
-    drive("job-controller", &|informers, queue| Arc::new(job::JobController::start(informers, queue)));
+    let directives = &Directives::new(fence.clone());
+    let queues = queue::Config { client: &config.client, fence: &fence, directives, metrics: &config.metrics, stop: &stop };
+    drive("job-controller", &|informers, queue| Arc::new(job::JobController::start(informers, queue, directives.clone())));
+    drive("queue-controller", &|informers, queue| Arc::new(queue::Queues::start(informers, queue, &queues)));
     drive("cronjob-controller", &|informers, queue| Arc::new(cronjob::CronJobs::start(informers, queue)));
     drive("ttl-after-finished-controller", &|informers, queue| Arc::new(ttl::Ttl::start(informers, queue)));
     drive("endpoint-controller", &|informers, queue| Arc::new(endpoints::EndpointsController::start(informers, queue)));
