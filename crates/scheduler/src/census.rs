@@ -14,9 +14,9 @@ use std::sync::Arc;
 use api::indexes::INDEX;
 
 use crate::class::Class;
-use crate::cluster::NodeIndex;
 use crate::marks::{Labels, Marks};
-use crate::rule::Rule;
+use crate::node::NodeIndex;
+use crate::rule::{Demand, Rule};
 
 /// The address of a rule. The census keeps the rule, so no other gets this address in the meantime.
 pub type RuleId = usize;
@@ -77,6 +77,11 @@ impl Census {
 
     pub fn entries<'c>(&'c self, concerns: &'c Concerns) -> impl Iterator<Item = &'c Entry> {
         concerns.iter().filter_map(|id| self.entries.get(id))
+    }
+
+    /// The rules of a class with this demand that select a Pod with these marks.
+    pub fn selecting<'c>(&self, class: &'c Class, demand: Demand, marks: &Marks) -> impl Iterator<Item = &'c Arc<Rule>> {
+        class.rules.iter().filter(move |rule| rule.demand == demand && rule.means(marks, self.of_namespace(marks)))
     }
 
     /// `by` more Pods with this class and these marks are on the node.

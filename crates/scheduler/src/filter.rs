@@ -58,16 +58,19 @@ pub fn is_wanted(class: &Class, name: &str, offer: &Offer) -> bool {
 
 /// Whether there is room now: ports, number of Pods, resources.
 pub fn fits(class: &Class, offer: &Offer, load: &Load) -> bool {
-    ports_free(class, load)
+    class.requested.fits(&offer.allocatable, &load.requested)
+        && ports_free(class, load)
         && declared_port_conflict(class, offer, load).is_none()
-        && i128::from(load.pods) < offer.allocatable.get(resources::PODS)
-        && shortages(class, offer, load).is_empty()
+}
+
+/// The node's offer, if the node admits the Pod and has room for it now.
+pub fn with_room<'n>(class: &Class, node: &'n NodeState) -> Option<&'n Offer> {
+    node.offer.as_ref().filter(|offer| fits(class, offer, &node.load) && admits(class, &node.name, offer).is_ok())
 }
 
 /// All reasons against this node; empty when it would take the Pod.
 pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
-    // Such a node has not declared its labels or features either.
-    if !offer.allocatable.has(resources::PODS) {
+    if !offer.has_reported {
         return vec![NO_CAPACITY];
     }
     if let Err(reason) = admits(class, &node.name, offer) {
@@ -80,13 +83,24 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
         let rule = "a Pod with more than one container cannot share a declared port";
         return vec![Cow::Owned(format!("{PORTS} ({port}/{protocol} is in use, and {rule})"))];
     }
-    let mut reasons = Vec::new();
-    if i128::from(node.load.pods) >= offer.allocatable.get(resources::PODS) {
-        reasons.push(PODS);
-    }
-    reasons
-        .extend(shortages(class, offer, &node.load).into_iter().map(|name| Cow::Owned(format!("Insufficient {name}"))));
-    reasons
+    let amounts = class.requested.compared([&offer.allocatable, &node.load.requested]);
+    let short = amounts.filter(|(_, wanted, [allocatable, taken])| *wanted > allocatable - taken);
+    let reason = |name| if name == resources::PODS { PODS } else { Cow::Owned(format!("Insufficient {name}")) };
+    short.map(|(name, ..)| reason(name)).collect()
+}
+
+/// Whether the node admits the Pod once cordons and the taints for node conditions are gone.
+pub fn admits_when_healthy(class: &Class, name: &str, offer: &Offer) -> bool {
+    let mut lasting = offer.taints.iter().filter(|taint| !taint.key.starts_with("node.kubernetes.io/"));
+    lasting.all(|it| taint::first_untolerated(std::slice::from_ref(it), &class.tolerations).is_none())
+        && is_wanted(class, name, offer)
+        && node_features::missing(&class.node_features, &offer.features).is_none()
+}
+
+/// Whether the ports of two Pods keep them from sharing the node.
+pub fn ports_conflict(a: &Class, b: &Class, offer: &Offer) -> bool {
+    a.host_ports.iter().any(|port| b.host_ports.iter().any(|other| port.conflicts_with(other)))
+        || (!offer.has_pod_network && a.declared.conflict(&b.declared).is_some())
 }
 
 /// With the Pod network, only host ports conflict. Those include all ports that a `hostNetwork` Pod declares.
@@ -96,8 +110,4 @@ fn declared_port_conflict<'c>(class: &'c Class, offer: &Offer, load: &Load) -> O
 
 fn ports_free(class: &Class, load: &Load) -> bool {
     class.host_ports.iter().all(|port| !load.host_ports.iter().any(|taken| taken.conflicts_with(port)))
-}
-
-fn shortages<'c>(class: &'c Class, offer: &Offer, load: &Load) -> Vec<&'c str> {
-    class.requested.short_of(&offer.allocatable, &load.requested)
 }

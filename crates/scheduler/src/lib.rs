@@ -1,20 +1,17 @@
-//! The scheduler: gives each waiting Pod a node.
+//! The scheduler: assigns pending Pods to nodes. See docs/internals/scheduler.md.
 //!
 //! ```text
-//!  Pods, Nodes --watch--> cluster (nodes and what is placed on them)   \
-//!                         pending (who waits, in lines of equal Pods)  /--> decide::pass --> act: one Commit of many
-//!                             ^                                                                  binds, then events
-//!                             +---------------- binds that failed --------------------------------------+
+//!  informers --> Scheduler: cluster (nodes, Pods, holds) --> pass: reservations, decide, report --> act: Commits, events
+//!                           pending (queues)                       (all on one `trial`)              |
+//!                              ^                                                                     |
+//!                              +---------------------------- failed writes --------------------------+
 //! ```
 //!
-//! `cluster` and `pending` follow every change of Pods and Nodes. A placement counts as soon as it is decided, so a pass
-//! needn't wait until the one before is committed. Of several schedulers only the one that has the claim `scheduler` decides;
-//! its writes carry that claim, and the store refuses them once another scheduler has it. `filter` says which nodes take a Pod,
-//! `score` which of them takes it best. What Pods ask about each other is a `rule`. The `census` counts whom each rule is about, and
-//! `surroundings` is what comes of it for one Pod. `storage` follows claims and volumes, and `volume_needs` restricts the
-//! nodes of a Pod that has claims.
+//! [`scheduler::Scheduler`] is a pure state machine, and `service` runs it. Only the holder of the leader lock decides. Its
+//! writes carry a fencing token, so the store rejects them once another scheduler leads.
 
 pub mod act;
+pub mod backfill;
 pub mod census;
 pub mod class;
 pub mod cluster;
@@ -22,26 +19,48 @@ pub mod decide;
 pub mod diagnosis;
 pub mod domains;
 pub mod filter;
+pub mod fit_index;
+pub mod gang;
+pub mod gang_marks;
+pub mod gang_state;
+pub mod gang_writes;
+pub mod holds;
 pub mod marks;
 mod metrics;
 pub mod node;
+pub mod pace;
+pub mod pass;
 pub mod pending;
 pub mod pod;
 pub mod pool;
+pub mod preempt;
+pub mod preempt_plan;
+pub mod ranking;
+pub mod report;
+pub mod reservations;
+pub mod reserve;
 pub mod resources;
+pub mod round;
 pub mod rule;
+pub mod scheduler;
 pub mod score;
 mod service;
+pub mod settings;
 pub mod spread;
+pub mod stalls;
 pub mod storage;
 pub mod surroundings;
+pub mod trial;
 pub mod volume_needs;
 
 use client::{Client, SharedRegistry};
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-/// The claim that the active scheduler holds.
+pub use crate::score::Strategy;
+pub use crate::settings::Settings;
+
+/// The name of the leader lock.
 pub const CLAIM: &str = "scheduler";
 
 /// What a scheduler needs.
@@ -51,6 +70,7 @@ pub struct Config {
     pub holder: String,
     /// While true, the claim is taken from whoever has it.
     pub prefer: watch::Receiver<bool>,
+    pub settings: Settings,
     /// Where metrics are kept.
     pub metrics: SharedRegistry,
     /// Told when this scheduler knows all Pods and Nodes, whether it leads or not.
@@ -71,6 +91,14 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
 #[cfg(test)]
 mod pass_tests;
 #[cfg(test)]
+mod property_tests;
+#[cfg(test)]
+mod reservation_tests;
+#[cfg(test)]
 mod rules_tests;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod volume_tests;

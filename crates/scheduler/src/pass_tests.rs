@@ -1,74 +1,13 @@
 //! What a pass decides: named scenarios first, then what must hold for any cluster.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use api::proto::core_v1::{Container, ContainerPort, Node, NodeSpec, NodeStatus, Pod, PodSpec, ResourceRequirements};
-use api::proto::core_v1::{Taint, Toleration};
-use api::proto::meta_v1::ObjectMeta;
-use api::proto::resource::Quantity;
-use chrono::{DateTime, TimeDelta, Utc};
-use proptest::prelude::*;
+use api::proto::core_v1::{Container, ContainerPort, Node, Pod, PodSpec, ResourceRequirements, Taint, Toleration};
+use chrono::TimeDelta;
+use proptest::{prelude::ProptestConfig, prelude::prop, prop_assert, prop_assert_eq, prop_assume, proptest};
 
 use crate::class::Class;
-use crate::cluster::Cluster;
-use crate::decide::{PASS_LIMIT, pass};
-use crate::pending::{Pending, WaitingPod};
-use crate::pod::{Pools, SeenPod};
-
-fn amounts(list: &[(&str, &str)]) -> BTreeMap<String, Quantity> {
-    list.iter().map(|(name, amount)| ((*name).to_owned(), Quantity { string: (*amount).to_owned() })).collect()
-}
-
-pub(crate) fn node(name: &str, allocatable: &[(&str, &str)]) -> Node {
-    Node {
-        metadata: Some(ObjectMeta { name: name.into(), ..Default::default() }),
-        spec: Some(NodeSpec::default()),
-        status: Some(NodeStatus { allocatable: amounts(allocatable), ..Default::default() }),
-    }
-}
-
-pub(crate) fn pod(name: &str, requests: &[(&str, &str)]) -> Pod {
-    let container = Container {
-        resources: Some(ResourceRequirements { requests: amounts(requests), ..Default::default() }),
-        ..Default::default()
-    };
-    Pod {
-        metadata: Some(ObjectMeta { name: name.into(), uid: name.into(), ..Default::default() }),
-        spec: Some(PodSpec { containers: vec![container], ..Default::default() }),
-        status: None,
-    }
-}
-
-pub(crate) fn now() -> DateTime<Utc> {
-    DateTime::from_timestamp(1_800_000_000, 0).unwrap()
-}
-
-/// A cluster of these nodes, and these Pods that wait: as Pods of one template they share their class.
-pub(crate) fn world(nodes: &[Node], pods: Vec<Pod>) -> (Cluster, Pending) {
-    let mut cluster = Cluster::default();
-    for node in nodes {
-        cluster.node_changed(node);
-    }
-    let mut pending = Pending::default();
-    let mut pools = Pools::default();
-    for pod in pods {
-        let seen = SeenPod::of(pod.clone(), &mut pools);
-        pending.insert(WaitingPod::new(Arc::new(pod), seen.class, seen.marks, cluster.census()));
-    }
-    (cluster, pending)
-}
-
-/// Runs one pass and writes it down: `pod -> node`, and `pod: why not`.
-pub(crate) fn decide(nodes: &[Node], pods: Vec<Pod>) -> Vec<String> {
-    let (mut cluster, mut pending) = world(nodes, pods);
-    let pass = pass(&mut cluster, &mut pending, now());
-    let placed = pass.placements.iter().map(|placement| format!("{} -> {}", placement.pod.uid, placement.node));
-    let refused = pass.refusals.iter().map(|refusal| format!("{}: {}", refusal.pod.uid, refusal.message));
-    placed.chain(refused).collect()
-}
-
-pub(crate) const ROOMY: &[(&str, &str)] = &[("cpu", "4"), ("memory", "8Gi"), ("pods", "110")];
+use crate::pass::PASS_LIMIT;
+use crate::testing::{ROOMY, World, amounts, decide, node, now, on, pod, world};
+use crate::{Settings, Strategy};
 
 #[test]
 fn pods_spread_over_equal_nodes() {
@@ -123,30 +62,29 @@ fn a_pod_with_several_containers_shares_no_declared_port() {
     for (first, second) in shapes.iter().flat_map(|first| shapes.map(|second| (*first, second))) {
         let pods = |protocol| vec![shaped("a", first, "TCP"), shaped("b", second, protocol)];
         assert_eq!(decide(&[node("n", ROOMY)], pods("UDP")), ["a -> n", "b -> n"]);
-        let (mut cluster, mut pending) = world(&[node("n", ROOMY)], pods("TCP"));
-        let outcome = pass(&mut cluster, &mut pending, now());
+        let mut scene = world(&[node("n", ROOMY)], pods("TCP"));
+        let outcome = scene.pass(now());
         if (first, second) == ("single", "single") {
             assert_eq!(outcome.placements.len(), 2);
             continue;
         }
         assert!(outcome.refusals[0].message.contains("80/TCP is in use"), "{first} {second}");
-        cluster.forget("a");
-        assert_eq!(pass(&mut cluster, &mut pending, now()).placements[0].pod.uid, "b");
+        scene.cluster.forget("a");
+        assert_eq!(&*scene.pass(now()).placements[0].pod.uid, "b");
     }
 }
 
 #[test]
 fn huge_requests_that_come_and_go_leave_the_sums_exact() {
     for resource in ["cpu", "memory"] {
-        let (mut cluster, mut pending) = world(&[node("n", ROOMY)], vec![pod("p", &[(resource, "500Gi")])]);
-        let mut pools = Pools::default();
+        let mut scene = world(&[node("n", ROOMY)], vec![pod("p", &[(resource, "500Gi")])]);
         for (name, amount) in [("small", "1"), ("a", "8Ei"), ("b", "8Ei"), ("c", "8Ei")] {
-            let seen = SeenPod::of(pod(name, &[(resource, amount)]), &mut pools);
-            cluster.place(name, "n", &seen.class, &seen.marks);
+            scene.see(on("n", pod(name, &[(resource, amount)])));
         }
-        ["a", "b", "c"].into_iter().for_each(|name| cluster.forget(name));
-        assert!(pass(&mut cluster, &mut pending, now()).placements.is_empty());
-        assert_eq!(cluster.node(0).load.requested.get(resource), if resource == "cpu" { 1000 } else { 1 });
+        ["a", "b", "c"].into_iter().for_each(|name| scene.cluster.forget(name));
+        assert!(scene.pass(now()).placements.is_empty());
+        let requested = &scene.cluster.node(0).load.requested;
+        assert_eq!((requested.cpu, requested.memory), if resource == "cpu" { (1000, 0) } else { (0, 1) });
     }
 }
 
@@ -201,27 +139,28 @@ fn a_selector_a_toleration_and_a_port_decide() {
 fn the_higher_priority_goes_first_and_a_freed_place_is_used() {
     let mut urgent = pod("urgent", &[]);
     urgent.spec.as_mut().unwrap().priority = Some(10);
-    let (mut cluster, mut pending) =
+    let mut scene =
         world(&[node("n1", &[("cpu", "1"), ("memory", "1Gi"), ("pods", "1")])], vec![pod("p", &[]), urgent]);
-    let first = pass(&mut cluster, &mut pending, now());
-    assert_eq!(first.placements[0].pod.uid, "urgent");
+    let first = scene.pass(now());
+    assert_eq!(&*first.placements[0].pod.uid, "urgent");
     assert_eq!(first.refusals[0].message.as_ref(), "0/1 nodes are available: 1 Too many pods.");
-    let again = pass(&mut cluster, &mut pending, now());
+    let again = scene.pass(now());
     assert!(again.placements.is_empty() && again.refusals.is_empty(), "told once");
-    cluster.forget("urgent");
-    assert_eq!(pass(&mut cluster, &mut pending, now()).placements[0].pod.uid, "p");
+    scene.cluster.forget("urgent");
+    assert_eq!(&*scene.pass(now()).placements[0].pod.uid, "p");
 }
 
 #[test]
 fn another_reason_is_told_after_a_pause() {
-    let (mut cluster, mut pending) = world(&[], vec![pod("p", &[])]);
-    assert_eq!(pass(&mut cluster, &mut pending, now()).refusals.len(), 1);
-    cluster.node_changed(&node("full", &[("cpu", "1"), ("memory", "1Gi"), ("pods", "0")]));
-    let soon = pass(&mut cluster, &mut pending, now());
+    let mut scene = world(&[], vec![pod("p", &[])]);
+    assert_eq!(scene.pass(now()).refusals.len(), 1);
+    scene.cluster.node_changed(&node("full", &[("cpu", "1"), ("memory", "1Gi"), ("pods", "0")]));
+    let soon = scene.pass(now());
     assert!(soon.refusals.is_empty());
     let due = now() + TimeDelta::seconds(10);
-    assert_eq!(soon.report_at, Some(due));
-    let later = pass(&mut cluster, &mut pending, due);
+    assert!(soon.wake_at.is_some_and(|at| at <= due));
+    assert!(scene.pass(due - TimeDelta::seconds(1)).refusals.is_empty());
+    let later = scene.pass(due);
     assert_eq!(later.refusals[0].message.as_ref(), "0/1 nodes are available: 1 Too many pods.");
 }
 
@@ -244,7 +183,7 @@ fn a_request_is_the_most_that_is_needed_at_once() {
             overhead: amounts(&[("cpu", overhead)]),
             ..Default::default()
         };
-        assert_eq!(Class::new(&spec).requested.get("cpu"), expected);
+        assert_eq!(Class::new(&spec).requested.cpu, expected);
     }
 }
 
@@ -252,16 +191,81 @@ fn a_request_is_the_most_that_is_needed_at_once() {
 fn ten_thousand_pods_over_a_thousand_nodes_take_moments() {
     let nodes: Vec<Node> = (0..1_000).map(|index| node(&format!("n{index}"), ROOMY)).collect();
     let pods = (0..10_000).map(|index| pod(&format!("p{index}"), &[("cpu", "100m")])).collect();
-    let (mut cluster, mut pending) = world(&nodes, pods);
+    let mut scene = world(&nodes, pods);
     let started = std::time::Instant::now();
     let mut placed = 0;
-    while !pending.is_empty() {
-        placed += pass(&mut cluster, &mut pending, now()).placements.len();
+    while !scene.pending.is_empty() {
+        placed += scene.pass(now()).placements.len();
     }
     assert_eq!(placed, 10_000);
     // Generous: an unoptimised build on a busy machine. Each node x Pod comparison would take minutes.
     assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
-    assert!(cluster.offers().all(|(_, node, _)| node.load.pods == 10));
+    assert!(scene.cluster.offers().all(|(_, node, _)| node.pods.len() == 10));
+}
+
+fn packed(nodes: &[Node], pods: Vec<Pod>) -> Vec<String> {
+    let settings = Settings { strategy: Strategy::MostAllocated, ..Settings::default() };
+    World::new(settings, nodes, pods).pass(now()).placements.into_iter().map(|placement| placement.node).collect()
+}
+
+#[test]
+fn packing_fills_one_node_before_the_next() {
+    let nodes = [node("n1", ROOMY), node("n2", ROOMY), node("n3", ROOMY)];
+    let mut pods: Vec<Pod> = (0..5).map(|index| pod(&format!("p{index}"), &[("cpu", "1")])).collect();
+    pods.push(on("n2", pod("running", &[("cpu", "1")])));
+    assert_eq!(packed(&nodes, pods), ["n2", "n2", "n2", "n1", "n1"]);
+}
+
+#[test]
+fn packing_fills_gpus_first_and_keeps_other_pods_off_their_nodes() {
+    let with_gpus = [ROOMY, &[("nvidia.com/gpu", "4")]].concat();
+    let nodes = [node("g1", &with_gpus), node("g2", &with_gpus), node("plain", ROOMY)];
+    let pods = vec![
+        on("g1", pod("busy", &[("cpu", "3"), ("memory", "6Gi")])),
+        on("g2", pod("trains", &[("nvidia.com/gpu", "1")])),
+        pod("gpu", &[("nvidia.com/gpu", "1")]),
+        pod("cpu1", &[("cpu", "1")]),
+        pod("cpu2", &[("cpu", "3")]),
+        pod("cpu3", &[("cpu", "1")]),
+    ];
+    assert_eq!(packed(&nodes, pods), ["g2", "plain", "plain", "g1"]);
+}
+
+/// 6,000 Pods of 3,000 sizes, on nodes that take 16 at once.
+#[test]
+fn a_deep_backlog_costs_few_attempts_and_few_writes() {
+    let nodes: Vec<Node> = (0..4).map(|index| node(&format!("n{index}"), ROOMY)).collect();
+    let sized = |index| pod(&format!("p{index}"), &[("cpu", "1"), ("memory", &format!("{}Ki", 1 + index * 7 % 3_000))]);
+    let mut scene = world(&nodes, (0..6_000).map(sized).collect());
+    let mut running: std::collections::VecDeque<_> = scene.pass(now()).placements.into();
+    let (mut attempts, mut writes, mut time) = (0, 0, now());
+    for next in 16..6_000 {
+        time += TimeDelta::milliseconds(1);
+        scene.pod_gone(&running.pop_front().unwrap().pod.uid);
+        let pass = scene.pass(time);
+        assert_eq!(*pass.placements[0].pod.uid, format!("p{next}"), "in order");
+        (attempts, writes) = (attempts + pass.attempts, writes + pass.refusals.len());
+        running.extend(pass.placements);
+    }
+    assert!(attempts <= 2 * 6_000 && writes <= 6 * 20, "{attempts} attempts, {writes} writes");
+}
+
+#[test]
+fn every_pod_of_a_backlog_gets_the_present_reason_in_the_end() {
+    let sized = |index| pod(&format!("p{index}"), &[("cpu", "1"), ("memory", &format!("{}Ki", 1 + index % 300))]);
+    let mut scene = world(&[], (0..1_000).map(sized).collect());
+    let (mut time, mut told) = (now(), std::collections::HashMap::new());
+    for expected in ["no nodes available to schedule pods", "0/1 nodes are available: 1 Insufficient cpu."] {
+        let end = time + TimeDelta::seconds(25);
+        while time < end {
+            let pass = scene.pass(time);
+            time = if pass.is_empty() { pass.wake_at.unwrap() } else { time };
+            told.extend(pass.refusals.into_iter().map(|refusal| (refusal.pod.uid.clone(), refusal.message)));
+        }
+        assert_eq!(told.values().filter(|message| ***message == *expected).count(), 1_000);
+        scene.cluster.node_changed(&node("n", ROOMY));
+        scene.see(on("n", pod("running", &[("cpu", "4")])));
+    }
 }
 
 proptest! {
@@ -283,25 +287,25 @@ proptest! {
             pod.spec.as_mut().unwrap().priority = Some(*priority);
             pod
         }).collect();
-        let (mut cluster, mut pending) = world(&nodes, pods);
-        let pass = pass(&mut cluster, &mut pending, now());
-        prop_assert_eq!(pass.placements.len() + pending.len(), count);
-        for (_, node, offer) in cluster.offers() {
-            prop_assert!(i128::from(node.load.pods) <= offer.allocatable.get("pods"));
-            prop_assert!(node.load.requested.get("cpu") <= offer.allocatable.get("cpu"));
+        let mut scene = world(&nodes, pods);
+        let pass = scene.pass(now());
+        prop_assert_eq!(pass.placements.len() + scene.pending.len(), count);
+        for (_, node, offer) in scene.cluster.offers() {
+            prop_assert!(node.pods.len() as i128 <= offer.allocatable.pods);
+            prop_assert!(node.load.requested.cpu <= offer.allocatable.cpu);
         }
-        for (_, _, waiting) in pending.heads() {
-            for (_, node, offer) in cluster.offers() {
+        for (_, waiting) in scene.pending.heads(None) {
+            for (_, node, offer) in scene.cluster.offers() {
                 prop_assert!(!crate::filter::fits(&waiting.class, offer, &node.load));
             }
         }
         // Taking everything back leaves nothing behind.
         for placement in &pass.placements {
-            cluster.forget(&placement.pod.uid);
+            scene.cluster.forget(&placement.pod.uid);
         }
-        for (_, node, _) in cluster.offers() {
-            prop_assert_eq!(node.load.pods, 0);
-            prop_assert_eq!(node.load.requested.get("cpu"), 0);
+        for (_, node, _) in scene.cluster.offers() {
+            prop_assert_eq!(node.pods.len(), 0);
+            prop_assert_eq!(node.load.requested.cpu, 0);
         }
     }
 }

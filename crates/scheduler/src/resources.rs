@@ -11,43 +11,70 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 
 use api::proto::core_v1::{Container, PodSpec};
 use api::proto::resource::Quantity;
 use api::quantity;
+use parking_lot::Mutex;
+
+use crate::pool::Pool;
 
 pub const CPU: &str = "cpu";
 pub const MEMORY: &str = "memory";
-/// How many Pods a node takes at most; a node that doesn't say takes none, as in Kubernetes.
+/// The number of Pods. A node that does not state it takes none, as in Kubernetes.
 pub const PODS: &str = "pods";
 
-/// What a container without a request is taken to use when nodes are compared (never when they are filtered):
-/// Kubernetes' own figures, so that Pods without requests spread instead of piling up.
-const UNSTATED: [(&str, i128); 2] = [(CPU, 100), (MEMORY, 200 << 20)];
+/// What a container without a request is assumed to use when nodes are scored, but not when they are filtered. These are
+/// Kubernetes' figures, which make such Pods spread.
+const ASSUMED_CPU: i128 = 100;
+const ASSUMED_MEMORY: i128 = 200 << 20;
 
-/// Amounts by resource name. What isn't there is 0.
+/// Resource names are interned, so they are compared by address.
+static NAMES: LazyLock<Mutex<Pool<String>>> = LazyLock::new(Mutex::default);
+
+/// The name of a resource other than CPU, memory and Pods.
+pub type Name = Arc<String>;
+
+/// Amounts of resources. A missing resource is 0.
 ///
 /// A single amount has at most 63 bits, so sums in 128 bits are exact: subtracting a Pod's request always undoes adding it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Resources(BTreeMap<String, i128>);
+pub struct Resources {
+    pub cpu: i128,
+    pub memory: i128,
+    pub pods: i128,
+    /// Sorted by the address of the name, without zeros.
+    other: Vec<(Name, i128)>,
+}
 
 impl Resources {
-    /// Reads a resource list as it stands in a manifest. What is unreadable or negative counts as 0: validation rejects it.
+    /// Parses a resource list. An invalid or negative amount counts as 0; validation rejects it.
     pub fn from_list(list: &BTreeMap<String, Quantity>) -> Self {
-        let amount = |name: &str, listed| match name {
-            CPU => quantity::milli_value(listed).unwrap_or_default(),
-            _ => quantity::value(listed).unwrap_or_default(),
-        };
-        Resources(list.iter().map(|(name, listed)| (name.clone(), i128::from(amount(name, listed).max(0)))).collect())
+        let mut resources = Self::default();
+        for (name, listed) in list {
+            let amount = if name == CPU { quantity::milli_value(listed) } else { quantity::value(listed) };
+            let amount = i128::from(amount.unwrap_or_default().max(0));
+            match name.as_str() {
+                CPU => resources.cpu = amount,
+                MEMORY => resources.memory = amount,
+                PODS => resources.pods = amount,
+                _ if amount == 0 => {}
+                _ => resources.other.push((NAMES.lock().get(name.clone().into_bytes(), || name.clone()), amount)),
+            }
+        }
+        resources.other.sort_unstable_by_key(|(name, _)| Arc::as_ptr(name));
+        resources
     }
 
-    pub fn get(&self, name: &str) -> i128 {
-        self.0.get(name).copied().unwrap_or_default()
+    /// The amount of a resource other than CPU, memory and Pods.
+    pub fn get(&self, name: &Name) -> i128 {
+        self.position(name).map_or(0, |index| self.other[index].1)
     }
 
-    /// Whether an amount was stated, even if it is 0.
-    pub fn has(&self, name: &str) -> bool {
-        self.0.contains_key(name)
+    /// The extended resources, such as GPUs.
+    pub fn extended(&self) -> impl Iterator<Item = &(Name, i128)> {
+        self.other.iter().filter(|(name, _)| name.contains('/'))
     }
 
     pub fn add(&mut self, other: &Self) {
@@ -58,26 +85,60 @@ impl Resources {
         self.combine(other, |own, other| own - other);
     }
 
-    /// The larger of both, resource by resource.
+    /// Takes the larger amount of each resource.
     pub fn raise_to(&mut self, other: &Self) {
         self.combine(other, i128::max);
     }
 
-    fn combine(&mut self, other: &Self, with: fn(i128, i128) -> i128) {
-        for (name, amount) in &other.0 {
-            match self.0.get_mut(name) {
-                Some(own) => *own = with(*own, *amount),
-                None => drop(self.0.insert(name.clone(), with(0, *amount))),
-            }
-        }
+    /// Takes the smaller amount of each resource.
+    pub fn lower_to(&mut self, other: &Self) {
+        self.cpu = self.cpu.min(other.cpu);
+        self.memory = self.memory.min(other.memory);
+        self.pods = self.pods.min(other.pods);
+        self.other.retain_mut(|(name, amount)| {
+            *amount = other.get(name).min(*amount);
+            *amount != 0
+        });
     }
 
-    /// The names of the resources of which `self` (a request) wants more than is left of `allocatable`. A resource that is not
-    /// asked for is never short, even where more of it is taken than there is.
-    pub fn short_of<'a>(&'a self, allocatable: &Self, taken: &Self) -> Vec<&'a str> {
-        let wanted = self.0.iter().filter(|(_, amount)| **amount > 0);
-        let short = wanted.filter(|(name, amount)| **amount > allocatable.get(name) - taken.get(name));
-        short.map(|(name, _)| name.as_str()).collect()
+    /// Whether this request fits in what `taken` leaves of `allocatable`. A resource that is not requested is never
+    /// short, even where it is overcommitted.
+    pub fn fits(&self, allocatable: &Self, taken: &Self) -> bool {
+        (self.cpu == 0 || self.cpu <= allocatable.cpu - taken.cpu)
+            && (self.memory == 0 || self.memory <= allocatable.memory - taken.memory)
+            && (self.pods == 0 || self.pods <= allocatable.pods - taken.pods)
+            && self.other.iter().all(|(name, amount)| *amount <= allocatable.get(name) - taken.get(name))
+    }
+
+    /// Each requested resource: its name, the request, and its amounts in `others`.
+    pub fn compared<'a, const N: usize>(
+        &'a self,
+        others: [&'a Self; N],
+    ) -> impl Iterator<Item = (&'a str, i128, [i128; N])> {
+        let common = [
+            (CPU, self.cpu, others.map(|other| other.cpu)),
+            (MEMORY, self.memory, others.map(|other| other.memory)),
+            (PODS, self.pods, others.map(|other| other.pods)),
+        ];
+        let rest = self.other.iter().map(move |(name, amount)| (name.as_str(), *amount, others.map(|it| it.get(name))));
+        common.into_iter().chain(rest).filter(|(_, amount, _)| *amount > 0)
+    }
+
+    fn position(&self, name: &Name) -> Result<usize, usize> {
+        self.other.binary_search_by_key(&Arc::as_ptr(name), |(known, _)| Arc::as_ptr(known))
+    }
+
+    fn combine(&mut self, other: &Self, with: impl Fn(i128, i128) -> i128) {
+        self.cpu = with(self.cpu, other.cpu);
+        self.memory = with(self.memory, other.memory);
+        self.pods = with(self.pods, other.pods);
+        for (name, amount) in &other.other {
+            match self.position(name) {
+                Ok(index) => self.other[index].1 = with(self.other[index].1, *amount),
+                Err(index) => self.other.insert(index, (Arc::clone(name), with(0, *amount))),
+            }
+        }
+        self.other.retain(|(_, amount)| *amount != 0);
     }
 }
 
@@ -91,8 +152,12 @@ pub fn requested(spec: &PodSpec) -> Resources {
 pub fn expected(spec: &PodSpec) -> Resources {
     peak(spec, |container| {
         let mut resources = requests_of(container);
-        for (name, amount) in UNSTATED {
-            resources.0.entry(name.to_owned()).or_insert(amount);
+        let states = |name| container.resources.as_ref().is_some_and(|stated| stated.requests.contains_key(name));
+        if !states(CPU) {
+            resources.cpu = ASSUMED_CPU;
+        }
+        if !states(MEMORY) {
+            resources.memory = ASSUMED_MEMORY;
         }
         resources
     })
@@ -114,9 +179,17 @@ fn peak(spec: &PodSpec, requests: impl Fn(&Container) -> Resources) -> Resources
         together.add(&requests(container));
     }
     most.raise_to(&together);
-    let stated = spec.resources.as_ref().map(|whole| Resources::from_list(&whole.requests)).unwrap_or_default();
-    most.0.extend(stated.0.into_iter().filter(|(name, _)| [CPU, MEMORY].contains(&name.as_str())));
+    if let Some(whole) = &spec.resources {
+        let stated = Resources::from_list(&whole.requests);
+        if whole.requests.contains_key(CPU) {
+            most.cpu = stated.cpu;
+        }
+        if whole.requests.contains_key(MEMORY) {
+            most.memory = stated.memory;
+        }
+    }
     most.add(&Resources::from_list(&spec.overhead));
+    most.pods = 1;
     most
 }
 

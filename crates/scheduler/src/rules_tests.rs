@@ -5,11 +5,9 @@ use api::proto::core_v1::{Node, Pod, Taint};
 use api::proto::json;
 use proptest::prelude::*;
 
-use crate::decide::pass;
 use crate::marks::Labels;
-use crate::pass_tests::{ROOMY, decide, node, now, pod, world};
-use crate::pending::WaitingPod;
 use crate::pod::{Pools, SeenPod};
+use crate::testing::{ROOMY, World, decide, node, now, on, pod, world};
 
 /// A node of a zone; without a zone it has no such label.
 fn in_zone(name: &str, zone: &str) -> Node {
@@ -178,9 +176,9 @@ fn rules_reach_other_namespaces_where_they_say_so() {
     let is_refused = |scope: &str| {
         let mut other = app("web", "web", "");
         other.metadata.as_mut().unwrap().namespace = "other".into();
-        let (mut cluster, mut pending) = world(&zones()[..1], vec![other, app("p", "x", &far(scope))]);
-        cluster.namespace_changed("other", Labels::from([("team".into(), "red".into())]));
-        pass(&mut cluster, &mut pending, now()).placements.len() == 1
+        let mut scene = world(&zones()[..1], vec![other, app("p", "x", &far(scope))]);
+        scene.cluster.namespace_changed("other", Labels::from([("team".into(), "red".into())]));
+        scene.pass(now()).placements.len() == 1
     };
     assert!(!is_refused(""));
     assert!(is_refused(r#""namespaces": ["other"], "#));
@@ -195,11 +193,11 @@ fn a_namespace_may_be_labelled_while_its_pods_run() {
     let far = must("podAntiAffinity", "web", "host").replace(r#"{"topologyKey"#, scope);
     let mut other = app("web", "web", "");
     other.metadata.as_mut().unwrap().namespace = "other".into();
-    let (mut cluster, mut pending) = world(&zones()[..1], vec![other, app("p", "x", &far)]);
+    let mut scene = world(&zones()[..1], vec![other, app("p", "x", &far)]);
     let mut placed_with = |labels: &[(&str, &str)]| -> Vec<String> {
         let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        cluster.namespace_changed("other", labels);
-        pass(&mut cluster, &mut pending, now()).placements.into_iter().map(|placement| placement.pod.uid).collect()
+        scene.cluster.namespace_changed("other", labels);
+        placed(&mut scene)
     };
     assert_eq!(placed_with(&[("team", "red")]), ["web"]);
     assert_eq!(placed_with(&[("team", "red"), ("size", "s")]), [""; 0]);
@@ -209,32 +207,25 @@ fn a_namespace_may_be_labelled_while_its_pods_run() {
 /// Who runs is counted before, while and after a rule about it is known. Who leaves counts no more where Pods are spread.
 #[test]
 fn pods_that_run_are_counted_as_they_come_change_and_go() {
-    let (mut cluster, mut pending) = world(&zones()[..1], vec![]);
-    let mut pools = Pools::default();
-    let mut web = app("web", "web", "");
-    web.spec.as_mut().unwrap().node_name = "a1".into();
-    let mut runs = |cluster: &mut crate::cluster::Cluster, pod: &Pod| {
-        let seen = SeenPod::of(pod.clone(), &mut pools);
-        cluster.place(&seen.uid, "a1", &seen.class, &seen.marks);
-    };
-    runs(&mut cluster, &web);
+    let mut scene = world(&zones()[..1], vec![]);
+    let mut web = on("a1", app("web", "web", ""));
+    scene.see(web.clone());
     let even = spread("web", "host", "DoNotSchedule", r#", "minDomains": 2"#);
     for (name, rules) in [("far", must("podAntiAffinity", "web", "host")), ("even", even)] {
-        let pod = app(name, "web", &rules);
-        let seen = SeenPod::of(pod.clone(), &mut Pools::default());
-        pending.insert(WaitingPod::new(pod.into(), seen.class, seen.marks, cluster.census()));
+        scene.see(app(name, "web", &rules));
     }
-    let mut placed = |cluster: &mut crate::cluster::Cluster| -> Vec<String> {
-        pass(cluster, &mut pending, now()).placements.into_iter().map(|placement| placement.pod.uid).collect()
-    };
-    assert_eq!(placed(&mut cluster), [""; 0]);
+    assert_eq!(placed(&mut scene), [""; 0]);
     web.metadata.as_mut().unwrap().deletion_timestamp = Some(api::time::to_time(now()));
-    runs(&mut cluster, &web);
-    assert_eq!(placed(&mut cluster), ["even"]);
-    cluster.forget("even");
+    scene.see(web.clone());
+    assert_eq!(placed(&mut scene), ["even"]);
+    scene.cluster.forget("even");
     web.metadata.as_mut().unwrap().labels.clear();
-    runs(&mut cluster, &web);
-    assert_eq!(placed(&mut cluster), ["far"]);
+    scene.see(web);
+    assert_eq!(placed(&mut scene), ["far"]);
+}
+
+fn placed(scene: &mut World) -> Vec<String> {
+    scene.pass(now()).placements.iter().map(|placement| placement.pod.uid.to_string()).collect()
 }
 
 #[test]
@@ -244,14 +235,14 @@ fn a_thousand_pods_with_rules_take_moments() {
     let even = spread("web", "zone", "DoNotSchedule", "");
     let rules = format!("{}, {}", far.strip_suffix('}').unwrap(), even.strip_prefix('{').unwrap());
     let pods = (0..1_000).map(|index| app(&format!("p{index}"), "web", &rules)).collect();
-    let (mut cluster, mut pending) = world(&nodes, pods);
+    let mut scene = world(&nodes, pods);
     let started = std::time::Instant::now();
-    while !pending.is_empty() {
-        assert!(!pass(&mut cluster, &mut pending, now()).placements.is_empty());
+    while !scene.pending.is_empty() {
+        assert!(!scene.pass(now()).placements.is_empty());
     }
     // Generous: an unoptimised build on a busy machine.
     assert!(started.elapsed().as_secs() < 30, "{:?}", started.elapsed());
-    assert!(cluster.offers().all(|(_, node, _)| node.load.pods == 1));
+    assert!(scene.cluster.offers().all(|(_, node, _)| node.pods.len() == 1));
 }
 
 /// Each Pod has a rule of its own, so each stands in a line of its own.
@@ -262,11 +253,11 @@ fn a_full_cluster_tells_thousands_of_rules_in_moments() {
         let name = format!("p{index}");
         app(&name, &name, &spread(&name, "zone", "DoNotSchedule", ""))
     });
-    let (mut cluster, mut pending) = world(&nodes, pods.collect());
+    let mut scene = world(&nodes, pods.collect());
     let started = std::time::Instant::now();
     let mut told = 0;
     while told < 2_000 {
-        let pass = pass(&mut cluster, &mut pending, now());
+        let pass = scene.pass(now());
         assert_eq!(pass.refusals[0].message.as_ref(), "0/1000 nodes are available: 1000 Too many pods.");
         told += pass.refusals.len();
     }
@@ -351,10 +342,10 @@ proptest! {
             _ => String::new(),
         };
         let named = pods.iter().enumerate().map(|(index, asks)| app(&index.to_string(), asks.app, &of(asks))).collect();
-        let (mut cluster, mut pending) = world(&nodes, named);
+        let mut scene = world(&nodes, named);
         let mut there: Vec<(Asks, Node)> = Vec::new();
         loop {
-            let pass = pass(&mut cluster, &mut pending, now());
+            let pass = scene.pass(now());
             for placement in &pass.placements {
                 let asks = pods[placement.pod.uid.parse::<usize>().unwrap()];
                 let node = nodes.iter().find(|node| node.name() == placement.node).unwrap();
@@ -365,8 +356,8 @@ proptest! {
                 break;
             }
         }
-        prop_assert_eq!(there.len() + pending.len(), pods.len());
-        for (_, _, waiting) in pending.heads() {
+        prop_assert_eq!(there.len() + scene.pending.len(), pods.len());
+        for (_, waiting) in scene.pending.heads(None) {
             let asks = pods[waiting.uid.parse::<usize>().unwrap()];
             for node in &nodes {
                 prop_assert!(!may_go(asks, node, &nodes, &there), "{asks:?} could go to {}", node.name());

@@ -1,15 +1,19 @@
-//! Which of the nodes that take a Pod takes it best.
-//!
-//! A node's score falls as Pods are placed on it, and never rises: `decide` relies on that. So Kubernetes' score for balanced
-//! allocation can't be used here. What other Pods add to it is worked out for each Pod anew, in `surroundings`.
-
-use std::cmp::Reverse;
+//! Scores the nodes that fit a Pod. Inter-Pod affinity and topology spread add their points in `surroundings`.
 
 use crate::class::Class;
 use crate::node::{Load, Offer};
-use crate::resources::{CPU, MEMORY};
 use api::selector::node as affinity;
 use api::taint;
+
+/// Which nodes are preferred by their allocation. The names are kube-scheduler's.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Strategy {
+    /// Spreads Pods.
+    #[default]
+    LeastAllocated,
+    /// Packs Pods, and keeps them off nodes with extended resources that they do not request.
+    MostAllocated,
+}
 
 /// Ordered by what counts first. Larger is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,19 +23,23 @@ pub struct Score {
     has_ports: bool,
     /// Weighed sum of preferences and free share, as Kubernetes weighs its plugins, in thousandths of a point.
     points: i64,
-    /// Among equals the node with the fewest Pods, so that Pods spread.
-    fewest_pods: Reverse<i64>,
+    /// The number of Pods on the node when packing, and its negative when spreading.
+    tie_break: i64,
 }
 
 /// Kubernetes' weights of the plugins that we have.
 const WEIGHT_TAINTS: i64 = 3;
 const WEIGHT_AFFINITY: i64 = 2;
-const WEIGHT_FREE: i64 = 1;
 pub const WEIGHT_COMPANY: i64 = 2;
 pub const WEIGHT_SPREAD: i64 = 2;
 
 /// A plugin gives at most 100 points.
 pub const MOST: i64 = 100_000;
+
+/// When packing, an extended resource weighs this many times as much as CPU or memory, so that devices are packed first.
+const WEIGHT_EXTENDED: i64 = 20;
+/// For each extended resource that the Pod would not use. It outweighs any allocation, but not a preferred node affinity.
+const UNUSED_EXTENDED_PENALTY: i64 = MOST * 3 / 2;
 
 impl Score {
     pub fn plus(self, points: i64) -> Self {
@@ -55,7 +63,7 @@ pub fn leaning(class: &Class, name: &str, offer: &Offer) -> Leaning {
 }
 
 /// The largest raw figures among the candidates, to scale by.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Scale {
     preference: i64,
     discouraging: i64,
@@ -68,15 +76,36 @@ impl Scale {
     }
 }
 
-pub fn score(class: &Class, offer: &Offer, load: &Load, leaning: Leaning, scale: Scale) -> Score {
+pub fn score(class: &Class, offer: &Offer, load: &Load, leaning: Leaning, scale: Scale, strategy: Strategy) -> Score {
     let preferred = share(leaning.preference, scale.preference);
     let encouraged = MOST - share(leaning.discouraging, scale.discouraging);
-    let free = |name| free_share(offer.allocatable.get(name), load.expected.get(name), class.expected.get(name));
+    let free = free_share(offer.allocatable.cpu, load.expected.cpu, class.expected.cpu)
+        + free_share(offer.allocatable.memory, load.expected.memory, class.expected.memory);
+    let pods = load.requested.pods as i64;
+    let (allocation, tie_break) = match strategy {
+        Strategy::LeastAllocated => (free / 2, -pods),
+        Strategy::MostAllocated => (packing(class, offer, load, 2 * MOST - free), pods),
+    };
     Score {
         has_ports: offer.has_pod_network || !class.declared.ports.iter().any(|port| load.listeners.contains_key(port)),
-        points: WEIGHT_AFFINITY * preferred + WEIGHT_TAINTS * encouraged + WEIGHT_FREE * (free(CPU) + free(MEMORY)) / 2,
-        fewest_pods: Reverse(load.pods),
+        points: WEIGHT_AFFINITY * preferred + WEIGHT_TAINTS * encouraged + allocation,
+        tie_break,
     }
+}
+
+/// The weighted mean of the node's allocated shares, less the penalties. `used` is the sum of the shares of CPU and memory.
+fn packing(class: &Class, offer: &Offer, load: &Load, mut used: i64) -> i64 {
+    let (mut weights, mut penalty) = (2, 0);
+    for (name, allocatable) in offer.allocatable.extended() {
+        match class.requested.get(name) {
+            0 => penalty += UNUSED_EXTENDED_PENALTY,
+            wanted => {
+                used += WEIGHT_EXTENDED * (MOST - free_share(*allocatable, load.requested.get(name), wanted));
+                weights += WEIGHT_EXTENDED;
+            }
+        }
+    }
+    used / weights - penalty
 }
 
 /// What would be left with the Pod on it, as a share of what the node has.

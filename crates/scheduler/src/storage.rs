@@ -9,7 +9,7 @@ use api::proto::storage_v1::StorageClass;
 use api::volumes::{self, Binding};
 
 use crate::class::ClaimUse;
-use crate::cluster::NodeIndex;
+use crate::node::NodeIndex;
 
 /// How many placed Pods use one claim on each node.
 pub type Users = HashMap<NodeIndex, usize>;
@@ -29,12 +29,35 @@ pub struct Storage {
     binding: HashMap<String, String>,
 }
 
+/// The objects that an assumed binding has replaced.
+#[derive(Debug)]
+pub struct Assumed {
+    claim_key: String,
+    claim: Option<Arc<PersistentVolumeClaim>>,
+    volume_name: String,
+    volume: Option<Arc<PersistentVolume>>,
+}
+
 impl Storage {
     pub fn claim_changed(&mut self, key: &str, new: Option<Arc<PersistentVolumeClaim>>) {
         if let Some(old) = self.claims.remove(key) {
             self.binding.remove(old.uid());
         }
         self.claims.extend(new.map(|claim| (key.to_owned(), claim)));
+    }
+
+    /// Shows the claim and the volume as bound, until [`Storage::revert`] is called with the result.
+    pub fn assume(&mut self, binding: &Binding) -> Assumed {
+        let (claim_key, volume_name) = (binding.claim.key(), binding.volume.name().to_owned());
+        let (claim, volume) = (self.claims.get(&claim_key).cloned(), self.volumes.get(&volume_name).cloned());
+        self.claim_changed(&claim_key, Some(Arc::new(binding.claim.clone())));
+        self.volume_changed(&volume_name, Some(Arc::new(binding.volume.clone())));
+        Assumed { claim_key, claim, volume_name, volume }
+    }
+
+    pub fn revert(&mut self, assumed: Assumed) {
+        self.claim_changed(&assumed.claim_key, assumed.claim);
+        self.volume_changed(&assumed.volume_name, assumed.volume);
     }
 
     pub fn volume_changed(&mut self, name: &str, new: Option<Arc<PersistentVolume>>) {
@@ -67,12 +90,7 @@ impl Storage {
         }
     }
 
-    /// The Pod has ended, is gone, or its bind has failed.
-    pub fn remove_user(&mut self, pod_uid: &str, claims: &[ClaimUse], node: NodeIndex) {
-        if claims.is_empty() {
-            return;
-        }
-        self.binding.retain(|_, pod| pod != pod_uid);
+    pub fn remove_user(&mut self, claims: &[ClaimUse], node: NodeIndex) {
         for claim in claims {
             let Some(users) = self.users.get_mut(&claim.key) else { continue };
             decrement(users, &node);
@@ -91,6 +109,11 @@ impl Storage {
                 self.binding.insert(uid.to_owned(), pod_uid.to_owned());
             }
         }
+    }
+
+    /// The Pod has ended or is gone, or its bind has failed.
+    pub fn abort_binding(&mut self, pod_uid: &str) {
+        self.binding.retain(|_, pod| pod != pod_uid);
     }
 
     pub fn is_binding(&self, uid: &str) -> bool {

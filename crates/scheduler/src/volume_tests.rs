@@ -8,10 +8,9 @@ use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::volumes::{self, Binding};
 use chrono::TimeDelta;
 
-use crate::cluster::Cluster;
-use crate::decide::{Pass, pass};
-use crate::pass_tests::{ROOMY, decide, node, now, world};
-use crate::pending::Pending;
+use crate::pass::Pass;
+use crate::testing::{ROOMY, World, decide, node, now, world};
+use crate::trial::Trial;
 
 /// Decodes JSON that is written with single quotes.
 fn parse<K: Kind>(json: &str) -> K {
@@ -36,15 +35,14 @@ fn user(name: &str, claims: &[&str]) -> Pod {
 }
 
 struct Scene {
-    cluster: Cluster,
-    pending: Pending,
+    world: World,
 }
 
 impl Scene {
     /// Nodes `n1` and `n2`, and a WaitForFirstConsumer class for each provisioner.
     fn new(pods: Vec<Pod>) -> Scene {
         let nodes = ["n1", "n2"].map(|name| node_with(name, api::node_features::PERSISTENT_VOLUMES));
-        let (mut cluster, pending) = world(&nodes, pods);
+        let mut world = world(&nodes, pods);
         let provisioners = [
             ("local", volumes::LOCAL_PROVISIONER),
             ("shared", volumes::SHARED_PROVISIONER),
@@ -53,9 +51,9 @@ impl Scene {
         for (name, provisioner) in provisioners {
             let rest = "'parameters':{'path':'/mnt'},'volumeBindingMode':'WaitForFirstConsumer'";
             let class = parse(&format!("{{'metadata':{{'name':'{name}'}},'provisioner':'{provisioner}',{rest}}}"));
-            cluster.storage_mut().class_changed(name, Some(Arc::new(class)));
+            world.cluster.storage_mut().class_changed(name, Some(Arc::new(class)));
         }
-        Scene { cluster, pending }
+        Scene { world }
     }
 
     fn claim(mut self, name: &str, class: &str, mode: &str) -> Scene {
@@ -64,7 +62,7 @@ impl Scene {
         );
         let claim: PersistentVolumeClaim =
             parse(&format!("{{'metadata':{{'namespace':'ns','name':'{name}','uid':'{name}'}},'spec':{{{spec}}}}}"));
-        self.cluster.storage_mut().claim_changed(&claim.key(), Some(Arc::new(claim)));
+        self.world.cluster.storage_mut().claim_changed(&claim.key(), Some(Arc::new(claim)));
         self
     }
 
@@ -76,12 +74,12 @@ impl Scene {
         );
         let volume: PersistentVolume =
             parse(&format!("{{'metadata':{{'name':'{name}','uid':'{name}'}},'spec':{{{spec}}}}}"));
-        self.cluster.storage_mut().volume_changed(name, Some(Arc::new(volume)));
+        self.world.cluster.storage_mut().volume_changed(name, Some(Arc::new(volume)));
         self
     }
 
     fn pass(&mut self) -> Pass {
-        pass(&mut self.cluster, &mut self.pending, now())
+        self.world.pass(now())
     }
 
     /// Runs a pass, lets the informers report its bindings, and returns its decisions.
@@ -92,7 +90,7 @@ impl Scene {
             let names: String = placement.bindings.iter().map(|it| format!(" +{}", it.volume.name())).collect();
             lines.push(format!("{} -> {}{names}", placement.pod.uid, placement.node));
             for Binding { claim, volume, .. } in placement.bindings {
-                let storage = self.cluster.storage_mut();
+                let storage = self.world.cluster.storage_mut();
                 storage.claim_changed(&claim.key(), Some(Arc::new(claim)));
                 storage.volume_changed(&volume.key(), Some(Arc::new(volume)));
             }
@@ -127,7 +125,7 @@ fn a_single_pod_claim_passes_on_when_its_pod_ends() {
     let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "shared", "ReadWriteOncePod");
     scene.step();
     scene.assert_refuses("2 node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod");
-    scene.cluster.forget("a");
+    scene.world.cluster.forget("a");
     assert_eq!(scene.step(), ["b -> n1"]);
 }
 
@@ -136,7 +134,7 @@ fn a_failed_binding_is_made_again_by_the_next_pod() {
     let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
     assert_eq!(scene.pass().placements.len(), 1);
     assert!(scene.step().is_empty(), "the binding is in flight");
-    scene.cluster.forget("a");
+    scene.world.cluster.forget("a");
     assert_eq!(scene.step(), ["b -> n1 +pvc-c"]);
 }
 
@@ -163,7 +161,7 @@ fn a_blocked_pod_is_told_what_to_do() {
 
     let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
     scene.step();
-    scene.cluster.node_gone("n1");
+    scene.world.cluster.node_gone("n1");
     scene.assert_refuses("is on node n1, which has been deleted");
 }
 
@@ -171,14 +169,29 @@ fn a_blocked_pod_is_told_what_to_do() {
 fn a_missing_claim_is_not_reported_for_a_new_pod() {
     let mut pod = user("a", &["c"]);
     pod.metadata.as_mut().unwrap().creation_timestamp = Some(api::time::to_time(now()));
-    let pass = Scene::new(vec![pod]).pass();
-    assert_eq!((pass.refusals.len(), pass.report_at), (0, Some(now() + TimeDelta::seconds(2))));
+    let mut scene = Scene::new(vec![pod]);
+    let (pass, due) = (scene.pass(), now() + TimeDelta::seconds(2));
+    assert!(pass.refusals.is_empty() && pass.wake_at.is_some_and(|at| at <= due));
+    assert_eq!(scene.world.pass(due).refusals.len(), 1);
+}
+
+#[test]
+fn a_trial_shows_its_bindings_to_later_pods_until_it_is_rolled_back() {
+    let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
+    let [a, b] = ["a", "b"].map(|uid| scene.world.pending.get(uid).unwrap().clone());
+    let mut trial = Trial::new(&mut scene.world.cluster, now());
+    assert_eq!(trial.place(&a, 1).bindings.len(), 1);
+    assert_eq!(trial.fitting(&b, &[0, 1]), [1]);
+    assert!(trial.place(&b, 1).bindings.is_empty());
+    drop(trial);
+    assert_eq!(scene.step(), ["a -> n1 +pvc-c"]);
 }
 
 #[test]
 fn an_older_agent_gets_no_pod_with_a_persistent_volume() {
     let pod = pod_with("a", "'volumes':[{'name':'v','nfs':{'server':'s','path':'/'}}]");
-    let expected = "a: 0/1 nodes are available: 1 node(s) need an agent upgrade to mount persistent volumes.";
+    let expected = "a: 0/1 nodes are available: 1 node(s) need an agent upgrade to mount persistent volumes. \
+                    It would not fit even if the nodes were empty.";
     assert_eq!(decide(&[node("old", ROOMY)], vec![pod]), [expected]);
 }
 

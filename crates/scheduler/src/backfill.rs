@@ -1,0 +1,127 @@
+//! Whether a Pod may use a node on which others hold room.
+//!
+//! It may if it cannot delay them: it ends before their expected start, or it takes only what they leave over.
+
+use std::collections::{HashMap, HashSet};
+
+use chrono::{DateTime, Utc};
+
+use crate::census::Census;
+use crate::class::Class;
+use crate::cluster::{Cluster, NodeIndex};
+use crate::filter;
+use crate::fit_index::{Rank, Summary};
+use crate::holds::{Hold, HoldKind};
+use crate::node::Offer;
+use crate::pending::WaitingPod;
+use crate::pod::SeenPod;
+use crate::resources::Resources;
+use crate::rule::Demand;
+
+/// A pending Pod, or a lower bound for several, as holds see it.
+#[derive(Debug, Clone, Copy)]
+pub struct Applicant<'a> {
+    pub owner: Option<&'a str>,
+    pub rank: Rank,
+    pub preemption_priority: i32,
+    /// Its latest end if it starts now.
+    pub end: Option<DateTime<Utc>>,
+    pub requested: &'a Resources,
+    /// `None` if its ports are not known.
+    pub class: Option<&'a Class>,
+}
+
+impl<'a> Applicant<'a> {
+    pub fn of(pod: &'a WaitingPod, now: DateTime<Utc>) -> Self {
+        Self {
+            owner: Some(pod.owner()),
+            rank: pod.rank,
+            preemption_priority: pod.preemption_priority,
+            end: pod.lifetime.end(now),
+            requested: &pod.class.requested,
+            class: Some(&pod.class),
+        }
+    }
+
+    pub fn of_summary(summary: &'a Summary, now: DateTime<Utc>) -> Self {
+        Self {
+            owner: None,
+            rank: summary.rank,
+            preemption_priority: summary.preemption_priority,
+            end: summary.lifetime.end(now),
+            requested: &summary.requested,
+            class: None,
+        }
+    }
+
+    /// Whether the holds on this node leave room for it. The caller checks that it fits beside the placed Pods.
+    pub fn is_permitted(&self, node: NodeIndex, cluster: &Cluster) -> bool {
+        let (state, holds) = (cluster.node(node), cluster.holds().on_node(node));
+        let Some(offer) = state.offer.as_ref().filter(|_| !holds.is_empty()) else { return true };
+        let (mut held, mut start) = (Resources::default(), Some(DateTime::<Utc>::MAX_UTC));
+        for hold in holds.iter().filter(|hold| self.must_respect(hold, cluster)) {
+            if self.class.is_some_and(|class| filter::ports_conflict(class, &hold.pod.class, offer)) {
+                return false;
+            }
+            held.add(&hold.pod.class.requested);
+            // `None` is the minimum.
+            start = start.min(hold.start);
+        }
+        let fits_beside = |taken: &Resources| {
+            let mut amounts = self.requested.compared([&held, taken, &offer.allocatable]);
+            amounts.all(|(_, wanted, [held, taken, allocatable])| held == 0 || wanted + held + taken <= allocatable)
+        };
+        if fits_beside(&state.load.requested) {
+            return true;
+        }
+        // Some Pods are certain to be gone when the holders start: by their deadline, or because the holders cannot fit
+        // beside them. Any other Pod may still be running.
+        let mut remaining = Resources::default();
+        for placed in &state.pods {
+            let has_ended = placed.end.zip(start).is_some_and(|(end, start)| end <= start);
+            if !has_ended && held.fits(&offer.allocatable, &placed.pod.class.requested) {
+                remaining.add(&placed.pod.class.requested);
+            }
+        }
+        fits_beside(&remaining)
+    }
+
+    fn must_respect(&self, hold: &Hold, cluster: &Cluster) -> bool {
+        let is_ahead = match hold.kind {
+            HoldKind::Nomination => hold.pod.preemption_priority >= self.preemption_priority,
+            HoldKind::Reservation => hold.rank < self.rank,
+        };
+        is_ahead
+            && self.owner != Some(&**hold.pod.owner())
+            && !self.end.zip(hold.start).is_some_and(|(end, start)| end <= start)
+            // A trial may have placed the holder.
+            && !cluster.is_placed(&hold.pod.uid)
+    }
+}
+
+/// The topology domains in which a Pod would keep a holder out through anti-affinity: label values by key.
+#[derive(Debug, Default)]
+pub struct ClosedDomains<'a>(HashMap<&'a str, HashSet<&'a str>>);
+
+impl<'a> ClosedDomains<'a> {
+    pub fn of(pod: &'a SeenPod, applicant: &Applicant, cluster: &'a Cluster) -> Self {
+        let mut closed = Self::default();
+        for hold in cluster.holds().iter().filter(|hold| applicant.must_respect(hold, cluster)) {
+            let Some(offer) = &cluster.node(hold.node).offer else { continue };
+            for key in separating_keys(pod, &hold.pod, cluster.census()) {
+                closed.0.entry(key).or_default().extend(offer.labels.get(key).map(String::as_str));
+            }
+        }
+        closed
+    }
+
+    pub fn contains(&self, offer: &Offer) -> bool {
+        self.0.iter().any(|(key, values)| offer.labels.get(*key).is_some_and(|value| values.contains(value.as_str())))
+    }
+}
+
+/// The topology keys whose domains two Pods cannot share, because of the required anti-affinity of either.
+pub fn separating_keys<'a>(a: &'a SeenPod, b: &'a SeenPod, census: &Census) -> impl Iterator<Item = &'a str> {
+    let rules = census.selecting(&a.class, Demand::Far, &b.marks).chain(census.selecting(&b.class, Demand::Far, &a.marks));
+    rules.flat_map(|rule| &rule.topology_keys).map(String::as_str)
+}
