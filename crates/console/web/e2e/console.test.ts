@@ -200,6 +200,35 @@ test('a viewer of one namespace sees nothing of another', async () => {
   await viewer.close();
 });
 
+test('a queue shows its Jobs in order, and can be held and resumed', async () => {
+  await visit('/ui/queues');
+  await text('raftsman queue create').waitFor();
+  cluster.raftsman('queue', 'create', 'nightly', '--jobs=1', '--namespace=team-a');
+  const metadata = { labels: { 'kueue.x-k8s.io/queue-name': 'nightly' } };
+  // Its Pod is never scheduled, so it holds the quota without a container.
+  const pod = { schedulingGates: [{ name: 'example.com/never' }] };
+  await cluster.createJob('team-a', job('holder', 'true', { metadata, pod, spec: { activeDeadlineSeconds: 36_000 } }));
+  await cluster.createJob('team-a', job('next', 'true', { metadata }));
+  await text(/1 admitted,\s+1 waiting/).waitFor();
+  const found = await violations(page);
+  await activate(page, link('nightly'));
+  await page.getByRole('table', { name: 'Admitted Jobs' }).getByRole('link', { name: 'holder' }).waitFor();
+  await page
+    .getByRole('table', { name: 'Waiting Jobs' })
+    .getByText(/^in (9h|10h)/)
+    .waitFor();
+  assert.deepEqual([...found, ...(await violations(page))], []);
+  await activate(page, button('Hold'));
+  await activate(page, confirm('Hold'));
+  await page.getByRole('status').getByText('Held', { exact: true }).waitFor();
+  await activate(page, button('Resume'));
+  await activate(page, confirm('Resume'));
+  await button('Hold').waitFor();
+  await activate(page, link('next'));
+  await text('1 of 1').waitFor();
+  await text('(based on deadlines)').waitFor();
+});
+
 test('the page says when its server has died, and recovers without a reload', async () => {
   await visit('/ui/jobs?ns=team-b');
   await tabTo(page, page.getByRole('searchbox', { name: 'Filter' }));

@@ -141,6 +141,22 @@ async function addJobs(cluster: Cluster): Promise<void> {
   cluster.raftsman('job', 'retry', 'export-events', '-n', 'analytics');
 }
 
+export async function addQueues(cluster: Cluster): Promise<void> {
+  const create = (name: string, ns: string, ...flags: string[]) =>
+    cluster.raftsman('queue', 'create', name, '-n', ns, ...flags);
+  create('experiments', 'ml', '--cpu=400m', '--memory=4Gi', '--cohort=research');
+  create('reports', 'analytics', '--cpu=0', '--memory=2Gi', '--cohort=research');
+  create('nightly', 'billing', '--jobs=1');
+  cluster.raftsman('queue', 'hold', 'nightly', '-n', 'billing');
+  const add = (ns: string, name: string, queue: string, spec = {}) => {
+    const metadata = { labels: { 'kueue.x-k8s.io/queue-name': queue } };
+    return cluster.createJob(ns, job(name, '', app(`${ns}/${queue}:1.8.0`, 'train', { metadata, spec })));
+  };
+  for (const n of [1, 2, 3, 4, 5]) await add('ml', `sweep-${n}`, 'experiments', { activeDeadlineSeconds: 1800 * n });
+  await add('ml', 'sweep-all', 'experiments', { parallelism: 8 });
+  await add('billing', 'archive-ledger', 'nightly');
+}
+
 export async function fill(cluster: Cluster): Promise<void> {
   await addNodes(cluster);
   const data = Object.fromEntries(Object.entries(SCRIPTS).map(([name, text]) => [`${name}.sh`, `${LOG}\n${text}\n`]));
@@ -150,6 +166,7 @@ export async function fill(cluster: Cluster): Promise<void> {
   }
   await addCronJobs(cluster);
   await addJobs(cluster);
+  await addQueues(cluster);
   await cluster.waitForJob('analytics', 'reindex-products', 'Failed');
   await cluster.waitForJob('analytics', 'audit-orders', 'Complete');
   await eventually('node-5 to be down', async () => {

@@ -17,6 +17,9 @@ const VIEWS = {
   graph: '/ui/jobs/analytics/join-customers/graph',
   schedules: '/ui/crons',
   nodes: '/ui/nodes',
+  queues: '/ui/queues',
+  queue: '/ui/queues/experiments',
+  'job-queued': '/ui/jobs/ml/sweep-4',
 };
 const SCREENS = [
   { width: 1280, height: 800 },

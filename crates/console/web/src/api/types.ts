@@ -28,6 +28,8 @@ export interface Me {
   namespaces: string[];
   /** Whether the caller may list nodes. */
   nodes: boolean;
+  /** Whether the caller may list LocalQueues in some namespace. */
+  queues: boolean;
 }
 
 /** Part of a list. Parameters: `from` (default 0) and `rows` (default 50, at most 200). */
@@ -44,7 +46,7 @@ export interface Window<Row, State extends string = never> {
 // Actions
 
 /**
- * `POST /ui/api/actions/ACTION?ns=&name=&uid=`, without a body, returns an `ActionResult`. Nodes have no `ns`.
+ * `POST /ui/api/actions/ACTION?ns=&name=&uid=`, without a body, returns an `ActionResult`. Nodes and queues have no `ns`.
  * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
  * `drain` cordons the node and evicts its Pods, without waiting for them.
  */
@@ -58,7 +60,9 @@ export type Action =
   | 'unpause' // CronJobs
   | 'cordon'
   | 'uncordon'
-  | 'drain'; // nodes
+  | 'drain' // nodes
+  | 'hold'
+  | 'release'; // ClusterQueues
 
 /** The actions that apply to an object in its current state. `false`: the caller lacks the permission. */
 export type Actions = Partial<Record<Action, boolean>>;
@@ -100,6 +104,8 @@ export interface JobRow extends JobRef {
   retryOf?: string;
   /** Of a failed Job: its latest retry that still exists. The Job then has no actions. */
   retriedAs?: { name: string; uid: string; state: JobState };
+  /** Of a queued Job. `position`, from 1, and `expectedStart` are absent unless it waits for quota. */
+  queue?: { name: string; clusterQueue?: string; position?: number; waiting?: number; expectedStart?: Estimate };
   /** The Job was deleted, and the row comes from its record. */
   deleted?: true;
   actions: Actions;
@@ -334,4 +340,74 @@ export interface NodeRow {
 export interface NodesWindow extends Window<NodeRow, NodeState> {
   /** The sums over the ready nodes that match `q`. */
   totals: { allocatable: Resources; requested?: Resources };
+}
+
+// Queues
+
+export type QueueState = 'active' | 'held' | 'draining' | 'inactive' | 'missing';
+
+export interface Estimate {
+  time: Time;
+  /** Such as "deadlines" or "earlier runs". */
+  basis: string;
+}
+
+/** The quota of one resource in one flavor. Amounts are quantities, such as `4Gi`. */
+export interface Quota {
+  flavor: string;
+  resource: string;
+  nominal: string;
+  used: string;
+  /** `used` as a fraction of `nominal`, at most 1. */
+  share: number;
+  /** `used` exceeds `nominal`: the queue borrows, or has been shrunk. */
+  over: boolean;
+}
+
+/** A ClusterQueue. It is `missing` if only LocalQueues name it. Counts and usage cover all namespaces. */
+export interface QueueRow {
+  name: string;
+  uid: string;
+  state: QueueState;
+  /** Why it admits nothing. May be empty. */
+  why: string;
+  cohort?: string;
+  strategy: string;
+  weight: string;
+  maxLength?: number;
+  quotas: Quota[];
+  admitted: number;
+  waiting: number;
+  /** The number of its LocalQueues that the caller may see, and the first 10 of them. */
+  localQueueCount: number;
+  localQueues: { ns: string; name: string; state: QueueState }[];
+  actions: Actions;
+}
+
+/** `GET /ui/rows/queues?ns=&state=&q=&from=&rows=`: those that admit nothing first, then by name. */
+export type QueuesWindow = Window<QueueRow, QueueState>;
+
+export interface QueueEntry extends JobRef {
+  kind: 'Job' | 'Pod';
+  /** From 1. Absent if it is admitted. */
+  position?: number;
+  priority: number;
+  pods: number;
+  /** For all its Pods together. */
+  requests: Record<string, string>;
+  /** When it was admitted or, if it waits, created. */
+  since?: Time;
+  why: string;
+  /** Its start if it waits, and otherwise its end. */
+  expected?: Estimate;
+}
+
+/** `GET /ui/rows/queue?name=&rows=`: a ClusterQueue, with the first `rows` entries of each list that the caller may get. */
+export interface QueuePage {
+  queue: QueueRow;
+  admitted: QueueEntry[];
+  waiting: QueueEntry[];
+  /** The number of those that the caller may not get. */
+  admittedHidden: number;
+  waitingHidden: number;
 }

@@ -13,7 +13,7 @@ export interface Target {
 
 interface Description {
   label: string;
-  noun: 'Job' | 'CronJob' | 'node';
+  noun: 'Job' | 'CronJob' | 'node' | 'queue';
   effect: string;
   key?: string;
   danger?: true;
@@ -46,6 +46,8 @@ export const ACTIONS: Record<Action, Description> = {
     danger: true,
     effect: 'Cordons the node and evicts its Pods. Their Jobs create replacements elsewhere.',
   },
+  hold: { label: 'Hold', noun: 'queue', effect: 'Admits no more Jobs until you resume it. Admitted Jobs go on.' },
+  release: { label: 'Resume', noun: 'queue', effect: 'Admits waiting Jobs again, in order.' },
 };
 
 /** The actions that apply to `target`, the most useful first. */
@@ -61,6 +63,8 @@ export function commands(action: Action, target: Target): string[] {
   const post = `kubectl create --raw ${shellWord(url)} -f /dev/null`;
   const patch = (kind: string, suspend: boolean) =>
     `kubectl patch ${kind} ${object} -p '{"spec":{"suspend":${suspend}}}'`;
+  const stop = (policy: string) =>
+    `kubectl patch clusterqueue ${name} --type=merge -p '{"spec":{"stopPolicy":"${policy}"}}'`;
   switch (action) {
     case 'retry':
       if (target.deleted) return [`raftsman job retry ${object} --uid ${shellWord(target.uid)}`];
@@ -81,6 +85,10 @@ export function commands(action: Action, target: Target): string[] {
       return [`raftsman node ${action} ${name}`, `kubectl ${action} ${name}`];
     case 'drain':
       return [`raftsman node drain ${name}`, `kubectl drain ${name} --force --delete-emptydir-data`];
+    case 'hold':
+      return [`raftsman queue hold ${name}`, stop('Hold')];
+    case 'release':
+      return [`raftsman queue resume ${name}`, stop('None')];
   }
 }
 

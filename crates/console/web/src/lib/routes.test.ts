@@ -5,6 +5,7 @@ import { jobHref, parseAge, parseRoute, redirect, withParams } from './routes.ts
 test('each view has a path', () => {
   assert.deepEqual(parseRoute('/ui/'), { view: 'jobs' });
   assert.deepEqual(parseRoute('/ui/crons/'), { view: 'crons' });
+  assert.deepEqual(parseRoute('/ui/queues/gpu'), { view: 'queue', name: 'gpu' });
   assert.deepEqual(parseRoute('/ui/jobs/data/etl/logs'), { view: 'job', ns: 'data', name: 'etl', tab: 'logs' });
 });
 
@@ -13,6 +14,7 @@ test('any other path is unknown', () => {
     '/ui/x',
     '/ui/jobs/a',
     '/ui/nodes/a/b',
+    '/ui/queues/a/b',
     '/ui/jobs/a/b/constructor',
     '/ui/jobs/a/b/logs/c',
     '/ui/%',

@@ -1,11 +1,14 @@
 // The URL is the only state of a view. This module reads and writes it.
 
-export type ListName = 'jobs' | 'history' | 'crons' | 'nodes';
+export type ListName = 'jobs' | 'history' | 'crons' | 'nodes' | 'queues';
 export type JobTab = 'overview' | 'logs' | 'graph' | 'details';
-export type Route = { view: ListName | 'unknown' } | { view: 'job'; ns: string; name: string; tab: JobTab };
+export type Route =
+  | { view: ListName | 'unknown' }
+  | { view: 'queue'; name: string }
+  | { view: 'job'; ns: string; name: string; tab: JobTab };
 export type Params = Record<string, string | number | boolean | undefined>;
 
-const LISTS = ['jobs', 'history', 'crons', 'nodes'] as const;
+const LISTS = ['jobs', 'history', 'crons', 'nodes', 'queues'] as const;
 const TABS = new Map<string, JobTab>([
   ['', 'overview'],
   ['logs', 'logs'],
@@ -23,6 +26,7 @@ export function parseRoute(pathname: string): Route {
   }
   const [list = 'jobs', ns, name, suffix = '', ...rest] = segments;
   if (ns === undefined) return { view: oneOf(list, LISTS) ?? 'unknown' };
+  if (list === 'queues' && name === undefined) return { view: 'queue', name: ns };
   const tab = TABS.get(suffix);
   return list === 'jobs' && name && tab && rest.length === 0 ? { view: 'job', ns, name, tab } : { view: 'unknown' };
 }
@@ -53,6 +57,10 @@ export function listHref(list: ListName, params: Params = {}): string {
 export function jobHref(job: { ns: string; name: string; uid?: string }, tab: JobTab = 'overview', params?: Params) {
   const path = `/ui/jobs/${encodeURIComponent(job.ns)}/${encodeURIComponent(job.name)}`;
   return withParams(tab === 'overview' ? path : `${path}/${tab}`, { uid: job.uid, ...params });
+}
+
+export function queueHref(clusterQueue: string): string {
+  return `/ui/queues/${encodeURIComponent(clusterQueue)}`;
 }
 
 export function oneOf<T extends string>(value: string, allowed: readonly T[]): T | undefined {

@@ -1,7 +1,7 @@
 // How each state looks. A state always has a word and a shape as well as a colour.
-import type { CronState, JobState, NodeState, PodState } from '../api/types.ts';
+import type { CronState, JobState, NodeState, PodState, QueueState } from '../api/types.ts';
 
-export type State = JobState | PodState | CronState | NodeState | 'missing';
+export type State = JobState | PodState | CronState | NodeState | QueueState | 'missing';
 export type Tone = 'bad' | 'warn' | 'good' | 'busy' | 'plain';
 export type Shape = 'cross' | 'clock' | 'play' | 'pause' | 'check' | 'slash' | 'dashed';
 
@@ -20,14 +20,19 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
   down: { word: 'Down', tone: 'bad', shape: 'cross' },
   cordoned: { word: 'Cordoned', tone: 'warn', shape: 'slash' },
   ready: { word: 'Ready', tone: 'good', shape: 'check' },
+  held: { word: 'Held', tone: 'warn', shape: 'pause' },
+  draining: { word: 'Draining', tone: 'warn', shape: 'slash' },
+  inactive: { word: 'Inactive', tone: 'bad', shape: 'cross' },
 };
 
 /** The `backoffLimit` of a Job that limits failures per index instead. */
 export const NO_BACKOFF_LIMIT = 2 ** 31 - 1;
 
+const TURNS = ['WaitingForDependencies', 'WaitingForSlot', 'WaitingForQuota', 'PendingEvaluation'];
+
 /** The Job waits for its turn, which needs nobody's attention. */
 export function isQueued(job: { reason: string }): boolean {
-  return job.reason === 'WaitingForDependencies' || job.reason === 'WaitingForSlot';
+  return TURNS.includes(job.reason);
 }
 
 export function hasEnded(state: JobState | PodState): boolean {

@@ -14,7 +14,7 @@
     [['i', 'g', 'd'], 'Overview, graph and details of a Job'],
     [['f'], 'Follow the end of the logs'],
     [['u'], 'Update the order of a list'],
-    [['1', '2', '3', '4'], 'Jobs, History, Schedules, Nodes'],
+    [['1', '2', '3', '4', '5'], 'Jobs, History, Schedules, Nodes, Queues'],
     [['Esc'], 'Leave a field, or close a dialog'],
     [['?'], 'Show these keys'],
   ] as const;

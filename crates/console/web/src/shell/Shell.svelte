@@ -11,6 +11,8 @@
   import HistoryView from '../views/jobs/HistoryView.svelte';
   import JobsView from '../views/jobs/JobsView.svelte';
   import NodesView from '../views/nodes/NodesView.svelte';
+  import QueuesView from '../views/queues/QueuesView.svelte';
+  import QueueView from '../views/queues/QueueView.svelte';
   import ActionDialog from './ActionDialog.svelte';
   import HelpDialog from './HelpDialog.svelte';
   import Toast from './Toast.svelte';
@@ -54,6 +56,10 @@
     <CronsView />
   {:else if route.view === 'nodes'}
     <NodesView />
+  {:else if route.view === 'queues'}
+    <QueuesView />
+  {:else if route.view === 'queue'}
+    {#key route.name}<QueueView name={route.name} />{/key}
   {:else}
     <h1>Page not found</h1>
     <Notice title="The console has no page at this address"><a href="/ui/jobs">Go to the Jobs</a></Notice>

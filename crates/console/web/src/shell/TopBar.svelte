@@ -12,13 +12,15 @@
   const { onskip }: { onskip: () => void } = $props();
 
   const SECTIONS = [
-    ['jobs', 'Jobs'],
-    ['history', 'History'],
-    ['crons', 'Schedules'],
-    ['nodes', 'Nodes'],
+    ['jobs', 'Jobs', '1'],
+    ['history', 'History', '2'],
+    ['crons', 'Schedules', '3'],
+    ['nodes', 'Nodes', '4'],
+    ['queues', 'Queues', '5'],
   ] as const;
-  const sections = $derived(SECTIONS.filter(([list]) => list !== 'nodes' || session.me?.nodes));
-  const current = $derived(router.route.view === 'job' ? 'jobs' : router.route.view);
+  const sections = $derived(SECTIONS.filter(([list]) => (list !== 'nodes' && list !== 'queues') || session.me?.[list]));
+  const view = $derived(router.route.view);
+  const current = $derived(view === 'job' ? 'jobs' : view === 'queue' ? 'queues' : view);
   const lost = $derived(connection.lost);
 
   async function signOut() {
@@ -34,11 +36,11 @@
   <button class="skip" onclick={onskip}>Skip to content</button>
   <a class="home" href="/ui/jobs"><Brand /></a>
   <nav aria-label="Main">
-    {#each sections as [list, label], index (list)}
+    {#each sections as [list, label, key] (list)}
       <a
         href={listHref(list, { ns: list === 'nodes' ? '' : router.param('ns') })}
         aria-current={list === current ? 'page' : undefined}
-        aria-keyshortcuts={String(index + 1)}
+        aria-keyshortcuts={key}
       >
         {label}
       </a>
@@ -155,6 +157,7 @@
       flex: 1;
       justify-content: center;
       height: 2.5rem;
+      padding: 0 var(--s1);
     }
   }
 </style>

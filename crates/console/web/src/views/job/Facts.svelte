@@ -3,9 +3,12 @@
   import RunTime from '../../components/RunTime.svelte';
   import { splitAttempts } from '../../lib/attempts.ts';
   import { bytes, count, duration, shortDateTime, UNKNOWN } from '../../lib/format.ts';
+  import { queueHref } from '../../lib/routes.ts';
   import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
+  import { session } from '../../state/session.svelte.ts';
   import Progress from '../jobs/Progress.svelte';
+  import Expected from '../queues/Expected.svelte';
   import Attempts from './Attempts.svelte';
 
   const { page }: { page: JobPage } = $props();
@@ -33,6 +36,25 @@
       <dt>{unstarted ? 'Waiting for' : 'Duration'}</dt>
       <dd><RunTime run={unstarted ? { state: job.state, started: job.created } : job} /></dd>
     </div>
+    {#if job.queue}
+      {const { name, clusterQueue, position, waiting, expectedStart } = $derived(job.queue)}
+      <div>
+        <dt>Queue</dt>
+        <dd>
+          {#if clusterQueue && session.me?.queues}<a href={queueHref(clusterQueue)}>{name}</a>{:else}{name}{/if}
+        </dd>
+      </div>
+      {#if position}
+        {@render fact('Position', `${count(position)} of ${count(waiting)}`)}
+        <div>
+          <dt>Expected start</dt>
+          <dd>
+            <Expected estimate={expectedStart} />
+            {#if expectedStart}<span class="muted">(based on {expectedStart.basis})</span>{/if}
+          </dd>
+        </div>
+      {/if}
+    {/if}
     {@render fact(started ? 'Started' : 'Created', shortDateTime(started ?? job.created))}
     {#if job.ended}{@render fact('Ended', shortDateTime(job.ended))}{/if}
     {@render fact(

@@ -64,12 +64,6 @@
     min-height: var(--control);
     column-gap: var(--s3);
   }
-  .badge {
-    padding: 2px 10px 2px 6px;
-    border: 1px solid color-mix(in srgb, var(--fill) 40%, transparent);
-    border-radius: 1rem;
-    background: var(--tint);
-  }
   .tabs {
     display: flex;
     gap: var(--s5);

@@ -5,7 +5,7 @@
   import type { Explanation, JobPage } from '../../api/types.ts';
 
   import { plural } from '../../lib/format.ts';
-  import { jobHref, listHref, withParams } from '../../lib/routes.ts';
+  import { jobHref, listHref, queueHref, withParams } from '../../lib/routes.ts';
   import { isQueued, STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
   import { session } from '../../state/session.svelte.ts';
@@ -91,7 +91,10 @@
           </a>
         {:else if job.reason === 'WaitingForDependencies'}<a class="button small" href={jobHref(job, 'graph')}>
             View graph
-          </a>{/if}
+          </a>
+        {:else if job.queue?.position && job.queue.clusterQueue && session.me?.queues}
+          <a class="button small" href={queueHref(job.queue.clusterQueue)}>View queue</a>
+        {/if}
       </div>{/if}
   </section>
 {/if}

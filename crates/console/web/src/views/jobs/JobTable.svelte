@@ -5,12 +5,14 @@
   import RunTime from '../../components/RunTime.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
+  import { count } from '../../lib/format.ts';
   import { jobHref } from '../../lib/routes.ts';
   import { hasEnded, isQueued, runTime, STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { router } from '../../state/router.svelte.ts';
   import { narrow } from '../../state/screen.ts';
+  import Expected from '../queues/Expected.svelte';
   import Progress from './Progress.svelte';
 
   interface Props {
@@ -61,6 +63,12 @@
           <a class="toned" data-tone={STATES[job.retriedAs.state].tone} href={jobHref({ ...job, ...job.retriedAs })}>
             Retry {STATES[job.retriedAs.state].word.toLowerCase()}
           </a> ·
+        {/if}
+        {#if job.queue?.position}
+          <strong class="number">#{count(job.queue.position)}</strong>
+          in {job.queue.name}{#if job.queue.expectedStart}, starts <Expected estimate={job.queue.expectedStart} />{/if} ·
+        {:else if job.queue && !job.why}
+          <span class="muted">queue {job.queue.name}</span>
         {/if}
         {printable(job.why === 'Job suspended' ? '' : job.why)}
       </div>

@@ -1,6 +1,7 @@
 <!-- What Pods request, out of what is allocatable. -->
 <script lang="ts">
   import type { Resources } from '../../api/types.ts';
+  import Gauge from '../../components/Gauge.svelte';
   import { bytes, count, UNKNOWN } from '../../lib/format.ts';
 
   const { allocatable, requested, wide }: { allocatable: Resources; requested?: Resources; wide?: boolean } = $props();
@@ -21,9 +22,7 @@
     <div>
       <dt class="muted">{label}</dt>
       <dd>
-        <span class="track" data-tone={share >= 0.9 ? 'warn' : 'busy'}>
-          <span style:width="{Math.min(1, share) * 100}%"></span>
-        </span>
+        <Gauge {share} />
         <span class="number end">
           {#if share >= 1}<strong class="toned" data-tone="warn">full</strong>{/if}
           {used === undefined ? UNKNOWN : format(used)}
@@ -57,15 +56,5 @@
       grid-template-columns: 1fr auto;
       gap: var(--s2);
     }
-  }
-  .track {
-    display: flex;
-    height: 6px;
-    overflow: hidden;
-    border-radius: 3px;
-    background: var(--line);
-  }
-  .track span {
-    background: var(--fill);
   }
 </style>

@@ -2,11 +2,11 @@
   import type { NodesWindow } from '../../api/types.ts';
   import NoMatches from '../../components/NoMatches.svelte';
   import PageHeading from '../../components/PageHeading.svelte';
+  import Pager from '../../components/Pager.svelte';
   import SearchBox from '../../components/SearchBox.svelte';
   import StateFilter from '../../components/StateFilter.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
   import UpdateOrder from '../../components/UpdateOrder.svelte';
-  import { count } from '../../lib/format.ts';
   import { Live } from '../../state/feed.svelte.ts';
   import { HeldOrder } from '../../state/heldOrder.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
@@ -14,7 +14,6 @@
   import NodeCard from './NodeCard.svelte';
 
   const ROWS = 60;
-  const toTop = () => scrollTo(0, 0);
 
   const live = new Live<NodesWindow>('nodes', () => ({ ...router.params('state', 'q', 'from'), rows: ROWS }));
   const page = $derived(live.value);
@@ -41,17 +40,7 @@
     {/each}
   </ul>
   <UpdateOrder {order} />
-  {#if page.total > page.rows.length}
-    <nav class="cluster" aria-label="Pages">
-      <p class="muted">{count(page.from + 1)} to {count(page.from + page.rows.length)} of {count(page.total)}</p>
-      {#if page.from > 0}
-        <a class="button" href={router.with({ from: Math.max(0, page.from - ROWS) || '' })} onclick={toTop}>Previous</a>
-      {/if}
-      {#if page.from + ROWS < page.total}
-        <a class="button" href={router.with({ from: page.from + ROWS })} onclick={toTop}>Next</a>
-      {/if}
-    </nav>
-  {/if}
+  <Pager {page} size={ROWS} />
 {:else}
   <NoMatches what="nodes" hint="Jobs wait until a machine joins the cluster." command="raftsman join-token create" />
 {/if}
