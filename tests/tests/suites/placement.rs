@@ -45,7 +45,8 @@ fn refused(client: &Client, name: &str, expected: &str) {
         let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let told = conditions.iter().find(|condition| condition["type"] == "PodScheduled");
         match told {
-            Some(told) if told["message"] == expected => {
+            // After a minute, the scheduler may add a sentence.
+            Some(told) if told["message"].as_str().is_some_and(|message| message.starts_with(expected)) => {
                 assert_eq!((&told["status"], &told["reason"]), (&json!("False"), &json!("Unschedulable")));
                 Ok(())
             }
