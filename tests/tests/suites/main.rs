@@ -83,6 +83,7 @@ mod rbac;
 mod reboot;
 mod reference;
 mod rejected_writes;
+mod reservations;
 mod restore;
 mod sandbox;
 mod services;
