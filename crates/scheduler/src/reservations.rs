@@ -106,7 +106,7 @@ pub struct Reservations {
 }
 
 impl Reservations {
-    /// Runs before Pods are placed: once a second, and when a Pod ends behind which a reservation has stalled.
+    /// Runs before Pods are placed: once a second, and when the Pods end behind which a reservation has stalled.
     pub fn review(&mut self, round: &mut Round, settings: &Settings) {
         let opened = round.trial.changes.opened.iter();
         let is_urgent = opened.filter(|node| self.stalls.update(**node, &round.trial)).count() > 0;
@@ -192,7 +192,7 @@ impl Reservations {
             let is_in_the_way = reservation.is_in_the_way(round);
             if is_in_the_way || self.can_move(&reservation, &unready, round) {
                 for node in unready {
-                    self.stalls.add(node, &reservation.owner, reservation.rank, timeout, &round.trial);
+                    self.stalls.add(node, &reservation.holds, reservation.rank, timeout, &round.trial);
                 }
                 round.pass.yields += usize::from(is_in_the_way);
                 reservation.release(round);
