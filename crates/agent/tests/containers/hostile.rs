@@ -105,6 +105,9 @@ async fn who_holds_a_pod_together_has_nothing_of_the_node_open() {
     let record = fs::read_to_string(scene.data.join(format!("pods/{}/Holder/0/start", uid()))).unwrap();
     let pid = record.lines().find_map(|line| line.strip_prefix("pid=")).unwrap();
     assert_eq!(fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count(), 3, "its streams and no more");
+    let mounts = fs::read_to_string(format!("/proc/{pid}/mounts")).unwrap();
+    let mount_points: Vec<&str> = mounts.lines().filter_map(|line| line.split(' ').nth(1)).collect();
+    assert_eq!(mount_points, ["/", "/dev"], "a /proc or /sys would need masks");
     let agent = scene.agent();
     agent.stop(&id(0), Duration::ZERO).await;
     ended(&agent, 0).await;
