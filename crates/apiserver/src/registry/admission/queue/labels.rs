@@ -75,7 +75,7 @@ pub(super) fn update(
         placement::requeue(request, name, place, effects);
     }
     if meta.labels.get(PRIORITY_LABEL) != old.labels.get(PRIORITY_LABEL) {
-        placement::prioritize(request, (meta, spec), place, effects);
+        placement::prioritize(request, (&*meta, spec), place, effects);
     }
     Ok(())
 }

@@ -47,7 +47,7 @@ pub(super) fn admit(request: &Request<'_>, pod: &mut Pod, effects: &mut Effects)
     }
     let mut place = JobQueueStatus::default();
     placement::enqueue(request, &name, &mut place, effects);
-    placement::prioritize(request, (meta, Some(spec)), &mut place, effects);
+    placement::prioritize(request, (&*meta, Some(&*spec)), &mut place, effects);
     meta.labels.insert(QUEUE_LABEL.to_owned(), name);
     queue::set_on_pod(meta, &place);
     Ok(())
