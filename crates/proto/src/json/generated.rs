@@ -1,4 +1,5 @@
 //! The members of each message, and the kinds' apiVersion and kind.
+#![allow(clippy::match_single_binding, reason = "the decoder of a message without fields has only its default arm")]
 
 use super::check::Check;
 use super::cursor::Cursor;
