@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::core_v1::{Container, ResourceRequirements};
+use proto::core_v1::{Container, PodSpec, ResourceRequirements};
 
 /// Over which a CPU limit is counted.
 pub const CPU_PERIOD_US: i64 = 100_000;
@@ -30,6 +30,17 @@ impl Default for Limits {
     fn default() -> Limits {
         limits(&Container::default())
     }
+}
+
+/// An ephemeral container cannot state resources, so it gets the Pod's limits. It still goes first when memory is short.
+pub fn in_pod(spec: &PodSpec, container: &Container) -> Limits {
+    let own = limits(container);
+    if crate::types::ephemeral(spec, &container.name).is_none() {
+        return own;
+    }
+    let resources = Some(api::resources::of_ephemeral_container(spec));
+    let pod = limits(&Container { resources, ..Container::default() });
+    Limits { memory_bytes: pod.memory_bytes, cpu_quota_us: pod.cpu_quota_us, ..own }
 }
 
 pub fn limits(container: &Container) -> Limits {

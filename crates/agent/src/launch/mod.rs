@@ -22,7 +22,7 @@ use crate::types::{Role, ephemeral, members, spec};
 use downward::Facts;
 use env::{BYTES_MAX, Sources, Variables};
 use expand::{TEXT_BYTES_MAX, expand};
-use limits::{Limits, limits};
+use limits::Limits;
 use security::{Security, security};
 use sharing::{Circle, Pinned, Sharing, sharing};
 pub use user::User;
@@ -165,7 +165,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         pid_target,
         namespaces: Pinned::default(),
         sysctls: sysctl::of_ipc(spec),
-        limits: limits(container),
+        limits: limits::in_pod(spec, container),
         stop_signal: stop_signal::number(&image.config.stop_signal),
         stdin: container.stdin,
         terminal: container.tty,
