@@ -67,9 +67,9 @@ pub struct Classes<'a> {
     pub allows_system: bool,
 }
 
-/// The class with `globalDefault`. If a race has left several, the lowest counts.
+/// The class with `globalDefault`.
 pub fn global_default<'a>(classes: impl IntoIterator<Item = &'a PriorityClass>) -> Option<&'a PriorityClass> {
-    classes.into_iter().filter(|class| class.global_default).min_by_key(|class| class.value)
+    classes.into_iter().find(|class| class.global_default)
 }
 
 /// The priority of a new Pod.

@@ -63,7 +63,7 @@ fn with_new_status(registry: &Registry, stored: &CachedObject) -> Option<Resourc
         used.extend(registry.ledger.used(&registry.caches, resource, stored.namespace(), spec));
     }
     let status = api::quota::status(spec, &used);
-    (quota.status.clone().unwrap_or_default() != status).then(|| ResourceQuota { status: Some(status), ..quota })
+    (quota.status.clone().unwrap_or_default() != status).then_some(ResourceQuota { status: Some(status), ..quota })
 }
 
 async fn write(registry: &Registry, quotas: &[ResourceQuota]) -> Result<(), StatusError> {

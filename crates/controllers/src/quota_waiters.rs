@@ -144,7 +144,7 @@ impl QuotaWaiters {
         let times = |count: usize| shortage.per_pod.times(i64::try_from(count).unwrap_or(i64::MAX));
         let (least, most) = (times(pods), times(pods.max(shortage.missing)));
         let waiter = Waiter { least, most, resource_version: job.resource_version().to_owned() };
-        let limit = (key_of(job.namespace(), &shortage.quota), shortage.resource.clone());
+        let limit = (key_of(job.namespace(), &shortage.quota), shortage.resource.to_string());
         self.0.waiters.lock().insert(limit, (job.created_at(), job.key()), waiter);
     }
 }

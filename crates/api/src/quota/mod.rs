@@ -99,9 +99,9 @@ pub struct Shortage {
     /// What the API server would say of the first one that cannot.
     pub message: String,
     /// The quota whose limit is reached first.
-    pub quota: String,
+    pub quota: Box<str>,
     /// That limit. Empty if the Pods are rejected whatever the usage is.
-    pub resource: String,
+    pub resource: Box<str>,
     /// What one Pod uses of it.
     pub per_pod: Quantity,
 }
@@ -109,7 +109,7 @@ pub struct Shortage {
 impl Shortage {
     /// None of `pods` can be created until a quota or a limit range changes.
     pub fn of_invalid(pods: usize, message: String) -> Shortage {
-        Shortage { fit: 0, missing: pods, message, quota: String::new(), resource: String::new(), per_pod: Quantity::ZERO }
+        Shortage { fit: 0, missing: pods, message, quota: "".into(), resource: "".into(), per_pod: Quantity::ZERO }
     }
 }
 
@@ -143,8 +143,8 @@ pub fn check_pods<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, po
             fit,
             missing: pods - fit,
             message: rejection.to_string(),
-            quota: quota.name().to_owned(),
-            resource: resource.clone(),
+            quota: quota.name().into(),
+            resource: resource.as_str().into(),
             per_pod: each[resource],
         });
     }

@@ -48,7 +48,7 @@ fn the_tightest_limit_says_how_many_pods_fit() {
     let spec = requesting(&json!({"cpu": "1"}));
     assert_eq!(check_pods(&quotas, &spec, 3), Ok(()));
     let shortage = check_pods(&quotas, &spec, 5).unwrap_err();
-    assert_eq!((shortage.fit, shortage.missing, shortage.resource.as_str()), (3, 2, "requests.cpu"));
+    assert_eq!((shortage.fit, shortage.missing, &*shortage.resource), (3, 2, "requests.cpu"));
     assert_eq!(
         shortage.message,
         "exceeded quota: q, requested: requests.cpu=1, used: requests.cpu=3500m, limited: requests.cpu=4"

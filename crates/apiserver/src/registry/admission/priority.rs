@@ -11,7 +11,9 @@ use proto::core_v1::{Pod, PodSpec};
 use proto::scheduling_v1::PriorityClass;
 
 use super::{Effects, Plugin, Request, pod_security};
+use crate::commit::Condition;
 use crate::object::Object;
+use crate::registry::guards::{GUARDS, Slot};
 use crate::registry::{Part, Resource, StatusError, is_component, resource_of};
 
 static CLASSES: LazyLock<&'static Resource> = LazyLock::new(resource_of::<PriorityClass>);
@@ -34,8 +36,9 @@ impl Plugin for Priority {
     }
 
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
-        if object.downcast_ref::<PriorityClass>().is_some_and(|class| class.global_default) {
-            return require_only_default(request, effects);
+        let is_default = |object: &dyn Object| object.downcast_ref::<PriorityClass>().is_some_and(|class| class.global_default);
+        if is_default(object) && !request.old.is_some_and(is_default) {
+            effects.slots.push(default_slot(request));
         }
         if let Some(spec) = new_template(request, object) {
             let at = if object.downcast_ref::<CronJob>().is_some() {
@@ -80,12 +83,12 @@ fn defaults(request: &Request<'_>) -> Vec<PriorityClass> {
     defaults.filter_map(|class| class.decode().downcast()).collect()
 }
 
-fn require_only_default(request: &Request<'_>, effects: &mut Effects) -> Result<(), StatusError> {
-    if request.old.and_then(|old| old.downcast_ref::<PriorityClass>()).is_some_and(|old| old.global_default) {
-        return Ok(());
-    }
-    effects.needs_fresh = true;
-    let Some(other) = defaults(request).into_iter().find(|other| other.name() != request.target.name) else { return Ok(()) };
-    let cause = format!("PriorityClass {} is already marked as default. Only one default can exist", other.name());
-    Err(status::forbidden(CLASSES.info, request.target.name, &cause))
+/// There is one slot for a class that becomes the default.
+fn default_slot(request: &Request<'_>) -> Slot {
+    let key = format!("{GUARDS}_default-priority-class");
+    let guard = Condition { revision: request.registry.caches.side.revision(&key), key };
+    let other = defaults(request).into_iter().find(|other| other.name() != request.target.name);
+    let holder = other.as_ref().map_or("another PriorityClass".to_owned(), |other| format!("PriorityClass {}", other.name()));
+    let cause = format!("{holder} is already marked as default. Only one default can exist");
+    Slot { guard, free: usize::from(other.is_none()), full: status::forbidden(CLASSES.info, request.target.name, &cause) }
 }
