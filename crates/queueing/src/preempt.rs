@@ -53,7 +53,12 @@ impl Engine {
                 }
             }
         }
-        fewest(trial, &own, true)
+        // Quota that is being returned anyway is divided by fair sharing, unless this workload could have caused that.
+        let could_have_evicted = |id: &Id| {
+            let victim = &self.holders[id].admitted;
+            victim.cluster_queue == *name && allows(queue.spec.within_queue, preemptor, victim)
+        };
+        fewest(trial, &own, true).filter(|victims| !victims.is_empty() || pool.stopping.iter().any(could_have_evicted))
     }
 
     /// The holders of a queue that `policy` lets the preemptor evict, in the order in which they are taken.

@@ -31,16 +31,15 @@ type Head<'a> = (&'a Place, &'a Arc<Fit>);
 impl Search<'_> {
     /// Tries the queue's first workload.
     pub fn first(&self) -> Option<Start> {
-        self.largest(self.queue.heads.first_key_value()?, self.queue.spec.preempts())
+        let head = self.queue.heads.first_key_value()?;
+        self.try_preempting(head, self.hold.is_none())
     }
 
     /// Finds the earliest workload that can pass the first.
     pub fn later(&self) -> Option<Start> {
         let preemptors = if self.queue.spec.preempts() { PREEMPTORS_MAX } else { 0 };
         let mut heads = self.queue.heads.iter().skip(1);
-        // What the workloads that are already stopping return goes to the first in line.
-        let needs_no_favor = |start: &Start| start.victims.as_ref().is_none_or(|victims| !victims.is_empty());
-        let early = heads.by_ref().take(preemptors).find_map(|head| self.largest(head, true).filter(needs_no_favor));
+        let early = heads.by_ref().take(preemptors).find_map(|head| self.try_preempting(head, false));
         if early.is_some() || self.rooms.excludes_all(&self.queue.layout, &self.queue.minima) {
             return early;
         }
@@ -49,6 +48,16 @@ impl Search<'_> {
             fit.is_within(|index| rooms[index].all)
         };
         self.largest(heads.find(fits)?, false)
+    }
+
+    /// Only the workload that `is_next` may claim the quota of stopping workloads without evicting any itself.
+    fn try_preempting(&self, head: Head, is_next: bool) -> Option<Start> {
+        let start = self.largest(head, self.queue.spec.preempts())?;
+        if is_next || start.victims.as_ref().is_none_or(|victims| !victims.is_empty()) {
+            Some(start)
+        } else {
+            self.largest(head, false)
+        }
     }
 
     /// The start with the most Pods.

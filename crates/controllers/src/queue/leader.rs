@@ -29,7 +29,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// A queue's status is written at most this often, and less often when many queues are busy.
 const STATUS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const STATUS_INTERVAL_PER_QUEUE: Duration = Duration::from_millis(20);
-const STATUS_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const STATUS_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// After a panic, the grants that were being written get this long to show in their Jobs.
 const RESTART_DELAY: Duration = Duration::from_secs(30);
 

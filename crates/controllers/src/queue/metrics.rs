@@ -181,7 +181,7 @@ impl Collector for Gauges {
             }
         }
         for (gauges, queues) in [(CLUSTER_QUEUE_GAUGES, &cluster_queues), (LOCAL_QUEUE_GAUGES, &local_queues)] {
-            for (name, help, samples) in gauges {
+            for (name, help, samples) in gauges.iter().filter(|_| !queues.is_empty()) {
                 let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
                 for (identity, report) in queues {
                     for (labels, value) in samples(report) {
