@@ -78,6 +78,7 @@ mod queue_answers;
 mod queue_commands;
 mod queue_jobs;
 mod queue_kinds;
+mod queue_sharing;
 mod quotas;
 mod rbac;
 mod reboot;

@@ -96,11 +96,11 @@ fn every_family_is_explained_and_the_dashboard_asks_for_what_there_is() {
     drop((client, cluster));
     let server = api_port(&Team::start().admin()).names();
     let all: BTreeSet<String> = [api, store, server].into_iter().flatten().collect();
-    // These need a failed Job or a CronJob. The reference is generated from a cluster that has them.
+    // These need a failed Job, a CronJob or a queue. The reference is generated from a cluster that has them.
     let reference = std::fs::read_to_string(top().join("docs/reference/metrics.md")).unwrap();
-    let is_of_objects = |name: &str| name.starts_with("kube_") || name.starts_with("raftsman_cronjob_");
-    let exists =
-        |name: &String| all.contains(name) || (is_of_objects(name) && reference.contains(&format!("`{name}`")));
+    let is_of_objects = |name: &str| ["kube_", "kueue_", "raftsman_cronjob_"].iter().any(|it| name.starts_with(it));
+    let is_documented = |name: &str| reference.contains(&format!("`{}`", name.trim_end_matches("_bucket")));
+    let exists = |name: &String| all.contains(name) || (is_of_objects(name) && is_documented(name));
     let unknown: Vec<String> =
         asked.iter().flat_map(|expression| metrics_of(expression)).filter(|name| !exists(name)).collect();
     assert_eq!(unknown, Vec::<String>::new(), "the dashboard asks for metrics that nobody tells");
