@@ -332,7 +332,7 @@ proptest! {
     ) {
         let nodes: Vec<Node> = nodes.iter().enumerate().map(|(index, zone)| {
             let mut node = in_zone(&format!("n{index}"), zone);
-            node.status = crate::pass_tests::node("", &[("cpu", "4"), ("memory", "8Gi"), ("pods", "3")]).status;
+            node.status = crate::testing::node("", &[("cpu", "4"), ("memory", "8Gi"), ("pods", "3")]).status;
             node
         }).collect();
         let of = |asks: &Asks| match asks.rule {

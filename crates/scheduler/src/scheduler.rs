@@ -141,8 +141,8 @@ impl Scheduler {
         self.revisits.activate(&mut round);
         let is_complete = decide::place_all(&mut round);
         self.reporter.report(&mut round, &self.reservations, &self.settings, is_complete);
-        let Round { mut pass, trial, .. } = round;
-        drop(trial);
+        let mut pass = std::mem::take(&mut round.pass);
+        drop(round);
         if !self.cluster.changes.opened.is_empty() {
             pass.wake_by(now);
         }
