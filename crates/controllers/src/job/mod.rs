@@ -61,8 +61,10 @@ impl JobController {
             Cow::Owned(spec) => Some(spec),
             Cow::Borrowed(_) => None,
         };
+        let check = |spec| api::limit_range::check_pod(&policies.limit_ranges(namespace), spec).err();
+        let violation = defaulted.as_ref().and_then(check).map(|violation| violation.to_string());
         let is_other_assembling = self.waiters.is_other_assembling(namespace, key);
-        decide::Limits { defaulted, quotas: policies.quotas(namespace), is_other_assembling }
+        decide::Limits { defaulted, violation, quotas: policies.quotas(namespace), is_other_assembling }
     }
 }
 

@@ -119,9 +119,8 @@ impl<'a> Pods<'a> {
 impl<'a> Ended<'a> {
     fn of(pod: &'a PodView, spec: &JobSpec) -> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
-        let outcome = if is_indexed(spec) && !pod.index.is_some_and(exists) {
-            Outcome::Void
-        } else if pod.preempted && job_gang::min_count(spec).is_some() && failure(pod, spec).fails_job.is_none() {
+        let is_excused = pod.preempted && job_gang::min_count(spec).is_some() && failure(pod, spec).fails_job.is_none();
+        let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
             Outcome::Void
         } else if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || only_replace_failed(spec)) {
             // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.

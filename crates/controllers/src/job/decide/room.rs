@@ -18,6 +18,8 @@ const TURN_POLL: Duration = Duration::from_millis(250);
 pub struct Limits {
     /// The template's spec with the defaults of LimitRanges, if there are any.
     pub defaulted: Option<PodSpec>,
+    /// Why a LimitRange rejects that spec.
+    pub violation: Option<String>,
     pub quotas: Vec<Arc<ResourceQuota>>,
     /// Another gang is being created in several Commits. Two of them could each take half of a ResourceQuota.
     pub is_other_assembling: bool,
@@ -48,9 +50,12 @@ pub(super) fn pod_spec<'a>(turn: &Turn<'a>) -> Option<&'a PodSpec> {
     snapshot.limits.defaulted.as_ref().or_else(|| spec.template.as_ref()?.spec.as_ref())
 }
 
-/// Why the ResourceQuotas have no room for so many more Pods.
+/// Why the LimitRanges and ResourceQuotas do not allow so many more Pods.
 pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
-    let quotas = &turn.snapshot.limits.quotas;
+    let Limits { violation, quotas, .. } = &turn.snapshot.limits;
+    if let Some(message) = violation {
+        return Some(Shortage::of_invalid(pods, message.clone()));
+    }
     let spec = pod_spec(turn).filter(|_| !quotas.is_empty())?;
     quota::check_pods(quotas, spec, pods).err()
 }
