@@ -1,7 +1,8 @@
 //! LimitRange admission.
 
 use serde_json::json;
-use tests::cluster::Client;
+use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
 use tests::simulated;
 
 use super::{claim, create, has, kubectl, object, pod};
@@ -49,6 +50,24 @@ pub fn defaults_and_bounds_apply(client: &Client) {
     has(&kubectl(client, raise).fails(1), &["pod updates may not change fields"]);
     kubectl(client, "label pvc older still=writable").ok();
     has(&kubectl(client, "describe limits").ok(), &["Container cpu 100m 4 1 4 -"]);
+}
+
+#[test]
+fn an_ephemeral_container_has_the_limit_of_its_pod() {
+    let client = Cluster::shared("limited-debug");
+    let range = object("LimitRange", "range", json!({"limits": [{"type": "Container", "max": {"memory": "64Mi"}}]}));
+    let mut target = pod("target", json!({}), json!({"terminationGracePeriodSeconds": 1}));
+    target["spec"]["containers"][0]["command"] = json!(["sleep", "600"]);
+    create(&client, &[range, target]).ok();
+    client.wait_for_pod("target", "Running");
+    let script = "cd /sys/fs/cgroup; cat memory.max 2>/dev/null || cat memory/memory.limit_in_bytes";
+    client.kubectl(&["debug", "target", "--image=any", "-c", "look", "--profile=baseline", "--", "sh", "-c", script]).ok();
+    let limit = eventually(seconds(120), || match kubectl(&client, "logs target -c look") {
+        logs if logs.stdout.ends_with('\n') => Ok(logs.stdout),
+        logs => Err(logs.stderr),
+    });
+    assert_eq!(limit, "67108864\n");
+    kubectl(&client, "delete pod target --wait=false").ok();
 }
 
 pub fn invalid_ranges_are_rejected(client: &Client) {
