@@ -93,7 +93,7 @@ impl<'a> Applicant<'a> {
         };
         is_ahead
             && self.owner != Some(&**hold.pod.owner())
-            && !self.end.zip(hold.start).is_some_and(|(end, start)| end <= start)
+            && self.end.zip(hold.start).is_none_or(|(end, start)| end > start)
             // A trial may have placed the holder.
             && !cluster.is_placed(&hold.pod.uid)
     }
