@@ -20,6 +20,7 @@ use super::ledger::Counted;
 use super::reports::Reports;
 
 type Label = (&'static str, String);
+type Histograms = Family<[Label; 1], Histogram, fn() -> Histogram>;
 
 const EVICTION_REASONS: [&str; 3] = [reason::PREEMPTED, reason::CLUSTER_QUEUE_STOPPED, reason::LOCAL_QUEUE_STOPPED];
 const IN_QUEUE: &str = "InClusterQueue";
@@ -27,10 +28,10 @@ const IN_COHORT: &str = "InCohortReclamation";
 
 pub struct Metrics {
     admitted: Family<[Label; 1], Counter>,
-    waited: Family<[Label; 1], Histogram, fn() -> Histogram>,
+    waited: Histograms,
     evicted: Family<[Label; 2], Counter>,
     preempted: Family<[Label; 2], Counter>,
-    attempts: Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>,
+    attempts: Histograms,
 }
 
 fn queue_label(name: &str) -> Label {
@@ -74,7 +75,7 @@ impl Metrics {
     pub fn count(&self, counted: Vec<Counted>, took: Duration) {
         let has_admitted = counted.iter().any(|one| matches!(one, Counted::Granted { .. }));
         let result = if has_admitted { "success" } else { "inadmissible" };
-        self.attempts.get_or_create(&[("result", result)]).observe(took.as_secs_f64());
+        self.attempts.get_or_create(&[("result", result.to_owned())]).observe(took.as_secs_f64());
         for one in counted {
             match one {
                 Counted::Granted { queue, waited_seconds } => {

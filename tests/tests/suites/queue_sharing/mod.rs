@@ -11,11 +11,13 @@ use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::patience::{eventually, seconds};
 
+type Case = fn(&Client);
+
 /// The cases share a cluster with one simulated node. Each has its own namespace and queues.
 #[test]
 fn queues_divide_their_quota() {
     let cluster = Cluster::start(&["--runtime", "simulated"]);
-    let cases: [(&str, fn(&Client)); 7] = [
+    let cases: [(&str, Case); 7] = [
         ("weights", cohorts::weights_divide_the_cluster),
         ("lending", cohorts::idle_quota_is_lent_and_comes_back),
         ("priority", preemption::only_a_class_preempts),
