@@ -214,7 +214,7 @@ impl Backlog {
     async fn label_nodes(&self, is_selected: bool) -> Result<(), Failure> {
         let cluster = self.simulation.session.in_namespace("");
         let label = |node: &mut Node| {
-            let labels = &mut node.metadata_mut().labels;
+            let labels = &mut node.metadata.get_or_insert_default().labels;
             if is_selected {
                 labels.insert(RUN_LABEL.to_owned(), self.name().to_owned());
             } else {
