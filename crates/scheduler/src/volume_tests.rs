@@ -36,6 +36,8 @@ fn user(name: &str, claims: &[&str]) -> Pod {
 
 struct Scene {
     world: World,
+    /// Passes are a second apart, so that each may look for outdated messages.
+    passes: i64,
 }
 
 impl Scene {
@@ -53,7 +55,7 @@ impl Scene {
             let class = parse(&format!("{{'metadata':{{'name':'{name}'}},'provisioner':'{provisioner}',{rest}}}"));
             world.cluster.storage_mut().class_changed(name, Some(Arc::new(class)));
         }
-        Scene { world }
+        Scene { world, passes: 0 }
     }
 
     fn claim(mut self, name: &str, class: &str, mode: &str) -> Scene {
@@ -79,7 +81,8 @@ impl Scene {
     }
 
     fn pass(&mut self) -> Pass {
-        self.world.pass(now())
+        self.passes += 1;
+        self.world.pass(now() + TimeDelta::seconds(self.passes - 1))
     }
 
     /// Runs a pass, lets the informers report its bindings, and returns its decisions.
