@@ -13,7 +13,7 @@ type Candidate<'a> = (&'a Id, &'a Holder);
 
 fn allows(policy: Policy, preemptor: &Waiting, victim: &Admitted) -> bool {
     let (own, other) = (preemptor.preemption_priority(), victim.preemption_priority());
-    let is_lower = preemptor.priority_from_class && other < own;
+    let is_lower = preemptor.shape.priority_from_class && other < own;
     match policy {
         Policy::Never => false,
         Policy::LowerPriority => is_lower,

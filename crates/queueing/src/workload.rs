@@ -47,7 +47,7 @@ impl PartialOrd for Order {
     }
 }
 
-/// Everything that decides whether a workload fits. Of the workloads with one shape, only the first needs to be tried.
+/// Everything that decides whether a workload can start. Of the workloads with one shape, only the first needs to be tried.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Shape {
     /// `namespace/name`.
@@ -61,6 +61,8 @@ pub struct Shape {
     pub placement: Vec<u8>,
     /// It is stopped this many seconds after its admission.
     pub time_limit: Option<i64>,
+    /// Such a workload may preempt, so it must not wait behind one of the same size that may not.
+    pub priority_from_class: bool,
 }
 
 impl Shape {
@@ -83,6 +85,7 @@ impl Shape {
             requests: requests.iter().map(|(name, quantity)| (name.clone(), quantity.to_string())).collect(),
             placement: PodSpec { node_selector, affinity, tolerations, ..Default::default() }.encode_to_vec(),
             time_limit: None,
+            priority_from_class: false,
         }
     }
 
@@ -99,7 +102,6 @@ impl Shape {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Waiting {
     pub order: Order,
-    pub priority_from_class: bool,
     /// When it was created.
     pub since: Instant,
     pub shape: Arc<Shape>,
@@ -162,20 +164,20 @@ impl Waiting {
     fn new(object: &impl Object, status: &JobQueueStatus, shape: Shape) -> Waiting {
         Waiting {
             order: Order::of(status),
-            priority_from_class: status.priority_from_class,
             since: object.created_at().unwrap_or_default(),
-            shape: Arc::new(shape),
+            shape: Arc::new(Shape { priority_from_class: status.priority_from_class, ..shape }),
         }
     }
 
     /// What it is once it has this admission.
     pub fn admitted(&self, admission: &JobAdmission) -> Admitted {
-        let admitted = Admitted::new(self.shape.local_queue.clone(), self.order, self.priority_from_class, admission);
+        let shape = &self.shape;
+        let admitted = Admitted::new(shape.local_queue.clone(), self.order, shape.priority_from_class, admission);
         Admitted { ends: self.shape.time_limit.map(|seconds| time::later(admitted.since, seconds)), ..admitted }
     }
 
     pub(crate) fn preemption_priority(&self) -> i32 {
-        self.order.preemption_priority(self.priority_from_class)
+        self.order.preemption_priority(self.shape.priority_from_class)
     }
 }
 

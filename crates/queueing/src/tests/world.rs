@@ -106,9 +106,8 @@ impl World {
         self.sequence += 1;
         let waiting = Waiting {
             order: Order { priority: job.priority, sequence: self.sequence },
-            priority_from_class: job.from_class,
             since: self.instant(),
-            shape: Arc::new(Shape { min_count: job.pods.0, count: job.pods.1, time_limit: job.time_limit, ..shape }),
+            shape: Arc::new(Shape { min_count: job.pods.0, count: job.pods.1, time_limit: job.time_limit, priority_from_class: job.from_class, ..shape }),
         };
         self.engine.set(name.into(), Some(Workload::Waiting(waiting.clone())));
         self.jobs.insert(name.into(), (waiting, job.seconds));
