@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use api::meta::Object;
 use api::proto::core_v1::Pod;
 use client::commit::GROUP_OPS_ETCD;
-use proptest::prelude::RngCore;
+use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
 use super::simulation::{Fault, Simulation, host, member, node_of, nomination, task};

@@ -1,0 +1,128 @@
+//! The leader dies while it binds a large gang, and a node dies under a terminating victim.
+//!
+//! `RAFTSMAN_GANG_SIZE=n` sets the size of the gang. By default it has few Pods, which exceed a group by their bytes.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, mpsc};
+
+use client::api::meta::Object;
+use client::api::proto::core_v1::Pod;
+use client::api::{condition as conditions, time};
+use client::watch::Event;
+use serde_json::json;
+use tests::dice::rounds;
+use tests::members::Members;
+use tests::patience::{eventually, seconds};
+use tests::simulated;
+use tokio::runtime::Runtime;
+
+use super::{clear, condition, create_class, gang, wait_until, whole_node_pod};
+use crate::hearing::{Heard, connect, hear};
+
+/// Each write then takes long enough for the test to kill the leader between two of them.
+const SLOW_REPLICATION: (&str, &str) = ("FAILPOINTS", "send-append=return(100)");
+const PODS_PER_NODE: usize = 100;
+
+/// What the watch has shown of a Pod.
+#[derive(Clone, Debug, Default)]
+struct Member {
+    reserved: String,
+    node: String,
+    bound_at: Option<time::Instant>,
+}
+
+#[test]
+fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
+    let size = rounds("RAFTSMAN_GANG_SIZE", 40);
+    let mut members = simulated::prepare(3);
+    (0..3).for_each(|index| members.launch_as(index, "new", &[], &[SLOW_REPLICATION]));
+    (0..3).for_each(|index| members.wait_ready(index));
+    let names = (0..size.div_ceil(PODS_PER_NODE)).map(|index| format!("n{index}"));
+    let _nodes: Vec<_> = names.map(|name| simulated::add_node(&members, &name)).collect();
+    // On a loaded machine, the kill can come too late.
+    for round in 0..8 {
+        let (leader, was_interrupted) = kill_while_binding(&mut members, &format!("large-{round}"), size);
+        if was_interrupted {
+            return;
+        }
+        members.launch_as(leader, "new", &[], &[SLOW_REPLICATION]);
+        members.wait_ready(leader);
+        clear(&members.admin(leader, "default"));
+    }
+    panic!("the leader was never killed between two groups");
+}
+
+/// The member that leads both the store and the schedulers.
+fn scheduling_leader(members: &Members) -> usize {
+    eventually(seconds(120), || {
+        let leader = members.leader_now()?;
+        let holder = ["get", "lease", "scheduler", "-o", "jsonpath={.spec.holderIdentity}"];
+        let ran = members.admin(leader, "kube-system").kubectl(&holder);
+        if ran.stdout.starts_with(&format!("{}-", members.name(leader))) { Ok(leader) } else { Err(ran.to_string()) }
+    })
+}
+
+/// Returns the member that was killed, and whether another one had to bind some of the Pods.
+fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize, bool) {
+    let leader = scheduling_leader(members);
+    let (runtime, seen) = (Runtime::new().unwrap(), Arc::new(Mutex::new(HashMap::<String, Member>::new())));
+    let (bound, first_bind) = mpsc::channel();
+    let shared = Arc::clone(&seen);
+    runtime.spawn(hear(runtime.block_on(connect(members)), move |heard: Heard<Pod>| {
+        let Heard::Change(Event::Added(pod) | Event::Modified(pod)) = heard else { return };
+        let (mut seen, status) = (shared.lock().unwrap(), pod.status.clone().unwrap_or_default());
+        let member = seen.entry(pod.name().to_owned()).or_default();
+        member.node.clone_from(&pod.spec.as_ref().unwrap().node_name);
+        if member.node.is_empty() {
+            member.reserved = status.nominated_node_name;
+        } else {
+            member.bound_at = conditions::find(&status.conditions, "PodScheduled").and_then(|it| time::opt(&it.last_transition_time));
+            bound.send(()).unwrap_or_default();
+        }
+    }));
+    let mut job = gang(name, size, 0, "run=1h");
+    job["spec"]["template"]["metadata"]["annotations"]["padding"] = json!("x".repeat(2_000_000 / size));
+    let client = members.admin((leader + 1) % 3, "default");
+    client.create(&job);
+    first_bind.recv_timeout(seconds(300)).unwrap();
+    members.kill(leader);
+    let killed_at = chrono::Utc::now();
+
+    let pods: Vec<Member> = eventually(seconds(300), || {
+        let seen = seen.lock().unwrap();
+        let bound = seen.values().filter(|member| !member.node.is_empty()).count();
+        if bound == size { Ok(seen.values().cloned().collect()) } else { Err(format!("{bound} Pods are bound")) }
+    });
+    assert_eq!(pods.len(), size, "no Pod is replaced");
+    assert!(pods.iter().all(|pod| pod.node == pod.reserved), "{pods:?}");
+    let late = pods.iter().filter(|pod| pod.bound_at > Some(killed_at)).count();
+    println!("{} Pods were bound before the leader was killed, and {late} after", size - late);
+    (leader, late > 0)
+}
+
+#[test]
+fn a_preemptor_tries_elsewhere_when_the_node_of_its_victim_dies() {
+    let mut members = simulated::prepare(1);
+    members.restart(0);
+    let client = members.admin(0, "default");
+    create_class(&client, "middle", 10);
+    create_class(&client, "high", 100);
+    let mut nodes = Vec::new();
+    for (node, name, class) in [("n1", "first", ""), ("n2", "second", "middle")] {
+        let mut agent = simulated::launch_node(&members, node);
+        agent.wait_ready();
+        nodes.push(agent);
+        let mut pod = whole_node_pod(name, class);
+        pod["spec"]["terminationGracePeriodSeconds"] = json!(3600);
+        client.create(&pod);
+        client.wait_for_pod(name, "Running");
+    }
+
+    // The control plane notices this after 20 seconds.
+    nodes[0].kill();
+    client.create(&whole_node_pod("urgent", "high"));
+    let urgent = wait_until(&client, "pod", "urgent", |pod| pod["status"]["phase"] == "Running");
+    assert_eq!(urgent["spec"]["nodeName"], "n2");
+    let first = client.get("pod", "first");
+    assert_eq!(condition(&first, "DisruptionTarget")["reason"], "PreemptionByScheduler", "{first}");
+}
