@@ -86,7 +86,7 @@ fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize,
     client.create(&job);
     first_bind.recv_timeout(seconds(300)).unwrap();
     members.kill(leader);
-    let killed_at = chrono::Utc::now();
+    let killed_at = time::Instant::from(std::time::SystemTime::now());
 
     let pods: Vec<Member> = eventually(seconds(300), || {
         let seen = seen.lock().unwrap();
