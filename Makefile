@@ -111,7 +111,7 @@ test-console: rocksdb
 test-queues: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 cargo test --locked --workspace --test suites -- --nocapture queue_jobs::
+	RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 cargo test --locked --workspace --test suites -- --nocapture gangs::faults::a_new_leader queue_jobs::
 
 test-chaos: rocksdb peers
 	@scripts/needs.sh test

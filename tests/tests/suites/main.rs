@@ -39,6 +39,7 @@ mod fairness;
 mod fence;
 mod firewall;
 mod foreign_store;
+mod gangs;
 mod garbage;
 mod grpc;
 mod grpcurl;
