@@ -39,10 +39,11 @@ fn verb(eviction: &JobEviction) -> &'static str {
 
 /// Words a reason and message of the queue controller.
 pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, message: &str) -> Cause {
-    let mut line = format!("waits in the queue {}", place.name);
-    if !message.is_empty() {
-        line += &format!(": {}", message.trim_end_matches('.'));
-    }
+    let mut line = match (reason, message) {
+        (reason::WAITING_FOR_QUOTA, _) => format!("waits for quota in the queue {}", place.name),
+        (_, "") => format!("waits in the queue {}", place.name),
+        (_, message) => format!("waits in the queue {}: {}", place.name, message.trim_end_matches('.')),
+    };
     if let Some(eviction) = &place.eviction {
         let times = if place.evictions > 1 { format!(" ({} evictions so far)", place.evictions) } else { String::new() };
         line += &format!("; it was {}{times}: {}", verb(eviction), eviction.message);

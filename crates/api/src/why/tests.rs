@@ -176,7 +176,7 @@ fn queued(queue: Value, reason: &str, message: &str) -> super::Why {
 #[test]
 fn each_reason_of_a_queue_has_its_own_remedy() {
     for (reason, message, remedy) in [
-        ("WaitingForQuota", "insufficient quota", "`raftsman queue show q -n ns`"),
+        ("NoMatchingFlavor", "no quota for gpu", "`raftsman queue show q -n ns`"),
         ("ExceedsMaxQuota", "too large", "raise the quota"),
         ("Suspended", "held", "`raftsman queue resume q -n ns`"),
         ("Misconfigured", "LocalQueue q does not exist", "--overwrite kueue.x-k8s.io/queue-name=QUEUE"),
@@ -195,7 +195,7 @@ fn each_reason_of_a_queue_has_its_own_remedy() {
 fn a_preemption_is_reported_until_the_next_admission() {
     let mut queue = json!({"name": "q", "eviction": {"reason": "Preempted", "message": "for another Job"}});
     let line = queued(queue.clone(), "WaitingForQuota", "full").line;
-    assert_eq!(line, "waits in the queue q: full; it was preempted: for another Job");
+    assert_eq!(line, "waits for quota in the queue q; it was preempted: for another Job");
     queue["admission"] = json!({"clusterQueue": "c"});
     let why = queued(queue, "", "");
     assert_eq!((&*why.reason, &*why.line), ("Preempted", "is being preempted in the queue q: for another Job"));

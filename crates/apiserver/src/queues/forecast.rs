@@ -139,7 +139,7 @@ mod tests {
 
     fn waiting(sequence: i64, time_limit: Option<i64>) -> Waiting {
         let shape = Shape { local_queue: "n/q".into(), count: 1, min_count: 1, time_limit, ..Shape::default() };
-        Waiting { order: Order { priority: 0, sequence }, priority_from_class: false, since: START, shape: Arc::new(shape) }
+        Waiting { order: Order { priority: 0, sequence }, since: START, shape: Arc::new(shape) }
     }
 
     /// When each Job starts in a queue that runs two at once. A Job is its deadline and its earlier runs.

@@ -80,7 +80,7 @@ impl<'a> Places<'a> {
         let is_admissible = [reason::WAITING_FOR_QUOTA, reason::WAITING_FOR_PREEMPTED].contains(&explanation.notice.reason);
         place.no_estimate = match &place.expected_start {
             Some(_) => String::new(),
-            None if !is_admissible => "the queue cannot admit the Job until one of them is changed".to_owned(),
+            None if !is_admissible => "the Job or its queue must be changed first".to_owned(),
             None if position > outlook.horizon => format!("only the first {} Jobs get an estimate", outlook.horizon),
             None if outlook.is_partial => "the Jobs that go first are too many, or have no deadline and no earlier runs".to_owned(),
             None => "the Jobs that go first have no deadline and no earlier runs".to_owned(),

@@ -141,7 +141,7 @@ async function addJobs(cluster: Cluster): Promise<void> {
   cluster.raftsman('job', 'retry', 'export-events', '-n', 'analytics');
 }
 
-export async function addQueues(cluster: Cluster): Promise<void> {
+async function addQueues(cluster: Cluster): Promise<void> {
   const create = (name: string, ns: string, ...flags: string[]) =>
     cluster.raftsman('queue', 'create', name, '-n', ns, ...flags);
   create('experiments', 'ml', '--cpu=400m', '--memory=4Gi', '--cohort=research');

@@ -35,7 +35,7 @@ pub fn bad_input_is_explained(admin: &Client) {
     explained(&client, "giant", ["Unschedulable", "Insufficient cpu", "No suitable node is large enough"]);
     explained(&client, "flavorless", ["Misconfigured", "nay", "create the ResourceFlavor"]);
     explained(&client, "lost", ["Misconfigured", "absent", "raftsman queue create"]);
-    explained(&client, "next", ["WaitingForQuota", "waits in the queue small", "raftsman queue show small"]);
+    explained(&client, "next", ["WaitingForQuota", "waits for quota in the queue small", "raftsman queue show small"]);
 
     let state = || parse(&client.raftsman(&["queue", "show", "small", "-o", "json"]).ok())["queue"].take();
     client.raftsman(&["queue", "hold", "small"]).ok();

@@ -93,7 +93,7 @@ fn a_viewer_learns_counts_but_no_other_names(own: &Client) {
         assert!(!output.contains("secret"), "{output}");
     }
     has(&viewer.raftsman("queue show secret").fails(1), "not found");
-    has(&viewer.raftsman("queue show secret -n secret").fails(1), "cannot get");
+    has(&viewer.raftsman("queue show secret -n secret").fails(4), "cannot get");
     has(&viewer.get(&format!("{VISIBILITY}/clusterqueues/shared/pendingworkloads")).fails(1), "Forbidden");
 }
 

@@ -25,3 +25,10 @@ export function amounts(requests: Record<string, string>): string {
 export function expected({ time }: Estimate, now: number): string {
   return time - now < 2000 ? 'soon' : relative(time, now);
 }
+
+/** What a cause says beyond the name of the queue, for places that show that name already. */
+export function beyondQueue(why: string): string {
+  return why
+    .replace(/^waits (for quota )?in the queue [\w.-]+(: |; |$)/, '')
+    .replace(/^(waiting for quota) in ClusterQueue \S+$/, '$1');
+}

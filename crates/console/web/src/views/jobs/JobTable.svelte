@@ -6,6 +6,7 @@
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
   import { count } from '../../lib/format.ts';
+  import { beyondQueue } from '../../lib/queues.ts';
   import { jobHref } from '../../lib/routes.ts';
   import { hasEnded, isQueued, runTime, STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
@@ -65,12 +66,15 @@
           </a> ·
         {/if}
         {#if job.queue?.position}
+          {const rest = $derived(beyondQueue(job.why))}
           <strong class="number">#{count(job.queue.position)}</strong>
-          in {job.queue.name}{#if job.queue.expectedStart}, starts <Expected estimate={job.queue.expectedStart} />{/if} ·
+          in {job.queue.name}{#if job.queue.expectedStart}, starts <Expected estimate={job.queue.expectedStart} />{/if}
+          {rest && `· ${printable(rest)}`}
         {:else if job.queue && !job.why}
           <span class="muted">queue {job.queue.name}</span>
+        {:else}
+          {printable(job.why === 'Job suspended' ? '' : job.why)}
         {/if}
-        {printable(job.why === 'Job suspended' ? '' : job.why)}
       </div>
       <div role="cell" class="progress roomy"><Progress {job} /></div>
       <div role="cell" class={['duration end', { 'wide-only': runTime(job, 0) === undefined }]}>

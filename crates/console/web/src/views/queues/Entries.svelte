@@ -3,7 +3,7 @@
   import type { QueueEntry } from '../../api/types.ts';
   import Ago from '../../components/Ago.svelte';
   import { count, plural } from '../../lib/format.ts';
-  import { amounts } from '../../lib/queues.ts';
+  import { amounts, beyondQueue } from '../../lib/queues.ts';
   import { jobHref } from '../../lib/routes.ts';
   import { printable } from '../../lib/text.ts';
   import Expected from './Expected.svelte';
@@ -49,7 +49,7 @@
             <span class="muted">{entry.ns}</span>
           </div>
           <div role="cell" class="size clip" title={size}>{size}</div>
-          <div role="cell" class="why clip" title={printable(entry.why)}>{printable(entry.why)}</div>
+          <div role="cell" class="why clip" title={printable(entry.why)}>{printable(beyondQueue(entry.why))}</div>
           <div role="cell" class="number end wide-only">{entry.priority}</div>
           <div role="cell" class="muted end wide-only"><Ago time={entry.since} /></div>
           <div role="cell" class={['expected end', { 'wide-only': !entry.expected }]}>
@@ -70,7 +70,7 @@
 
 <style>
   .card {
-    --columns: minmax(0, 3fr) minmax(0, 3fr) minmax(0, 3fr) 3rem 4.5rem 5.5rem;
+    --columns: minmax(0, 3fr) minmax(0, 3fr) minmax(0, 4fr) 3rem 4.5rem 5.5rem;
     overflow: clip;
   }
   .row {
