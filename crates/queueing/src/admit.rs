@@ -131,9 +131,11 @@ impl Engine {
         let is_behind = strict && queue.promised.iter().any(|id| self.waiting[id].order < self.waiting[&head].order);
         if let Some(start) = first.filter(|start| !is_behind || start.victims.is_some()) {
             let (queue, pool) = self.queue_mut(name);
-            queue.reservation.end();
-            if pool.reserver.as_ref().is_some_and(|(_, id)| *id == head) {
-                pool.reservation.end();
+            if queue.reservation.end() {
+                queue.queue_timeout.relax();
+            }
+            if pool.reserver.as_ref().is_some_and(|(_, id)| *id == head) && pool.reservation.end() {
+                queue.cohort_timeout.relax();
             }
             return self.start(start, pass);
         }
@@ -169,19 +171,20 @@ impl Engine {
     /// Whether the first workload of a queue, whose turn it is, keeps other queues from borrowing what it needs.
     fn binds_pool(&mut self, name: &Name, now: Instant) -> bool {
         let serial = self.next_serial;
-        let until = self.queue_mut(name).1.reservation.binds(now, serial, COHORT_TIMEOUT_SECONDS);
+        let (queue, pool) = self.queue_mut(name);
+        let until = pool.reservation.binds(name, now, serial, queue.cohort_timeout.seconds(COHORT_TIMEOUT_SECONDS));
         until.inspect(|until| self.wake_at(name, *until)).is_some()
     }
 
     /// Whether it keeps later workloads of its own queue from taking what it needs.
     fn binds_queue(&mut self, name: &Name, head: &Id, binds_pool: bool, now: Instant) -> bool {
         let (begins, serial) = (time::later(self.waiting[head].since, RESERVE_AFTER_SECONDS), self.next_serial);
-        let reservation = &mut self.queue_mut(name).0.reservation;
+        let (queue, _) = self.queue_mut(name);
         if now < begins {
-            reservation.end();
+            queue.reservation.end();
             return false;
         }
-        let until = reservation.binds(now, serial, QUEUE_TIMEOUT_SECONDS);
+        let until = queue.reservation.binds(name, now, serial, queue.queue_timeout.seconds(QUEUE_TIMEOUT_SECONDS));
         until.inspect(|until| self.wake_at(name, *until)).is_some() || binds_pool
     }
 
@@ -240,10 +243,14 @@ impl Engine {
         self.set_admitted(id.clone(), self.waiting[id].admitted(&admission));
         self.decisions.push(Decision::Grant { id: id.clone(), admission });
         let (queue, pool) = self.queue_mut(&fit.queue);
-        queue.reservation.note_admission();
+        if queue.reservation.note_admission().is_some() {
+            queue.queue_timeout.double();
+        }
         if pool.borrowers.contains(&fit.queue) {
-            pool.reservation.note_admission();
             pool.clock = queue.service.total;
+            if let Some(passed) = pool.reservation.note_admission().and_then(|name| self.queues.get_mut(&name)) {
+                passed.cohort_timeout.double();
+            }
         }
     }
 

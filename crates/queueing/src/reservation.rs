@@ -11,6 +11,8 @@
 
 use api::time::{self, Instant};
 
+use crate::amount::Name;
+
 /// A workload reserves against later ones in its own queue once it has waited this long.
 pub(crate) const RESERVE_AFTER_SECONDS: i64 = 60;
 pub(crate) const QUEUE_TIMEOUT_SECONDS: i64 = 60;
@@ -18,11 +20,32 @@ pub(crate) const QUEUE_TIMEOUT_SECONDS: i64 = 60;
 pub(crate) const COHORT_TIMEOUT_SECONDS: i64 = 10;
 const DOUBLINGS_MAX: u32 = 20;
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Reservation {
-    active: Option<Active>,
+/// How long the reservations of one queue hold without progress. It belongs to the queue, also in a cohort: otherwise the
+/// small workloads of other queues would keep shortening it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Timeout {
     doublings: u32,
+    /// It has doubled for the queue's present first workload.
+    has_doubled: bool,
 }
+
+impl Timeout {
+    pub fn seconds(self, first: i64) -> i64 {
+        first << self.doublings
+    }
+
+    pub fn double(&mut self) {
+        *self = Timeout { doublings: (self.doublings + 1).min(DOUBLINGS_MAX), has_doubled: true };
+    }
+
+    /// The reserving workload was admitted.
+    pub fn relax(&mut self) {
+        *self = Timeout { doublings: self.doublings.saturating_sub(u32::from(!self.has_doubled)), has_doubled: false };
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reservation(Option<Active>);
 
 #[derive(Clone, Debug)]
 struct Active {
@@ -31,55 +54,45 @@ struct Active {
     progress_at: Instant,
     has_progressed: bool,
     has_yielded: bool,
-    /// A workload was admitted during the present yield.
-    was_passed: bool,
-    has_doubled: bool,
+    /// The queue that has yielded, until a workload passes.
+    yielding: Option<Name>,
 }
 
 impl Reservation {
-    /// The workload is blocked. Returns until when it binds others; `None` if it has yielded.
-    pub fn binds(&mut self, now: Instant, next_serial: u64, timeout_seconds: i64) -> Option<Instant> {
-        let armed = |has_doubled| Active {
+    /// The first workload of `queue` is blocked. Returns until when it binds others; `None` if it has yielded.
+    pub fn binds(&mut self, queue: &Name, now: Instant, next_serial: u64, timeout_seconds: i64) -> Option<Instant> {
+        self.0.take_if(|active| active.has_yielded && active.has_progressed);
+        let active = self.0.get_or_insert(Active {
             serial: next_serial,
             progress_at: now,
             has_progressed: false,
             has_yielded: false,
-            was_passed: false,
-            has_doubled,
-        };
-        let active = self.active.get_or_insert_with(|| armed(false));
+            yielding: None,
+        });
         if std::mem::take(&mut active.has_progressed) {
             active.progress_at = now;
-            if active.has_yielded {
-                self.doublings = (self.doublings + u32::from(active.was_passed)).min(DOUBLINGS_MAX);
-                *active = armed(active.has_doubled || active.was_passed);
-            }
         }
-        let until = time::later(active.progress_at, timeout_seconds << self.doublings);
+        let until = time::later(active.progress_at, timeout_seconds);
         if !active.has_yielded && now >= until {
-            (active.has_yielded, active.serial) = (true, next_serial);
+            (active.has_yielded, active.serial, active.yielding) = (true, next_serial, Some(queue.clone()));
         }
         (!active.has_yielded).then_some(until)
     }
 
     /// The workload with this serial number has returned quota.
     pub fn note_release(&mut self, serial: u64) {
-        if let Some(active) = &mut self.active {
+        if let Some(active) = &mut self.0 {
             active.has_progressed |= serial < active.serial;
         }
     }
 
-    /// Another workload was admitted.
-    pub fn note_admission(&mut self) {
-        if let Some(active) = &mut self.active {
-            active.was_passed |= active.has_yielded;
-        }
+    /// Another workload was admitted. If it is the first to pass during a yield, returns the queue whose timeout must double.
+    pub fn note_admission(&mut self) -> Option<Name> {
+        self.0.as_mut()?.yielding.take()
     }
 
-    /// The workload was admitted, or no longer reserves.
-    pub fn end(&mut self) {
-        if self.active.take().is_some_and(|active| !active.has_doubled) {
-            self.doublings = self.doublings.saturating_sub(1);
-        }
+    /// The workload was admitted, or no longer reserves. Returns whether it had reserved.
+    pub fn end(&mut self) -> bool {
+        self.0.take().is_some()
     }
 }

@@ -21,7 +21,7 @@ use crate::fit::{Assignment, Fit, Flavors};
 use crate::layout::Layout;
 use crate::minima::Minima;
 use crate::notice::Notice;
-use crate::reservation::Reservation;
+use crate::reservation::{Reservation, Timeout};
 use crate::spec::{GroupSpec, LocalSpec, QueueSpec};
 use crate::workload::{Admitted, Id, Order, Shape, Waiting};
 
@@ -175,6 +175,9 @@ pub(crate) struct Queue {
     /// The waiting workloads that have a promise, and so are in no class.
     pub promised: BTreeSet<Id>,
     pub reservation: Reservation,
+    /// The timeouts of its reservations in the queue and in the cohort.
+    pub queue_timeout: Timeout,
+    pub cohort_timeout: Timeout,
     /// Its entry in the pool's line.
     pub rank: Option<Rank>,
     pub service: Service,
@@ -196,6 +199,8 @@ impl Queue {
             minima: Minima::default(),
             promised: BTreeSet::new(),
             reservation: Reservation::default(),
+            queue_timeout: Timeout::default(),
+            cohort_timeout: Timeout::default(),
             rank: None,
             service: Service::default(),
             timer: None,

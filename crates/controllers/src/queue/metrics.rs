@@ -182,12 +182,18 @@ impl Collector for Gauges {
             }
         }
         for (gauges, queues) in [(CLUSTER_QUEUE_GAUGES, &cluster_queues), (LOCAL_QUEUE_GAUGES, &local_queues)] {
-            for (name, help, samples) in gauges.iter().filter(|_| !queues.is_empty()) {
-                let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (name, help, samples) in gauges {
+                let mut series = Vec::new();
                 for (identity, report) in queues {
-                    for (labels, value) in samples(report) {
-                        ConstGauge::new(value).encode(family.encode_family(&[&identity[..], &labels[..]].concat())?)?;
-                    }
+                    let samples = samples(report).into_iter();
+                    series.extend(samples.map(|(labels, value)| ([&identity[..], &labels[..]].concat(), value)));
+                }
+                if series.is_empty() {
+                    continue;
+                }
+                let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+                for (labels, value) in series {
+                    ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
                 }
             }
         }

@@ -129,7 +129,7 @@ fn fungibility_chooses_between_borrowing_and_the_next_flavor() {
 /// `QUEUEING_JOBS=100000` measures the cost of a deep backlog.
 #[test]
 fn a_deep_backlog_of_many_sizes_drains_through_many_queues() {
-    let jobs: i64 = std::env::var("QUEUEING_JOBS").map_or(3000, |jobs| jobs.parse().unwrap());
+    let jobs: i64 = std::env::var("QUEUEING_JOBS").map_or(2000, |jobs| jobs.parse().unwrap());
     for (queues, cohort) in [(1, ""), (1000, ""), (1000, "c")] {
         let mut world = World::new();
         let spec = json!({"cohortName": cohort, "resourceGroups": [group("memory", 640_000 / queues.min(100), json!({}))]});

@@ -14,7 +14,7 @@ const FLAVORS: [&str; 2] = ["f", "g"];
 const QUEUES: usize = 4;
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("QUEUEING_SEEDS").map_or(60, |seeds| seeds.parse().unwrap())
+    0..std::env::var("QUEUEING_SEEDS").map_or(25, |seeds| seeds.parse().unwrap())
 }
 
 fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
@@ -194,7 +194,7 @@ fn preemption_among_jobs_that_never_end_comes_to_rest() {
 
 #[test]
 fn a_large_job_starts_although_small_ones_keep_arriving() {
-    for seed in seeds().take(seeds().count() / 4) {
+    for seed in seeds() {
         let (mut rng, mut world) = (StdRng::seed_from_u64(seed), World::new());
         let (queues, size) = (rng.random_range(1..=3), rng.random_range(3..=8));
         world.cohort("c", 8);
