@@ -34,6 +34,7 @@ pub mod pod_view;
 pub mod policies;
 mod queue;
 pub mod queue_informers;
+pub mod quota_reservations;
 pub mod quota_waiters;
 pub mod rejected;
 pub mod rush;
