@@ -206,7 +206,8 @@ fn evict(turn: &mut Turn<'_>, reason: &str, message: &str) {
 
 /// Returns the quota that the Job no longer needs. `work` is what it may run now.
 pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
-    let alive = i32::try_from(pods.alive()).unwrap_or(i32::MAX);
+    // Pods that this turn has created count already, and those that it has released count until they have ended.
+    let alive = i32::try_from(pods.alive()).unwrap_or(i32::MAX).saturating_add(turn.active_change.max(0));
     if !holds_quota(turn) {
         return;
     }
