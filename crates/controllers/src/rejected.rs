@@ -141,6 +141,10 @@ impl Rejections {
     pub fn note_error(&mut self, key: &str, target: &Target, error: &str) {
         if let Some(failure) = self.0.get_mut(key).and_then(|failures| failures.get_mut(target)) {
             error.clone_into(&mut failure.error);
+            // A Job tries only when a quota shows room. Losing that room to others must not lengthen its back-off.
+            if *target == (Target::Create { resource: "pods" }) && error.contains("exceeded quota: ") {
+                failure.rejections = failure.rejections.min(LASTING);
+            }
         }
     }
 

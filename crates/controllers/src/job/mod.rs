@@ -31,6 +31,7 @@ use crate::driver::Controller;
 use crate::footing::Footing;
 use crate::informers::Informers;
 use crate::plan::Plan;
+use crate::quota_reservations::QuotaReservations;
 use crate::rejected::Rejected;
 
 /// Runs Jobs to their end.
@@ -39,6 +40,7 @@ pub struct JobController {
     nodes: nodes::Nodes,
     directives: Directives,
     waiters: waiters::Waiters,
+    reservations: QuotaReservations,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
 }
@@ -50,7 +52,8 @@ impl JobController {
         let nodes = nodes::Nodes::follow(informers, &queue);
         let waiters = waiters::Waiters::start(informers, &queue);
         directives.notify_jobs(queue);
-        JobController { informers: informers.clone(), nodes, directives, waiters, group_max: GROUP_OPS_MAX.into() }
+        let (reservations, group_max) = (QuotaReservations::default(), GROUP_OPS_MAX.into());
+        JobController { informers: informers.clone(), nodes, directives, waiters, reservations, group_max }
     }
 
     fn limits(&self, key: &str, job: &Job) -> decide::Limits {
@@ -64,7 +67,8 @@ impl JobController {
         let check = |spec| api::limit_range::check_pod(&policies.limit_ranges(namespace), spec).err();
         let violation = defaulted.as_ref().and_then(check).map(|violation| violation.to_string());
         let is_other_assembling = self.waiters.is_other_assembling(namespace, key);
-        decide::Limits { defaulted, violation, quotas: policies.quotas(namespace), is_other_assembling }
+        let quotas = self.reservations.added_to(policies.quotas(namespace), key, std::time::Instant::now());
+        decide::Limits { defaulted, violation, quotas, is_other_assembling }
     }
 }
 
@@ -109,6 +113,8 @@ impl Controller for JobController {
             rejected,
         };
         let decision = decide(&snapshot, &is_taken);
+        let decide::Limits { quotas, defaulted, .. } = &snapshot.limits;
+        self.reservations.reserve(quotas, key, defaulted.as_ref(), &decision.plan, std::time::Instant::now());
         self.waiters.record(key, &snapshot.job, &decision.needs, snapshot.nodes_changed);
         decision.plan
     }
