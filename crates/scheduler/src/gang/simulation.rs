@@ -64,8 +64,8 @@ pub enum Fault {
     None,
     RequestLost,
     ResponseLost,
-    /// The first write is rejected.
-    Rejected,
+    /// The write with this index is rejected.
+    Rejected(usize),
     /// Neither this group nor any later one of this leader is stored.
     LeaderDies,
 }
@@ -114,7 +114,7 @@ impl Store {
         self.is_fenced = fault == Fault::LeaderDies;
         match fault {
             Fault::RequestLost | Fault::LeaderDies => return unknown,
-            Fault::Rejected => return refused(403, "Forbidden", Some(0)),
+            Fault::Rejected(index) => return refused(403, "Forbidden", Some(index)),
             Fault::None | Fault::ResponseLost => {}
         }
         let Some(written) = writes.iter().map(|write| self.written(write)).collect::<Option<Vec<Pod>>>() else {

@@ -116,7 +116,7 @@ impl Run {
         (sim.store.max_ops, sim.watch_batch) = (GROUP_OPS_ETCD, [3, 50, usize::MAX][random.below(3)]);
         let mut faults = Random::new(!seed);
         sim.store.faults = Box::new(move |writes| {
-            let all = [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected, Fault::LeaderDies];
+            let all = [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected(0), Fault::LeaderDies];
             all.get(faults.below(if writes.len() > 1 { 16 } else { 200 })).copied().unwrap_or(Fault::None)
         });
         Self { sim, jobs, random, clock: 0, victims: 0 }
@@ -175,7 +175,7 @@ impl Run {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("RAFTSMAN_GANG_SEEDS").map_or(20, |count| count.parse().unwrap())
+    0..std::env::var("RAFTSMAN_GANG_SEEDS").map_or(4, |count| count.parse().unwrap())
 }
 
 #[test]

@@ -7,7 +7,6 @@ use api::kind::Kind;
 use api::meta::Object;
 use api::placement::never_fits;
 use api::proto::core_v1::{ContainerPort, PersistentVolumeClaim, Pod};
-use api::proto::raftsman_v1::write::Op;
 use client::commit::GROUP_OPS_ETCD;
 
 use super::simulation::{Fault, Simulation, gang, host, is_bind, member, node_of, nomination, task};
@@ -172,7 +171,7 @@ fn members_that_share_an_unbound_claim_bind_it_once_on_a_node_with_room_for_all(
 
 #[test]
 fn a_failed_group_is_retried_whole() {
-    for fault in [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected, Fault::LeaderDies] {
+    for fault in [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected(0), Fault::LeaderDies] {
         let mut sim = cluster(&["a1"], 4);
         sim.fail(1, is_bind, fault);
         sim.submit(gang("g", 4, 1, 0));
@@ -267,9 +266,9 @@ fn a_started_gang_that_loses_a_node_moves_or_is_stopped() {
 #[test]
 fn a_started_gang_whose_bind_is_always_rejected_is_stopped() {
     let mut sim = interrupted(3);
-    sim.store.faults = Box::new(|writes| match writes[0].op() {
-        Op::Bind(bind) if bind.name == "g-190" => Fault::Rejected,
-        _ => Fault::None,
+    sim.store.faults = Box::new(|writes| {
+        let culprit = writes.iter().position(|write| is_bind(write.op()) && write.target().1 == "g-190");
+        culprit.map_or(Fault::None, Fault::Rejected)
     });
     sim.run(130);
     assert_eq!(sim.running("g").len(), 0);

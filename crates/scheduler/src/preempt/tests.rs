@@ -107,7 +107,7 @@ fn a_preemptor_tries_elsewhere_when_the_node_dies_or_the_victim_is_stuck() {
 
 #[test]
 fn a_failed_deletion_costs_no_further_victim() {
-    for fault in [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected, Fault::LeaderDies] {
+    for fault in [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected(0), Fault::LeaderDies] {
         let mut sim = cluster(&[&[("low", 4, 0)], &[("spared", 4, 1)]]);
         sim.fail(1, is_delete, fault);
         assert_eq!(victims(sim, vec![task("p", 4, 10)]), "low", "{fault:?}");
