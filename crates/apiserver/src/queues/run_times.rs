@@ -68,7 +68,7 @@ fn latest(runs: &[Arc<Entry>], group_of: impl Fn(&Entry) -> Option<&str>) -> Has
     let mut groups: HashMap<&str, Vec<(Instant, i64)>> = HashMap::new();
     for run in runs {
         if let (Some(group), Some(start)) = (group_of(run), run.start) {
-            groups.entry(group).or_default().push((run.end, (run.end - start).num_seconds().max(1)));
+            groups.entry(group).or_default().push((run.end, (run.end.timestamp() - start.timestamp()).max(1)));
         }
     }
     let newest = |(group, mut runs): (&str, Vec<(Instant, i64)>)| {
