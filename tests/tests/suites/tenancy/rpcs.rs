@@ -127,8 +127,8 @@ fn commits(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Value>
 fn manifests(method: &MethodDescriptor, namespace: &str, name: &str) -> Vec<Value> {
     let forms = |(_, group, kind): (String, String, String)| {
         let manifest = |metadata: Value| {
-            let api_version = format!("{group}/v1");
-            json!({"apiVersion": api_version.trim_start_matches('/'), "kind": kind, "metadata": metadata}).to_string()
+            let info = client::api::kind::ALL.iter().find(|info| info.group == group && info.kind == kind).unwrap();
+            json!({"apiVersion": info.api_version(), "kind": kind, "metadata": metadata}).to_string()
         };
         [
             json!({"manifest": manifest(json!({"namespace": namespace, "name": name}))}),
