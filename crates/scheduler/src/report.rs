@@ -45,8 +45,8 @@ pub struct Reporter {
     /// The part of the burst that has been used.
     spent: f64,
     refilled_at: Option<DateTime<Utc>>,
-    /// It is due once no Pod has been placed for a second.
-    idle: Pace<1000>,
+    /// It is due once no Pod has been placed for five seconds. A shorter pause may be a stall of a loaded server.
+    idle: Pace<5000>,
     step_pace: Pace<250>,
     sweep_pace: Pace<1000>,
     /// The head of the queue at which the sweep continues, and the Pod in that queue.
