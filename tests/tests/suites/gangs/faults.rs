@@ -11,17 +11,16 @@ use client::api::{condition as conditions, time};
 use client::watch::Event;
 use serde_json::json;
 use tests::dice::rounds;
-use tests::members::Members;
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::simulated;
 use tokio::runtime::Runtime;
 
-use super::{clear, condition, create_class, gang, wait_until, whole_node_pod};
+use super::{condition, create_class, gang, wait_until, whole_node_pod};
 use crate::hearing::{Heard, connect, hear};
 
 /// Each write then takes long enough for the test to kill the leader between two of them.
-const SLOW_REPLICATION: (&str, &str) = ("FAILPOINTS", "send-append=return(100)");
-const PODS_PER_NODE: usize = 100;
+const SLOW_REPLICATION: (&str, &str) = ("FAILPOINTS", "send-append=return(150)");
 
 /// What the watch has shown of a Pod.
 #[derive(Clone, Debug, Default)]
@@ -33,12 +32,17 @@ struct Member {
 
 #[test]
 fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
-    let size = rounds("RAFTSMAN_GANG_SIZE", 40);
-    let mut members = simulated::prepare(3);
+    let size = rounds("RAFTSMAN_GANG_SIZE", 16);
+    let mut members = Members::prepare(Setup::of(Program::Server));
     (0..3).for_each(|index| members.launch_as(index, "new", &[], &[SLOW_REPLICATION]));
     (0..3).for_each(|index| members.wait_ready(index));
-    let names = (0..size.div_ceil(PODS_PER_NODE)).map(|index| format!("n{index}"));
-    let _nodes: Vec<_> = names.map(|name| simulated::add_node(&members, &name)).collect();
+    // Only the binds matter here, so the nodes have no agents.
+    let client = members.admin(scheduling_leader(&members), "default");
+    for name in ["n1", "n2"] {
+        client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}));
+        let status = r#"{"status": {"allocatable": {"cpu": "64", "pods": "100000"}}}"#;
+        client.kubectl(&["patch", "node", name, "--subresource=status", "-p", status]).ok();
+    }
     // On a loaded machine, the kill can come too late.
     for round in 0..8 {
         let (leader, was_interrupted) = kill_while_binding(&mut members, &format!("large-{round}"), size);
@@ -47,7 +51,6 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
         }
         members.launch_as(leader, "new", &[], &[SLOW_REPLICATION]);
         members.wait_ready(leader);
-        clear(&members.admin(leader, "default"));
     }
     panic!("the leader was never killed between two groups");
 }
@@ -67,9 +70,14 @@ fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize,
     let leader = scheduling_leader(members);
     let (runtime, seen) = (Runtime::new().unwrap(), Arc::new(Mutex::new(HashMap::<String, Member>::new())));
     let (bound, first_bind) = mpsc::channel();
-    let shared = Arc::clone(&seen);
+    let (listing, is_watching) = mpsc::channel();
+    let (shared, prefix) = (Arc::clone(&seen), name.to_owned());
     runtime.spawn(hear(runtime.block_on(connect(members)), move |heard: Heard<Pod>| {
-        let Heard::Change(Event::Added(pod) | Event::Modified(pod)) = heard else { return };
+        let pod = match heard {
+            Heard::Anew => return listing.send(()).unwrap_or_default(),
+            Heard::Change(Event::Added(pod) | Event::Modified(pod)) if pod.name().starts_with(&prefix) => pod,
+            Heard::Change(_) => return,
+        };
         let (mut seen, status) = (shared.lock().unwrap(), pod.status.clone().unwrap_or_default());
         let member = seen.entry(pod.name().to_owned()).or_default();
         member.node.clone_from(&pod.spec.as_ref().unwrap().node_name);
@@ -81,7 +89,9 @@ fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize,
         }
     }));
     let mut job = gang(name, size, 0, "run=1h");
-    job["spec"]["template"]["metadata"]["annotations"]["padding"] = json!("x".repeat(2_000_000 / size));
+    job["spec"]["template"]["metadata"]["annotations"]["padding"] = json!("x".repeat(1_500_000 / size));
+    job["spec"]["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
+    is_watching.recv_timeout(seconds(120)).unwrap();
     let client = members.admin((leader + 1) % 3, "default");
     client.create(&job);
     first_bind.recv_timeout(seconds(300)).unwrap();
