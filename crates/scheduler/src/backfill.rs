@@ -87,11 +87,9 @@ impl<'a> Applicant<'a> {
     }
 
     fn must_respect(&self, hold: &Hold, cluster: &Cluster) -> bool {
-        let is_ahead = match hold.kind {
-            HoldKind::Nomination => hold.pod.preemption_priority >= self.preemption_priority,
-            HoldKind::Reservation => hold.rank < self.rank,
-        };
-        is_ahead
+        // Anyone can get an early rank by writing a number, so rank alone must not keep a preemptor out.
+        hold.pod.preemption_priority >= self.preemption_priority
+            && (hold.kind == HoldKind::Nomination || hold.rank < self.rank)
             && self.owner != Some(&**hold.pod.owner())
             && self.end.zip(hold.start).is_none_or(|(end, start)| end > start)
             // A trial may have placed the holder.

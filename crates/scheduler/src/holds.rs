@@ -13,7 +13,7 @@ use crate::pod::{SeenPod, Uid};
 pub enum HoldKind {
     /// For a preemptor, or a gang that is being bound. It excludes Pods of equal or lower preemption priority.
     Nomination,
-    /// For a Pod that has waited long. It excludes later Pods, unless they end before the expected start.
+    /// For a Pod that has waited long. It excludes the later ones among those, unless they end before the expected start.
     Reservation,
 }
 

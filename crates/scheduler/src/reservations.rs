@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use crate::backfill::Applicant;
 use crate::cluster::{Cluster, NodeIndex};
 use crate::fit_index::Summary;
 use crate::holds::{Hold, HoldKind};
@@ -34,6 +35,8 @@ const NOMINATION_IDLE_MAX: TimeDelta = TimeDelta::seconds(15);
 const PLANNING_BUDGET: usize = 20_000;
 /// What a plan costs at least.
 const PLANNING_COST_MIN: usize = 1_000;
+/// A reservation without progress checks whether it keeps out any of this many preemptors.
+const PREEMPTORS_CHECKED: usize = 64;
 
 #[derive(Debug)]
 struct Reservation {
@@ -86,6 +89,25 @@ impl Reservation {
         };
         let is_ruled = |hold: &Hold| round.pending.get(&hold.pod.uid).is_some_and(WaitingPod::is_ruled);
         self.nodes.iter().any(excludes) || (round.pending.has_blocked() && self.holds.iter().any(is_ruled))
+    }
+
+    /// Whether it keeps a later Pod out of room that the Pod could make by preemption.
+    fn blocks_preemptor(&self, round: &Round) -> bool {
+        let later = round.pending.heads(Some(self.rank)).map(|(_, head)| head);
+        let preemptors = later.filter(|head| *head.owner() != self.owner && round.could_preempt(head));
+        preemptors.take(PREEMPTORS_CHECKED).any(|pod| {
+            let applicant = Applicant::of(pod, round.now);
+            self.nodes.iter().any(|index| {
+                let node = round.trial.node(*index);
+                let Some(offer) = &node.offer else { return false };
+                let mut load = node.load.clone();
+                let lower = node.pods.iter().filter(|it| it.pod.preemption_priority < pod.preemption_priority);
+                lower.for_each(|placed| load.give_back(&placed.pod.class));
+                filter::fits(&pod.class, offer, &load)
+                    && filter::admits(&pod.class, &node.name, offer).is_ok()
+                    && !applicant.is_permitted(*index, &round.trial)
+            })
+        })
     }
 
     fn release(&self, round: &mut Round) {
@@ -189,7 +211,7 @@ impl Reservations {
             if unready.is_empty() {
                 unready.extend(&reservation.nodes);
             }
-            let is_in_the_way = reservation.is_in_the_way(round);
+            let is_in_the_way = reservation.is_in_the_way(round) || reservation.blocks_preemptor(round);
             if is_in_the_way || self.can_move(&reservation, &unready, round) {
                 for node in unready {
                     self.stalls.add(node, &reservation.holds, reservation.rank, timeout, &round.trial);

@@ -84,6 +84,29 @@ fn a_preemptor_waits_for_its_victim_and_keeps_the_room() {
 }
 
 #[test]
+fn a_reservation_with_a_raw_priority_does_not_keep_a_preemptor_out() {
+    let mut sim = cluster(&[&[("low", 4, 0)]]);
+    let mut raw = task("raw", 4, 9000);
+    raw.spec.as_mut().unwrap().resolved_priority_class = None;
+    sim.submit([raw]);
+    sim.run(65);
+    assert_eq!(nomination(&sim.store.pods["raw"]), "a1");
+    assert_eq!(victims(sim, vec![task("p", 4, 10)]), "low");
+}
+
+#[test]
+fn a_reservation_without_progress_yields_to_a_preemptor_on_a_full_node() {
+    let mut sim = cluster(&[&[("driver", 2, 10), ("low", 2, 0)]]);
+    sim.submit([task("large", 4, 10)]);
+    sim.run(65);
+    sim.submit([task("executor", 2, 10)]);
+    sim.run(30);
+    assert_eq!((nomination(&sim.store.pods["large"]), sim.victims().len()), ("a1", 0));
+    sim.run(45);
+    assert_eq!((sim.running("executor"), sim.victims()), (vec!["a1"], vec!["low"]));
+}
+
+#[test]
 fn equal_preemptors_share_a_victim_or_get_one_each() {
     let nodes: &[&[_]] = &[&[("x", 4, 0)], &[("y", 4, 1)], &[("z", 4, 2)]];
     let pods = (0..5).map(|index| task(&format!("p{index}"), 1, 10)).collect();
