@@ -34,6 +34,7 @@ fn only_the_job_names_the_queue() {
     for job in [&job, &cron["spec"]["jobTemplate"]] {
         assert_eq!(job["metadata"]["labels"], json!({"kueue.x-k8s.io/queue-name": "q"}));
         assert_eq!(job["spec"]["scheduling"], json!({"schedulingPolicy": {"gang": {"minCount": 3}}}));
+        assert_eq!(job["spec"]["maxFailedIndexes"], 0);
         assert_eq!(job["spec"]["template"]["spec"]["priorityClassName"], "high");
         assert_eq!(job["spec"]["template"]["metadata"], Value::Null);
     }
@@ -88,7 +89,10 @@ fn queues_are_created_whole_changed_and_deleted() {
 
     run(&client, "queue delete a").ok();
     has(&run(&client, "queue delete a").fails(1), "is used by queue b");
-    run(&client, "queue delete b").ok();
+    run(&client, "job run --image i --queue b --after absent --detach").ok();
+    let deleted = run(&client, "queue delete b");
+    has(&deleted.stderr, "still wait for this queue: 1");
+    deleted.ok();
     assert_eq!(client.kubectl(&["get", "clusterqueues,localqueues", "-o", "name"]).ok(), "");
     has(&run(&client, "queue hold b").fails(1), "queue b not found");
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use api::meta::Object;
 use api::queue::{DEFAULT_QUEUE, REQUIRE_QUEUE, StopPolicy};
 use client::{ListOptions, Resource};
+use proto::batch_v1::Job;
 use proto::core_v1::Namespace;
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 
@@ -208,7 +209,11 @@ pub async fn delete(args: Target) -> Result<(), Failure> {
     let Some(local) = local else { return Ok(()) };
     session.delete(&local, "Background").await?;
     report::<LocalQueue>(local.name(), true, "deleted");
-    if let Some(waiting @ 1..) = local.status.map(|status| status.pending_workloads) {
+    // The queue's status omits the Jobs that are not ready to run.
+    let field_selector = format!("status.queue.name={}", local.name());
+    let jobs = session.client.list::<Job>(ListOptions { field_selector, ..ListOptions::namespace(&session.namespace) });
+    let jobs = jobs.await.map_err(|error| failure(error).and("the queue is deleted, but Jobs may still wait for it"))?;
+    if let waiting @ 1.. = jobs.items.iter().filter_map(api::queue::job_waits_in).count() {
         warn(&[format!("Jobs that still wait for this queue: {waiting}; create it again, or cancel them")]);
     }
     Ok(())

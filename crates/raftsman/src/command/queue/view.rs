@@ -71,7 +71,7 @@ fn or_none(text: &str) -> String {
 fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
     let more: &[&str] = if wide { &["CLUSTERQUEUE", "COHORT", "WEIGHT", "ORDER", "MAX LENGTH"] } else { &[] };
     let mut table = Table::new(&[&["NAME", "STATE", "RUNNING", "WAITING", "USED/QUOTA"], more].concat());
-    let mut namespaces = Vec::new();
+    let mut rows = Vec::new();
     for queue in queues {
         let usage = or_none(&queue.quotas.iter().map(usage).collect::<Vec<_>>().join(", "));
         let mut row = |namespace: &str, name: &str, state: &str, counts: [i32; 2]| {
@@ -82,8 +82,7 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
                 let max_length = queue.max_length.map(|length| length.to_string()).unwrap_or_default();
                 cells.extend([&queue.name, &queue.cohort, &queue.weight, &queue.strategy, &max_length].map(|text| or_none(text)));
             }
-            table.row(cells);
-            namespaces.push(or_none(namespace));
+            rows.push((or_none(namespace), cells));
         };
         if queue.local_queues.is_empty() {
             row("", &queue.name, &queue.state, [queue.admitted, queue.waiting]);
@@ -93,6 +92,9 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
             row(&local.namespace, &local.name, state, [local.admitted, local.waiting]);
         }
     }
+    rows.sort();
+    let (namespaces, rows): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+    rows.into_iter().for_each(|cells| table.row(cells));
     if all_namespaces {
         table.prepend_column("NAMESPACE", namespaces.into_iter());
     }
@@ -164,7 +166,7 @@ fn entries(queue: &QueueSummary, details: &QueueDetails, namespace: &str, now: I
     details.waiting.iter().for_each(|entry| waiting.row(cells(entry, &entry.expected_start)));
     waiting.prepend_column("POSITION", details.waiting.iter().map(|entry| entry.position.to_string()));
     section("Running", queue.admitted, details.admitted_hidden, details.admitted.len(), &running)
-        + &section("Waiting", queue.waiting, details.waiting_hidden, details.waiting.len(), &waiting)
+        + &section("Waiting for quota", queue.waiting, details.waiting_hidden, details.waiting.len(), &waiting)
 }
 
 fn section(title: &str, total: i32, hidden: i32, shown: usize, table: &Table) -> String {

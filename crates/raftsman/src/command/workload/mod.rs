@@ -33,7 +33,7 @@ pub struct WorkloadArgs {
     /// How many indexes of the array run at once [default: all, up to 1000]
     #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
     parallel: Option<i32>,
-    /// Start the indexes that run at once all together, or none of them
+    /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others
     #[arg(long, requires = "array")]
     gang: bool,
     /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
@@ -63,6 +63,8 @@ impl WorkloadArgs {
         }
         if self.gang {
             spec["scheduling"] = json!({"schedulingPolicy": {"gang": {"minCount": spec["parallelism"]}}});
+            // Its peers would wait for a failed index forever.
+            spec["maxFailedIndexes"] = json!(0);
         }
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         template::without_unset(spec)

@@ -125,6 +125,13 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether all Pods of the Job form one gang. Those that failed cannot run again without their peers.
+fn runs_as_one(job: &Job) -> bool {
+    job.spec.as_ref().is_some_and(|spec| {
+        crate::job_gang::min_count(spec).is_some_and(|count| spec.completions.is_some_and(|all| all <= count))
+    })
+}
+
 /// The Jobs to run again with `start`, which comes first, and the uids of those whose results so far are outdated.
 ///
 /// A Job that failed because of one of them resumes. A handler, which ran because one of them had Failed or Finished, starts
@@ -223,7 +230,7 @@ fn retry(job: &Job, name: String, repeated: &BTreeSet<&str>, start_over: bool) -
         owner_references: meta.owner_references.clone(),
         ..Default::default()
     };
-    let before = job.status.clone().filter(|_| !start_over).unwrap_or_default();
+    let before = job.status.clone().filter(|_| !start_over && !runs_as_one(job)).unwrap_or_default();
     // Of a work queue one success tells that the queue is empty. This one failed, so it is not.
     let counts = job.spec.as_ref().is_some_and(|spec| spec.completions.is_some());
     let status = JobStatus {

@@ -152,3 +152,15 @@ fn long_names_are_cut_and_stay_apart() {
     (spec.completion_mode, spec.completions) = (Some("Indexed".into()), Some(1000));
     assert_eq!(name(&indexed, 1).len(), 59);
 }
+
+#[test]
+fn a_gang_of_all_completions_starts_over() {
+    for (min_count, kept) in [(5, 0), (2, 3)] {
+        let mut failed = job("train", 0, BROKE);
+        failed.status.get_or_insert_default().succeeded = 3;
+        let scheduling = failed.spec.get_or_insert_default().scheduling.get_or_insert_default();
+        scheduling.scheduling_policy.get_or_insert_default().gang.get_or_insert_default().min_count = Some(min_count);
+        let retries = again(&failed, std::slice::from_ref(&failed)).expect("it has failed");
+        assert_eq!(retries[0].status.as_ref().map(|status| status.succeeded), Some(kept), "minCount {min_count}");
+    }
+}
