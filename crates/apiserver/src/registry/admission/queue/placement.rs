@@ -41,7 +41,7 @@ pub(super) fn required(request: &Request<'_>, consequence: &str) -> StatusError 
 
 /// What to do about a missing label.
 pub(super) fn advice() -> String {
-    format!("; set the label {QUEUE_LABEL} to a LocalQueue (see `kubectl get localqueues`)")
+    format!("; set the label {QUEUE_LABEL} or the flag --queue (see `raftsman queue list`)")
 }
 
 /// The LocalQueue for a workload whose metadata is at the field path `at`; `None` if it is not queued.
