@@ -8,7 +8,7 @@ use tests::dice::rounds;
 use tests::patience::{eventually, seconds};
 use tests::simulated;
 
-use super::{create_queue, pod_quota, pods, queued, wait_complete, wait_held, wait_ready, wait_until};
+use super::{create_queue, job_of, pod_quota, pods, queued, wait_complete, wait_held, wait_ready, wait_until};
 
 fn gang(name: &str, simulate: &str, parallelism: usize, completions: usize) -> Value {
     let spec = json!({
@@ -81,7 +81,7 @@ fn start_both(client: &Client, size: usize, is_queued: bool) -> &'static str {
     client.create(&simulated::job("signal", "", json!({})));
     let is_refused = |status: &Value| status["waiting"]["reason"] == "FailedCreate" && status["active"].is_null();
     let winner = eventually(seconds(120), || {
-        let statuses = ["a", "b"].map(|name| client.get("job", name)["status"].take());
+        let statuses = ["a", "b"].map(|name| job_of(client, name)["status"].take());
         let winner = (0..2).find(|at| statuses[*at]["active"] == size && is_refused(&statuses[1 - at]));
         winner.map(|at| ["a", "b"][at]).ok_or(format!("{statuses:?}"))
     });

@@ -62,7 +62,7 @@ fn deadlines_start_at_admission(client: &Client) {
     }
     client.kubectl(&["delete", "job", "first"]).ok();
     for name in ["active", "limited"] {
-        let status = client.wait_for_job(name, "Failed", seconds(120))["status"].take();
+        let status = wait_until(client, name, |status| condition(status, "Failed")["status"] == "True")["status"].take();
         let (failed, at) = (condition(&status, "Failed"), |time: &Value| parse_rfc3339(time.as_str().unwrap()).unwrap());
         assert_eq!((&failed["reason"], &status["startTime"]), (&json!("DeadlineExceeded"), &status["queue"]["admission"]["time"]));
         assert!((at(&failed["lastTransitionTime"]) - at(&status["startTime"])).num_seconds() >= 2, "{status}");

@@ -6,16 +6,24 @@ pub mod audit;
 mod gangs;
 mod holding;
 mod order;
+mod retries;
 mod stopping;
 
+use client::api::proto::batch_v1::Job;
+use client::api::proto::core_v1::Pod;
+use client::api::proto::json::{self, Json};
+use client::{Config, ListOptions, Resource};
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::patience::{eventually, seconds};
+use tests::store_client::block_on;
 
 const QUEUE_LABEL: &str = "kueue.x-k8s.io/queue-name";
 
+type Case = fn(&Client);
+
 /// Runs the cases at once, each in a new namespace with its name.
-fn run_cases(cluster: &Cluster, cases: &[(&str, fn(&Client))]) {
+fn run_cases(cluster: &Cluster, cases: &[(&str, Case)]) {
     std::thread::scope(|scope| {
         for (name, case) in cases {
             let client = Client::at(&cluster.data(), name);
@@ -47,14 +55,26 @@ fn pod_quota(client: &Client, pods: usize) {
     client.kubectl(&["create", "quota", "pods", &format!("--hard=pods={pods}")]).ok();
 }
 
+/// Polling with kubectl would cost more CPU time than the cluster does.
+fn list<K: Resource + Json>(client: &Client, label_selector: String, field_selector: String) -> Vec<Value> {
+    let config = Config::from_kubeconfig(client.kubeconfig()).unwrap();
+    let options = ListOptions { namespace: client.namespace.clone(), label_selector, field_selector };
+    let items = block_on(async { client::Client::connect(&config)?.list::<K>(options).await }).unwrap().items;
+    items.iter().map(|item| serde_json::from_str(&json::to_string(item)).unwrap()).collect()
+}
+
 fn pods(client: &Client, job: &str) -> Vec<Value> {
-    client.list("pods", &format!("job-name={job}"))
+    list::<Pod>(client, format!("job-name={job}"), String::new())
+}
+
+fn job_of(client: &Client, name: &str) -> Value {
+    list::<Job>(client, String::new(), format!("metadata.name={name}")).pop().unwrap_or_default()
 }
 
 /// Waits until the Job satisfies `holds`, and returns it.
 #[track_caller]
 fn wait_until(client: &Client, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    eventually(seconds(120), || match client.get("job", name) {
+    eventually(seconds(120), || match job_of(client, name) {
         job if holds(&job["status"]) => Ok(job),
         job => Err(format!("job {name}: {}", job["status"])),
     })
@@ -67,7 +87,7 @@ fn wait_ready(client: &Client, name: &str, pods: usize) -> Value {
 
 #[track_caller]
 fn wait_complete(client: &Client, name: &str) -> Value {
-    client.wait_for_job(name, "Complete", seconds(120))
+    wait_until(client, name, |status| condition(status, "Complete")["status"] == "True")
 }
 
 fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
