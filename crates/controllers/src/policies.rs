@@ -38,6 +38,15 @@ impl Policies {
         self.quotas.by_index(APPLYING_IN, namespace)
     }
 
+    /// Whether a limit range or a quota would reject so many Pods of this template even in an empty namespace.
+    pub fn never_allow(&self, namespace: &str, template: &PodSpec, pods: usize) -> bool {
+        let Cow::Owned(spec) = self.admitted_spec(namespace, template) else { return false };
+        let unused = |quota: &Arc<ResourceQuota>| ResourceQuota { spec: quota.spec.clone(), ..Default::default() };
+        let quotas: Vec<ResourceQuota> = self.quotas(namespace).iter().map(unused).collect();
+        limit_range::check_pod(&self.limit_ranges(namespace), &spec).is_err()
+            || api::quota::check_pods(&quotas, &spec, pods).is_err()
+    }
+
     /// The spec with the resources and the priority that a new Pod would get. A namespace with neither limit ranges nor quotas
     /// gets the template back.
     pub fn admitted_spec<'a>(&self, namespace: &str, template: &'a PodSpec) -> Cow<'a, PodSpec> {

@@ -25,8 +25,12 @@ const RECHECK: Duration = Duration::from_millis(500);
 
 /// The key of a quota, and the name of one of its limits.
 type Limit = (String, String);
-/// A Job's creation time and key.
-type Place = (Option<Instant>, String);
+/// A Job's creation time, which has whole seconds, its sequence number if it is queued, and its key.
+type Place = ((Option<Instant>, i64), String);
+
+fn place(job: &Job) -> Place {
+    ((job.created_at(), api::queue::of_job(job).map_or(0, |queue| queue.sequence)), job.key())
+}
 
 struct Waiter {
     /// What the Job needs to create any Pod, and to create all that it wants.
@@ -145,7 +149,7 @@ impl QuotaWaiters {
         let (least, most) = (times(pods), times(pods.max(shortage.missing)));
         let waiter = Waiter { least, most, resource_version: job.resource_version().to_owned() };
         let limit = (key_of(job.namespace(), &shortage.quota), shortage.resource.to_string());
-        self.0.waiters.lock().insert(limit, (job.created_at(), job.key()), waiter);
+        self.0.waiters.lock().insert(limit, place(job), waiter);
     }
 }
 
@@ -162,12 +166,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn queued_jobs_of_one_second_keep_their_order() {
+        let [z, a] = [("z", 1), ("a", 2)].map(|(name, sequence)| {
+            let job = serde_json::json!({"metadata": {"name": name}, "status": {"queue": {"sequence": sequence}}});
+            place(&api::proto::json::decode::<Job>(job.to_string().as_bytes()).unwrap().value)
+        });
+        assert!(z < a);
+    }
+
+    #[test]
     fn only_the_oldest_jobs_that_fit_are_woken() {
         let (mut waiters, limit) = (Waiters::default(), ("ns/q".to_owned(), "pods".to_owned()));
         for (second, job, pods) in [(5, "new", 1), (1, "gang", 4), (2, "changed", 1), (3, "b", 1), (4, "a", 1)] {
             let pods = Quantity::whole(pods);
             let waiter = Waiter { least: pods, most: pods, resource_version: String::new() };
-            waiters.insert(limit.clone(), (Instant::from_timestamp(second, 0), job.to_owned()), waiter);
+            waiters.insert(limit.clone(), ((Instant::from_timestamp(second, 0), 0), job.to_owned()), waiter);
         }
         let mut take = |free: Option<i64>| waiters.take(&limit, free.map(Quantity::whole), |job, _| job != "changed");
         assert_eq!(take(Some(0)), [""; 0]);

@@ -34,7 +34,7 @@ pub use charge::{ANNOTATION as CHARGE_ANNOTATION, Charge};
 pub use notice::{Notice, reason};
 pub use report::{Explanation, QueueReport, Shortage, Usage};
 pub use state::{Changed, Decision, Engine};
-pub use workload::{Admitted, Id, Order, Shape, Waiting, Workload};
+pub use workload::{Admitted, Id, Order, REQUEUED, Shape, Waiting, Workload};
 
 #[cfg(test)]
 mod tests;

@@ -52,7 +52,7 @@ impl Search<'_> {
 
     /// Only the workload that `is_next` may claim the quota of stopping workloads without evicting any itself.
     fn try_preempting(&self, head: Head, is_next: bool) -> Option<Start> {
-        let start = self.largest(head, self.queue.spec.preempts())?;
+        let start = self.largest(head, self.queue.spec.preempts() && !head.1.shape.never_preempts)?;
         if is_next || start.victims.as_ref().is_none_or(|victims| !victims.is_empty()) {
             Some(start)
         } else {

@@ -9,10 +9,13 @@ use api::proto::batch_v1::{Job, JobAdmission, JobQueueStatus};
 use api::proto::core_v1::{Affinity, LimitRange, NodeAffinity, Pod, PodSpec};
 use api::quantity::Quantity;
 use api::time::{self, Instant};
-use api::{job_demand, queue, resources};
+use api::{condition, job_demand, queue, resources};
 use prost::Message;
 
 use crate::amount::{self, Amounts, Name};
+
+/// The condition of a Job that was parked and asks again only because its back-off has ended. It does not preempt.
+pub const REQUEUED: &str = "Requeued";
 
 /// The UID of a Job or bare Pod.
 pub type Id = Arc<str>;
@@ -63,6 +66,8 @@ pub struct Shape {
     pub time_limit: Option<i64>,
     /// Such a workload may preempt, so it must not wait behind one of the same size that may not.
     pub priority_from_class: bool,
+    /// Its Pods will probably be rejected or fit no node, so it may use free quota but must not evict others.
+    pub never_preempts: bool,
 }
 
 impl Shape {
@@ -86,6 +91,7 @@ impl Shape {
             placement: PodSpec { node_selector, affinity, tolerations, ..Default::default() }.encode_to_vec(),
             time_limit: None,
             priority_from_class: false,
+            never_preempts: false,
         }
     }
 
@@ -205,6 +211,7 @@ impl Workload {
             count: demand.count,
             min_count: demand.min_count,
             time_limit: job_demand::max_run_seconds(job),
+            never_preempts: job.status.as_ref().is_some_and(|it| condition::is_true(&it.conditions, REQUEUED)),
             ..Shape::new(&key_of(job.namespace(), &status.name), template, &requests)
         };
         Some(Workload::Waiting(Waiting::new(job, status, shape)))

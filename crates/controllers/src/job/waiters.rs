@@ -4,12 +4,14 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use api::kind::Kind;
 use api::meta::Object;
 use api::proto::batch_v1::Job;
 use api::proto::core_v1::Node;
+use api::proto::kueue_v1beta2::ClusterQueue;
 use api::time::Instant;
 use chrono::Utc;
-use client::WorkQueue;
+use client::{Informer, WorkQueue};
 use parking_lot::Mutex;
 
 use super::decide::Needs;
@@ -33,19 +35,15 @@ struct NodeWaiters {
 impl Waiters {
     pub(super) fn start(informers: &Arc<Informers>, queue: &WorkQueue) -> Waiters {
         let nodes = Arc::new(Mutex::new(NodeWaiters::default()));
-        let (waiters, wake) = (nodes.clone(), queue.clone());
-        informers.nodes.on_change(move |delta| {
-            if delta.new.as_deref().is_some_and(|new| delta.old.as_deref().is_none_or(|old| offers_more(old, new))) {
-                let mut waiters = waiters.lock();
-                waiters.changed = Some(Utc::now());
-                waiters.keys.drain().for_each(|key| wake.add(key));
-            }
-        });
+        wake_on_change(&informers.nodes, &nodes, queue, offers_more);
+        // A queued Job's flavors decide which nodes it can use.
+        wake_on_change(&informers.queues.flavors, &nodes, queue, |old, new| old.spec != new.spec);
+        wake_on_change(&informers.queues.cluster_queues, &nodes, queue, |old, new| flavors(old) != flavors(new));
         let quotas = QuotaWaiters::start(informers, queue.clone());
         Waiters { quotas, nodes, assembling: Mutex::default(), queue: queue.clone() }
     }
 
-    /// When a node was last added, or changed in what it can run.
+    /// When a node or flavor was last added, or changed in what it can run.
     pub(super) fn nodes_changed(&self) -> Option<Instant> {
         self.nodes.lock().changed
     }
@@ -80,6 +78,28 @@ impl Waiters {
         self.assembling.lock().retain(|_, holder| holder != key);
         self.nodes.lock().keys.remove(key);
     }
+}
+
+/// Wakes the Jobs that wait for nodes when an object is added, or changes in a way that `matters`.
+fn wake_on_change<K: Kind>(
+    informer: &Informer<K>,
+    waiters: &Arc<Mutex<NodeWaiters>>,
+    queue: &WorkQueue,
+    matters: fn(&K, &K) -> bool,
+) {
+    let (waiters, queue) = (waiters.clone(), queue.clone());
+    informer.on_change(move |delta| {
+        if delta.new.as_deref().is_some_and(|new| delta.old.as_deref().is_none_or(|old| matters(old, new))) {
+            let mut waiters = waiters.lock();
+            waiters.changed = Some(Utc::now());
+            waiters.keys.drain().for_each(|key| queue.add(key));
+        }
+    });
+}
+
+fn flavors(queue: &ClusterQueue) -> Vec<&str> {
+    let groups = queue.spec.iter().flat_map(|spec| &spec.resource_groups);
+    groups.flat_map(|group| &group.flavors).map(|flavor| flavor.name.as_str()).collect()
 }
 
 /// Whether the node may now run a Pod that it could not run before, even when empty.

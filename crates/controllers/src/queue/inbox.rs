@@ -23,8 +23,8 @@ pub enum Setting {
     Namespace(Arc<str>),
     LocalQueue(Arc<str>),
     Node(Arc<str>),
-    /// The LimitRanges of this namespace.
-    LimitRanges(Arc<str>),
+    /// The LimitRanges and ResourceQuotas of this namespace.
+    Limits(Arc<str>),
 }
 
 pub struct JobChange {
@@ -72,8 +72,9 @@ impl Inbox {
         inbox.follow_setting(&informers.nodes, Setting::Node, |old, new| {
             queueing::capacity_of(old) == queueing::capacity_of(new)
         });
-        let in_namespace = |key: Arc<str>| Setting::LimitRanges(api::meta::split_key(&key).0.into());
+        let in_namespace = |key: Arc<str>| Setting::Limits(api::meta::split_key(&key).0.into());
         inbox.follow_setting(&informers.policies.limit_ranges, in_namespace, |old, new| old.spec == new.spec);
+        inbox.follow_setting(&informers.policies.quotas, in_namespace, |old, new| old.spec == new.spec);
         let (for_jobs, for_pods) = (inbox.clone(), inbox.clone());
         informers.jobs.on_change(move |delta| for_jobs.job_changed(delta));
         informers.pods.on_change(move |delta| for_pods.pod_changed(delta));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::{Object, key_of, split_key};
+use api::proto::batch_v1::Job;
 use client::{Client, Fence, WorkQueue};
 use futures::FutureExt;
 use futures::future::OptionFuture;
@@ -187,7 +188,7 @@ impl Leader<'_> {
                 self.nodes.extend(new.map(|new| (name, new)));
                 engine.set_capacity(self.capacity.clone());
             }
-            Setting::LimitRanges(namespace) => {
+            Setting::Limits(namespace) => {
                 for job in informers.jobs.by_index(NAMESPACE, &namespace) {
                     // A newer version is in the inbox.
                     if self.ledger.version(&job.uid) == Some(inbox::version(&job.resource_version)) {
@@ -215,9 +216,23 @@ impl Leader<'_> {
         if job.deletion.is_some() {
             return self.ledger.remove_job(&id, version);
         }
-        let workload = || Workload::of_job(&job.read(), &self.context.informers.policies.limit_ranges(&job.namespace));
-        let workload = (!job.state.is_finished()).then(workload).flatten();
+        let workload = (!job.state.is_finished()).then(|| self.workload(&job.read())).flatten();
         self.ledger.observe(&id, Subject::Job(key), version, workload);
+    }
+
+    /// A Job must not preempt with a priority class, or for a size, that its namespace may not use.
+    fn workload(&self, job: &Job) -> Option<Workload> {
+        let (policies, namespace) = (&self.context.informers.policies, job.namespace());
+        let mut workload = Workload::of_job(job, &policies.limit_ranges(namespace))?;
+        if let (Workload::Waiting(waiting), Some(spec)) = (&mut workload, &job.spec)
+            && let Some(template) = spec.template.as_ref().and_then(|template| template.spec.as_ref())
+        {
+            let together = api::job_gang::min_count(spec).unwrap_or(1).min(waiting.shape.min_count);
+            if policies.never_allow(namespace, template, usize::try_from(together).unwrap_or(1)) {
+                Arc::make_mut(&mut waiting.shape).never_preempts = true;
+            }
+        }
+        Some(workload)
     }
 
     fn pod_changed(&mut self, key: Arc<str>, id: &Id) {

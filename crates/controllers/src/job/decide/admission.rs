@@ -23,6 +23,7 @@ use api::why::pod::WAIT_MESSAGE_MAX;
 use api::why::reason::{FAILED_CREATE, UNSCHEDULABLE};
 use api::{condition, job_gang, resources, text};
 use chrono::TimeDelta;
+use queueing::REQUEUED;
 
 use super::fate::Pods;
 use super::room::{self, Obstacle};
@@ -36,7 +37,7 @@ const REQUESTS_CHANGED: &str = "RequestsChanged";
 
 /// The usage of a ResourceQuota falls a moment after a Pod has ended. A Job keeps its turn for this long meanwhile.
 const SHORTAGE_GRACE: TimeDelta = TimeDelta::seconds(3);
-/// Each retry of a parked Job may preempt others, so retries are rare.
+/// Each retry of a parked Job takes a turn in its queue, so retries are rare.
 const REJECTED_RETRY_MIN: TimeDelta = TimeDelta::seconds(5);
 const REJECTED_RETRY_MAX: TimeDelta = TimeDelta::minutes(5);
 const UNSCHEDULABLE_RETRY: TimeDelta = TimeDelta::minutes(30);
@@ -73,6 +74,7 @@ pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &Pods<'_>, wor
 fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
     let snapshot = turn.snapshot;
     if state != JobState::Running {
+        end_retry(turn);
         if condition::find(&turn.status.conditions, QUOTA_RESERVED).is_some() {
             let cause = if state == JobState::Suspended { "is suspended" } else { "waits for other Jobs" };
             turn.set_condition(QUOTA_RESERVED, false, INADMISSIBLE, &format!("The Job {cause}"));
@@ -82,7 +84,7 @@ fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
         turn.set_condition(QUOTA_RESERVED, false, INADMISSIBLE, &format!("The Job needs no quota now: {cause}"));
     } else if job_demand::parked(&snapshot.job).is_some() {
         if !stays_parked(turn, work) {
-            await_evaluation(turn);
+            unpark(turn);
         }
     } else {
         match &snapshot.directive {
@@ -94,6 +96,22 @@ fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
             Some(Directive::Evict(_)) | None => {}
         }
     }
+}
+
+/// After a mere back-off the Job will probably fail again. If it preempted each time, its victims might never finish.
+fn unpark(turn: &mut Turn<'_>) {
+    if turn.status.waiting.as_ref().is_some_and(|waiting| waiting.until.is_some() && !has_other_nodes(turn, waiting)) {
+        turn.set_condition(REQUEUED, true, "BackoffFinished", "The Job is tried again, without preempting others");
+    }
+    await_evaluation(turn);
+}
+
+fn end_retry(turn: &mut Turn<'_>) {
+    turn.status.conditions.retain(|condition| condition.r#type != REQUEUED);
+}
+
+fn has_other_nodes(turn: &Turn<'_>, waiting: &JobWaiting) -> bool {
+    waiting.reason == UNSCHEDULABLE && turn.snapshot.nodes_changed > time::opt(&waiting.since)
 }
 
 fn await_evaluation(turn: &mut Turn<'_>) {
@@ -129,6 +147,7 @@ fn admit(turn: &mut Turn<'_>, admission: JobAdmission) {
     let evicted = queue(turn).eviction.take();
     queue(turn).admission = Some(JobAdmission { time: Some(exactly(now)), ..admission });
     turn.is_newly_admitted = true;
+    end_retry(turn);
     let reserved = format!("Quota reserved in ClusterQueue {name}");
     turn.set_condition(QUOTA_RESERVED, true, QUOTA_RESERVED, &reserved);
     turn.set_condition(ADMITTED, true, ADMITTED, "The Job is admitted");
@@ -250,6 +269,7 @@ fn park(turn: &mut Turn<'_>, reason: &str, message: &str, since: Instant, work: 
         until: retry.map(|retry| to_time(now + retry)),
         ..waiting::failed_create(message)
     };
+    end_retry(turn);
     turn.set_condition(QUOTA_RESERVED, false, reason, &waiting.message);
     turn.status.waiting = Some(waiting);
 }
@@ -257,7 +277,7 @@ fn park(turn: &mut Turn<'_>, reason: &str, message: &str, since: Instant, work: 
 fn stays_parked(turn: &mut Turn<'_>, work: Work) -> bool {
     let Some(waiting) = turn.status.waiting.clone() else { return false };
     let needs_nodes = waiting.reason == UNSCHEDULABLE;
-    if needs_nodes && turn.snapshot.nodes_changed > time::opt(&waiting.since) {
+    if has_other_nodes(turn, &waiting) {
         return false;
     }
     if let Some(until) = time::opt(&waiting.until).filter(|until| *until > turn.snapshot.now) {

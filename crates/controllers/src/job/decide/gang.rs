@@ -29,6 +29,11 @@ pub(super) fn is_preempted(turn: &Turn<'_>) -> bool {
     job_gang::is_preempted_whole(turn.spec) && turn.snapshot.pods.iter().any(|pod| pod.preempted && pod.is_tracked())
 }
 
+/// Whether its queue is stopping the gang. The first members of a large one stop before the last are released.
+pub(super) fn is_evicted(turn: &Turn<'_>) -> bool {
+    api::job_demand::is_evicted(&turn.status) && job_gang::min_count(turn.spec).is_some()
+}
+
 /// Members that fail during a preemption have probably lost their peers.
 pub(super) fn excuse_failures(pods: &mut Pods<'_>) {
     for ended in &mut pods.ended {

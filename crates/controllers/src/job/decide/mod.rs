@@ -179,7 +179,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     let (snapshot, spec) = (turn.snapshot, turn.spec);
     let gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
-    if gang::is_preempted(&turn) {
+    if gang::is_preempted(&turn) || gang::is_evicted(&turn) {
         gang::excuse_failures(&mut pods);
     }
     let mut all = turn.counted.clone();

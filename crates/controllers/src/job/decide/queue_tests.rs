@@ -85,6 +85,20 @@ fn an_evicted_job_keeps_its_quota_until_its_pods_have_ended() {
 }
 
 #[test]
+fn members_that_lose_their_peers_in_an_eviction_do_not_fail_a_large_gang() {
+    let gang = json!({"schedulingPolicy": {"gang": {}}});
+    let mut world = queued(&json!({"parallelism": 150, "completions": 150, "backoffLimit": 0, "scheduling": gang}));
+    world.grant();
+    world.settle();
+    world.report_all(Phase::Running);
+    world.direct(Directive::Evict(notice("Preempted")));
+    assert!(world.alive().iter().any(|pod| pod.is_tracked()), "one group cannot release them all");
+    world.report_all(Phase::Failed);
+    world.settle();
+    assert_eq!((JobState::of(&world.job), world.status().failed, world.held()), (JobState::Waiting, 0, None));
+}
+
+#[test]
 fn an_evicted_work_queue_is_not_complete() {
     let mut world = queued(&json!({"parallelism": 3}));
     world.grant();

@@ -5,7 +5,7 @@ use api::job_state::{JobState, other_manager};
 use api::kind::Kind;
 use api::meta::Object as _;
 use api::queue::{self, CREATED_SUSPENDED, MIN_PARALLELISM, QUEUE_LABEL};
-use api::restore;
+use api::{job_demand, restore};
 use proto::batch_v1::{Job, JobQueueStatus, JobSpec};
 use proto::core_v1::PodSpec;
 
@@ -122,7 +122,13 @@ fn update(
     }
     let metas = (job.metadata.get_or_insert_default(), old.meta());
     labels::update(request, metas, pod_spec(job.spec.as_ref()), &mut place, effects)?;
-    job.status.get_or_insert_default().queue = Some(place);
+    let status = job.status.get_or_insert_default();
+    if job_demand::parked(old).is_some() && queue::of_job(old).is_some_and(|before| before.name != place.name) {
+        // The other queue may have other flavors, so the Job asks again at once.
+        status.conditions.retain(|condition| condition.r#type != job_demand::QUOTA_RESERVED);
+        status.waiting = None;
+    }
+    status.queue = Some(place);
     Ok(())
 }
 
