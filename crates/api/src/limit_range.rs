@@ -238,6 +238,9 @@ mod tests {
             rejected(json!({"type": "Container", "maxLimitRequestRatio": {"cpu": "1500m"}}), one),
             "cpu max limit to request ratio per Container is 1500m, but provided ratio is 2.000000"
         );
-        assert_eq!(rejected(json!({"type": "Container", "maxLimitRequestRatio": {"cpu": "2"}, "max": {"cpu": "2"}}), one), "");
+        assert_eq!(
+            rejected(json!({"type": "Container", "maxLimitRequestRatio": {"cpu": "2"}, "max": {"cpu": "2"}}), one),
+            ""
+        );
     }
 }

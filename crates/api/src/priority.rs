@@ -165,12 +165,19 @@ mod tests {
     /// The stored priority, whether the Pod preempts, its priority as a victim, and the number of warnings.
     fn admitted(name: &str, priority: Option<i32>, classes: Classes<'_>) -> (i32, bool, i32, usize) {
         let forged = Some(ResolvedPriorityClass { name: "forged".into(), value: priority.unwrap_or(0) });
-        let mut spec =
-            PodSpec { priority_class_name: name.into(), priority, resolved_priority_class: forged, ..PodSpec::default() };
+        let mut spec = PodSpec {
+            priority_class_name: name.into(),
+            priority,
+            resolved_priority_class: forged,
+            ..PodSpec::default()
+        };
         let resolved = resolve(&spec, classes);
         resolved.apply(&mut spec);
         let pod = Pod { spec: Some(spec), ..Pod::default() };
-        assert_eq!((may_preempt(&pod), preemption_priority(&pod)), (resolved.may_preempt, resolved.preemption_priority));
+        assert_eq!(
+            (may_preempt(&pod), preemption_priority(&pod)),
+            (resolved.may_preempt, resolved.preemption_priority)
+        );
         (resolved.priority, resolved.may_preempt, resolved.preemption_priority, resolved.warnings.len())
     }
 

@@ -34,9 +34,9 @@ pub(crate) async fn run(registry: Arc<Registry>) {
         let quotas = cache.view("", 0).objects;
         let limited: HashSet<&str> = quotas.iter().map(|quota| quota.namespace()).collect();
         let changed = registry.ledger.take_changed(caches, |namespace| limited.contains(namespace));
-        let due = quotas.iter().filter(|quota| {
-            changed.contains(quota.namespace()) || seen.get(quota.key()) != Some(&quota.revision())
-        });
+        let due = quotas
+            .iter()
+            .filter(|quota| changed.contains(quota.namespace()) || seen.get(quota.key()) != Some(&quota.revision()));
         let outdated: Vec<ResourceQuota> = due.filter_map(|quota| with_new_status(&registry, quota)).collect();
         seen = quotas.iter().map(|quota| (quota.key().to_owned(), quota.revision())).collect();
         if let Err(error) = write(&registry, &outdated).await {

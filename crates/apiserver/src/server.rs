@@ -326,7 +326,12 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
         }
         let default_class = crate::default_storage_class::ensure(&registry, config.fallback_storage_class);
         let priority_classes = crate::system_priority_classes::ensure(&registry);
-        tokio::join!(advertiser.run(), default_class, priority_classes, crate::system_services::run(&registry, listener));
+        tokio::join!(
+            advertiser.run(),
+            default_class,
+            priority_classes,
+            crate::system_services::run(&registry, listener)
+        );
         std::future::pending().await
     };
     tokio::select! {

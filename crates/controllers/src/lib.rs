@@ -131,8 +131,11 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
         drivers.spawn(driver::run(driver, stop.clone()));
     };
     let directives = &Directives::new(fence.clone());
-    let queues = queue::Config { client: &config.client, fence: &fence, directives, metrics: &config.metrics, stop: &stop };
-    drive("job-controller", &|informers, queue| Arc::new(job::JobController::start(informers, queue, directives.clone())));
+    let queues =
+        queue::Config { client: &config.client, fence: &fence, directives, metrics: &config.metrics, stop: &stop };
+    drive("job-controller", &|informers, queue| {
+        Arc::new(job::JobController::start(informers, queue, directives.clone()))
+    });
     drive("queue-controller", &|informers, queue| Arc::new(queue::Queues::start(informers, queue, &queues)));
     drive("cronjob-controller", &|informers, queue| Arc::new(cronjob::CronJobs::start(informers, queue)));
     drive("ttl-after-finished-controller", &|informers, queue| Arc::new(ttl::Ttl::start(informers, queue)));

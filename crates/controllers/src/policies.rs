@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use api::kind::Kind;
+use api::limit_range;
 use api::meta::Object;
 use api::pod_security::{Level, Policy};
 use api::priority::{self, Classes};
 use api::proto::core_v1::{LimitRange, Namespace, PodSpec, ResourceQuota};
 use api::proto::scheduling_v1::PriorityClass;
-use api::limit_range;
 use client::informer::{Builder, Informer};
 
 /// Index: the policies that apply in this namespace.
@@ -58,7 +58,8 @@ impl Policies {
         limit_range::apply(&ranges, &mut spec);
         let classes = self.priority_classes.list();
         let classes = || classes.iter().map(|class| &**class);
-        let is_privileged = |found: Arc<Namespace>| Policy::of(&found.meta().labels).0.enforce.level == Level::Privileged;
+        let is_privileged =
+            |found: Arc<Namespace>| Policy::of(&found.meta().labels).0.enforce.level == Level::Privileged;
         let classes = Classes {
             named: classes().find(|class| class.name() == template.priority_class_name),
             default: priority::global_default(classes()),

@@ -45,14 +45,25 @@ impl QuotaReservations {
             let Some(reserved) = all.get(&quota.key()).filter(|reserved| reserved.holds(quota, now)) else { continue };
             let status = Arc::make_mut(quota).status.get_or_insert_default();
             let mut used = parse_amounts(&status.used);
-            reserved.amounts.iter().filter(|(other, _)| *other != job).for_each(|(_, more)| add_amounts(&mut used, more));
+            reserved
+                .amounts
+                .iter()
+                .filter(|(other, _)| *other != job)
+                .for_each(|(_, more)| add_amounts(&mut used, more));
             status.used = used.into_iter().map(|(name, amount)| (name, amount.into())).collect();
         }
         quotas
     }
 
     /// Reserves what the Pods that `plan` creates will use. `admitted` is their spec, and `None` in a namespace without limits.
-    pub fn reserve(&self, quotas: &[Arc<ResourceQuota>], job: &str, admitted: Option<&PodSpec>, plan: &Plan, now: Instant) {
+    pub fn reserve(
+        &self,
+        quotas: &[Arc<ResourceQuota>],
+        job: &str,
+        admitted: Option<&PodSpec>,
+        plan: &Plan,
+        now: Instant,
+    ) {
         let Some(admitted) = admitted else { return };
         let pods = plan.writes.iter().filter(|write| write.is_create() && write.kind() == Pod::INFO).count();
         if pods == 0 || quotas.is_empty() {
@@ -63,7 +74,11 @@ impl QuotaReservations {
         for quota in quotas {
             let each = quota.spec.iter().flat_map(|spec| usage.charged_to(spec));
             let amounts = each.map(|(name, amount)| (name, amount.times(pods as i64))).collect();
-            let empty = || Reserved { resource_version: quota.resource_version().to_owned(), since: now, amounts: HashMap::new() };
+            let empty = || Reserved {
+                resource_version: quota.resource_version().to_owned(),
+                since: now,
+                amounts: HashMap::new(),
+            };
             let reserved = all.entry(quota.key()).or_insert_with(empty);
             if !reserved.holds(quota, now) {
                 *reserved = empty();
@@ -81,13 +96,20 @@ mod tests {
     #[test]
     fn planned_pods_count_for_other_jobs_until_the_next_status() {
         let quota = |version: &str| {
-            let json = format!(r#"{{"metadata":{{"name":"q","resourceVersion":"{version}"}},"spec":{{"hard":{{"pods":"5"}}}}}}"#);
+            let json = format!(
+                r#"{{"metadata":{{"name":"q","resourceVersion":"{version}"}},"spec":{{"hard":{{"pods":"5"}}}}}}"#
+            );
             vec![Arc::new(api::proto::json::decode::<ResourceQuota>(json.as_bytes()).unwrap().value)]
         };
         let (reservations, now) = (QuotaReservations::default(), Instant::now());
         let plan = Plan { writes: vec![Write::create(Pod::default()); 3], ..Plan::default() };
         reservations.reserve(&quota("1"), "a", Some(&PodSpec::default()), &plan, now);
-        let free = |version, job, at| api::quota::free(&reservations.added_to(quota(version), job, at)[0], "pods").unwrap().value();
-        assert_eq!([free("1", "b", now), free("1", "a", now), free("2", "b", now), free("1", "b", now + LIFETIME)], [2, 5, 5, 5]);
+        let free = |version, job, at| {
+            api::quota::free(&reservations.added_to(quota(version), job, at)[0], "pods").unwrap().value()
+        };
+        assert_eq!(
+            [free("1", "b", now), free("1", "a", now), free("2", "b", now), free("1", "b", now + LIFETIME)],
+            [2, 5, 5, 5]
+        );
     }
 }

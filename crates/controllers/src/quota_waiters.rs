@@ -65,7 +65,12 @@ impl Waiters {
     }
 
     /// Removes and returns the Jobs that `free` is enough for; all of them if the limit no longer exists.
-    fn take(&mut self, limit: &Limit, mut free: Option<Quantity>, is_current: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    fn take(
+        &mut self,
+        limit: &Limit,
+        mut free: Option<Quantity>,
+        is_current: impl Fn(&str, &str) -> bool,
+    ) -> Vec<String> {
         let mut woken = Vec::new();
         for ((_, job), waiter) in self.by_limit.get(limit).into_iter().flatten() {
             if free.is_some_and(|free| free.signum() <= 0) {
@@ -98,7 +103,8 @@ impl Shared {
         let limits = limits.map(|(limit, _)| limit).take_while(|(key, _)| quota_key.is_none_or(|wanted| wanted == key));
         for limit in limits.cloned().collect::<Vec<_>>() {
             let free = self.quotas.get_key(&limit.0).and_then(|quota| quota::free(&quota, &limit.1));
-            let is_current = |job: &str, seen: &str| self.jobs.get_key(job).is_some_and(|job| job.resource_version == seen);
+            let is_current =
+                |job: &str, seen: &str| self.jobs.get_key(job).is_some_and(|job| job.resource_version == seen);
             waiters.take(&limit, free, is_current).into_iter().for_each(|job| self.queue.add(job));
         }
     }
@@ -106,7 +112,9 @@ impl Shared {
     /// The rules have changed, so any Job in the namespace of the policy with this key may go on.
     fn wake_namespace(&self, policy_key: &str) {
         let jobs = self.jobs.by_index(NAMESPACE, split_key(policy_key).0);
-        jobs.iter().filter(|job| !job.state.is_finished()).for_each(|job| self.queue.add(key_of(&job.namespace, &job.name)));
+        jobs.iter()
+            .filter(|job| !job.state.is_finished())
+            .for_each(|job| self.queue.add(key_of(&job.namespace, &job.name)));
     }
 }
 

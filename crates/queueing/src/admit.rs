@@ -238,7 +238,8 @@ impl Engine {
 
     fn grant(&mut self, promise: &Promise, now: Instant) {
         let Promise { id, fit, assignment } = promise;
-        let slots = fit.amounts(assignment).into_iter().map(|(index, _)| &self.queues[&fit.queue].layout.quotas[index].0);
+        let slots =
+            fit.amounts(assignment).into_iter().map(|(index, _)| &self.queues[&fit.queue].layout.quotas[index].0);
         let admission = self.admission(fit, slots.collect(), assignment.count, now);
         self.set_admitted(id.clone(), self.waiting[id].admitted(&admission));
         self.decisions.push(Decision::Grant { id: id.clone(), admission });

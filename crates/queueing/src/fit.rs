@@ -150,7 +150,8 @@ fn mismatch(flavor: &ResourceFlavorSpec, pod: &PodSpec) -> Option<String> {
         return Some(format!("has the untolerated taint {}", taint.key));
     }
     let labels = &flavor.node_labels;
-    if let Some((key, value)) = labels.iter().find(|(key, value)| pod.node_selector.get(*key).is_some_and(|it| it != *value))
+    if let Some((key, value)) =
+        labels.iter().find(|(key, value)| pod.node_selector.get(*key).is_some_and(|it| it != *value))
     {
         return Some(format!("has the node label {key}={value}, which the node selector excludes"));
     }

@@ -82,9 +82,15 @@ impl Engine {
         let queue = &self.queues[&first.queue];
         let after = queue.heads.values().next().map_or(0.0, |fit| share(queue, pool, &fit.least));
         let is_close = |rank: &&Rank| {
-            (rank.tier, rank.priority) == (first.tier, first.priority) && f64::from_bits(rank.share) < after * ALMOST_ONE
+            (rank.tier, rank.priority) == (first.tier, first.priority)
+                && f64::from_bits(rank.share) < after * ALMOST_ONE
         };
         let service = |rank: &Rank| self.queues[&rank.queue].service.until(now);
-        pool.line.iter().take(RIVALS_MAX).filter(is_close).min_by(|a, b| service(a).total_cmp(&service(b))).or(Some(first))
+        pool.line
+            .iter()
+            .take(RIVALS_MAX)
+            .filter(is_close)
+            .min_by(|a, b| service(a).total_cmp(&service(b)))
+            .or(Some(first))
     }
 }

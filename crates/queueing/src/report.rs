@@ -99,7 +99,11 @@ impl Engine {
             inadmissible: locals().map(inadmissible).sum(),
             admitted: queue.holders.len(),
             // With a weight of 0 this saturates to the largest value, as in Kueue.
-            weighted_share: if shares && fraction > 0.0 { (fraction * 1000.0 / queue.spec.weight).ceil() as i64 } else { 0 },
+            weighted_share: if shares && fraction > 0.0 {
+                (fraction * 1000.0 / queue.spec.weight).ceil() as i64
+            } else {
+                0
+            },
             usage,
         })
     }
@@ -134,7 +138,8 @@ impl Engine {
         if let Ok(name) = self.open_queue(&shape.local_queue) {
             let queue = &self.queues[name];
             let (pool, quotas) = (&self.pools[&queue.pool], &queue.layout.quotas);
-            let free = |index: usize| quotas[index].1.available(queue.used.get(&quotas[index].0), pool.free(&quotas[index].0));
+            let free =
+                |index: usize| quotas[index].1.available(queue.used.get(&quotas[index].0), pool.free(&quotas[index].0));
             let requests = fit::requests(shape, (name, &queue.spec), &queue.layout, &self.flavors).unwrap_or_default();
             for request in requests.iter().filter(|request| request.first_within(shape.min_count, free).is_none()) {
                 let amounts = request.flavors.iter().flat_map(|flavor| request.amounts(*flavor, shape.min_count));

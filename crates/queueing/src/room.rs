@@ -121,7 +121,8 @@ pub(crate) fn target(fit: &Fit, free: &[Room], below_ceiling: &[Room]) -> Vec<(u
         let lack = |flavor: &usize| {
             let amounts = || request.amounts(*flavor, count);
             let is_capped = amounts().any(|(index, amount)| amount > below_ceiling[index].all);
-            let permille = amounts().map(|(index, amount)| ((amount - free[index].all).max(0) * 1000 + amount - 1) / amount);
+            let permille =
+                amounts().map(|(index, amount)| ((amount - free[index].all).max(0) * 1000 + amount - 1) / amount);
             (is_capped, permille.max())
         };
         request.flavors.iter().copied().min_by_key(lack).unwrap_or_default()

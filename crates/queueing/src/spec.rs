@@ -115,7 +115,8 @@ impl QueueSpec {
             _ => Unlisted::Basic,
         };
         let weight = spec.fair_sharing.and_then(|it| Quantity::parse(&it.weight?.string).ok());
-        let (preemption, fungibility) = (spec.preemption.unwrap_or_default(), spec.flavor_fungibility.unwrap_or_default());
+        let (preemption, fungibility) =
+            (spec.preemption.unwrap_or_default(), spec.flavor_fungibility.unwrap_or_default());
         QueueSpec {
             groups,
             cohort: (!spec.cohort_name.is_empty()).then(|| spec.cohort_name.as_str().into()),

@@ -322,7 +322,8 @@ impl Engine {
             }
         }
         for name in cluster_queues {
-            let unused = self.queues.get(&name).filter(|it| !it.exists && it.locals.is_empty() && it.holders.is_empty());
+            let unused =
+                self.queues.get(&name).filter(|it| !it.exists && it.locals.is_empty() && it.holders.is_empty());
             let Some(queue) = unused else { continue };
             if let Some(at) = queue.timer {
                 self.timers.remove(&(at, name.clone()));

@@ -203,7 +203,12 @@ impl Workload {
             let stopping = admitted.stopping || spec.suspend == Some(true);
             // A Job that was admitted with fewer Pods than it asked for keeps that size, as in Kueue.
             let wanted = demand.filter(|it| !stopping && it.min_count == it.count).map_or(0, |it| it.count);
-            return Some(Workload::Admitted(Admitted { wanted, stopping, ends: job_demand::deadline(job), ..admitted }));
+            return Some(Workload::Admitted(Admitted {
+                wanted,
+                stopping,
+                ends: job_demand::deadline(job),
+                ..admitted
+            }));
         }
         let (demand, template) = (demand?, spec.template.as_ref()?.spec.as_ref()?);
         let requests = job_demand::pod_requests(job, limit_ranges);

@@ -143,13 +143,18 @@ async fn delete_victims(sink: &impl Sink, preemptions: &[Preemption]) -> Vec<Sur
         preemptions.iter().flat_map(|it| it.victims.chunk_by(is_together).map(move |unit| (it, unit))).collect();
     let mut survivors = Vec::new();
     for units in units.chunks(GROUP_BINDS) {
-        let deletions = units.iter().map(|&(_, unit)| commit_steps(sink, move |max_ops| delete_together(unit, max_ops)));
+        let deletions =
+            units.iter().map(|&(_, unit)| commit_steps(sink, move |max_ops| delete_together(unit, max_ops)));
         for ((preemption, unit), Progress { done, rejection }) in units.iter().zip(join_all(deletions).await) {
             for victim in &unit[..done] {
                 sink.record(EventDraft::normal(victim.pod.reference(), "Preempted", victim.cause.event()));
             }
             if let Some((_, error)) = rejection {
-                tracing::warn!(pod = unit[0].pod.key(), error, "the deletion of a victim was rejected and will be retried");
+                tracing::warn!(
+                    pod = unit[0].pod.key(),
+                    error,
+                    "the deletion of a victim was rejected and will be retried"
+                );
             }
             survivors.extend(unit[done..].iter().map(|victim| preemption.survivor(victim)));
         }

@@ -120,6 +120,7 @@ impl<'a> ClosedDomains<'a> {
 
 /// The topology keys whose domains two Pods cannot share, because of the required anti-affinity of either.
 pub fn separating_keys<'a>(a: &'a SeenPod, b: &'a SeenPod, census: &Census) -> impl Iterator<Item = &'a str> {
-    let rules = census.selecting(&a.class, Demand::Far, &b.marks).chain(census.selecting(&b.class, Demand::Far, &a.marks));
+    let rules =
+        census.selecting(&a.class, Demand::Far, &b.marks).chain(census.selecting(&b.class, Demand::Far, &a.marks));
     rules.flat_map(|rule| &rule.topology_keys).map(String::as_str)
 }

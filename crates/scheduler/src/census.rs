@@ -80,7 +80,12 @@ impl Census {
     }
 
     /// The rules of a class with this demand that select a Pod with these marks.
-    pub fn selecting<'c>(&self, class: &'c Class, demand: Demand, marks: &Marks) -> impl Iterator<Item = &'c Arc<Rule>> {
+    pub fn selecting<'c>(
+        &self,
+        class: &'c Class,
+        demand: Demand,
+        marks: &Marks,
+    ) -> impl Iterator<Item = &'c Arc<Rule>> {
         class.rules.iter().filter(move |rule| rule.demand == demand && rule.means(marks, self.of_namespace(marks)))
     }
 

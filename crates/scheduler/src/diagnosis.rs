@@ -72,7 +72,9 @@ pub fn capacity(pod: &SeenPod, nodes: &[NodeIndex], cluster: &Cluster) -> usize 
 
 /// How many Pods of the class fit on the node when it is empty and healthy.
 fn copies(class: &Class, name: &str, offer: &Offer) -> usize {
-    if !class.requested.fits(&offer.allocatable, &Resources::default()) || !filter::admits_when_healthy(class, name, offer) {
+    if !class.requested.fits(&offer.allocatable, &Resources::default())
+        || !filter::admits_when_healthy(class, name, offer)
+    {
         return 0;
     }
     if filter::ports_conflict(class, class, offer) {

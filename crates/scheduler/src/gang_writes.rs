@@ -76,7 +76,8 @@ pub fn delete_together(victims: &[Victim], max_ops: usize) -> Vec<Step> {
         return vec![deletions(0..victims.len())];
     }
     let groups = split(weights(), GROUP_OPS_ETCD, COMMIT_BYTES_MAX);
-    let marks = |pod: usize| Vec::from_iter((!victims[pod].pod.is_preempted).then(|| mark(&victims[pod].pod, PREEMPTED)));
+    let marks =
+        |pod: usize| Vec::from_iter((!victims[pod].pod.is_preempted).then(|| mark(&victims[pod].pod, PREEMPTED)));
     let marks = groups.iter().skip(1).map(|pods| Step::of(pods.clone(), 0, marks));
     marks.filter(|step| !step.writes.is_empty()).chain(groups.iter().cloned().map(deletions)).collect()
 }
@@ -119,7 +120,8 @@ fn mark(pod: &SeenPod, annotation: &str) -> Write {
 
 fn stored_bytes(placement: &Placement) -> usize {
     use prost::Message;
-    let bindings = placement.bindings.iter().map(|it| it.claim.encoded_len() + it.volume.encoded_len() + 2 * WRITE_OVERHEAD);
+    let bindings =
+        placement.bindings.iter().map(|it| it.claim.encoded_len() + it.volume.encoded_len() + 2 * WRITE_OVERHEAD);
     placement.pod.size as usize + WRITE_OVERHEAD + bindings.sum::<usize>()
 }
 

@@ -49,7 +49,8 @@ impl Metrics {
         registry.register("scheduler_pending_pods", "Number of Pods waiting for a node", metrics.pending.clone());
         let help = "1 if the scheduler of this process holds the leader lock, otherwise 0";
         registry.register("raftsman_scheduler_leading", help, metrics.leading.clone());
-        let help = "Time from a Pod's creation, which is stored in whole seconds, until the scheduler has chosen its node";
+        let help =
+            "Time from a Pod's creation, which is stored in whole seconds, until the scheduler has chosen its node";
         registry.register("scheduler_pod_scheduling_sli_duration_seconds", help, metrics.waited.clone());
         let help = "Preemptions that the scheduler has started";
         registry.register("scheduler_preemption_attempts", help, metrics.preemptions.clone());

@@ -91,7 +91,12 @@ pub type QueueId = usize;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Key {
     /// `class` is the address of the Pods' interned class.
-    Equivalent { class: usize, concerns: Concerns, lifetime: Lifetime, priority: (i32, i32, bool) },
+    Equivalent {
+        class: usize,
+        concerns: Concerns,
+        lifetime: Lifetime,
+        priority: (i32, i32, bool),
+    },
     Owner(Arc<str>),
 }
 
@@ -138,7 +143,8 @@ impl Pending {
         if let Some(known) = self.get(&seen.uid) {
             let (uid, rank, stored) = (Arc::clone(&seen.uid), known.rank, Reported::stored(&seen).nominated_node);
             // Somebody else has written the nomination, or a write that was given up has been committed after all.
-            let is_unexpected = stored.as_deref() != known.stored_nomination() && stored != known.reported.nominated_node;
+            let is_unexpected =
+                stored.as_deref() != known.stored_nomination() && stored != known.reported.nominated_node;
             self.update(&uid, |pod| {
                 (pod.seen, pod.concerns) = (seen, concerns);
                 if is_unexpected {
@@ -151,7 +157,13 @@ impl Pending {
         self.arrivals += 1;
         let rank = (Reverse(seen.priority), seen.created.timestamp(), self.arrivals);
         self.unreported.insert(rank, Arc::clone(&seen.uid));
-        self.enqueue(Box::new(WaitingPod { reported: Reported::stored(&seen), seen, rank, concerns, is_isolated: false }));
+        self.enqueue(Box::new(WaitingPod {
+            reported: Reported::stored(&seen),
+            seen,
+            rank,
+            concerns,
+            is_isolated: false,
+        }));
     }
 
     pub fn remove(&mut self, uid: &str) {
@@ -342,7 +354,8 @@ impl Pending {
         });
         self.by_key.insert(key.clone(), id);
         let smallest = first.class.requested.clone();
-        self.queues[id] = Some(Queue { key, pods: BTreeMap::new(), smallest, has_relations: false, gang_message: None });
+        self.queues[id] =
+            Some(Queue { key, pods: BTreeMap::new(), smallest, has_relations: false, gang_message: None });
         id
     }
 

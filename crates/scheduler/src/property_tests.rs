@@ -42,7 +42,9 @@ fn build(name: &str, shape: Shape) -> Pod {
     let rules = match shape.rule {
         0 => format!(r#""affinity": {{"podAntiAffinity": {required}}}"#),
         1 => format!(r#""affinity": {{"podAffinity": {required}}}"#),
-        2 => format!(r#""topologySpreadConstraints": [{{{term}, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}}]"#),
+        2 => {
+            format!(r#""topologySpreadConstraints": [{{{term}, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}}]"#)
+        }
         _ => String::new(),
     };
     let rules = api::proto::json::decode::<Pod>(format!(r#"{{"spec": {{{rules}}}}}"#).as_bytes()).unwrap().value;

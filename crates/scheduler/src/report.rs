@@ -290,7 +290,8 @@ impl Batch<'_, '_> {
         if trial.has_room(pod) {
             return Some(Explanation::new(trial.explain(pod)?.into(), false, false));
         }
-        let explain = || Some(Explanation::new(trial.explain(pod)?.into(), diagnosis::never_fits(&pod.class, trial), false));
+        let explain =
+            || Some(Explanation::new(trial.explain(pod)?.into(), diagnosis::never_fits(&pod.class, trial), false));
         self.by_needs.entry(pod.class.needs_id()).or_insert_with(explain).clone()
     }
 }

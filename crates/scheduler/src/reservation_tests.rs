@@ -100,7 +100,8 @@ fn a_reservation_behind_pods_that_never_end_moves_to_a_node_that_drains() {
 fn later_pods_backfill_only_if_they_end_before_the_expected_start() {
     let mut sim = reserved(1, |name| limited(cpus(name, 1), 100), cpus("big", 4));
     let start = api::time::rfc3339(now() + TimeDelta::seconds(100));
-    let expected = format!("0/1 nodes are available: 1 Insufficient cpu. Reserved node n1; expected to start by {start}.");
+    let expected =
+        format!("0/1 nodes are available: 1 Insufficient cpu. Reserved node n1; expected to start by {start}.");
     assert_eq!(sim.message("big"), expected);
     let mut of_job = cpus("of-job", 1);
     of_job.spec.as_mut().unwrap().job_deadline = Some(api::time::to_time(now() + TimeDelta::seconds(90)));
@@ -184,7 +185,11 @@ fn a_lost_node_loses_its_reservation() {
         let mut sim = reserved(2, |name| cpus(name, 1), cpus("big", 4));
         let mut cordoned = nodes(1).remove(0);
         cordoned.spec.as_mut().unwrap().unschedulable = true;
-        if is_deleted { sim.world.cluster.node_gone("n1") } else { sim.world.cluster.node_changed(&cordoned) }
+        if is_deleted {
+            sim.world.cluster.node_gone("n1")
+        } else {
+            sim.world.cluster.node_changed(&cordoned)
+        }
         sim.run(1);
         assert_eq!(sim.nominated("big"), "n2");
     }

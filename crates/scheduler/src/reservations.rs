@@ -268,14 +268,18 @@ impl Reservations {
 
     fn limits(&self, rank: Rank) -> Limits {
         let earlier = self.granted.iter().filter(|reservation| reservation.rank < rank);
-        Limits { closed: earlier.flat_map(|it| it.nodes.iter().copied()).collect(), stalled: self.stalls.for_rank(rank) }
+        Limits {
+            closed: earlier.flat_map(|it| it.nodes.iter().copied()).collect(),
+            stalled: self.stalls.for_rank(rank),
+        }
     }
 
     /// Later reservations make way for it.
     fn add(&mut self, plan: Plan, rank: Rank, round: &mut Round) {
         let Some(owner) = plan.first().map(|(pod, _)| Arc::clone(pod.owner())) else { return };
         let start = reserve::expected_start(plan.iter().map(|(pod, node)| (&*pod.seen, *node)), &round.trial);
-        let hold = |(pod, node): (WaitingPod, _)| Hold { pod: pod.seen, node, kind: HoldKind::Reservation, rank, start };
+        let hold =
+            |(pod, node): (WaitingPod, _)| Hold { pod: pod.seen, node, kind: HoldKind::Reservation, rank, start };
         let new = Reservation::new(owner, plan.into_iter().map(hold).collect(), &round.trial, round.now);
         new.holds.iter().for_each(|hold| round.hold(hold.clone()));
         self.granted.extract_if(.., |old| !old.nodes.is_disjoint(&new.nodes)).for_each(|old| old.release(round));

@@ -115,10 +115,12 @@ impl Planner<'_> {
         let is_stalled = |placed: &&Arc<Placed>| self.is_stalled(placed);
         node.pods.iter().take_while(is_stalled).for_each(|placed| stalled.add(&placed.pod.class.requested));
         let pod = self.groups.iter().map(|group| group[0]).find(|pod| {
-            pod.class.requested.fits(&offer.allocatable, &stalled) && filter::admits(&pod.class, &node.name, offer).is_ok()
+            pod.class.requested.fits(&offer.allocatable, &stalled)
+                && filter::admits(&pod.class, &node.name, offer).is_ok()
         })?;
         let amounts = pod.class.requested.compared([&offer.allocatable, &node.load.requested]);
-        let shortages = amounts.map(|(_, wanted, [all, taken])| (wanted + taken - all) * i128::from(MOST) / taken.max(1));
+        let shortages =
+            amounts.map(|(_, wanted, [all, taken])| (wanted + taken - all) * i128::from(MOST) / taken.max(1));
         let start = start_on(index, &[&pod.seen], trial).unwrap_or(DateTime::<Utc>::MAX_UTC);
         Some((start, shortages.max().unwrap_or_default()))
     }
@@ -229,7 +231,8 @@ fn start_on(index: NodeIndex, pods: &[&SeenPod], trial: &Trial) -> Option<DateTi
     }
     let mut wanted = Resources::default();
     pods.iter().for_each(|pod| wanted.add(&pod.class.requested));
-    let mut ending: Vec<_> = node.pods.iter().filter_map(|placed| Some((known_end(placed)?, &placed.pod.class))).collect();
+    let mut ending: Vec<_> =
+        node.pods.iter().filter_map(|placed| Some((known_end(placed)?, &placed.pod.class))).collect();
     ending.sort_unstable_by_key(|(end, _)| *end);
     let (mut ending, mut taken) = (ending.into_iter(), node.load.requested.clone());
     while !wanted.fits(&offer.allocatable, &taken) {

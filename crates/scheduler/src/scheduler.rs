@@ -215,7 +215,8 @@ impl Revisits {
         if self.cursor.is_none() {
             self.version = version;
         }
-        let heads = round.pending.heads(self.cursor).filter(|(_, head)| head.gang.is_some() || round.could_preempt(head));
+        let heads =
+            round.pending.heads(self.cursor).filter(|(_, head)| head.gang.is_some() || round.could_preempt(head));
         let queues: Vec<_> = heads.map(|(queue, head)| (queue, head.rank)).take(REVISITS_MAX + 1).collect();
         self.cursor = queues.get(REVISITS_MAX).map(|(_, rank)| *rank);
         queues.into_iter().take(REVISITS_MAX).for_each(|(queue, _)| round.pending.activate(queue));

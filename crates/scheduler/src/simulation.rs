@@ -68,7 +68,11 @@ impl Simulation {
             pass.refusals.iter().for_each(|refusal| self.report(refusal));
         }
         for (_, node, offer) in self.world.cluster.offers() {
-            assert!(node.load.requested.fits(&offer.allocatable, &Default::default()), "{} is overcommitted", node.name);
+            assert!(
+                node.load.requested.fits(&offer.allocatable, &Default::default()),
+                "{} is overcommitted",
+                node.name
+            );
         }
     }
 
@@ -76,7 +80,8 @@ impl Simulation {
     pub fn step(&mut self) {
         self.settle();
         self.clock += 1;
-        let has_ended = |name: &String, seconds| self.starts.get(name).is_some_and(|(at, _)| at + seconds <= self.clock);
+        let has_ended =
+            |name: &String, seconds| self.starts.get(name).is_some_and(|(at, _)| at + seconds <= self.clock);
         let ended = self.pods.iter().filter(|(name, (_, seconds))| has_ended(name, *seconds));
         ended.map(|(name, _)| name.clone()).collect::<Vec<_>>().iter().for_each(|name| self.end(name));
     }

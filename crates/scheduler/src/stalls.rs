@@ -62,7 +62,8 @@ impl Stalls {
     /// For each node, the serial number below which a Pod of this rank does not count on Pods to end. The stalls of later
     /// Pods are ignored, because a stream of them could keep it from every node.
     pub fn for_rank(&self, rank: Rank) -> HashMap<NodeIndex, u64> {
-        let serial = |stalls: &[Stall]| stalls.iter().filter(|stall| stall.rank <= rank).map(|stall| stall.serial).max();
+        let serial =
+            |stalls: &[Stall]| stalls.iter().filter(|stall| stall.rank <= rank).map(|stall| stall.serial).max();
         self.by_node.iter().filter_map(|(node, stalls)| Some((*node, serial(stalls)?))).collect()
     }
 

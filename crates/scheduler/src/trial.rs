@@ -229,11 +229,19 @@ struct Constraints<'a> {
 }
 
 impl<'a> Constraints<'a> {
-    fn of(pod: &'a WaitingPod, cluster: &'a Cluster, topology: &mut Topology, now: DateTime<Utc>) -> Result<Self, Blocked> {
+    fn of(
+        pod: &'a WaitingPod,
+        cluster: &'a Cluster,
+        topology: &mut Topology,
+        now: DateTime<Utc>,
+    ) -> Result<Self, Blocked> {
         let volumes = VolumeNeeds::of(&pod.class.claims, cluster)?;
         let applicant = Applicant::of(pod, now);
         let rules = pod.is_ruled().then(|| {
-            (Surroundings::of(&pod.class, &pod.concerns, cluster, topology), ClosedDomains::of(pod, &applicant, cluster))
+            (
+                Surroundings::of(&pod.class, &pod.concerns, cluster, topology),
+                ClosedDomains::of(pod, &applicant, cluster),
+            )
         });
         Ok(Self { cluster, volumes, applicant, rules })
     }

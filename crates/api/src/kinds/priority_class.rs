@@ -45,13 +45,17 @@ impl Kind for PriorityClass {
             }
             immutable(&self.preemption_policy, &old.preemption_policy, &policy_at, Clone::clone, errors);
             if self.global_default && self.name().starts_with(SYSTEM_PREFIX) {
-                errors.push(Error::forbidden(&Path::new("globalDefault"), "a system priority class may not be the default"));
+                errors.push(Error::forbidden(
+                    &Path::new("globalDefault"),
+                    "a system priority class may not be the default",
+                ));
             }
             return;
         }
         if let Some(problem) = misuses_system_prefix(self) {
-            let detail =
-                format!("priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only. error: {problem}");
+            let detail = format!(
+                "priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only. error: {problem}"
+            );
             errors.push(Error::forbidden(&Path::new("metadata.name"), &detail));
         } else if self.value > VALUE_MAX && !self.name().starts_with(SYSTEM_PREFIX) {
             let detail = format!("maximum allowed value of a user defined priority is {VALUE_MAX}");

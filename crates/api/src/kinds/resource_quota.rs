@@ -60,7 +60,11 @@ impl Kind for ResourceQuota {
         let rules = spec.scope_selector.iter().flat_map(|selector| &selector.match_expressions);
         rules.clone().for_each(|rule| validate_rule(rule, spec, errors));
         for _ in conflicts(&rules.map(|rule| rule.scope_name.as_str()).collect()) {
-            errors.push(Error::invalid(&Path::new("spec.scopeSelector.matchExpressions"), Omitted, "conflicting scopes"));
+            errors.push(Error::invalid(
+                &Path::new("spec.scopeSelector.matchExpressions"),
+                Omitted,
+                "conflicting scopes",
+            ));
         }
         if old.and_then(|old| old.spec.as_ref()).is_some_and(|old| scopes(old) != scopes(spec)) {
             errors.push(Error::invalid(&Path::new("spec.scopes"), &spec.scopes, IMMUTABLE));
@@ -88,7 +92,8 @@ impl Kind for ResourceQuota {
             if let (Some((name, request)), Some(limit)) = (request, hard.get(&format!("limits.{resource}")))
                 && request > limit
             {
-                warnings.push(format!("ResourceQuota {name} ({request}) should be less than limits.{resource} ({limit})"));
+                warnings
+                    .push(format!("ResourceQuota {name} ({request}) should be less than limits.{resource} ({limit})"));
             }
         }
         warnings.extend(hard.keys().filter(|name| is_probably_misspelled(name)).map(|name| {
@@ -105,7 +110,11 @@ impl Kind for ResourceQuota {
         let cell = |of_limits: bool| {
             let hard = status.hard.iter().filter(|(name, _)| name.starts_with("limits.") == of_limits);
             let used = |name: &str| status.used.get(name).map_or("0", |used| used.string.as_str());
-            json!(hard.map(|(name, hard)| format!("{name}: {}/{}", used(name), hard.string)).collect::<Vec<_>>().join(", "))
+            json!(
+                hard.map(|(name, hard)| format!("{name}: {}/{}", used(name), hard.string))
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            )
         };
         vec![name(self.meta()), cell(false), cell(true), age(self.meta(), now)]
     }
@@ -149,7 +158,9 @@ fn unsuited<'a>(scope: &'a str, spec: &'a ResourceQuotaSpec) -> impl Iterator<It
         ATTRIBUTES_CLASS => &["persistentvolumeclaims", "requests.storage"],
         _ => &["pods", "cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"],
     };
-    spec.hard.keys().filter(move |name| is_known(scope) && is_standard_for_quota(name) && !suited.contains(&name.as_str()))
+    spec.hard
+        .keys()
+        .filter(move |name| is_known(scope) && is_standard_for_quota(name) && !suited.contains(&name.as_str()))
 }
 
 /// The pairs of scopes that exclude each other.

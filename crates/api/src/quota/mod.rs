@@ -46,7 +46,12 @@ pub fn check(name: &str, quota: &ResourceQuotaSpec, used: &Amounts, requested: &
     let list = |amounts: &Amounts| {
         exceeded.iter().map(|name| format!("{name}={}", amount(amounts, name))).collect::<Vec<_>>().join(",")
     };
-    Err(Rejection::Exceeded { quota: name.to_owned(), requested: list(requested), used: list(used), limited: list(&hard) })
+    Err(Rejection::Exceeded {
+        quota: name.to_owned(),
+        requested: list(requested),
+        used: list(used),
+        limited: list(&hard),
+    })
 }
 
 /// Checks that a Pod in the quota's scopes states the CPU and memory that the quota limits.

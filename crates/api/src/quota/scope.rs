@@ -76,10 +76,16 @@ impl Traits {
 fn has_cross_namespace_affinity(spec: &PodSpec) -> bool {
     let Some(affinity) = &spec.affinity else { return false };
     let near = affinity.pod_affinity.iter().map(|rules| {
-        (&rules.required_during_scheduling_ignored_during_execution, &rules.preferred_during_scheduling_ignored_during_execution)
+        (
+            &rules.required_during_scheduling_ignored_during_execution,
+            &rules.preferred_during_scheduling_ignored_during_execution,
+        )
     });
     let far = affinity.pod_anti_affinity.iter().map(|rules| {
-        (&rules.required_during_scheduling_ignored_during_execution, &rules.preferred_during_scheduling_ignored_during_execution)
+        (
+            &rules.required_during_scheduling_ignored_during_execution,
+            &rules.preferred_during_scheduling_ignored_during_execution,
+        )
     });
     let crosses = |term: &PodAffinityTerm| !term.namespaces.is_empty() || term.namespace_selector.is_some();
     near.chain(far).any(|(required, preferred)| {

@@ -44,7 +44,8 @@ fn each_limit_belongs_to_one_kind() {
 
 #[test]
 fn the_tightest_limit_says_how_many_pods_fit() {
-    let quotas = [quota(&json!({"hard": {"pods": "10", "requests.cpu": "4"}}), &json!({"pods": "1", "requests.cpu": "500m"}))];
+    let quotas =
+        [quota(&json!({"hard": {"pods": "10", "requests.cpu": "4"}}), &json!({"pods": "1", "requests.cpu": "500m"}))];
     let spec = requesting(&json!({"cpu": "1"}));
     assert_eq!(check_pods(&quotas, &spec, 3), Ok(()));
     let shortage = check_pods(&quotas, &spec, 5).unwrap_err();
@@ -72,13 +73,17 @@ fn scopes_select_pods() {
         let quota = quota(&json!({"scopeSelector": {"matchExpressions": [rule]}}), &json!({}));
         Usage::of_pod(&pod(&spec), false).is_in(&quota.spec.unwrap())
     };
-    let class = |named: &str, resolved: &str| json!({"priorityClassName": named, "resolvedPriorityClass": {"name": resolved}});
+    let class =
+        |named: &str, resolved: &str| json!({"priorityClassName": named, "resolvedPriorityClass": {"name": resolved}});
     assert!(is_in("PriorityClass", "In", class("high", "high")));
     assert!(is_in("PriorityClass", "In", class("made-up", "high")), "the default class applies");
     assert!(!is_in("PriorityClass", "In", json!({"priority": 100})));
     assert!(is_in("PriorityClass", "NotIn", json!({})) && !is_in("PriorityClass", "NotIn", class("high", "high")));
     assert!(is_in("PriorityClass", "DoesNotExist", json!({"priorityClassName": "made-up"})));
-    assert!(is_in("Terminating", "Exists", json!({"activeDeadlineSeconds": 5})) && is_in("NotTerminating", "Exists", json!({})));
+    assert!(
+        is_in("Terminating", "Exists", json!({"activeDeadlineSeconds": 5}))
+            && is_in("NotTerminating", "Exists", json!({}))
+    );
     assert!(is_in("BestEffort", "Exists", json!({})) && !is_in("NotBestEffort", "Exists", json!({})));
     let term = json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "a", "namespaces": ["b"]}]});
     assert!(is_in("CrossNamespacePodAffinity", "Exists", json!({"affinity": {"podAntiAffinity": term}})));

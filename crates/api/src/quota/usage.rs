@@ -26,7 +26,11 @@ pub fn kind_of(name: &str) -> Option<&'static KindInfo> {
         let (resource, group) = counted.split_once('.').unwrap_or((counted, ""));
         // As in Kubernetes, events are never counted.
         let is_counted = |info: &&KindInfo| info.namespaced && info.resource != "events";
-        return kind::ALL.iter().copied().filter(is_counted).find(|info| (info.resource, info.group) == (resource, group));
+        return kind::ALL
+            .iter()
+            .copied()
+            .filter(is_counted)
+            .find(|info| (info.resource, info.group) == (resource, group));
     }
     let of_class = name.split_once(OF_CLASS).map(|(_, name)| name);
     if name == "requests.storage" || matches!(of_class, Some("requests.storage" | "persistentvolumeclaims")) {
@@ -70,7 +74,9 @@ impl Usage {
                 amounts.insert(name, request.min(AMOUNT_MAX));
             }
         }
-        amounts.extend(pod_limits(spec).into_iter().map(|(name, limit)| (format!("limits.{name}"), limit.min(AMOUNT_MAX))));
+        amounts.extend(
+            pod_limits(spec).into_iter().map(|(name, limit)| (format!("limits.{name}"), limit.min(AMOUNT_MAX))),
+        );
         amounts.retain(|name, _| kind_of(name).is_some_and(|info| info.kind == Pod::INFO.kind));
         Usage { traits: Traits::of_pod(spec), amounts }
     }

@@ -45,7 +45,8 @@ pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, message: 
         (_, message) => format!("waits in the queue {}: {}", place.name, message.trim_end_matches('.')),
     };
     if let Some(eviction) = &place.eviction {
-        let times = if place.evictions > 1 { format!(" ({} evictions so far)", place.evictions) } else { String::new() };
+        let times =
+            if place.evictions > 1 { format!(" ({} evictions so far)", place.evictions) } else { String::new() };
         line += &format!("; it was {}{times}: {}", verb(eviction), eviction.message);
     }
     Cause::new(reason, line, next_step(job, &place.name, reason, message))

@@ -30,7 +30,8 @@ pub(super) fn of(object: &dyn Object) -> Option<Queued> {
 fn of_job(job: &Job) -> Option<Queued> {
     let status = queue::of_job(job)?;
     if status.admission.is_none() {
-        return job_demand::of(job).map(|_| Queued::Waiting { local_queue: status.name.as_str().into(), order: Order::of(status) });
+        return job_demand::of(job)
+            .map(|_| Queued::Waiting { local_queue: status.name.as_str().into(), order: Order::of(status) });
     }
     Some(of_workload(job.uid(), Workload::of_job(job, &[])?))
 }

@@ -95,7 +95,9 @@ impl Forecast {
                             self.end_at(id.clone(), end, false);
                         }
                         starts.entry(id).or_insert_with(|| {
-                            self.partial.entry(admission.cluster_queue).and_modify(|left| *left = left.saturating_sub(1));
+                            self.partial
+                                .entry(admission.cluster_queue)
+                                .and_modify(|left| *left = left.saturating_sub(1));
                             Estimate { at: now, bases: bases.clone() }
                         });
                     }
@@ -148,12 +150,17 @@ mod tests {
         let groups = json!([{"coveredResources": [api::queue::JOBS], "flavors": [flavor]}]);
         let mut engine = Engine::default();
         engine.set_flavor("f", Some(&decode(&json!({}))));
-        engine.set_cluster_queue("c", Some(&decode(&json!({"spec": {"namespaceSelector": {}, "resourceGroups": groups}}))));
+        engine.set_cluster_queue(
+            "c",
+            Some(&decode(&json!({"spec": {"namespaceSelector": {}, "resourceGroups": groups}}))),
+        );
         engine.set_local_queue("n", "q", Some(&decode(&json!({"spec": {"clusterQueue": "c"}}))));
         let ids: Vec<Id> = (0..jobs.len()).map(|index| index.to_string().into()).collect();
         for (sequence, (id, (limit, runs))) in (0..).zip(ids.iter().zip(jobs)) {
             engine.set(id.clone(), Some(Workload::Waiting(waiting(sequence, *limit))));
-            forecast.subjects.insert(id.clone(), Subject { waiting: Some(waiting(sequence, *limit)), runs: (*runs).into() });
+            forecast
+                .subjects
+                .insert(id.clone(), Subject { waiting: Some(waiting(sequence, *limit)), runs: (*runs).into() });
         }
         let starts = forecast.run(engine, START);
         ids.iter().map(|id| starts.get(id).map(|start| (start.at.timestamp(), start.to_message().basis))).collect()
@@ -161,9 +168,11 @@ mod tests {
 
     #[test]
     fn estimates_end_where_unknown_run_times_fill_the_queue() {
-        let jobs: [(Option<i64>, &[i64]); 5] = [(None, &[]), (Some(100), &[]), (Some(900), &[5, 20, 800]), (None, &[]), (Some(1), &[])];
+        let jobs: [(Option<i64>, &[i64]); 5] =
+            [(None, &[]), (Some(100), &[]), (Some(900), &[5, 20, 800]), (None, &[]), (Some(1), &[])];
         let known = [(0, "free quota"), (0, "free quota"), (100, "deadlines"), (120, "deadlines and earlier runs")];
-        let expected: Vec<_> = known.map(|(at, basis)| Some((at, basis.to_owned()))).into_iter().chain([None]).collect();
+        let expected: Vec<_> =
+            known.map(|(at, basis)| Some((at, basis.to_owned()))).into_iter().chain([None]).collect();
         assert_eq!(starts(&jobs, Forecast::default()), expected);
         let partial = Forecast { partial: HashMap::from([("c".to_owned(), 3)]), ..Forecast::default() };
         assert_eq!(starts(&jobs, partial).iter().flatten().count(), 3);
@@ -172,8 +181,10 @@ mod tests {
     #[test]
     fn a_running_job_is_compared_with_the_runs_that_took_longer() {
         let end = |limit, elapsed| {
-            let admitted = waiting(0, limit).admitted(&JobAdmission { time: Some(time::to_time(START)), ..Default::default() });
-            expected_end(&admitted, &[10, 20, 60], time::later(START, elapsed)).map(|(at, basis)| (at.timestamp(), basis))
+            let admitted =
+                waiting(0, limit).admitted(&JobAdmission { time: Some(time::to_time(START)), ..Default::default() });
+            expected_end(&admitted, &[10, 20, 60], time::later(START, elapsed))
+                .map(|(at, basis)| (at.timestamp(), basis))
         };
         let usual = [(0, 20), (30, 60), (100, 100)].map(|(elapsed, at)| (end(None, elapsed), at));
         usual.into_iter().for_each(|(end, at)| assert_eq!(end, Some((at, Basis::EarlierRuns))));

@@ -112,7 +112,8 @@ impl<'a> Outlook<'a> {
         // Only the queue controller knows whom it has promised the quota of preempted workloads.
         let promised = stored_refusal(object).filter(|(reason, _)| *reason == reason::WAITING_FOR_PREEMPTED);
         if let Some((_, message)) = promised.filter(|_| explanation.notice.reason == reason::WAITING_FOR_QUOTA) {
-            explanation.notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message: message.to_owned() });
+            explanation.notice =
+                Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message: message.to_owned() });
         }
         Some((waiting, explanation))
     }
@@ -179,7 +180,8 @@ fn stopped_by(object: &AnyObject, now: Instant) -> Instant {
         return time::opt(&object.metadata().deletion_timestamp).unwrap_or(now);
     };
     let evicted = queue::of_job(job).and_then(|place| time::opt(&place.eviction.as_ref()?.time));
-    let grace = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()?.termination_grace_period_seconds);
+    let grace =
+        job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()?.termination_grace_period_seconds);
     time::later(evicted.unwrap_or(now), grace.unwrap_or_default())
 }
 

@@ -77,12 +77,15 @@ impl<'a> Places<'a> {
         let named = holders.iter().filter(|holder| reader.may_read(&holder.object)).take(NAMED_MAX);
         (place.admitted, place.holders) = (count(holders.len()), named.map(|it| outlook.holder_entry(it)).collect());
         place.shortages = explanation.short.iter().map(shortage).collect();
-        let is_admissible = [reason::WAITING_FOR_QUOTA, reason::WAITING_FOR_PREEMPTED].contains(&explanation.notice.reason);
+        let is_admissible =
+            [reason::WAITING_FOR_QUOTA, reason::WAITING_FOR_PREEMPTED].contains(&explanation.notice.reason);
         place.no_estimate = match &place.expected_start {
             Some(_) => String::new(),
             None if !is_admissible => "the Job or its queue must be changed first".to_owned(),
             None if position > outlook.horizon => format!("only the first {} Jobs get an estimate", outlook.horizon),
-            None if outlook.is_partial => "the Jobs that go first are too many, or have no deadline and no earlier runs".to_owned(),
+            None if outlook.is_partial => {
+                "the Jobs that go first are too many, or have no deadline and no earlier runs".to_owned()
+            }
             None => "the Jobs that go first have no deadline and no earlier runs".to_owned(),
         };
         // Its conditions then say whether the controllers have seen it.
@@ -102,7 +105,8 @@ impl<'a> Places<'a> {
         if self.outlooks.len() >= FORECASTS_MAX && !self.outlooks.contains_key(key) {
             return None;
         }
-        let outlook = self.outlooks.entry(key.to_owned()).or_insert_with(|| Outlook::new(registry, snapshot, &cohort, now));
+        let outlook =
+            self.outlooks.entry(key.to_owned()).or_insert_with(|| Outlook::new(registry, snapshot, &cohort, now));
         Some((snapshot, outlook))
     }
 }

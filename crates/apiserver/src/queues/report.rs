@@ -20,7 +20,11 @@ use crate::registry::Registry;
 ///
 /// # Errors
 /// 403 if the caller may not list the LocalQueues of `namespace`.
-pub(crate) fn list(registry: &Registry, ctx: &RequestContext, namespace: &str) -> Result<Vec<QueueSummary>, StatusError> {
+pub(crate) fn list(
+    registry: &Registry,
+    ctx: &RequestContext,
+    namespace: &str,
+) -> Result<Vec<QueueSummary>, StatusError> {
     let reader = Reader::new(registry, &ctx.identity);
     if !namespace.is_empty() {
         reader.require::<LocalQueue>("list", namespace, "")?;
@@ -37,7 +41,8 @@ pub(crate) fn list(registry: &Registry, ctx: &RequestContext, namespace: &str) -
     for local in snapshot.local_queues.values().filter(is_listed) {
         visible.entry(local.cluster_queue()).or_default().push(local);
     }
-    let names: BTreeSet<&str> = snapshot.cluster_queues.keys().map(String::as_str).chain(visible.keys().copied()).collect();
+    let names: BTreeSet<&str> =
+        snapshot.cluster_queues.keys().map(String::as_str).chain(visible.keys().copied()).collect();
     let engine = snapshot.engine(&registry.caches, &Vec::from_iter(names));
     Ok(visible.iter().map(|(name, locals)| summary(&snapshot, &engine, name, locals)).collect())
 }
@@ -62,7 +67,8 @@ pub(crate) fn details(
     // Without a namespace, a name with a slash would be the key of any LocalQueue.
     let behind = snapshot.cluster_queue_of(namespace, name).filter(|_| !namespace.is_empty());
     let cluster_queue = behind.unwrap_or(name);
-    let is_visible = |Local { queue, .. }: &&Local| reader.require::<LocalQueue>("get", queue.namespace(), queue.name()).is_ok();
+    let is_visible =
+        |Local { queue, .. }: &&Local| reader.require::<LocalQueue>("get", queue.namespace(), queue.name()).is_ok();
     let locals = snapshot.local_queues.values().filter(|local| local.cluster_queue() == cluster_queue);
     let locals: Vec<&Local> = locals.filter(is_visible).collect();
     let exists = snapshot.cluster_queues.contains_key(cluster_queue);
@@ -72,7 +78,8 @@ pub(crate) fn details(
     let mut outlook = Outlook::new(registry, &snapshot, &snapshot.cohort(cluster_queue), ctx.now);
     let queue = summary(&snapshot, outlook.engine(), cluster_queue, &locals);
     let holders: Vec<_> = snapshot.holders(cluster_queue).iter().filter(|it| reader.may_read(&it.object)).collect();
-    let waiting: Vec<_> = (1..).zip(snapshot.waiting(cluster_queue)).filter(|(_, it)| reader.may_read(&it.object)).collect();
+    let waiting: Vec<_> =
+        (1..).zip(snapshot.waiting(cluster_queue)).filter(|(_, it)| reader.may_read(&it.object)).collect();
     Ok(QueueDetails {
         admitted: holders.iter().take(limit).map(|holder| outlook.holder_entry(holder)).collect(),
         waiting: waiting.iter().take(limit).filter_map(|(position, it)| outlook.waiting_entry(it, *position)).collect(),
@@ -106,7 +113,11 @@ fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) 
         ..QueueSummary::default()
     };
     let (Some(queue), Some(report)) = (snapshot.cluster_queues.get(name), engine.queue_report(name)) else {
-        return QueueSummary { state: "Missing".to_owned(), message: format!("ClusterQueue {name} does not exist"), ..counted };
+        return QueueSummary {
+            state: "Missing".to_owned(),
+            message: format!("ClusterQueue {name} does not exist"),
+            ..counted
+        };
     };
     let spec = queue.spec.clone().unwrap_or_default();
     let state = match state(spec.stop_policy.as_deref()) {

@@ -38,7 +38,8 @@ impl<'a> RunTimes<'a> {
     /// The runs of the Job's CronJob, or else those of Jobs with the same spec.
     pub fn of(&mut self, job: &Job) -> Runs {
         let (registry, now) = (self.registry, self.now);
-        let known = self.namespaces.entry(job.namespace().to_owned()).or_insert_with_key(|name| read(registry, name, now));
+        let known =
+            self.namespaces.entry(job.namespace().to_owned()).or_insert_with_key(|name| read(registry, name, now));
         let of_template = || {
             let template = job_record::split(job, now, job_record::TEMPLATE_MAX).1?;
             known.by_template.get(&template_hash(&template))
@@ -54,7 +55,8 @@ fn read(registry: &Registry, namespace: &str, now: Instant) -> OfNamespace {
     let index = registry.records.index();
     let records = uid.and_then(|uid| index.namespace(&uid)).into_iter().flat_map(|known| known.records.values());
     // A retry skips the work that had succeeded.
-    let is_usable = |run: &&Arc<Entry>| run.result == job_record::COMPLETE && run.end >= cutoff && run.retry_of.is_empty();
+    let is_usable =
+        |run: &&Arc<Entry>| run.result == job_record::COMPLETE && run.end >= cutoff && run.retry_of.is_empty();
     let runs: Vec<Arc<Entry>> = records.filter(is_usable).cloned().collect();
     drop(index);
     OfNamespace {

@@ -180,7 +180,12 @@ impl Registry {
 
     /// Prepares the groups without an answer, and returns those that go into the next Txn. The flag says that others wait for
     /// a consistent read.
-    fn round(&self, call: &Call<'_>, progress: &mut [Progress], mut locks: Option<&mut Held<'_>>) -> (Option<Round>, bool) {
+    fn round(
+        &self,
+        call: &Call<'_>,
+        progress: &mut [Progress],
+        mut locks: Option<&mut Held<'_>>,
+    ) -> (Option<Round>, bool) {
         let (mut round, mut taken, mut guards) = (Vec::new(), HashSet::new(), HashSet::new());
         let mut tally = Tally::new(&self.caches, &self.ledger);
         let (mut bytes, mut widest, mut lagging) = (0, 0, false);

@@ -44,7 +44,8 @@ pub fn serve(call: &Call, route: &Route) -> Result<Response, StatusError> {
     }
     let registry = call.registry();
     let unsupported = api::unsupported_kinds::ALL.iter().map(|kind| &kind.info);
-    let kinds = &served::kinds(registry).into_iter().chain(api::workload::VERSIONS).chain(unsupported).collect::<Vec<_>>();
+    let kinds =
+        &served::kinds(registry).into_iter().chain(api::workload::VERSIONS).chain(unsupported).collect::<Vec<_>>();
     let aggregated = negotiate::aggregated(call.accept());
     let found = match route {
         Route::Root => Some(root()),

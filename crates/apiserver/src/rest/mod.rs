@@ -297,7 +297,8 @@ fn counted(registry: &Registry, route: &Route, verb: &str) -> metrics::Call {
     };
     let Route::Resource(path) = route else { return metrics::Call { verb, ..Default::default() } };
     let served = Served::find(registry, &path.group, &path.version, &path.resource);
-    let is_workload = |info: &&KindInfo| workloads::is_served(&path.group, &path.resource) && info.version == path.version;
+    let is_workload =
+        |info: &&KindInfo| workloads::is_served(&path.group, &path.resource) && info.version == path.version;
     let info = served.map(|served| served.info).or_else(|| api::workload::VERSIONS.into_iter().find(is_workload));
     let Some(info) = info else { return metrics::Call { verb, ..Default::default() } };
     let mut subresources = info.subresources.iter().map(|known| known.name).chain(info.status.then_some("status"));

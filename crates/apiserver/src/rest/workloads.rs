@@ -49,13 +49,18 @@ pub async fn serve(call: Call, path: &ResourcePath) -> Result<Response, StatusEr
     }
 }
 
-async fn serve_as<W: FromJob>(call: Call, resource: &'static Resource, path: &ResourcePath) -> Result<Response, StatusError> {
+async fn serve_as<W: FromJob>(
+    call: Call,
+    resource: &'static Resource,
+    path: &ResourcePath,
+) -> Result<Response, StatusError> {
     let served = Served::plain(resource);
     let name = if path.name.is_empty() { call.selected.clone() } else { path.name.clone() };
     let permit = call.permit(Target { resource, namespace: &path.namespace, name: &name }, "")?;
     // A name that no Workload can have selects no Job either.
     let job_name = if name.is_empty() { "" } else { workload::job_name(&name).unwrap_or("-") };
-    let permit = permit.for_source(Target { resource: resource_of::<Job>(), namespace: &path.namespace, name: job_name });
+    let permit =
+        permit.for_source(Target { resource: resource_of::<Job>(), namespace: &path.namespace, name: job_name });
     match call.verb {
         "get" => get::<W>(call, served, permit, &name).await,
         "list" => list::<W>(call, served, permit).await,
@@ -162,7 +167,12 @@ async fn follow<W: FromJob>(call: Call, served: Served, permit: Permit<'_>) -> R
 }
 
 /// Applies the patch to the Workload, and the change of `spec.active` to the Job's `spec.suspend`.
-async fn patch<W: FromJob>(call: Call, served: Served, permit: Permit<'_>, name: &str) -> Result<Response, StatusError> {
+async fn patch<W: FromJob>(
+    call: Call,
+    served: Served,
+    permit: Permit<'_>,
+    name: &str,
+) -> Result<Response, StatusError> {
     let media_type = call.header(CONTENT_TYPE).split(';').next().unwrap_or_default().trim();
     let patch_type = PatchType::from_media_type(media_type).ok_or_else(read_only)?;
     let wanted = call.wanted()?;
@@ -177,7 +187,8 @@ async fn patch<W: FromJob>(call: Call, served: Served, permit: Permit<'_>, name:
         let mut after: W = after.downcast().ok_or_else(read_only)?;
         let is_active = after.active_mut().take().unwrap_or(true);
         let was_active = before.active_mut().take().unwrap_or(true);
-        let version = std::mem::replace(&mut after.metadata_mut().resource_version, before.resource_version().to_owned());
+        let version =
+            std::mem::replace(&mut after.metadata_mut().resource_version, before.resource_version().to_owned());
         if !version.is_empty() && version != before.resource_version() {
             return Err(status::conflict(W::INFO, name, "the object has been modified; read it again and retry"));
         }

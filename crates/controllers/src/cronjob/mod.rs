@@ -69,7 +69,8 @@ impl Controller for CronJobs {
     fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(cron_job) = self.informers.cron_jobs.get_key(key) else { return Plan::nothing("it is gone") };
         let cron_job = Arc::new(cron_job.read());
-        let mut jobs: Vec<_> = self.informers.jobs.by_index(OWNER, cron_job.uid()).iter().map(|job| job.read()).collect();
+        let mut jobs: Vec<_> =
+            self.informers.jobs.by_index(OWNER, cron_job.uid()).iter().map(|job| job.read()).collect();
         // It may be an owner among others, which doesn't manage the Job.
         jobs.retain(|job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid()));
         // Anyone can write this uid into an owner reference in their own namespace.
@@ -81,7 +82,8 @@ impl Controller for CronJobs {
         // A Job of its own that has appeared since `jobs` was read makes the create conflict, and is seen next time.
         let owner = cron_job.uid().to_owned();
         let is_foreign = |job: Arc<Job>| job.controller().is_none_or(|controller| controller.uid != owner);
-        let exists = |name: &str| self.informers.jobs.get(&namespace, name).map(|job| job.read()).is_some_and(is_foreign);
+        let exists =
+            |name: &str| self.informers.jobs.get(&namespace, name).map(|job| job.read()).is_some_and(is_foreign);
         ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone(), is_awaited, cluster_version }, &exists)
     }
 

@@ -58,7 +58,9 @@ impl JobController {
 
     fn limits(&self, key: &str, job: &Job) -> decide::Limits {
         let template = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
-        let Some(template) = template.filter(|_| !JobState::of(job).is_finished()) else { return decide::Limits::default() };
+        let Some(template) = template.filter(|_| !JobState::of(job).is_finished()) else {
+            return decide::Limits::default();
+        };
         let (policies, namespace) = (&self.informers.policies, job.namespace());
         let defaulted = match policies.admitted_spec(namespace, template) {
             Cow::Owned(spec) => Some(spec),

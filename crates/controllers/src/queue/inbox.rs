@@ -65,10 +65,13 @@ impl Inbox {
         inbox.follow_setting(&queues.flavors, Setting::Flavor, |_, _| false);
         inbox.follow_setting(&queues.cohorts, Setting::Cohort, |_, _| false);
         inbox.follow_setting(&queues.cluster_queues, Setting::ClusterQueue, |old, new| {
-            (&old.spec, &old.meta().annotations, old.is_deleting()) == (&new.spec, &new.meta().annotations, new.is_deleting())
+            (&old.spec, &old.meta().annotations, old.is_deleting())
+                == (&new.spec, &new.meta().annotations, new.is_deleting())
         });
         inbox.follow_setting(&queues.local_queues, Setting::LocalQueue, |old, new| old.spec == new.spec);
-        inbox.follow_setting(&informers.namespaces, Setting::Namespace, |old, new| old.meta().labels == new.meta().labels);
+        inbox.follow_setting(&informers.namespaces, Setting::Namespace, |old, new| {
+            old.meta().labels == new.meta().labels
+        });
         inbox.follow_setting(&informers.nodes, Setting::Node, |old, new| {
             queueing::capacity_of(old) == queueing::capacity_of(new)
         });

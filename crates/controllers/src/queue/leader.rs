@@ -102,7 +102,8 @@ async fn lead(context: &Context, epoch: i64) {
         tokio::task::yield_now().await;
         let jobs = OptionFuture::from(next_job.map(|revision| informers.jobs.reached(revision)));
         let pods = leader.ledger.awaited_pods_revision().map(|revision| informers.pods.progress().caught_up(revision));
-        let timer = leader.ledger.engine.next_wakeup().map(|at| (at - context.client.now()).to_std().unwrap_or_default());
+        let timer =
+            leader.ledger.engine.next_wakeup().map(|at| (at - context.client.now()).to_std().unwrap_or_default());
         tokio::select! {
             () = inbox.arrival() => {}
             Some(()) = jobs => {}
@@ -143,7 +144,9 @@ impl Leader<'_> {
         // The Job controller already leads. It may have created Pods for a Job that was deleted before that list.
         informers.pods.progress().caught_up(informers.jobs.progress().revision()).await;
         for pod in informers.pods.list() {
-            changes.pods.extend(inbox::workload_of(&pod).map(|id| (key_of(&pod.namespace, &pod.name).into(), id.into())));
+            changes
+                .pods
+                .extend(inbox::workload_of(&pod).map(|id| (key_of(&pod.namespace, &pod.name).into(), id.into())));
         }
         self.record(changes).await;
     }
@@ -294,7 +297,9 @@ impl Leader<'_> {
         match (self.context.reports.set(key, new.clone()), new) {
             (_, None) => {}
             (Some(old), Some(new)) if old == new => {}
-            (Some(old), Some(new)) if old.inactive == new.inactive => self.context.queue.add_paced(key.to_string(), interval),
+            (Some(old), Some(new)) if old.inactive == new.inactive => {
+                self.context.queue.add_paced(key.to_string(), interval)
+            }
             _ => self.context.queue.add(key.to_string()),
         }
     }

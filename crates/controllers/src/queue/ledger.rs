@@ -63,9 +63,10 @@ impl Record {
     fn workload(&self) -> Option<Workload> {
         let live = self.pods.as_ref().map_or(0, |pods| i32::try_from(pods.deleting.len()).unwrap_or(i32::MAX));
         let admitted = match (&self.stored, &self.grant) {
-            (Some(Workload::Admitted(admitted)), grant) => {
-                Admitted { count: admitted.count.max(grant.as_ref().map_or(0, |grant| grant.count)), ..admitted.clone() }
-            }
+            (Some(Workload::Admitted(admitted)), grant) => Admitted {
+                count: admitted.count.max(grant.as_ref().map_or(0, |grant| grant.count)),
+                ..admitted.clone()
+            },
             (Some(Workload::Waiting(waiting)), Some(grant)) => waiting.admitted(grant),
             (stored, _) => match self.lingering.as_deref().cloned().or_else(|| self.remaining()) {
                 Some(remaining) => remaining,
@@ -216,7 +217,8 @@ impl Ledger {
             Update { issued: record.and_then(|record| record.directive()), subjects, id }
         };
         let mut seen = BTreeSet::new();
-        let mut updates: Vec<Update> = touched.into_iter().rev().filter(|id| seen.insert(id.clone())).map(update).collect();
+        let mut updates: Vec<Update> =
+            touched.into_iter().rev().filter(|id| seen.insert(id.clone())).map(update).collect();
         updates.reverse();
         (updates, counted)
     }

@@ -56,7 +56,11 @@ impl Metrics {
             attempts: Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.0001, 4.0, 9))),
         };
         let mut registry = registry.lock();
-        registry.register("kueue_admitted_workloads", "Jobs and bare Pods that were admitted", metrics.admitted.clone());
+        registry.register(
+            "kueue_admitted_workloads",
+            "Jobs and bare Pods that were admitted",
+            metrics.admitted.clone(),
+        );
         let help = "Jobs and bare Pods that were granted quota, which is the same as being admitted";
         registry.register("kueue_quota_reserved_workloads", help, metrics.admitted.clone());
         let help = "Time from the creation of a Job or bare Pod to its admission";
@@ -65,7 +69,8 @@ impl Metrics {
         registry.register("kueue_evicted_workloads", help, metrics.evicted.clone());
         let help = "Preemptions by queues, by reason: InClusterQueue or InCohortReclamation";
         registry.register("kueue_preempted_workloads", help, metrics.preempted.clone());
-        let help = "Time of one round of decisions, by result: success if it admitted a workload, otherwise inadmissible";
+        let help =
+            "Time of one round of decisions, by result: success if it admitted a workload, otherwise inadmissible";
         registry.register("kueue_admission_attempt_duration_seconds", help, metrics.attempts.clone());
         registry.register_collector(Box::new(Gauges(reports)));
         metrics
@@ -118,13 +123,23 @@ type Samples<'a> = Vec<(Vec<(&'static str, &'a str)>, f64)>;
 type Gauge = (&'static str, &'static str, for<'a> fn(&'a QueueReport) -> Samples<'a>);
 
 const CLUSTER_QUEUE_GAUGES: &[Gauge] = &[
-    ("kueue_pending_workloads", "Workloads that wait, by status: active, or inadmissible until a queue changes.", pending),
+    (
+        "kueue_pending_workloads",
+        "Workloads that wait, by status: active, or inadmissible until a queue changes.",
+        pending,
+    ),
     ("kueue_admitted_active_workloads", "Admitted workloads that have not finished.", admitted),
     ("kueue_reserving_active_workloads", "Workloads that hold quota.", admitted),
     ("kueue_cluster_queue_status", "1 for the ClusterQueue's status: pending, active or terminating.", status),
-    ("kueue_cluster_queue_weighted_share", "The largest borrowed fraction of a resource, in thousandths, over the weight.", share),
+    (
+        "kueue_cluster_queue_weighted_share",
+        "The largest borrowed fraction of a resource, in thousandths, over the weight.",
+        share,
+    ),
     ("kueue_cluster_queue_resource_usage", "Quota in use.", |it| resources(it, |usage| Some(usage.used))),
-    ("kueue_cluster_queue_resource_reservation", "Quota that is granted.", |it| resources(it, |usage| Some(usage.used))),
+    ("kueue_cluster_queue_resource_reservation", "Quota that is granted.", |it| {
+        resources(it, |usage| Some(usage.used))
+    }),
     ("kueue_cluster_queue_nominal_quota", "The nominal quota.", |it| resources(it, |usage| Some(usage.nominal))),
     ("kueue_cluster_queue_borrowing_limit", "The borrowing limit.", |it| resources(it, |usage| usage.borrowing_limit)),
     ("kueue_cluster_queue_lending_limit", "The lending limit.", |it| resources(it, |usage| usage.lending_limit)),
@@ -132,7 +147,11 @@ const CLUSTER_QUEUE_GAUGES: &[Gauge] = &[
 
 const LOCAL_QUEUE_GAUGES: &[Gauge] = &[
     ("kueue_local_queue_pending_workloads", "Workloads that wait in a LocalQueue, by status.", pending),
-    ("kueue_local_queue_admitted_active_workloads", "Admitted workloads of a LocalQueue that have not finished.", admitted),
+    (
+        "kueue_local_queue_admitted_active_workloads",
+        "Admitted workloads of a LocalQueue that have not finished.",
+        admitted,
+    ),
 ];
 
 fn pending(report: &QueueReport) -> Samples<'_> {

@@ -75,7 +75,8 @@ impl Controller for Queues {
         let plan = Key::parse(key).and_then(|key| match key {
             Key::Pod(key) => {
                 let pod = informers.pods.get_key(key)?;
-                let directive = self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version)?;
+                let directive =
+                    self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version)?;
                 pods::decide(&pod, &directive)
             }
             Key::ClusterQueue(name) => {

@@ -21,16 +21,25 @@ pub fn decide(pod: &PodView, directive: &Directive) -> Option<Plan> {
     let (write, event) = match (directive, waiting) {
         (Directive::Grant(admission), Some(waiting)) => {
             let message = format!("Admitted by ClusterQueue {}", admission.cluster_queue);
-            (Some(Write::update(admitted(waiting, admission)?)), EventDraft::normal(pod.reference(), "Admitted", message))
+            (
+                Some(Write::update(admitted(waiting, admission)?)),
+                EventDraft::normal(pod.reference(), "Admitted", message),
+            )
         }
-        (Directive::Wait(notice), Some(_)) => (None, EventDraft::normal(pod.reference(), notice.reason, &notice.message)),
+        (Directive::Wait(notice), Some(_)) => {
+            (None, EventDraft::normal(pod.reference(), notice.reason, &notice.message))
+        }
         (Directive::Evict(notice), None) if pod.deletion.is_none() => {
             let delete = pod.delete(DeleteOptions::default()).because(notice.reason, &notice.message);
             (Some(delete), EventDraft::normal(pod.reference(), notice.reason, &notice.message))
         }
         _ => return None,
     };
-    Some(Plan { writes: Vec::from_iter(write), events: vec![event], ..Plan::nothing("following the queue's directive") })
+    Some(Plan {
+        writes: Vec::from_iter(write),
+        events: vec![event],
+        ..Plan::nothing("following the queue's directive")
+    })
 }
 
 /// The Pod without its gate, and with what its flavors and its time limit add.

@@ -35,13 +35,15 @@ pub fn of_cluster_queue(queue: &ClusterQueue, report: &QueueReport, now: Instant
         fair_sharing: report.cohort.as_ref().map(|_| FairSharingStatus { weighted_share: report.weighted_share }),
     };
     let only_counts = status.conditions == old.conditions;
-    (status != old).then(|| plan(Write::update_status(ClusterQueue { status: Some(status), ..queue.clone() }), only_counts))
+    (status != old)
+        .then(|| plan(Write::update_status(ClusterQueue { status: Some(status), ..queue.clone() }), only_counts))
 }
 
 /// `None` if the status is current.
 pub fn of_local_queue(queue: &LocalQueue, report: &QueueReport, now: Instant) -> Option<Plan> {
     let old = queue.status.clone().unwrap_or_default();
-    let resource = |usage: &Usage| LocalQueueResourceUsage { name: usage.resource.clone(), total: quantity(usage, usage.used) };
+    let resource =
+        |usage: &Usage| LocalQueueResourceUsage { name: usage.resource.clone(), total: quantity(usage, usage.used) };
     let flavors = by_flavor(report, resource).into_iter();
     let flavors: Vec<_> = flavors.map(|(name, resources)| LocalQueueFlavorUsage { name, resources }).collect();
     let ready = "Can submit new workloads to localQueue";
@@ -55,7 +57,8 @@ pub fn of_local_queue(queue: &LocalQueue, report: &QueueReport, now: Instant) ->
         fair_sharing: None,
     };
     let only_counts = status.conditions == old.conditions;
-    (status != old).then(|| plan(Write::update_status(LocalQueue { status: Some(status), ..queue.clone() }), only_counts))
+    (status != old)
+        .then(|| plan(Write::update_status(LocalQueue { status: Some(status), ..queue.clone() }), only_counts))
 }
 
 fn plan(write: Write, deferrable: bool) -> Plan {
@@ -69,7 +72,11 @@ fn conditions(old: &[Condition], report: &QueueReport, generation: i64, ready: &
     };
     let (status, reason, message) = (status.to_owned(), reason.to_owned(), message.to_owned());
     let mut conditions = old.to_vec();
-    condition::set(&mut conditions, Condition { r#type: ACTIVE.to_owned(), status, reason, message, ..Default::default() }, now);
+    condition::set(
+        &mut conditions,
+        Condition { r#type: ACTIVE.to_owned(), status, reason, message, ..Default::default() },
+        now,
+    );
     conditions.iter_mut().filter(|it| it.r#type == ACTIVE).for_each(|it| it.observed_generation = generation);
     conditions
 }

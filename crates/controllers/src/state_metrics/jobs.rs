@@ -31,7 +31,9 @@ pub fn select(jobs: &[Arc<JobView>]) -> Selection<'_, JobView> {
             unfinished.add(&job.namespace, (!job.has_active_pods, seconds(job.created), job.name.as_str()), job);
         } else {
             let mut other = Some(job);
-            if let Some(owner) = job.owners.iter().find(|owner| owner.controller == Some(true) && owner.kind == "CronJob") {
+            if let Some(owner) =
+                job.owners.iter().find(|owner| owner.controller == Some(true) && owner.kind == "CronJob")
+            {
                 let is_newer = runs.get(&*owner.uid).is_none_or(|known| newest_first(job) < newest_first(known));
                 other = if is_newer { runs.insert(&owner.uid, job) } else { other };
             }

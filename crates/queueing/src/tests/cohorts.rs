@@ -55,7 +55,9 @@ fn limits_bound_borrowing_and_lending() {
 
 #[test]
 fn weights_divide_a_cohort_of_any_size() {
-    for (slots, a_size, b_size) in [(1, 1, 1), (2, 1, 1), (4, 1, 1), (10, 1, 1), (11, 1, 1), (12, 1, 1), (24, 4, 1), (24, 1, 4)] {
+    for (slots, a_size, b_size) in
+        [(1, 1, 1), (2, 1, 1), (4, 1, 1), (10, 1, 1), (11, 1, 1), (12, 1, 1), (24, 4, 1), (24, 1, 4)]
+    {
         let mut world = World::new();
         world.cohort("c", slots);
         world.queue("a", member(0, "2"));
@@ -120,7 +122,10 @@ fn fungibility_chooses_between_borrowing_and_the_next_flavor() {
         world.engine.set_flavor("g", Some(&Default::default()));
         world.cohort("c", 8);
         let groups = json!([{"coveredResources": ["cpu"], "flavors": [flavor("f", "0"), flavor("g", "1")]}]);
-        world.queue("a", json!({"cohortName": "c", "resourceGroups": groups, "flavorFungibility": {"whenCanBorrow": policy}}));
+        world.queue(
+            "a",
+            json!({"cohortName": "c", "resourceGroups": groups, "flavorFungibility": {"whenCanBorrow": policy}}),
+        );
         world.run("a", job("a", 1, 1));
         assert_eq!(world.running["a"].admission.flavors["cpu"], expected);
     }
@@ -132,12 +137,16 @@ fn a_deep_backlog_of_many_sizes_drains_through_many_queues() {
     let jobs: i64 = std::env::var("QUEUEING_JOBS").map_or(2000, |jobs| jobs.parse().unwrap());
     for (queues, cohort) in [(1, ""), (1000, ""), (1000, "c")] {
         let mut world = World::new();
-        let spec = json!({"cohortName": cohort, "resourceGroups": [group("memory", 640_000 / queues.min(100), json!({}))]});
+        let spec =
+            json!({"cohortName": cohort, "resourceGroups": [group("memory", 640_000 / queues.min(100), json!({}))]});
         (0..queues).for_each(|queue| world.queue(&format!("q{queue}"), spec.clone()));
         let began = std::time::Instant::now();
         for number in 0..jobs {
             let requests = vec![("memory", 3000 + number * 7919 % 3000)];
-            world.submit(&number.to_string(), Job { requests, ..job(&format!("q{}", number % queues), 0, 1 + number % 3) });
+            world.submit(
+                &number.to_string(),
+                Job { requests, ..job(&format!("q{}", number % queues), 0, 1 + number % 3) },
+            );
         }
         world.advance(FOREVER);
         assert_eq!(world.started.len() as i64, jobs);

@@ -46,7 +46,8 @@ impl Limits {
     fn spec(self, rng: &mut StdRng) -> Value {
         let text = |limit: Option<i64>| limit.map(|limit| limit.to_string());
         let (nominal, borrowing, lending) = (self.nominal.to_string(), text(self.borrowing), text(self.lending));
-        let quota = |name| json!({"name": name, "nominalQuota": nominal, "borrowingLimit": borrowing, "lendingLimit": lending});
+        let quota =
+            |name| json!({"name": name, "nominalQuota": nominal, "borrowingLimit": borrowing, "lendingLimit": lending});
         let flavor = |name: &&str| json!({"name": name, "resources": RESOURCES.map(quota)});
         let search = ["MayStopSearch", "TryNextFlavor"];
         json!({
@@ -113,7 +114,8 @@ impl Case {
 
     /// The members of a queue's cohort that have this flavor.
     fn sharing(&self, queue: usize, flavor: usize) -> impl Iterator<Item = (usize, Limits)> {
-        let shares = move |other: usize| other == queue || (self.limits[queue].in_cohort && self.limits[other].in_cohort);
+        let shares =
+            move |other: usize| other == queue || (self.limits[queue].in_cohort && self.limits[other].in_cohort);
         self.limits.iter().copied().enumerate().filter(move |(other, limits)| shares(*other) && flavor < limits.flavors)
     }
 
@@ -133,7 +135,8 @@ impl Case {
     fn fits_empty_cluster(&self, queue: usize, job: &Job) -> bool {
         let own = self.limits[queue];
         let need = job.requests.iter().map(|(_, amount)| amount * i64::from(job.pods.0)).max().unwrap();
-        let lent: i64 = self.sharing(queue, 0).filter(|(other, _)| *other != queue).map(|(_, it)| it.nominal - it.kept()).sum();
+        let lent: i64 =
+            self.sharing(queue, 0).filter(|(other, _)| *other != queue).map(|(_, it)| it.nominal - it.kept()).sum();
         need <= own.nominal + lent.min(own.borrowing.unwrap_or(lent))
     }
 
@@ -171,7 +174,11 @@ fn quota_is_never_overdrawn_and_every_job_that_fits_starts() {
         case.advance(FOREVER);
         for (name, (queue, job)) in &case.jobs {
             let expected = if case.fits_empty_cluster(*queue, job) { (true, "") } else { (false, EXCEEDS_MAX_QUOTA) };
-            assert_eq!((case.world.started_at(name).is_some(), case.world.reason(name)), expected, "seed {seed}: {name}");
+            assert_eq!(
+                (case.world.started_at(name).is_some(), case.world.reason(name)),
+                expected,
+                "seed {seed}: {name}"
+            );
         }
         evictions += case.world.evicted.len();
     }
@@ -199,7 +206,10 @@ fn a_large_job_starts_although_small_ones_keep_arriving() {
         let (queues, size) = (rng.random_range(1..=3), rng.random_range(3..=8));
         world.cohort("c", 8);
         for queue in 0..queues {
-            world.queue(&queue.to_string(), json!({"cohortName": "c", "fairSharing": {"weight": pick(&mut rng, &["1", "3"])}}));
+            world.queue(
+                &queue.to_string(),
+                json!({"cohortName": "c", "fairSharing": {"weight": pick(&mut rng, &["1", "3"])}}),
+            );
         }
         world.decide();
         let longest = pick(&mut rng, &[10, 100, 1000]);

@@ -39,10 +39,15 @@ fn only_best_effort_lets_later_jobs_pass_and_an_oversized_job_blocks_nobody() {
 
 #[test]
 fn an_unlisted_device_blocks_a_job_unless_the_queue_says_otherwise() {
-    for (check, running) in [("", vec!["memory"]), ("IgnoreUndeclared", vec!["gpu", "memory"]), ("BlockUndeclared", vec![])] {
+    for (check, running) in
+        [("", vec!["memory"]), ("IgnoreUndeclared", vec!["gpu", "memory"]), ("BlockUndeclared", vec![])]
+    {
         let mut world = one_queue(json!({}));
-        let (annotations, spec) = (json!({"raftsman.io/quota-check": check}), cpus(4, json!({"namespaceSelector": {}})));
-        world.engine.set_cluster_queue("q", Some(&object(&json!({"metadata": {"annotations": annotations}, "spec": spec}))));
+        let (annotations, spec) =
+            (json!({"raftsman.io/quota-check": check}), cpus(4, json!({"namespaceSelector": {}})));
+        world
+            .engine
+            .set_cluster_queue("q", Some(&object(&json!({"metadata": {"annotations": annotations}, "spec": spec}))));
         world.run("memory", Job { requests: vec![("memory", 1 << 30)], ..job("q", 0, 10) });
         world.run("gpu", Job { requests: vec![("nvidia.com/gpu", 1)], ..job("q", 0, 10) });
         assert_eq!(world.running(), running, "{check}");
@@ -63,7 +68,10 @@ fn flavors_are_tried_in_order_if_they_suit_the_pods() {
     let taints = json!([{"key": "special", "effect": "NoSchedule"}]);
     for (name, spec) in [
         ("tainted", json!({"nodeTaints": taints})),
-        ("spot", json!({"nodeLabels": {"kind": "spot"}, "nodeTaints": taints, "tolerations": [{"operator": "Exists"}]})),
+        (
+            "spot",
+            json!({"nodeLabels": {"kind": "spot"}, "nodeTaints": taints, "tolerations": [{"operator": "Exists"}]}),
+        ),
         ("steady", json!({"nodeLabels": {"kind": "steady"}})),
     ] {
         world.engine.set_flavor(name, Some(&object(&json!({"spec": spec}))));

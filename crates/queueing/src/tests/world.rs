@@ -107,7 +107,13 @@ impl World {
         let waiting = Waiting {
             order: Order { priority: job.priority, sequence: self.sequence },
             since: self.instant(),
-            shape: Arc::new(Shape { min_count: job.pods.0, count: job.pods.1, time_limit: job.time_limit, priority_from_class: job.from_class, ..shape }),
+            shape: Arc::new(Shape {
+                min_count: job.pods.0,
+                count: job.pods.1,
+                time_limit: job.time_limit,
+                priority_from_class: job.from_class,
+                ..shape
+            }),
         };
         self.engine.set(name.into(), Some(Workload::Waiting(waiting.clone())));
         self.jobs.insert(name.into(), (waiting, job.seconds));
@@ -134,7 +140,8 @@ impl World {
             match decision {
                 Decision::Grant { id, admission } => {
                     let (waiting, seconds) = &self.jobs[&id];
-                    let running = Running { admitted: waiting.admitted(&admission), admission, ends: self.now + seconds };
+                    let running =
+                        Running { admitted: waiting.admitted(&admission), admission, ends: self.now + seconds };
                     self.ends.insert((running.ends, id.clone()));
                     self.notices.remove(&id);
                     self.started.push((self.now, id.clone()));
@@ -156,7 +163,8 @@ impl World {
     /// Advances to the next event, and returns false if there is none up to `until`.
     pub fn step(&mut self, until: i64) -> bool {
         let timer = self.engine.next_wakeup().map(|at| at.timestamp());
-        let Some(next) = self.ends.first().map(|(at, _)| *at).into_iter().chain(timer).min().filter(|at| *at <= until) else {
+        let Some(next) = self.ends.first().map(|(at, _)| *at).into_iter().chain(timer).min().filter(|at| *at <= until)
+        else {
             return false;
         };
         self.now = next;

@@ -120,7 +120,8 @@ impl Member {
         controllers::start(components, config).await?;
         let client = remote::connect(&remote::within(&remote, &inside)?)?;
         let settings = self.scheduler;
-        let config = ::scheduler::Config { client, holder, prefer, settings, metrics: metrics.plane.clone(), ready: None };
+        let config =
+            ::scheduler::Config { client, holder, prefer, settings, metrics: metrics.plane.clone(), ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
             snapshots::start(components, settings, &name, home, &metrics.plane).await?;

@@ -118,7 +118,8 @@ fn is_mixed(pods: &[WaitingPod]) -> bool {
 fn sort(pods: &mut [WaitingPod], cluster: &Cluster) {
     if is_mixed(pods) {
         let mut open_nodes: HashMap<usize, usize> = HashMap::new();
-        let count = |class: &Class| cluster.offers().filter(|(_, node, _)| filter::with_room(class, node).is_some()).count();
+        let count =
+            |class: &Class| cluster.offers().filter(|(_, node, _)| filter::with_room(class, node).is_some()).count();
         pods.sort_by_cached_key(|pod| {
             let (class, wanted) = (&pod.class, &pod.class.requested);
             let devices: i128 = wanted.extended().map(|(_, amount)| amount).sum();

@@ -103,8 +103,9 @@ impl Store {
     }
 
     fn commit(&mut self, writes: &[Write]) -> GroupResult {
-        let refused = |code, reason: &str, failed| {
-            GroupResult::Refused { status: Box::new(Status { code, reason: reason.into(), ..Default::default() }), failed }
+        let refused = |code, reason: &str, failed| GroupResult::Refused {
+            status: Box::new(Status { code, reason: reason.into(), ..Default::default() }),
+            failed,
         };
         let unknown = GroupResult::Unknown { error: "lost".into() };
         if writes.len() > self.max_ops {
@@ -191,7 +192,8 @@ impl Simulation {
     pub fn new(nodes: Vec<Node>) -> Self {
         let (pods, binds, deletions, events, watch) = Default::default();
         let (faults, max_ops, time): (Faults, _, _) = (Box::new(|_| Fault::None), GROUP_OPS_MAX, now());
-        let store = Store { pods, max_ops, faults, binds, deletions, events, time, watch, revision: 0, is_fenced: false };
+        let store =
+            Store { pods, max_ops, faults, binds, deletions, events, time, watch, revision: 0, is_fenced: false };
         let world = world(&nodes, Vec::new());
         Self { store, world, nodes, watch_batch: usize::MAX, frozen: Vec::new(), leader_changes: 0 }
     }
@@ -246,7 +248,8 @@ impl Simulation {
     /// Sets or removes the taint of a node that has stopped reporting.
     pub fn set_unreachable(&mut self, name: &str, is_unreachable: bool) {
         let node = self.nodes.iter_mut().find(|node| node.name() == name).unwrap();
-        let taint = Taint { key: "node.kubernetes.io/unreachable".into(), effect: "NoSchedule".into(), ..Default::default() };
+        let taint =
+            Taint { key: "node.kubernetes.io/unreachable".into(), effect: "NoSchedule".into(), ..Default::default() };
         node.spec.as_mut().unwrap().taints = Vec::from_iter(is_unreachable.then_some(taint));
         self.world.cluster.node_changed(node);
         self.frozen.retain(|node| node != name);

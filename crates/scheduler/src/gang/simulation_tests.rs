@@ -167,7 +167,10 @@ impl Run {
         let highest = self.jobs.values().map(|job| job.priority).max();
         for name in std::mem::take(&mut self.sim.store.deletions).into_iter().flatten() {
             let job = self.jobs.get_mut(&name[..3]).unwrap();
-            assert!(Some(job.priority) < highest || !job.has_started || job.is_preempted, "{name} is a victim: {job:?}");
+            assert!(
+                Some(job.priority) < highest || !job.has_started || job.is_preempted,
+                "{name} is a victim: {job:?}"
+            );
             job.is_preempted = true;
             self.victims += 1;
         }

@@ -235,7 +235,11 @@ fn the_rest_starts_although_the_first_pods_have_ended() {
 fn a_reservation_of_which_nothing_is_bound_is_discarded() {
     for (loses_node, changes_leader) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut sim = interrupted(1);
-        if loses_node { sim.set_unreachable("a2", true) } else { sim.store.remove("g-7") }
+        if loses_node {
+            sim.set_unreachable("a2", true)
+        } else {
+            sim.store.remove("g-7")
+        }
         sim.submit([task("small", 1, 0)]);
         if changes_leader {
             sim.change_leader();

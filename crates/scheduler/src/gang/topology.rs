@@ -49,7 +49,9 @@ pub fn domains(cluster: &Cluster, quorum: &Quorum) -> Option<Vec<Vec<NodeIndex>>
 /// The value of the topology key on the nodes of the gang's running Pods.
 fn pinned_value<'c>(cluster: &'c Cluster, quorum: &Quorum) -> Option<&'c str> {
     let mut running = cluster.gang_members(&quorum.key).filter(|member| !member.pod.marks.leaving);
-    running.find_map(|member| cluster.node(member.node).offer.as_ref()?.labels.get(&quorum.topology_key)).map(String::as_str)
+    running
+        .find_map(|member| cluster.node(member.node).offer.as_ref()?.labels.get(&quorum.topology_key))
+        .map(String::as_str)
 }
 
 /// The topology keys of the required affinity that all Pods have, if no placed Pod satisfies it yet.

@@ -91,7 +91,8 @@ fn preemptors(round: &mut Round, queue: QueueId) -> Option<Quorum> {
 
 fn apply(round: &mut Round, plan: Plan) {
     for step in plan.steps {
-        let cause = Cause::Preemptor { uid: Arc::clone(&step.pod.uid), node: round.trial.node(step.node).name.as_str().into() };
+        let cause =
+            Cause::Preemptor { uid: Arc::clone(&step.pod.uid), node: round.trial.node(step.node).name.as_str().into() };
         let mut victims = Vec::new();
         for unit in step.victims {
             if let Some(key) = &unit.gang {

@@ -204,7 +204,9 @@ fn the_new_pods_of_a_preempted_gang_wait_for_the_old_ones() {
 #[test]
 fn a_deep_backlog_on_many_nodes_is_searched_a_few_pods_at_a_time() {
     let nodes: Vec<_> = (0..1000).map(|index| host(&format!("a{index}"), 4)).collect();
-    let running = nodes.iter().flat_map(|node| (0..4).map(|index| on(node.name(), task(&format!("{}-{index}", node.name()), 1, 0))));
+    let running = nodes
+        .iter()
+        .flat_map(|node| (0..4).map(|index| on(node.name(), task(&format!("{}-{index}", node.name()), 1, 0))));
     let backlog = (1..=300).map(|priority| task(&format!("p{priority}"), 1, priority));
     let mut world = world(&nodes, running.chain(backlog).collect());
     let pass = world.pass(now());

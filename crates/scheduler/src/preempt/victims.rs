@@ -38,7 +38,12 @@ impl Cost {
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         let (highest_priority, start) = (self.highest_priority, self.start).max((other.highest_priority, other.start));
-        Self { highest_priority, priority_sum: self.priority_sum + other.priority_sum, pods: self.pods + other.pods, start }
+        Self {
+            highest_priority,
+            priority_sum: self.priority_sum + other.priority_sum,
+            pods: self.pods + other.pods,
+            start,
+        }
     }
 }
 
@@ -90,7 +95,16 @@ impl<'a, 't> Search<'a, 't> {
         }
         let candidates = round.state.this_pass.candidates.get(&priority).cloned().unwrap_or_default();
         let (owner, gang_costs) = (Arc::clone(&quorum.key), HashMap::new());
-        Self { trial: &mut round.trial, candidates, work, state: &*round.state, owner, priority, now: round.now, gang_costs }
+        Self {
+            trial: &mut round.trial,
+            candidates,
+            work,
+            state: &*round.state,
+            owner,
+            priority,
+            now: round.now,
+            gang_costs,
+        }
     }
 
     /// `None` if the Pod does not fit on the node even without the Pods of lower priority. Leaves the trial unchanged.

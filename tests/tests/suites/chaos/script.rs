@@ -14,7 +14,8 @@ pub const NODES: usize = 3;
 /// The label of Jobs that run until a user cancels them.
 pub const ENDLESS: &str = "endless";
 /// The queues of the namespace `default`, which preempt. The first runs one Job, and the second the CPUs of three Pods.
-pub const QUEUES: [(&str, &str, Limit); 2] = [("serial", "--jobs=1", Limit::Jobs(1)), ("wide", "--cpu=90", Limit::Pods(3))];
+pub const QUEUES: [(&str, &str, Limit); 2] =
+    [("serial", "--jobs=1", Limit::Jobs(1)), ("wide", "--cpu=90", Limit::Pods(3))];
 /// A PriorityClass.
 pub const URGENT: &str = "urgent";
 /// Two such Pods fit a node.
@@ -140,7 +141,8 @@ impl Script {
             }
             22 => Step::Kubectl(format!("delete pods -n {} -l job-name=j{job} --wait=false", self.jobs[job])),
             23..=24 => {
-                let ((queue, ..), action) = (self.pick(&QUEUES), self.pick(&["hold", "hold --drain", "resume", "resume"]));
+                let ((queue, ..), action) =
+                    (self.pick(&QUEUES), self.pick(&["hold", "hold --drain", "resume", "resume"]));
                 Step::Raftsman(format!("queue {action} {queue}"))
             }
             _ => {

@@ -42,7 +42,8 @@ fn a_victim_has_its_grace_period_and_then_hands_over_its_gpu_and_port() {
     wait_for_log("saving");
     let victim = client.get("pod", "victim");
     assert_eq!(victim["metadata"]["deletionGracePeriodSeconds"], 900);
-    let waiting = wait_until(&client, "pod", "urgent", |pod| pod["status"]["nominatedNodeName"] == victim["spec"]["nodeName"]);
+    let waiting =
+        wait_until(&client, "pod", "urgent", |pod| pod["status"]["nominatedNodeName"] == victim["spec"]["nodeName"]);
     assert_eq!(waiting["spec"]["nodeName"], Value::Null);
 
     std::fs::write(saved, "").unwrap();

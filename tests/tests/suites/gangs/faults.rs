@@ -84,7 +84,8 @@ fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize,
         if member.node.is_empty() {
             member.reserved = status.nominated_node_name;
         } else {
-            member.bound_at = conditions::find(&status.conditions, "PodScheduled").and_then(|it| time::opt(&it.last_transition_time));
+            member.bound_at =
+                conditions::find(&status.conditions, "PodScheduled").and_then(|it| time::opt(&it.last_transition_time));
             bound.send(()).unwrap_or_default();
         }
     }));

@@ -28,7 +28,8 @@ fn gangs_start_and_are_preempted_as_a_whole() {
 fn wait_unschedulable(client: &Client, job: &str, size: usize, words: &str) {
     eventually(seconds(120), || {
         let pods = pods(client, job);
-        let says = |pod: &&Value| condition(pod, "PodScheduled")["message"].as_str().is_some_and(|it| it.contains(words));
+        let says =
+            |pod: &&Value| condition(pod, "PodScheduled")["message"].as_str().is_some_and(|it| it.contains(words));
         let statuses = || format!("{:?}", pods.iter().map(|pod| &pod["status"]).collect::<Vec<_>>());
         if pods.len() == size && pods.iter().filter(says).count() == size { Ok(()) } else { Err(statuses()) }
     });
@@ -49,8 +50,10 @@ fn two_gangs_that_each_need_60_percent_both_finish(client: &Client) {
     client.create(&json!({"apiVersion": "v1", "kind": "List", "items": both}));
     for name in ["second", "a", "b"] {
         client.wait_for_job(name, "Complete", seconds(180));
-        let times: BTreeSet<String> =
-            pods(client, name).iter().map(|pod| condition(pod, "PodScheduled")["lastTransitionTime"].to_string()).collect();
+        let times: BTreeSet<String> = pods(client, name)
+            .iter()
+            .map(|pod| condition(pod, "PodScheduled")["lastTransitionTime"].to_string())
+            .collect();
         assert_eq!(times.len(), 1, "the Pods of {name} were bound at {times:?}");
     }
     clear(client);

@@ -18,7 +18,8 @@ fn explained(client: &Client, name: &str, [reason, message, next_step]: [&str; 3
 pub fn bad_input_is_explained(admin: &Client) {
     let client = namespace(admin, "causes");
     let queues = [("small", "any", "200m"), ("vast", "any", "1M"), ("typo", "nay", "1")];
-    let queues = queues.iter().flat_map(|(name, flavor, cpu)| [cluster_queue(name, flavor, cpu), local_queue(name, name)]);
+    let queues =
+        queues.iter().flat_map(|(name, flavor, cpu)| [cluster_queue(name, flavor, cpu), local_queue(name, name)]);
     let jobs = [
         ("oversized", "small", "3"),
         ("holder", "small", "200m"),

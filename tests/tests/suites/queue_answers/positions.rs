@@ -25,7 +25,8 @@ struct Viewer<'a> {
 impl<'a> Viewer<'a> {
     fn new(admin: &'a Client) -> Viewer<'a> {
         let kubeconfig = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&kubeconfig, admin.raftsman(&["user", "add", "viewer", "--role=view", "--out", "-"]).ok()).unwrap();
+        std::fs::write(&kubeconfig, admin.raftsman(&["user", "add", "viewer", "--role=view", "--out", "-"]).ok())
+            .unwrap();
         let viewer = Viewer { admin, kubeconfig };
         eventually(seconds(60), || match viewer.raftsman("queue list") {
             listed if listed.code == Some(0) => Ok(()),
@@ -35,7 +36,9 @@ impl<'a> Viewer<'a> {
     }
 
     fn raftsman(&self, line: &str) -> Ran {
-        Ran::run(Command::new(binary("raftsman")).args(line.split(' ')).env("RAFTSMAN_KUBECONFIG", self.kubeconfig.path()))
+        Ran::run(
+            Command::new(binary("raftsman")).args(line.split(' ')).env("RAFTSMAN_KUBECONFIG", self.kubeconfig.path()),
+        )
     }
 
     fn get(&self, path: &str) -> Ran {
@@ -46,7 +49,8 @@ impl<'a> Viewer<'a> {
 pub fn tenants_see_positions_and_only_their_own_names(admin: &Client) {
     let (own, other) = (namespace(admin, "own"), namespace(admin, "secret"));
     let deadline = |seconds: i64| json!({"activeDeadlineSeconds": seconds});
-    let queues = [cluster_queue("shared", "any", "100m"), cluster_queue("secret", "any", "1"), local_queue("secret", "shared")];
+    let queues =
+        [cluster_queue("shared", "any", "100m"), cluster_queue("secret", "any", "1"), local_queue("secret", "shared")];
     create(&other, &[&queues[..], &[job("secret-holder", "secret", "100m", deadline(7200))]].concat());
     let started = unix(&other.wait_for_job("secret-holder", "Admitted", seconds(120))["status"]["startTime"]);
     create(&other, &[job("secret-first", "secret", "100m", deadline(600))]);
@@ -62,7 +66,10 @@ pub fn tenants_see_positions_and_only_their_own_names(admin: &Client) {
     assert_eq!(each(&place["holders"], "/name"), json!(["secret-holder"]));
     let short = json!([{"flavor": "any", "resource": "cpu", "requested": "100m", "free": "0", "maximum": "100m"}]);
     assert_eq!(place["shortages"], short);
-    assert_eq!((unix(&place["expectedStart"]["time"]), &place["expectedStart"]["basis"]), (started + 7860, &json!("deadlines")));
+    assert_eq!(
+        (unix(&place["expectedStart"]["time"]), &place["expectedStart"]["basis"]),
+        (started + 7860, &json!("deadlines"))
+    );
     let place = &why(&own, "last", |_| true)["queue"];
     assert!(place["expectedStart"].is_null(), "nothing tells how long `mine` runs: {place:#}");
     has(place["noEstimate"].as_str().unwrap(), "deadline");
@@ -76,7 +83,8 @@ pub fn tenants_see_positions_and_only_their_own_names(admin: &Client) {
 fn a_viewer_learns_counts_but_no_other_names(own: &Client) {
     let viewer = Viewer::new(own);
     let text = viewer.raftsman("job why mine").ok();
-    for words in ["3 of 4, with 2 ahead", "based on deadlines", "1. Job urgent", "and 1 more", "1 that you may not see"] {
+    for words in ["3 of 4, with 2 ahead", "based on deadlines", "1. Job urgent", "and 1 more", "1 that you may not see"]
+    {
         has(&text, words);
     }
     let shown = parse(&viewer.raftsman("queue show q -o json").ok());
@@ -122,7 +130,10 @@ pub fn earlier_runs_give_an_estimate(admin: &Client) {
     let status = &client.wait_for_job("earlier", "Complete", seconds(120))["status"];
     let took = unix(&status["completionTime"]) - unix(&status["startTime"]);
     client.kubectl(&["delete", "job", "earlier"]).ok();
-    create(&client, &[job("holder", "q", "100m", json!({"activeDeadlineSeconds": 7200})), short("first"), short("second")]);
+    create(
+        &client,
+        &[job("holder", "q", "100m", json!({"activeDeadlineSeconds": 7200})), short("first"), short("second")],
+    );
     let started = unix(&client.wait_for_job("holder", "Admitted", seconds(120))["status"]["startTime"]);
     let start = &why(&client, "second", |why| !why["queue"]["expectedStart"].is_null())["queue"]["expectedStart"];
     assert_eq!((unix(&start["time"]), &start["basis"]), (started + 7200 + took, &json!("deadlines and earlier runs")));

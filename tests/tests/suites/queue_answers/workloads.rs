@@ -12,7 +12,10 @@ pub fn queued_jobs_have_workloads(admin: &Client) {
     let client = namespace(admin, "workloads");
     let unqueued = tests::simulated::job("b-unqueued", "run=0s", json!({}));
     let [first, second] = ["a", "c"].map(|name| job(name, "q", "50m", json!({"parallelism": 2})));
-    create(&client, &[cluster_queue("workloads", "any", "100m"), local_queue("q", "workloads"), first, unqueued, second]);
+    create(
+        &client,
+        &[cluster_queue("workloads", "any", "100m"), local_queue("q", "workloads"), first, unqueued, second],
+    );
     let job = client.wait_for_job("a", "Admitted", seconds(120));
     let uid = job["metadata"]["uid"].as_str().unwrap();
     let name = format!("job-a-{}", &uid[..5]);
@@ -30,7 +33,10 @@ pub fn queued_jobs_have_workloads(admin: &Client) {
     assert_eq!(names(&format!("fieldSelector=metadata.name%3D{name},spec.queueName%3Dq")), json!([name]));
     assert_eq!(names("fieldSelector=spec.queueName!%3Dq"), json!([]));
     for absent in ["a", "job-a-zzzzz"] {
-        has(&client.kubectl(&["get", "workload", absent]).fails(1), &format!("workloads.kueue.x-k8s.io \"{absent}\" not found"));
+        has(
+            &client.kubectl(&["get", "workload", absent]).fails(1),
+            &format!("workloads.kueue.x-k8s.io \"{absent}\" not found"),
+        );
     }
     has(&client.kubectl(&["explain", "workload.spec.active"]).ok(), "suspends or resumes");
     has(&client.kubectl(&["api-resources", "--verbs=watch"]).ok(), "kwl");
@@ -45,7 +51,8 @@ fn get(client: &Client, query: &str) -> String {
 }
 
 fn only_active_can_be_changed(client: &Client, name: &str) {
-    let patch = |spec: Value| client.kubectl(&["patch", "kwl", name, "--type=merge", "-p", &json!({"spec": spec}).to_string()]);
+    let patch =
+        |spec: Value| client.kubectl(&["patch", "kwl", name, "--type=merge", "-p", &json!({"spec": spec}).to_string()]);
     has(&patch(json!({"active": false, "priority": 9})).fails(1), "only spec.active can be changed");
     has(&client.kubectl(&["delete", "kwl", name]).fails(1), "delete the Job instead");
     assert_eq!(client.get("job", "a")["spec"]["suspend"], false);
@@ -61,7 +68,11 @@ fn only_active_can_be_changed(client: &Client, name: &str) {
     let query = format!("watch=true&timeoutSeconds=1&resourceVersion={version}&fieldSelector=metadata.name%3D{name}");
     let events = tests::patience::eventually(seconds(120), || {
         let events: Vec<Value> = get(client, &query).lines().map(parse).collect();
-        if events.last().is_some_and(|event| event["type"] == "DELETED") { Ok(events) } else { Err(format!("{events:?}")) }
+        if events.last().is_some_and(|event| event["type"] == "DELETED") {
+            Ok(events)
+        } else {
+            Err(format!("{events:?}"))
+        }
     });
     assert!(events.iter().all(|event| event["object"]["metadata"]["name"] == name), "{events:?}");
     assert!(events.iter().any(|event| event["type"] == "MODIFIED" && event["object"]["spec"]["active"] == false));

@@ -107,7 +107,9 @@ impl State {
         if self.revision != pod.resource_version() {
             let revision = std::mem::replace(&mut self.revision, pod.resource_version().to_owned());
             for (gang, missing) in std::mem::take(&mut self.placing).into_iter().filter(|(_, missing)| *missing > 0) {
-                self.findings.violations.push(format!("gang {gang} started at revision {revision} without {missing} Pods"));
+                self.findings
+                    .violations
+                    .push(format!("gang {gang} started at revision {revision} without {missing} Pods"));
             }
         }
         let Some((gang, min_count)) = bound_gang(pod) else { return };

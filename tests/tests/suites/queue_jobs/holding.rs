@@ -14,27 +14,35 @@ use super::{
 #[test]
 fn a_job_holds_only_the_quota_that_it_can_use() {
     let cluster = Cluster::start(&["--runtime", "simulated"]);
-    run_cases(&cluster, &[
-        ("defaults", limit_range_defaults_are_charged),
-        ("deadlines", deadlines_start_at_admission),
-        ("dependencies", dependents_leave_the_quota_to_their_parents),
-        ("suspension", a_suspended_or_failed_job_returns_its_quota),
-        ("cron", manual_runs_need_a_slot_and_quota),
-    ]);
-    run_cases(&cluster, &[
-        ("too-large", a_job_that_fits_no_node_steps_aside),
-        ("rejected", a_job_whose_pods_are_rejected_steps_aside),
-        ("resource-quota", a_resource_quota_slows_a_job_down),
-        ("tail", gangs::the_last_pods_start),
-        ("gangs", gangs::one_of_two_gangs_gets_the_resource_quota),
-        ("queued-gangs", gangs::one_of_two_queued_gangs_gets_the_resource_quota),
-    ]);
+    run_cases(
+        &cluster,
+        &[
+            ("defaults", limit_range_defaults_are_charged),
+            ("deadlines", deadlines_start_at_admission),
+            ("dependencies", dependents_leave_the_quota_to_their_parents),
+            ("suspension", a_suspended_or_failed_job_returns_its_quota),
+            ("cron", manual_runs_need_a_slot_and_quota),
+        ],
+    );
+    run_cases(
+        &cluster,
+        &[
+            ("too-large", a_job_that_fits_no_node_steps_aside),
+            ("rejected", a_job_whose_pods_are_rejected_steps_aside),
+            ("resource-quota", a_resource_quota_slows_a_job_down),
+            ("tail", gangs::the_last_pods_start),
+            ("gangs", gangs::one_of_two_gangs_gets_the_resource_quota),
+            ("queued-gangs", gangs::one_of_two_queued_gangs_gets_the_resource_quota),
+        ],
+    );
     run_cases(&cluster, &[("large-gangs", gangs::large_gangs_do_not_split_a_resource_quota)]);
 }
 
 fn limit_range_defaults_are_charged(client: &Client) {
     let limits = json!([{"type": "Container", "defaultRequest": {"cpu": "1"}}]);
-    client.create(&json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"}, "spec": {"limits": limits}}));
+    client.create(
+        &json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"}, "spec": {"limits": limits}}),
+    );
     create_queue(client, &["--cpu", "4"]);
     let mut limited = job("limited", "run=1h", json!({}));
     *resources(&mut limited) = json!({"limits": {"cpu": "3"}});
@@ -62,9 +70,14 @@ fn deadlines_start_at_admission(client: &Client) {
     }
     client.kubectl(&["delete", "job", "first"]).ok();
     for name in ["active", "limited"] {
-        let status = wait_until(client, name, |status| condition(status, "Failed")["status"] == "True")["status"].take();
-        let (failed, at) = (condition(&status, "Failed"), |time: &Value| parse_rfc3339(time.as_str().unwrap()).unwrap());
-        assert_eq!((&failed["reason"], &status["startTime"]), (&json!("DeadlineExceeded"), &status["queue"]["admission"]["time"]));
+        let status =
+            wait_until(client, name, |status| condition(status, "Failed")["status"] == "True")["status"].take();
+        let (failed, at) =
+            (condition(&status, "Failed"), |time: &Value| parse_rfc3339(time.as_str().unwrap()).unwrap());
+        assert_eq!(
+            (&failed["reason"], &status["startTime"]),
+            (&json!("DeadlineExceeded"), &status["queue"]["admission"]["time"])
+        );
         assert!((at(&failed["lastTransitionTime"]) - at(&status["startTime"])).num_seconds() >= 2, "{status}");
     }
 }

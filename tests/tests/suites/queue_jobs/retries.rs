@@ -6,18 +6,22 @@ use tests::patience::{eventually, seconds};
 use tests::simulated::job;
 
 use super::{
-    QUEUE_LABEL, condition, create_queue, queued, resources, run_cases, wait_complete, wait_held, wait_ready, wait_until,
+    QUEUE_LABEL, condition, create_queue, queued, resources, run_cases, wait_complete, wait_held, wait_ready,
+    wait_until,
 };
 
 #[test]
 fn jobs_that_cannot_run_harm_nobody_and_recover() {
     let cluster = Cluster::start(&["--runtime", "simulated"]);
     cluster.client().kubectl(&["create", "priorityclass", "high", "--value=100"]).ok();
-    run_cases(&cluster, &[
-        ("rejected", a_rejected_job_preempts_only_once),
-        ("scoped", a_forbidden_class_does_not_preempt),
-        ("capacity", running_jobs_count_towards_a_first_quota),
-    ]);
+    run_cases(
+        &cluster,
+        &[
+            ("rejected", a_rejected_job_preempts_only_once),
+            ("scoped", a_forbidden_class_does_not_preempt),
+            ("capacity", running_jobs_count_towards_a_first_quota),
+        ],
+    );
     // Any new queue would wake these Jobs, so they come last.
     run_cases(&cluster, &[("flavors", other_flavors_end_the_wait_for_nodes)]);
 }
@@ -73,9 +77,7 @@ fn running_jobs_count_towards_a_first_quota(client: &Client) {
 }
 
 fn other_flavors_end_the_wait_for_nodes(client: &Client) {
-    let kueue = |kind: &str, spec: Value| {
-        json!({"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": kind, "metadata": {"name": "typo"}, "spec": spec})
-    };
+    let kueue = |kind: &str, spec: Value| json!({"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": kind, "metadata": {"name": "typo"}, "spec": spec});
     let flavor = json!({"name": "typo", "resources": [{"name": "pods", "nominalQuota": "2"}]});
     let groups = json!([{"coveredResources": ["pods"], "flavors": [flavor]}]);
     create_queue(client, &["--jobs", "1"]);

@@ -18,7 +18,8 @@ fn the_api_server_decides_what_is_queued() {
     without_queues_the_label_has_no_effect(&client);
     kinds::kinds_are_validated_and_listed(&client);
     kinds::v1beta1_is_converted(&client);
-    let queues = [cluster_queue("open", 9), local_queue("open", "open"), cluster_queue("full", 0), local_queue("full", "full")];
+    let queues =
+        [cluster_queue("open", 9), local_queue("open", "open"), cluster_queue("full", 0), local_queue("full", "full")];
     client.create(&list(queues));
     suspend_at_creation_means_queue_me(&client);
     labels_are_validated_and_move_a_waiting_job(&client);
@@ -78,12 +79,14 @@ fn labels_are_validated_and_move_a_waiting_job(client: &Client) {
         has(&send(client, "create", &manifest).fails(1), &format!("metadata.{field}[{key}]: Invalid value"));
     }
     let mut greedy = job("bad", "open");
-    greedy["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"limits": {"pods": 1, "raftsman.io/jobs": 1}});
+    greedy["spec"]["template"]["spec"]["containers"][0]["resources"] =
+        json!({"limits": {"pods": 1, "raftsman.io/jobs": 1}});
     let rejected = send(client, "create", &greedy).fails(1);
     has(&rejected, "limits[pods]");
     has(&rejected, "limits[raftsman.io/jobs]");
 
-    let moving = json!({"metadata": {"labels": {PRIORITY: "unknown"}}, "spec": {"template": {"spec": {"priority": 3}}}});
+    let moving =
+        json!({"metadata": {"labels": {PRIORITY: "unknown"}}, "spec": {"template": {"spec": {"priority": 3}}}});
     let warned = warnings(send(client, "create", &with(job("moving", "absent"), moving)));
     has(&warned, "LocalQueue \"absent\" does not exist");
     has(&warned, "WorkloadPriorityClass \"unknown\" does not exist");
@@ -92,7 +95,10 @@ fn labels_are_validated_and_move_a_waiting_job(client: &Client) {
     has(&kubectl(client, &format!("label job moving {PRIORITY}-")).fails(1), "may not be removed");
     kubectl(client, &format!("label job moving --overwrite {QUEUE}=open {PRIORITY}=shown")).ok();
     let after = client.wait_for_job("moving", "Admitted", seconds(120))["status"]["queue"].clone();
-    assert_eq!((&after["name"], &after["priority"], &after["priorityFromClass"]), (&json!("open"), &json!(7), &json!(true)));
+    assert_eq!(
+        (&after["name"], &after["priority"], &after["priorityFromClass"]),
+        (&json!("open"), &json!(7), &json!(true))
+    );
     assert!(after["sequence"].as_i64() > before["sequence"].as_i64());
 }
 
@@ -108,10 +114,18 @@ fn a_retry_is_queued_afresh(client: &Client) {
 }
 
 fn the_default_queue_takes_unlabelled_work(client: &Client) {
-    client.create(&list([local_queue("default", "full"), job("plain", ""), suspended(job("paused", "")), pod("bare", "")]));
+    client.create(&list([
+        local_queue("default", "full"),
+        job("plain", ""),
+        suspended(job("paused", "")),
+        pod("bare", ""),
+    ]));
     let plain = client.get("job", "plain");
     assert_eq!(plain["status"]["queue"]["name"], "default");
-    assert_eq!((&plain["metadata"]["labels"][QUEUE], &plain["metadata"]["labels"]["job-name"]), (&json!("default"), &json!("plain")));
+    assert_eq!(
+        (&plain["metadata"]["labels"][QUEUE], &plain["metadata"]["labels"]["job-name"]),
+        (&json!("default"), &json!("plain"))
+    );
     assert!(is_suspended(client, "paused"));
     assert_eq!(client.get("pod", "bare")["status"]["conditions"][0]["reason"], "SchedulingGated");
 }

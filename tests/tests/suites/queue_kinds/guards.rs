@@ -104,7 +104,8 @@ fn a_bare_pod_stays_gated(admin: &Client) {
     create(admin, &with(pod("bare", "one"), forged.clone())).ok();
     let ungated = with(forged, json!({"spec": {"schedulingGates": null}}));
     has(&patch(admin, "pod bare", ungated).fails(1), "spec.schedulingGates: Forbidden");
-    let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "bare"}, "target": {"name": "n1"}});
+    let binding =
+        json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "bare"}, "target": {"name": "n1"}});
     let bind = "create --raw /api/v1/namespaces/default/pods/bare/binding";
     has(&send(admin, bind, &binding).fails(1), "waits for quota");
     let bare = admin.get("pod", "bare");

@@ -17,11 +17,20 @@ fn columns(client: &Client, resource: &str) -> String {
 }
 
 pub fn kinds_are_validated_and_listed(client: &Client) {
-    let queue = with(cluster_queue("shown", 1), json!({"spec": {"admissionScope": {"admissionMode": "UsageBasedAdmissionFairSharing"}}}));
+    let queue = with(
+        cluster_queue("shown", 1),
+        json!({"spec": {"admissionScope": {"admissionMode": "UsageBasedAdmissionFairSharing"}}}),
+    );
     let class = json!({"apiVersion": super::V1BETA2, "kind": "WorkloadPriorityClass", "metadata": {"name": "shown"}, "value": 7});
     let cohort = object("Cohort", "shown", json!({"parentName": "root"}));
-    let warned = warnings(send(client, "apply", &list([local_queue("shown", "shown"), queue, cohort, class, flavor()])));
-    for words in ["ClusterQueue \"shown\" does not exist", "ResourceFlavor \"any\" does not exist", "admissionScope", "parentName"] {
+    let warned =
+        warnings(send(client, "apply", &list([local_queue("shown", "shown"), queue, cohort, class, flavor()])));
+    for words in [
+        "ClusterQueue \"shown\" does not exist",
+        "ResourceFlavor \"any\" does not exist",
+        "admissionScope",
+        "parentName",
+    ] {
         has(&warned, words);
     }
     assert_eq!(columns(client, "cq"), "NAME COHORT PENDING WORKLOADS");
@@ -54,12 +63,17 @@ pub fn v1beta1_is_converted(client: &Client) {
     kubectl(client, &format!(r#"patch {resource} client-side --type=merge -p {{"spec":{{"cohort":"patched"}}}}"#)).ok();
     let shown = client.get(resource, "client-side");
     assert_eq!((&shown["apiVersion"], &shown["spec"]["cohort"]), (&json!(V1BETA1), &json!("patched")));
-    let watch = format!("/apis/{V1BETA1}/clusterqueues?watch=1&timeoutSeconds=1&fieldSelector=metadata.name=client-side");
+    let watch =
+        format!("/apis/{V1BETA1}/clusterqueues?watch=1&timeoutSeconds=1&fieldSelector=metadata.name=client-side");
     has(&client.kubectl_anywhere(&["get", "--raw", &watch]).ok(), r#""cohort":"patched""#);
 
     let file = client.data().join("v1beta1.json");
     let checked = earlier("ClusterQueue", "submitted", json!({"cohort": "c", "admissionChecks": ["x"]}));
-    std::fs::write(&file, list([checked, earlier("LocalQueue", "submitted", json!({"clusterQueue": "submitted"}))]).to_string()).unwrap();
+    std::fs::write(
+        &file,
+        list([checked, earlier("LocalQueue", "submitted", json!({"clusterQueue": "submitted"}))]).to_string(),
+    )
+    .unwrap();
     has(&warnings(client.raftsman(&["job", "submit", "-f", file.to_str().unwrap()])), "admissionChecksStrategy");
     assert_eq!(client.get("clusterqueue", "submitted")["spec"]["cohortName"], "c");
     assert_eq!(client.get("localqueue", "submitted")["spec"]["clusterQueue"], "submitted");

@@ -39,13 +39,15 @@ fn outcomes(results: Vec<GroupResult>) -> Vec<i32> {
 fn order_and_length_are_exact_across_servers() {
     let members = Members::start_with(Setup { count: 2, ..Setup::of(Program::Server) });
     let admin = members.admin(0, "default");
-    let limited = with(cluster_queue("limited", 0), json!({"metadata": {"annotations": {"raftsman.io/max-length": "25"}}}));
+    let limited =
+        with(cluster_queue("limited", 0), json!({"metadata": {"annotations": {"raftsman.io/max-length": "25"}}}));
     let locals = [local_queue("left", "limited"), local_queue("right", "limited")];
     admin.create(&list([flavor(), cluster_queue("full", 0), limited].into_iter().chain(locals)));
     let expected = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let servers = [0, 1].map(|index| {
             let config = client::Config::from_kubeconfig(members.admin(index, "default").kubeconfig()).unwrap();
-            client::Client::connect(&client::Config { servers: vec![members.api_url(index)], source: None, ..config }).unwrap()
+            client::Client::connect(&client::Config { servers: vec![members.api_url(index)], source: None, ..config })
+                .unwrap()
         });
         fill_concurrently(&servers).await;
         submit_in_turns(&servers).await
@@ -63,7 +65,8 @@ fn order_and_length_are_exact_across_servers() {
 }
 
 async fn fill_concurrently(servers: &[client::Client; 2]) {
-    let groups = vec![group(names("three", 3), "left"), group(names("many", 23), "right"), group(names("two", 2), "right")];
+    let groups =
+        vec![group(names("three", 3), "left"), group(names("many", 23), "right"), group(names("two", 2), "right")];
     assert_eq!(outcomes(servers[0].commit(groups).await.unwrap()), [200, 403, 200]);
     let creates = names("racing", 40).enumerate().map(|(index, name)| {
         servers[index % 2].commit(vec![group([name], if index % 4 < 2 { "left" } else { "right" })])
@@ -88,7 +91,13 @@ async fn submit_in_turns(servers: &[client::Client; 2]) -> Vec<String> {
 fn the_order_survives_a_restore() {
     let mut members = Members::start_with(Setup { count: 1, ..Setup::of(Program::Server) });
     let admin = members.admin(0, "default");
-    admin.create(&list([flavor(), cluster_queue("full", 0), local_queue("full", "full"), job("z", "full"), job("b", "full")]));
+    admin.create(&list([
+        flavor(),
+        cluster_queue("full", 0),
+        local_queue("full", "full"),
+        job("z", "full"),
+        job("b", "full"),
+    ]));
     let file = members.folder().join("backup.snap");
     let mut save = Command::new(binary("raftsman"));
     save.args(["snapshot", "save", "--store-endpoints", &members.client_url(0)]).arg(&file);

@@ -48,7 +48,13 @@ pub fn weights_divide_the_cluster(client: &Client) {
 pub fn idle_quota_is_lent_and_comes_back(client: &Client) {
     create_queue(client, "busy", "any", "1", json!({"cohortName": "lab"}));
     create_queue(client, "patient", "any", "1", json!({"cohortName": "lab"}));
-    create_queue(client, "firm", "any", "1", json!({"cohortName": "lab", "preemption": {"reclaimWithinCohort": "Any"}}));
+    create_queue(
+        client,
+        "firm",
+        "any",
+        "1",
+        json!({"cohortName": "lab", "preemption": {"reclaimWithinCohort": "Any"}}),
+    );
     create(client, (1..=4).map(|number| job(&format!("busy{number}"), "busy", "1")));
     wait_running(client, &["busy1", "busy2", "busy3"]);
     let usage = json!({"name": "cpu", "total": "3", "borrowed": "2"});

@@ -13,7 +13,11 @@ fn pod(name: &str, cpu: &str) -> Value {
 pub fn bare_pods_wait_for_quota(client: &Client) {
     client.kubectl(&["label", "nodes", "--all", "kind=spot"]).ok();
     let tolerations = json!([{"key": "spot", "operator": "Exists"}]);
-    client.create(&kueue("ResourceFlavor", "spot", json!({"nodeLabels": {"kind": "spot"}, "tolerations": tolerations})));
+    client.create(&kueue(
+        "ResourceFlavor",
+        "spot",
+        json!({"nodeLabels": {"kind": "spot"}, "tolerations": tolerations}),
+    ));
     create_queue(client, "mixed", "spot", "1", json!({"preemption": {"withinClusterQueue": "LowerPriority"}}));
     create(client, [pod("huge", "2"), pod("first", "1")]);
     let first = wait_for(client, "pod", "first", "/status/phase", "Running");

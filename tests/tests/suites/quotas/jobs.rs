@@ -36,7 +36,8 @@ fn a_job_runs_as_many_pods_as_fit(client: &Client) {
 }
 
 fn a_backlog_drains_through_a_small_quota(client: &Client) {
-    let jobs = (0..12).map(|number| simulated::job(&format!("j{number}"), "run=1s", json!({"parallelism": 2, "completions": 2})));
+    let jobs = (0..12)
+        .map(|number| simulated::job(&format!("j{number}"), "run=1s", json!({"parallelism": 2, "completions": 2})));
     create(client, &[quota("q", json!({"pods": "3"}))].into_iter().chain(jobs).collect::<Vec<_>>()).ok();
     eventually(seconds(300), || {
         let jobs = client.list("jobs", "");
@@ -47,11 +48,16 @@ fn a_backlog_drains_through_a_small_quota(client: &Client) {
 }
 
 fn a_job_that_never_fits_is_explained_and_recovers(client: &Client) {
-    let created = create(client, &[quota("q", json!({"requests.cpu": "1"})), simulated::job("vague", "run=1s", json!({}))]);
+    let created =
+        create(client, &[quota("q", json!({"requests.cpu": "1"})), simulated::job("vague", "run=1s", json!({}))]);
     has(&created.stderr, &["Warning: its Pods will be rejected: failed quota: q: must specify requests.cpu for: main"]);
     wait_until_held(client, "vague", "must specify requests.cpu");
     has(&client.raftsman(&["job", "why", "vague"]).ok(), &["must specify requests.cpu"]);
-    client.create(&object("LimitRange", "range", json!({"limits": [{"type": "Container", "defaultRequest": {"cpu": "100m"}}]})));
+    client.create(&object(
+        "LimitRange",
+        "range",
+        json!({"limits": [{"type": "Container", "defaultRequest": {"cpu": "100m"}}]}),
+    ));
     client.wait_for_job("vague", "Complete", seconds(120));
 }
 

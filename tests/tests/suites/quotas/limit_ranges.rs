@@ -30,17 +30,21 @@ pub fn defaults_and_bounds_apply(client: &Client) {
         greedy,
     ];
     let rejected = create(client, &objects).fails(1);
-    has(&rejected, &[
-        r#"pods "large" is forbidden: maximum cpu usage per Container is 4, but limit is 5"#,
-        r#"pods "small" is forbidden: minimum cpu usage per Container is 100m, but request is 10m"#,
-        r#"pods "pair" is forbidden: maximum cpu usage per Pod is 6, but limit is 8"#,
-        "maximum storage usage per PersistentVolumeClaim is 2Gi, but request is 3Gi",
-        "Warning: its Pods will be rejected: maximum cpu usage per Container is 4",
-    ]);
+    has(
+        &rejected,
+        &[
+            r#"pods "large" is forbidden: maximum cpu usage per Container is 4, but limit is 5"#,
+            r#"pods "small" is forbidden: minimum cpu usage per Container is 100m, but request is 10m"#,
+            r#"pods "pair" is forbidden: maximum cpu usage per Pod is 6, but limit is 8"#,
+            "maximum storage usage per PersistentVolumeClaim is 2Gi, but request is 3Gi",
+            "Warning: its Pods will be rejected: maximum cpu usage per Container is 4",
+        ],
+    );
     assert_eq!(rejected.matches("is forbidden").count(), 4, "{rejected}");
     let pods = client.list("pods", "");
     let resources: Vec<_> = pods.iter().map(|pod| pod["spec"]["containers"][0]["resources"].clone()).collect();
-    let expected = [("1", "4"), ("3", "3")].map(|(request, limit)| json!({"requests": {"cpu": request}, "limits": {"cpu": limit}}));
+    let expected = [("1", "4"), ("3", "3")]
+        .map(|(request, limit)| json!({"requests": {"cpu": request}, "limits": {"cpu": limit}}));
     assert_eq!(resources, expected);
     assert_eq!(
         pods[0]["metadata"]["annotations"]["kubernetes.io/limit-ranger"],
@@ -61,7 +65,9 @@ fn an_ephemeral_container_has_the_limit_of_its_pod() {
     create(&client, &[range, target]).ok();
     client.wait_for_pod("target", "Running");
     let script = "cd /sys/fs/cgroup; cat memory.max 2>/dev/null || cat memory/memory.limit_in_bytes";
-    client.kubectl(&["debug", "target", "--image=any", "-c", "look", "--profile=baseline", "--", "sh", "-c", script]).ok();
+    client
+        .kubectl(&["debug", "target", "--image=any", "-c", "look", "--profile=baseline", "--", "sh", "-c", script])
+        .ok();
     let limit = eventually(seconds(120), || match kubectl(&client, "logs target -c look") {
         logs if logs.stdout.ends_with('\n') => Ok(logs.stdout),
         logs => Err(logs.stderr),
@@ -78,13 +84,16 @@ pub fn invalid_ranges_are_rejected(client: &Client) {
         {"type": "PersistentVolumeClaim"},
         {"type": "Node"},
     ]);
-    has(&create(client, &[object("LimitRange", "range", json!({"limits": limits}))]).fails(1), &[
-        "min value 2 is greater than max value 1",
-        r#"spec.limits[0].max[pods]: Invalid value: "pods": must be a standard resource for containers"#,
-        "ratio 500m is less than 1",
-        "spec.limits[1].default: Forbidden: may not be specified when `type` is 'Pod'",
-        r#"spec.limits[2].type: Duplicate value: "Pod""#,
-        "spec.limits[3].limits: Required value",
-        "must be a standard limit type or fully qualified",
-    ]);
+    has(
+        &create(client, &[object("LimitRange", "range", json!({"limits": limits}))]).fails(1),
+        &[
+            "min value 2 is greater than max value 1",
+            r#"spec.limits[0].max[pods]: Invalid value: "pods": must be a standard resource for containers"#,
+            "ratio 500m is less than 1",
+            "spec.limits[1].default: Forbidden: may not be specified when `type` is 'Pod'",
+            r#"spec.limits[2].type: Duplicate value: "Pod""#,
+            "spec.limits[3].limits: Required value",
+            "must be a standard limit type or fully qualified",
+        ],
+    );
 }

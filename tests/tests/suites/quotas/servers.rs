@@ -67,7 +67,10 @@ fn quotas_are_exact_in_commits_and_across_servers() {
 
 /// Leaves 20 Pods.
 async fn groups_are_charged_together(server: &Client) {
-    assert_eq!(codes(server, vec![pods("a", 10), pods("b", 41), pods("c", 5), pods("d", 36)]).await, [200, 403, 200, 403]);
+    assert_eq!(
+        codes(server, vec![pods("a", 10), pods("b", 41), pods("c", 5), pods("d", 36)]).await,
+        [200, 403, 200, 403]
+    );
     // The first group fits the quota and fails in the store, because a name is taken. The second needs its room.
     let mut failing = pods("e", 32);
     failing.writes.push(new_pod("a-0"));

@@ -35,8 +35,18 @@ const COMPONENTS: [(&str, &str); 6] = [
     ("Certificates and snapshots", "servers and agents that use TLS, and by servers with a snapshot schedule"),
 ];
 
-const PREFIXES: [&str; 10] =
-    ["apiserver_", "etcd_", "grpc_", "kube_", "kubelet_", "kueue_", "process_", "raftsman_", "scheduler_", "workqueue_"];
+const PREFIXES: [&str; 10] = [
+    "apiserver_",
+    "etcd_",
+    "grpc_",
+    "kube_",
+    "kubelet_",
+    "kueue_",
+    "process_",
+    "raftsman_",
+    "scheduler_",
+    "workqueue_",
+];
 
 /// The names that the sources register. A family without samples is not scraped, and must not go missing from the page.
 fn registered(directory: &Path, names: &mut BTreeSet<String>) {
@@ -117,9 +127,7 @@ fn create_workloads(directory: &Path, api: &str) {
 
 /// Enough for a sample in every family about queues.
 fn create_queue(directory: &Path, api: &str) {
-    let kueue = |kind: &str, spec: Value| {
-        json!({"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": kind, "metadata": {"name": "q"}, "spec": spec})
-    };
+    let kueue = |kind: &str, spec: Value| json!({"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": kind, "metadata": {"name": "q"}, "spec": spec});
     let quota = json!({"name": "pods", "nominalQuota": "1", "borrowingLimit": "1", "lendingLimit": "1"});
     let groups = json!([{"coveredResources": ["pods"], "flavors": [{"name": "q", "resources": [quota]}]}]);
     let mut queued = job("queued", "exit=0", json!({}));

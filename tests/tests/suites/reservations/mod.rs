@@ -67,7 +67,11 @@ impl Site {
             assert!(pod["spec"]["nodeName"].is_null(), "{name} was bound");
             let message = pod["status"]["conditions"][0]["message"].as_str().unwrap_or_default();
             let nominated = pod["status"]["nominatedNodeName"].as_str().unwrap_or_default();
-            if message.contains(text) { Ok((message.to_owned(), nominated.to_owned())) } else { Err(message.to_owned()) }
+            if message.contains(text) {
+                Ok((message.to_owned(), nominated.to_owned()))
+            } else {
+                Err(message.to_owned())
+            }
         })
     }
 
@@ -111,7 +115,8 @@ fn a_reservation_admits_only_backfill_and_survives_a_restart_and_a_cordon() {
     // Only the first node has a known end.
     site.pod("big", 4, json!({}));
     let (message, nominated) = site.told("big", "Reserved node");
-    let expected = format!("0/2 nodes are available: 2 Insufficient cpu. Reserved node {first}; expected to start by 20");
+    let expected =
+        format!("0/2 nodes are available: 2 Insufficient cpu. Reserved node {first}; expected to start by 20");
     assert!(message.starts_with(&expected), "{message}");
     assert_eq!(nominated, first);
     metric_reaches(&metrics, "raftsman_scheduler_reserved_nodes", 1.0);

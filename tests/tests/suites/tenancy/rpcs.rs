@@ -160,8 +160,16 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
         }
         assert_eq!(denials.len(), 1, "{} tells what exists: {denials:#?}", method.full_name());
         let kind = method.parent_service().name().trim_end_matches("Service").to_owned();
-        if ["Namespace", "Node", "ClusterRole", "ClusterRoleBinding", "PersistentVolume", "StorageClass", "PriorityClass"]
-            .contains(&kind.as_str())
+        if [
+            "Namespace",
+            "Node",
+            "ClusterRole",
+            "ClusterRoleBinding",
+            "PersistentVolume",
+            "StorageClass",
+            "PriorityClass",
+        ]
+        .contains(&kind.as_str())
         {
             // The namespace of a request for a cluster-scoped kind must not be the one in which it is authorized.
             let name = if kind == "Node" { &victim.node } else { &victim.client.namespace };

@@ -98,7 +98,8 @@ pub fn of(job: &Job) -> Option<Demand> {
     status.queue.as_ref()?;
     let ends = [JobState::Succeeding, JobState::Failing, JobState::Complete, JobState::Failed];
     let has_ended = job.is_deleting() || ends.iter().any(|end| end.condition(status).is_some());
-    let lacks_slot = cron_slot::needed_from(job).is_some() && !condition::is_true(&status.conditions, cron_slot::CONDITION);
+    let lacks_slot =
+        cron_slot::needed_from(job).is_some() && !condition::is_true(&status.conditions, cron_slot::CONDITION);
     if has_ended || lacks_slot || spec.suspend == Some(true) || other_manager(spec).is_some() || parked(job).is_some() {
         return None;
     }
@@ -208,9 +209,7 @@ mod tests {
             "parallelism": 4, "completions": 10, "completionMode": "Indexed",
             "dependsOn": [{"name": "a", "condition": "IndexComplete"}],
         });
-        let status = |state: &str, open: &str, done: &str| {
-            json!({"dependencies": [{"name": "a", "state": state, "indexes": open}], "completedIndexes": done})
-        };
+        let status = |state: &str, open: &str, done: &str| json!({"dependencies": [{"name": "a", "state": state, "indexes": open}], "completedIndexes": done});
         assert_eq!(demand(&spec, &json!({}), ""), None, "it has not been reconciled");
         assert_eq!(demand(&spec, &status("Waiting", "", ""), ""), None);
         assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", "0"), ""), Some((2, 2)));

@@ -107,7 +107,8 @@ impl Kind for ClusterQueue {
 
     fn warnings(&self, _old: Option<&Self>) -> Vec<String> {
         let Some(spec) = &self.spec else { return Vec::new() };
-        let by_usage = spec.admission_scope.as_ref().is_some_and(|scope| scope.admission_mode != "NoAdmissionFairSharing");
+        let by_usage =
+            spec.admission_scope.as_ref().is_some_and(|scope| scope.admission_mode != "NoAdmissionFairSharing");
         let borrow = spec.preemption.as_ref().and_then(|preemption| preemption.borrow_within_cohort.as_ref());
         let preference = spec.flavor_fungibility.as_ref().and_then(|fungibility| fungibility.preference.as_ref());
         let mut warnings = Vec::from_iter(ignored(&[
@@ -118,7 +119,8 @@ impl Kind for ClusterQueue {
             ("preemption.borrowWithinCohort", borrow.is_some_and(|borrow| borrow.policy == LOWER_PRIORITY)),
         ]));
         if spec.namespace_selector.is_none() {
-            let warning = "spec.namespaceSelector: not set, so the queue admits no Jobs; use {} to select all namespaces";
+            let warning =
+                "spec.namespaceSelector: not set, so the queue admits no Jobs; use {} to select all namespaces";
             warnings.push(warning.to_owned());
         }
         warnings

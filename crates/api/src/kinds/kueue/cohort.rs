@@ -44,13 +44,16 @@ impl Kind for Cohort {
 
     fn warnings(&self, _old: Option<&Self>) -> Vec<String> {
         let Some(spec) = &self.spec else { return Vec::new() };
-        let quotas = || spec.resource_groups.iter().flat_map(|group| &group.flavors).flat_map(|flavor| &flavor.resources);
+        let quotas =
+            || spec.resource_groups.iter().flat_map(|group| &group.flavors).flat_map(|flavor| &flavor.resources);
         let fields = [
             ("parentName", !spec.parent_name.is_empty()),
             ("fairSharing", spec.fair_sharing.is_some()),
             ("borrowingLimit", quotas().any(|quota| quota.borrowing_limit.is_some())),
             ("lendingLimit", quotas().any(|quota| quota.lending_limit.is_some())),
         ];
-        Vec::from_iter(ignored(&fields).map(|warning| format!("{warning}; cohorts have one level and do not share quota")))
+        Vec::from_iter(
+            ignored(&fields).map(|warning| format!("{warning}; cohorts have one level and do not share quota")),
+        )
     }
 }

@@ -65,7 +65,8 @@ fn validate_sizes(groups: &[ResourceGroup], at: &Path<'_>, errors: &mut Errors) 
         }
         let combinations: usize = group.flavors.iter().map(|flavor| flavor.resources.len()).sum();
         if combinations > COMBINATIONS_MAX {
-            let detail = format!("must have at most {COMBINATIONS_MAX} flavor-resource combinations, got {combinations}");
+            let detail =
+                format!("must have at most {COMBINATIONS_MAX} flavor-resource combinations, got {combinations}");
             errors.push(Error::invalid(&at, Omitted, &detail));
         }
     }

@@ -54,7 +54,8 @@ fn quotas_are_validated() {
         ("", json!({"name": "cpu", "nominalQuota": 1, "borrowingLimit": 1}), "borrowingLimit"),
         ("c", json!({"name": "cpu", "nominalQuota": 1, "lendingLimit": 2}), "lendingLimit"),
     ] {
-        let found = invalid::<ClusterQueue>(json!({"spec": {"cohortName": cohort, "resourceGroups": [group("f", quota)]}}));
+        let found =
+            invalid::<ClusterQueue>(json!({"spec": {"cohortName": cohort, "resourceGroups": [group("f", quota)]}}));
         assert_eq!(found, Vec::from_iter((!field.is_empty()).then(|| format!("{QUOTA}.{field}"))));
     }
     let one = group("f", json!({"name": "cpu", "nominalQuota": 1}));
@@ -90,7 +91,8 @@ fn policies_are_validated() {
 
 #[test]
 fn a_local_queue_keeps_its_cluster_queue() {
-    let to = |name: &str| defaulted::<LocalQueue>(json!({"metadata": {"namespace": "n"}, "spec": {"clusterQueue": name}}));
+    let to =
+        |name: &str| defaulted::<LocalQueue>(json!({"metadata": {"namespace": "n"}, "spec": {"clusterQueue": name}}));
     assert!(validate_update(&to("b"), &to("a")).iter().any(|error| error.field == "spec.clusterQueue"));
     assert!(validate_create(&to("a")).is_empty());
 }

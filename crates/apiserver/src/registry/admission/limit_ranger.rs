@@ -67,7 +67,8 @@ fn in_namespace<K: Kind>(request: &Request<'_>, resource: &Resource) -> Vec<K> {
 
 /// Why a Pod of this template would be rejected even in an empty namespace.
 fn never_fits(request: &Request<'_>, template: &PodSpec) -> Option<String> {
-    let (ranges, mut quotas) = (in_namespace::<LimitRange>(request, &RANGES), in_namespace::<ResourceQuota>(request, &QUOTAS));
+    let (ranges, mut quotas) =
+        (in_namespace::<LimitRange>(request, &RANGES), in_namespace::<ResourceQuota>(request, &QUOTAS));
     if ranges.is_empty() && quotas.is_empty() {
         return None;
     }

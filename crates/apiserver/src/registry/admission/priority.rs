@@ -36,7 +36,8 @@ impl Plugin for Priority {
     }
 
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
-        let is_default = |object: &dyn Object| object.downcast_ref::<PriorityClass>().is_some_and(|class| class.global_default);
+        let is_default =
+            |object: &dyn Object| object.downcast_ref::<PriorityClass>().is_some_and(|class| class.global_default);
         if is_default(object) && !request.old.is_some_and(is_default) {
             effects.slots.push(default_slot(request));
         }
@@ -68,13 +69,17 @@ pub(super) fn new_template<'a>(request: &Request<'_>, object: &'a dyn Object) ->
 /// The priority that a new Pod with this spec gets in the request's namespace.
 pub(super) fn of_template(request: &Request<'_>, effects: &mut Effects, spec: &PodSpec) -> Resolved {
     let name = &spec.priority_class_name;
-    let named = request.registry.caches.kind(&CLASSES).get(name).and_then(|class| class.decode().downcast::<PriorityClass>());
+    let named =
+        request.registry.caches.kind(&CLASSES).get(name).and_then(|class| class.decode().downcast::<PriorityClass>());
     // The previous request may have created it.
     effects.needs_fresh |= named.is_none() && !name.is_empty();
     let allows_system =
         name.starts_with(priority::SYSTEM_PREFIX) && pod_security::policy(request).enforce.level == Level::Privileged;
     let defaults = defaults(request);
-    priority::resolve(spec, Classes { named: named.as_ref(), default: priority::global_default(&defaults), allows_system })
+    priority::resolve(
+        spec,
+        Classes { named: named.as_ref(), default: priority::global_default(&defaults), allows_system },
+    )
 }
 
 fn defaults(request: &Request<'_>) -> Vec<PriorityClass> {
@@ -88,7 +93,12 @@ fn default_slot(request: &Request<'_>) -> Slot {
     let key = format!("{GUARDS}_default-priority-class");
     let guard = Condition { revision: request.registry.caches.side.revision(&key), key };
     let other = defaults(request).into_iter().find(|other| other.name() != request.target.name);
-    let holder = other.as_ref().map_or("another PriorityClass".to_owned(), |other| format!("PriorityClass {}", other.name()));
+    let holder =
+        other.as_ref().map_or("another PriorityClass".to_owned(), |other| format!("PriorityClass {}", other.name()));
     let cause = format!("{holder} is already marked as default. Only one default can exist");
-    Slot { guard, free: usize::from(other.is_none()), full: status::forbidden(CLASSES.info, request.target.name, &cause) }
+    Slot {
+        guard,
+        free: usize::from(other.is_none()),
+        full: status::forbidden(CLASSES.info, request.target.name, &cause),
+    }
 }

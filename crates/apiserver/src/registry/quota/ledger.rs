@@ -74,7 +74,13 @@ struct Book {
 
 impl Ledger {
     /// What the namespace's objects of one kind use of a quota, as of now in the cache.
-    pub(crate) fn used(&self, caches: &Caches, resource: &Resource, namespace: &str, quota: &ResourceQuotaSpec) -> Amounts {
+    pub(crate) fn used(
+        &self,
+        caches: &Caches,
+        resource: &Resource,
+        namespace: &str,
+        quota: &ResourceQuotaSpec,
+    ) -> Amounts {
         let (mut books, cache) = (self.0.lock(), caches.kind(resource));
         books.catch_up(resource.index, cache);
         if let Some((totals, _)) = books.kinds.get(&resource.index).and_then(|book| book.namespaces.get(namespace)) {
@@ -84,7 +90,12 @@ impl Ledger {
         view.objects.iter().for_each(|object| totals.add(&stored_usage(object)));
         let used = totals.charged_to(quota);
         let book = Book { epoch, position: view.revision, namespaces: HashMap::new() };
-        books.kinds.entry(resource.index).or_insert(book).namespaces.insert(namespace.to_owned(), (totals, view.revision));
+        books
+            .kinds
+            .entry(resource.index)
+            .or_insert(book)
+            .namespaces
+            .insert(namespace.to_owned(), (totals, view.revision));
         used
     }
 
@@ -116,7 +127,9 @@ impl Books {
                 let (before, after) = (step.before.as_deref(), step.after.as_deref());
                 let Some(namespace) = after.or(before).map(CachedObject::namespace) else { continue };
                 let Some((totals, since)) = book.namespaces.get_mut(namespace) else { continue };
-                if batch.revision <= *since || before.zip(after).is_some_and(|(before, after)| uses_the_same(before, after)) {
+                if batch.revision <= *since
+                    || before.zip(after).is_some_and(|(before, after)| uses_the_same(before, after))
+                {
                     continue;
                 }
                 // Views omit unreadable Secrets too.

@@ -53,7 +53,9 @@ pub(super) fn touch_namespaces(caches: &Caches, asks: &[Ask<'_>], writes: &[Prep
         }
         let Some(namespace) = caches.kind(namespaces).get(target.namespace) else { continue };
         let condition = namespace_condition(target.namespace, Some(&namespace));
-        if namespace.field("status.phase") == "Terminating" || group.changes.iter().any(|change| change.key() == condition.key) {
+        if namespace.field("status.phase") == "Terminating"
+            || group.changes.iter().any(|change| change.key() == condition.key)
+        {
             continue;
         }
         let mut object = namespace.decode();

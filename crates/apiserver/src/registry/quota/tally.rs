@@ -102,9 +102,14 @@ impl<'a> Tally<'a> {
             for limit in account.limits.iter().filter(|limit| new.is_in(&limit.spec)) {
                 let key = (guard.clone(), limit.name.clone());
                 let mut used = limit.used.clone();
-                [&self.accepted, &charge.sums].iter().filter_map(|sums| sums.get(&key)).for_each(|more| add_amounts(&mut used, more));
+                [&self.accepted, &charge.sums]
+                    .iter()
+                    .filter_map(|sums| sums.get(&key))
+                    .for_each(|more| add_amounts(&mut used, more));
                 deduct(&mut used, freed.entry(key.clone()).or_insert_with(|| self.freed(&guard, limit, asks, writes)));
-                let requested = limit.check(write, &new, old.as_ref(), &used).map_err(|why| refused(forbidden(ask, write, &why)))?;
+                let requested = limit
+                    .check(write, &new, old.as_ref(), &used)
+                    .map_err(|why| refused(forbidden(ask, write, &why)))?;
                 if !requested.is_empty() {
                     add_amounts(charge.sums.entry(key).or_default(), &requested);
                 }
@@ -166,10 +171,16 @@ impl<'a> Tally<'a> {
         let limits = quotas.iter().filter_map(|quota| {
             let quota = quota.decode().downcast::<ResourceQuota>()?;
             let (name, spec) = (quota.name().to_owned(), quota.spec?);
-            let limits_kind = spec.hard.keys().filter_map(|name| quota::kind_of(name)).any(|of| of == target.resource.info);
-            limits_kind.then(|| Limit { name, used: self.ledger.used(caches, target.resource, target.namespace, &spec), spec })
+            let limits_kind =
+                spec.hard.keys().filter_map(|name| quota::kind_of(name)).any(|of| of == target.resource.info);
+            limits_kind.then(|| Limit {
+                name,
+                used: self.ledger.used(caches, target.resource, target.namespace, &spec),
+                spec,
+            })
         });
-        let account = Account { namespace: namespace_condition(target.namespace, namespace.as_ref()), limits: limits.collect() };
+        let account =
+            Account { namespace: namespace_condition(target.namespace, namespace.as_ref()), limits: limits.collect() };
         self.accounts.insert(guard.clone(), account);
         Some(guard)
     }
@@ -182,7 +193,10 @@ impl<'a> Tally<'a> {
     /// What the objects that the group removes have used. The group is atomic, so its own writes may have that.
     fn freed(&self, guard: &str, limit: &Limit, asks: &[Ask<'_>], writes: &[Prepared]) -> Amounts {
         let mut freed = Amounts::new();
-        let removed = asks.iter().zip(writes).filter(|(ask, write)| write.effect == Effect::Removed && guard_key(ask.target()) == guard);
+        let removed = asks
+            .iter()
+            .zip(writes)
+            .filter(|(ask, write)| write.effect == Effect::Removed && guard_key(ask.target()) == guard);
         for usage in removed.filter_map(|(ask, _)| self.stored_usage(ask)) {
             add_amounts(&mut freed, &usage.charged_to(&limit.spec));
         }

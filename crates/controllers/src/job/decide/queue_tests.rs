@@ -55,7 +55,10 @@ fn a_waiting_job_costs_one_write_and_its_clock_starts_at_admission() {
     assert_eq!((plan.writes.len(), plan.deferrable, world.look().writes.len()), (1, true, 0));
     world.wait(300);
     world.grant();
-    assert_eq!((world.held(), world.alive().len(), time::opt(&world.status().start_time)), (Some(2), 2, Some(world.now)));
+    assert_eq!(
+        (world.held(), world.alive().len(), time::opt(&world.status().start_time)),
+        (Some(2), 2, Some(world.now))
+    );
     world.report_all(Phase::Succeeded);
     world.wait(59);
     assert_eq!((world.held(), JobState::of(&world.job)), (Some(1), JobState::Running), "the tail needs less");

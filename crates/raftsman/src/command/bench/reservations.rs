@@ -81,7 +81,8 @@ async fn measure(simulation: &Simulation, args: &ReservationsArgs) -> Result<(),
     for job in &small {
         session.delete(job, "Background").await?;
     }
-    pods.follow_until("the whole-node Jobs had not succeeded", |pods| pods.large_succeeded.len() == submitted.len()).await
+    pods.follow_until("the whole-node Jobs had not succeeded", |pods| pods.large_succeeded.len() == submitted.len())
+        .await
 }
 
 fn job(simulation: &Simulation, args: &ReservationsArgs, name: String, cpu: i64, run_ms: u64) -> Job {

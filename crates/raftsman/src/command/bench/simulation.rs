@@ -84,7 +84,8 @@ pub fn pod_spec(requests: BTreeMap<String, Quantity>) -> PodSpec {
 /// A Job of one Pod that succeeds after `run_ms`.
 pub fn job(metadata: ObjectMeta, pod: PodSpec, run_ms: u64) -> Job {
     let annotations = BTreeMap::from([("raftsman.io/simulate".to_owned(), format!("run={run_ms}ms"))]);
-    let template = PodTemplateSpec { metadata: Some(ObjectMeta { annotations, ..Default::default() }), spec: Some(pod) };
+    let template =
+        PodTemplateSpec { metadata: Some(ObjectMeta { annotations, ..Default::default() }), spec: Some(pod) };
     Job {
         metadata: Some(metadata),
         spec: Some(JobSpec { template: Some(template), ..Default::default() }),

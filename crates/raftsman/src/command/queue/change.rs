@@ -108,7 +108,10 @@ impl Target {
 impl Found {
     fn cluster(&self) -> Result<&ClusterQueue, Failure> {
         self.cluster.as_ref().ok_or_else(|| {
-            Failure::Failed(format!("the queue refers to the ClusterQueue {:?}, which does not exist", self.cluster_name))
+            Failure::Failed(format!(
+                "the queue refers to the ClusterQueue {:?}, which does not exist",
+                self.cluster_name
+            ))
         })
     }
 
@@ -166,7 +169,8 @@ pub async fn update(args: UpdateArgs) -> Result<(), Failure> {
 
 pub async fn hold(args: HoldArgs) -> Result<(), Failure> {
     let found = args.target.find().await?;
-    let (policy, outcome) = if args.drain { (StopPolicy::HoldAndDrain, "draining") } else { (StopPolicy::Hold, "held") };
+    let (policy, outcome) =
+        if args.drain { (StopPolicy::HoldAndDrain, "draining") } else { (StopPolicy::Hold, "held") };
     if args.local {
         report::<LocalQueue>(&args.target.name, found.stop_local(policy).await?, outcome);
     } else {
@@ -197,7 +201,9 @@ pub async fn delete(args: Target) -> Result<(), Failure> {
     let user = others.first().map(|other| format!("queue {} in namespace {}", other.name(), other.namespace()));
     match (&cluster, user) {
         (Some(_), Some(user)) if local.is_none() => {
-            return Err(Failure::Failed(format!("the ClusterQueue {name} is used by {user}; delete that queue instead")));
+            return Err(Failure::Failed(format!(
+                "the ClusterQueue {name} is used by {user}; delete that queue instead"
+            )));
         }
         (Some(_), Some(user)) => eprintln!("The ClusterQueue {name} is kept, because {user} uses it."),
         (Some(cluster), None) => {
@@ -212,7 +218,8 @@ pub async fn delete(args: Target) -> Result<(), Failure> {
     // The queue's status omits the Jobs that are not ready to run.
     let field_selector = format!("status.queue.name={}", local.name());
     let jobs = session.client.list::<Job>(ListOptions { field_selector, ..ListOptions::namespace(&session.namespace) });
-    let jobs = jobs.await.map_err(|error| failure(error).and("the queue is deleted, but Jobs may still wait for it"))?;
+    let jobs =
+        jobs.await.map_err(|error| failure(error).and("the queue is deleted, but Jobs may still wait for it"))?;
     if let waiting @ 1.. = jobs.items.iter().filter_map(api::queue::job_waits_in).count() {
         warn(&[format!("Jobs that still wait for this queue: {waiting}; create it again, or cancel them")]);
     }
@@ -221,7 +228,8 @@ pub async fn delete(args: Target) -> Result<(), Failure> {
 
 pub async fn require(args: RequireArgs) -> Result<(), Failure> {
     let session = args.connection.with_data_dir(args.data_dir.as_deref()).open()?;
-    let queues = session.client.list::<LocalQueue>(ListOptions::namespace(&session.namespace)).await.map_err(failure)?;
+    let queues =
+        session.client.list::<LocalQueue>(ListOptions::namespace(&session.namespace)).await.map_err(failure)?;
     let set = |namespace: &mut Namespace| {
         let labels = &mut namespace.metadata.get_or_insert_default().labels;
         if args.off {

@@ -55,7 +55,11 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     }
     if let Some(shared) = args.cluster_queue.as_ref().filter(|_| objects.cluster.is_none()) {
         session.client.get::<ClusterQueue>("", shared).await.map_err(|error| {
-            if error.is_not_found() { failure(error).and("give a quota, such as --jobs 1, to create it") } else { failure(error) }
+            if error.is_not_found() {
+                failure(error).and("give a quota, such as --jobs 1, to create it")
+            } else {
+                failure(error)
+            }
         })?;
     }
     if args.delivery.dry_run == DryRun::Server {
@@ -122,7 +126,9 @@ impl CreateArgs {
             ClusterQueue { metadata: Some(ObjectMeta { annotations, ..named(name) }), spec: Some(spec), status: None };
         self.settings.apply(&mut queue, &[])?;
         if queue.spec.as_ref().is_some_and(|spec| spec.resource_groups.is_empty() && spec.cohort_name.is_empty()) {
-            delivery::warn(&["the queue has no quota, so it limits nothing; set one with --jobs, --cpu or --gpu".into()]);
+            delivery::warn(&[
+                "the queue has no quota, so it limits nothing; set one with --jobs, --cpu or --gpu".into()
+            ]);
         }
         Ok(queue)
     }
@@ -139,7 +145,8 @@ impl Objects {
     }
 
     fn manifests(&self) -> Vec<Value> {
-        let (flavor, cluster) = (self.flavor.iter().map(delivery::to_value), self.cluster.iter().map(delivery::to_value));
+        let (flavor, cluster) =
+            (self.flavor.iter().map(delivery::to_value), self.cluster.iter().map(delivery::to_value));
         let mut manifests: Vec<Value> = flavor.chain(cluster).chain([delivery::to_value(&self.local)]).collect();
         for fields in manifests.iter_mut().filter_map(Value::as_object_mut) {
             fields.remove("status");

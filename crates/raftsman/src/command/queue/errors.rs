@@ -11,5 +11,7 @@ pub fn failure(error: client::Error) -> Failure {
 }
 
 pub fn no_such_queue(name: &str, namespace: &str) -> Failure {
-    Failure::Failed(format!("queue {name} not found in namespace {namespace}; `raftsman queue list -A` lists all queues"))
+    Failure::Failed(format!(
+        "queue {name} not found in namespace {namespace}; `raftsman queue list -A` lists all queues"
+    ))
 }

@@ -80,7 +80,9 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
             cells.push(usage.clone());
             if wide {
                 let max_length = queue.max_length.map(|length| length.to_string()).unwrap_or_default();
-                cells.extend([&queue.name, &queue.cohort, &queue.weight, &queue.strategy, &max_length].map(|text| or_none(text)));
+                cells.extend(
+                    [&queue.name, &queue.cohort, &queue.weight, &queue.strategy, &max_length].map(|text| or_none(text)),
+                );
             }
             rows.push((or_none(namespace), cells));
         };
@@ -103,7 +105,8 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
 
 /// `cpu 3/8`, or `cpu 3/8 (spot)` for another flavor than the default.
 fn usage(quota: &QueueQuota) -> String {
-    let flavor = if [FLAVOR, ""].contains(&quota.flavor.as_str()) { String::new() } else { format!(" ({})", quota.flavor) };
+    let flavor =
+        if [FLAVOR, ""].contains(&quota.flavor.as_str()) { String::new() } else { format!(" ({})", quota.flavor) };
     format!("{} {}/{}{flavor}", flag_of(&quota.resource), quota.used, quota.nominal)
 }
 
@@ -128,7 +131,8 @@ fn header(queue: &QueueSummary) -> String {
     let locals = queue.local_queues.iter().map(|local| {
         format!("{}/{}{}", local.namespace, local.name, note(if local.state == "Active" { "" } else { &local.state }))
     });
-    let cohort = if queue.cohort.is_empty() { String::new() } else { format!("{} (weight {})", queue.cohort, queue.weight) };
+    let cohort =
+        if queue.cohort.is_empty() { String::new() } else { format!("{} (weight {})", queue.cohort, queue.weight) };
     let mut fields = vec![
         ("Queue:", queue.name.clone()),
         ("State:", format!("{}{}", queue.state, note(&queue.message))),
@@ -138,7 +142,9 @@ fn header(queue: &QueueSummary) -> String {
         ("Max length:", queue.max_length.map(|length| length.to_string()).unwrap_or_default()),
     ];
     for (index, quota) in queue.quotas.iter().enumerate() {
-        let limit = |verb: &str, amount: &str| if amount.is_empty() { String::new() } else { format!(", {verb} up to {amount}") };
+        let limit = |verb: &str, amount: &str| {
+            if amount.is_empty() { String::new() } else { format!(", {verb} up to {amount}") }
+        };
         let limits = limit("borrows", &quota.borrowing_limit) + &limit("lends", &quota.lending_limit);
         fields.push((if index == 0 { "Used/quota:" } else { "" }, usage(quota) + &limits));
     }

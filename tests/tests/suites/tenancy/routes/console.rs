@@ -9,8 +9,9 @@ use crate::tenancy::victim::{Address, NAME, anonymized};
 
 const OBJECTS: [&str; 5] = ["rows/job?", "rows/job?graph=true&", "api/explain?", "api/logs?", "api/download?"];
 const LISTS: [&str; 4] = ["rows/jobs?", "rows/history?", "rows/crons?", "rows/queues?"];
-const ACTIONS: [&str; 12] =
-    ["retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain", "hold", "release"];
+const ACTIONS: [&str; 12] = [
+    "retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain", "hold", "release",
+];
 
 pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
     let reads = OBJECTS.iter().chain(&LISTS).chain(&["rows/nodes?"]).map(|path| ("GET", format!("/ui/{path}")));

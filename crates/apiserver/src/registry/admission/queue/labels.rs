@@ -85,7 +85,8 @@ fn forbidden_changes(meta: &ObjectMeta, old: &ObjectMeta, place: &JobQueueStatus
     let mut errors = validate(meta, "metadata");
     let is_admitted = place.admission.is_some();
     let values = |key: &str| (old.labels.get(key), meta.labels.get(key));
-    let mut forbid = |key: &str, detail: &str| errors.push(Error::forbidden(&Path::new("metadata.labels").key(key), detail));
+    let mut forbid =
+        |key: &str, detail: &str| errors.push(Error::forbidden(&Path::new("metadata.labels").key(key), detail));
     match placement::label(meta) {
         None => forbid(QUEUE_LABEL, "may not be removed from a queued workload; name another queue, or recreate it"),
         Some(name) if name != place.name && is_admitted => forbid(QUEUE_LABEL, WHILE_ADMITTED),

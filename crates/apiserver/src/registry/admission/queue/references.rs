@@ -24,7 +24,8 @@ pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Ef
     } else if let Some(spec) = object.downcast_ref::<LocalQueue>().and_then(|queue| queue.spec.as_ref()) {
         if cache::<ClusterQueue>(request).get(&spec.cluster_queue).is_none() {
             let name = &spec.cluster_queue;
-            let warning = format!("spec.clusterQueue: ClusterQueue {name:?} does not exist; Jobs wait until it is created");
+            let warning =
+                format!("spec.clusterQueue: ClusterQueue {name:?} does not exist; Jobs wait until it is created");
             warn(warning, effects);
         }
     } else if let Some(job) = object.downcast_ref::<Job>().filter(|_| request.old.is_none()) {
@@ -48,8 +49,9 @@ fn warn_of_flavors(request: &Request<'_>, groups: &[ResourceGroup], consequence:
     let missing: BTreeSet<&str> = names.filter(|name| cache::<ResourceFlavor>(request).get(name).is_none()).collect();
     let Some(first) = missing.first() else { return };
     let others = if missing.len() > 1 { format!(", nor do {} more", missing.len() - 1) } else { String::new() };
-    let warning =
-        format!("spec.resourceGroups: ResourceFlavor {first:?} does not exist{others}; {consequence} until it is created");
+    let warning = format!(
+        "spec.resourceGroups: ResourceFlavor {first:?} does not exist{others}; {consequence} until it is created"
+    );
     warn(warning, effects);
 }
 
@@ -80,7 +82,10 @@ fn check_cron_job(request: &Request<'_>, cron_job: &CronJob, effects: &mut Effec
         if placement::is_required(request) {
             let namespace = request.target.namespace;
             let advice = placement::advice();
-            warn(format!("{AT}: every run will be rejected, because namespace {namespace} requires a queue{advice}"), effects);
+            warn(
+                format!("{AT}: every run will be rejected, because namespace {namespace} requires a queue{advice}"),
+                effects,
+            );
         }
         return Ok(());
     }
@@ -95,6 +100,7 @@ fn check_namespace(request: &Request<'_>, meta: &ObjectMeta) -> Result<(), Statu
     const VALUES: [&str; 2] = ["true", "false"];
     let old = request.old.and_then(|old| old.metadata().labels.get(REQUIRE_QUEUE));
     let value = meta.labels.get(REQUIRE_QUEUE).filter(|value| Some(*value) != old && !VALUES.contains(&value.as_str()));
-    let error = value.map(|value| Error::not_supported(&Path::new("metadata.labels").key(REQUIRE_QUEUE), value, &VALUES));
+    let error =
+        value.map(|value| Error::not_supported(&Path::new("metadata.labels").key(REQUIRE_QUEUE), value, &VALUES));
     labels::reject(request, &Vec::from_iter(error))
 }
