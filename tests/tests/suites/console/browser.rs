@@ -13,5 +13,5 @@ fn the_console_works_in_chromium() {
     let output = command.output().unwrap();
     let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("{report}");
-    assert!(output.status.success() && report.contains("pass 7"), "the browser tests failed");
+    assert!(output.status.success() && report.contains("pass 8"), "the browser tests failed");
 }
