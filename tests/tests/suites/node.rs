@@ -198,9 +198,12 @@ fn top_shows_what_is_in_use() {
             _ => Err(table.to_string()),
         }
     });
-    let one = client.kubectl(&["top", "pod", "busy", "--containers", "--no-headers"]).ok();
+    // An agent that is short of CPU can miss the server's deadline.
+    let output = |ran: tests::process::Ran| if ran.code == Some(0) { Ok(ran.stdout) } else { Err(ran.to_string()) };
+    let one =
+        eventually(seconds(60), || output(client.kubectl(&["top", "pod", "busy", "--containers", "--no-headers"])));
     assert!(one.split_whitespace().take(2).eq(["busy", "main"]), "{one}");
-    let nodes = client.kubectl_anywhere(&["top", "nodes", "--no-headers"]).ok();
+    let nodes = eventually(seconds(60), || output(client.kubectl_anywhere(&["top", "nodes", "--no-headers"])));
     let row: Vec<&str> = nodes.split_whitespace().collect();
     assert!(number(row[1]) > 20 && number(row[3]) > 10 && row[4].ends_with('%'), "{nodes}");
     let missing = client.kubectl(&["top", "pod", "none"]).fails(1);

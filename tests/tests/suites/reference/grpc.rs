@@ -174,6 +174,10 @@ impl Names<'_> {
     fn field(&self, field: &FieldDescriptor) -> String {
         let (name, value) = match field.kind() {
             Kind::Message(message) if Some(message.name()) == self.kind => ("kind", self.reference(&message)),
+            Kind::Message(entry) if field.is_map() => {
+                let (key, value) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+                (field.name(), format!("`map<{key:?}, {value:?}>`"))
+            }
             Kind::Message(message) => (field.name(), self.reference(&message)),
             scalar => (field.name(), format!("`{scalar:?}`")),
         };
@@ -188,7 +192,7 @@ impl Names<'_> {
 
 /// Adds the message and those nested in its fields, each once, unless they are Kubernetes'.
 fn collect(message: MessageDescriptor, found: &mut Vec<MessageDescriptor>) {
-    if message.package_name() == PACKAGE && !found.contains(&message) {
+    if message.package_name() == PACKAGE && !message.is_map_entry() && !found.contains(&message) {
         found.push(message.clone());
         for nested in message.fields().filter_map(|field| field.kind().as_message().cloned()) {
             collect(nested, found);
