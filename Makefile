@@ -71,17 +71,20 @@ demo: rocksdb
 	@scripts/demo.sh "$(TARGET)/debug/raftsman"
 
 # All commands name the whole workspace, so that they share what they compile. The suites start the binaries, so these
-# are built first; they begin all at once and take turns (tests/src/turn.rs). The Docker suite runs alone: its six daemons
-# share one cgroup, which gets no more CPU time than each container of any other test.
+# are built first; they begin all at once and take turns (tests/src/turn.rs). The Docker suite runs apart, while the
+# unit tests compile: its six daemons share one cgroup, which gets no more CPU time than each container of any other test.
+# The pause lets it pass cargo's build lock first.
 test: rocksdb peers
 	@scripts/needs.sh test
 	@scripts/python.sh
 	@scripts/promtool.sh
 	scripts/console.sh unit
 	cargo build --locked --workspace --bins
+	cargo test --locked --workspace --test suites --no-run
+	cargo test --locked --workspace --test suites -- docker:: & docker=$$!; sleep 5; \
+	  built=0; cargo test --locked --workspace --tests --no-run || built=$$?; wait $$docker; exit $$built
 	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests
 	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites -- --skip docker::
-	cargo test --locked --workspace --test suites -- docker::
 
 test-install: dist
 	tests/install/run.sh dist
