@@ -198,10 +198,6 @@ impl Pending {
         self.pods(id).next()
     }
 
-    pub fn queue_len(&self, id: QueueId) -> usize {
-        self.queue(id).map_or(0, |queue| queue.pods.len())
-    }
-
     /// The queues with their heads, in order, from a rank or from the first.
     pub fn heads(&self, from: Option<Rank>) -> impl Iterator<Item = (QueueId, &WaitingPod)> {
         let from = from.unwrap_or((Reverse(i32::MAX), i64::MIN, 0));

@@ -128,7 +128,7 @@ proptest! {
         prop_assert_eq!(observe(&mut world.cluster, &pods), before);
     }
 
-    /// Parking loses no opportunity: whoever still waits after a pass fits nowhere.
+    /// Parking skips no placement: a Pod that is still pending after a pass fits no node.
     #[test]
     fn no_parked_pod_fits(
         count in 1..4_usize,

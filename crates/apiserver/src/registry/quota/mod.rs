@@ -74,7 +74,7 @@ mod tests {
 
     /// The feed applies a revision kind by kind.
     #[test]
-    fn whoever_sees_the_touched_namespace_sees_its_limits() {
+    fn a_reader_of_the_touched_namespace_sees_its_limits() {
         let namespaces = crate::strategy::namespaces().index;
         assert!(resource_of::<ResourceQuota>().index < namespaces && resource_of::<LimitRange>().index < namespaces);
     }
