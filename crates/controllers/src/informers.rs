@@ -20,7 +20,7 @@ use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_version::ClusterVersion;
-use crate::job;
+use crate::job_indices;
 use crate::job_view::JobView;
 use crate::object_view::{ObjectView, View};
 use crate::packed::PackedCronJob;
@@ -76,8 +76,8 @@ impl Informers {
         let pods = pods
             .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
         let pods = pods.index(ADDRESSED, |pod| pod.address.iter().map(|_| pod.namespace.clone()).collect());
-        let pods = start.informer(job::indexed_pods(storage_informers::pods(pods)));
-        let jobs = start.informer(job::indexed_jobs(Builder::<Job, JobView>::of(JobView::of)));
+        let pods = start.informer(job_indices::indexed_pods(storage_informers::pods(pods)));
+        let jobs = start.informer(job_indices::indexed_jobs(Builder::<Job, JobView>::of(JobView::of)));
         let cron_jobs = Builder::of_kind(CronJob::INFO, PackedCronJob::new);
         let cron_jobs = start.informer(cron_jobs.index(AWAITING, |cron_job| cron_job.awaits.to_vec()));
         let nodes = start.informer(Builder::<Node, Node>::whole());

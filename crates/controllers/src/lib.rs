@@ -19,6 +19,7 @@ pub mod footing;
 pub mod garbage;
 pub mod informers;
 pub mod job;
+mod job_indices;
 pub mod job_view;
 mod metrics;
 pub mod namespace;

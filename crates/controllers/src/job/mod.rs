@@ -24,7 +24,6 @@ use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
 use client::{EventDraft, WorkQueue};
 
 pub use decide::{Snapshot, decide};
-pub use observe::{indexed_jobs, indexed_pods};
 
 use crate::directives::Directives;
 use crate::driver::Controller;

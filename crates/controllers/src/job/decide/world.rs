@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::directives::Directive;
 use crate::job::decide::{Limits, NodeProblems, Snapshot, decide};
-use crate::job::observe::{failed_by_job, pods_by_job};
+use crate::job_indices::{failed_by_job, pods_by_job};
 use crate::plan::Plan;
 use crate::pod_view::{Phase, PodView};
 use crate::rejected::Rejected;
