@@ -156,5 +156,23 @@ pub fn check_pods<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, po
     tightest.map_or(Ok(()), Err)
 }
 
+/// Part of every message of [`too_small_for_gang`].
+pub const REQUESTED_BY_GANG: &str = "requested by the whole gang";
+
+/// Why `pods` Pods that must start together would not fit the quotas even in an empty namespace.
+pub fn too_small_for_gang<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, pods: usize) -> Option<String> {
+    let (usage, pods) = (Usage::of_pod(admitted, false), i64::try_from(pods).ok()?);
+    quotas.iter().map(Borrow::borrow).find_map(|quota: &ResourceQuota| {
+        let spec = quota.spec.as_ref().filter(|spec| usage.is_in(spec))?;
+        let all = usage.charged_to(spec).into_iter().map(|(name, amount)| (name, amount.times(pods))).collect();
+        let Err(Rejection::Exceeded { quota, requested, limited, .. }) =
+            check(quota.name(), spec, &Amounts::new(), &all)
+        else {
+            return None;
+        };
+        Some(format!("exceeded quota: {quota}, {REQUESTED_BY_GANG}: {requested}, limited: {limited}"))
+    })
+}
+
 #[cfg(test)]
 mod tests;

@@ -329,6 +329,11 @@ fn creation_step(job: &Job, message: &str) -> String {
     let (name, namespace) = (job.name(), job.namespace());
     if let Some(account) = missing(message, "serviceaccount") {
         format!("Create the ServiceAccount: `kubectl create serviceaccount {account} -n {namespace}`.")
+    } else if message.contains(crate::quota::REQUESTED_BY_GANG) {
+        format!(
+            "The gang is larger than the whole ResourceQuota. Have an administrator raise it (see `kubectl describe \
+             quota -n {namespace}`), or make the gang or its requests smaller {RESUBMIT}."
+        )
     } else if message.contains("exceeded quota") {
         format!(
             "It continues when other Pods of the namespace end, or an administrator raises the ResourceQuota. If it \

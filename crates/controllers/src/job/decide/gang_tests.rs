@@ -98,6 +98,20 @@ fn a_preempted_pod_outside_a_gang_fails_even_if_it_exits_0() {
 }
 
 #[test]
+fn a_gang_larger_than_the_resource_quota_is_not_told_to_wait() {
+    let why = |hard: i32, used: i32| {
+        let mut world = gang(json!({"parallelism": 8, "completions": 8}));
+        world.pod_quota(hard, used);
+        world.settle();
+        api::why::of(&world.job, world.now)
+    };
+    let never = why(4, 1);
+    assert!(never.line.ends_with("requested by the whole gang: pods=8, limited: pods=4"), "{never:?}");
+    assert!(never.next_step.starts_with("The gang is larger than the whole ResourceQuota"), "{never:?}");
+    assert!(why(8, 1).next_step.starts_with("It continues when other Pods"));
+}
+
+#[test]
 fn a_gang_takes_all_of_its_resource_quota_or_none() {
     let mut world = gang(json!({"parallelism": 150, "completions": 150}));
     world.pod_quota(200, 0);

@@ -62,7 +62,12 @@ pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
 
 /// What keeps so many Pods from being created together. Arranges for the Job to be reconciled when that may have changed.
 pub(super) fn obstacle(turn: &mut Turn<'_>, pods: usize) -> Option<Obstacle> {
-    if let Some(shortage) = shortage(turn, pods) {
+    if let Some(mut shortage) = shortage(turn, pods) {
+        let gang = pod_spec(turn).filter(|_| pods > 1 && !shortage.resource.is_empty());
+        if let Some(message) = gang.and_then(|spec| quota::too_small_for_gang(&turn.snapshot.limits.quotas, spec, pods))
+        {
+            shortage.message = message;
+        }
         turn.needs.quota = Some((shortage.clone(), pods));
         return Some(Obstacle::Quota(shortage));
     }
