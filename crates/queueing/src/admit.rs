@@ -199,9 +199,9 @@ impl Engine {
         for victim in victims {
             // The preemptor may belong to another tenant, so only its queue is named.
             let message = if self.holders[&victim].admitted.cluster_queue == name {
-                format!("preempted for a workload that ranks higher in ClusterQueue {name}")
+                format!("a workload that ranks higher in ClusterQueue {name} needs the quota")
             } else {
-                format!("preempted to return borrowed quota to ClusterQueue {name}")
+                format!("ClusterQueue {name} reclaims the quota that it has lent")
             };
             self.evict(&victim, Notice::new(reason::PREEMPTED, message), Some(name.clone()));
         }

@@ -40,5 +40,5 @@ pub fn bare_pods_wait_for_quota(client: &Client) {
     urgent["metadata"]["labels"]["kueue.x-k8s.io/priority-class"] = json!("high");
     client.create(&urgent);
     wait_reason(client, "urgent", "QuotaReserved", "QuotaReserved");
-    client.wait_for_event("last", "preempted for a workload that ranks higher");
+    client.wait_for_event("last", "a workload that ranks higher");
 }
