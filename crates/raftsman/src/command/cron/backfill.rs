@@ -18,6 +18,8 @@ use crate::failure::Failure;
 
 /// Runs of one command.
 const RUNS_MAX: usize = 1_000;
+/// Finished runs may have been deleted by then, and would run again without the flag.
+const CONTINUE: &str = "to create the remaining runs, repeat the command with --skip-succeeded";
 
 #[derive(Debug, Args)]
 pub struct BackfillArgs {
@@ -88,7 +90,7 @@ async fn backfill(target: &Target<CronJob>, args: &BackfillArgs, report: &mut Re
                 eprintln!("{exists}");
                 continue;
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(Failure::from(error).and(CONTINUE)),
         }
         if repeats {
             eprintln!("Warning: {name} repeats a run that has succeeded; --skip-succeeded leaves those out");
