@@ -36,8 +36,9 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let mut command = path::expand_in(hide_environment(cli::command()));
     let args = leading::move_behind_verb(&command, &args).map_err(|error| Failure::Usage(error.to_string()))?;
     let mut warnings = Vec::new();
-    // This parse only looks for the file. The real one reports the errors.
-    let given = command.clone().ignore_errors(true).try_get_matches_from(&args).ok();
+    // This parse only looks for the file. The real one reports the errors. Clients skip it, because the copy takes milliseconds.
+    let may_have_file = args.iter().any(|word| command.find_subcommand(word).is_some_and(reads_file));
+    let given = may_have_file.then(|| command.clone().ignore_errors(true).try_get_matches_from(&args).ok()).flatten();
     if let Some((daemon, given)) = given.as_ref().and_then(ArgMatches::subcommand)
         && let Ok(Some(path)) = given.try_get_one::<PathBuf>("config")
     {
@@ -45,6 +46,10 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     }
     let cli = command.try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
     Ok(Cli { warnings, ..cli.map_err(|error| Failure::Clap(Box::new(error)))? })
+}
+
+fn reads_file(subcommand: &Command) -> bool {
+    subcommand.get_arguments().any(|arg| arg.get_id() == "config")
 }
 
 /// Makes `--help` name environment variables without their values, which may hold credentials.
@@ -88,7 +93,7 @@ fn with_file(
 
 /// Splits the settings into those for `daemon` and warnings about the others.
 fn select(command: &Command, daemon: &str, file: File) -> Result<(Vec<Setting>, Vec<Error>), Error> {
-    let daemons = || command.get_subcommands().filter(|sub| sub.get_arguments().any(|arg| arg.get_id() == "config"));
+    let daemons = || command.get_subcommands().filter(|sub| reads_file(sub));
     let names = || daemons().map(Command::get_name);
     if let Some((name, line)) = file.sections.iter().find(|(name, _)| !names().any(|known| known == name)) {
         let message = format!("unknown section [{name}]; the sections are {}", names().collect::<Vec<_>>().join(", "));
