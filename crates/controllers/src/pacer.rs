@@ -8,8 +8,10 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_millis(5);
 /// After a pause, the writes of this much time pass at once.
 const BURST: Duration = Duration::from_secs(1);
-/// Postponed keys return at half the rate, so that a new key need not wait behind them.
-const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// Postponed keys return at half the rate, so that a new key need not wait behind them. This many return together, and so
+/// share a Commit and its disk sync.
+const RETRY_KEYS: usize = 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// A token bucket.
@@ -17,8 +19,8 @@ const DELAY_MAX: Duration = Duration::from_secs(300);
 pub(crate) struct Pacer {
     /// When the bucket is full again.
     full_at: Option<Instant>,
-    /// When the latest postponed key returns.
-    last_retry: Option<Instant>,
+    /// When the latest postponed keys return, and how many they are.
+    last_retry: Option<(Instant, usize)>,
 }
 
 impl Pacer {
@@ -30,8 +32,11 @@ impl Pacer {
             self.full_at = Some(full_at);
             return None;
         }
-        let retry = (not_past(self.last_retry) + RETRY_INTERVAL).min(now + DELAY_MAX);
-        self.last_retry = Some(retry);
+        let (retry, keys) = match self.last_retry.filter(|(at, _)| *at > now) {
+            Some((at, keys)) if keys < RETRY_KEYS => (at, keys + 1),
+            last => ((not_past(last.map(|(at, _)| at)) + RETRY_INTERVAL).min(now + DELAY_MAX), 1),
+        };
+        self.last_retry = Some((retry, keys));
         Some(retry - now)
     }
 }
@@ -45,6 +50,7 @@ mod tests {
         let (mut pacer, start) = (Pacer::default(), Instant::now());
         let delays: Vec<Duration> = (0..30_000).filter_map(|_| pacer.delay(start)).collect();
         assert_eq!(delays.len(), 29_800);
+        assert_eq!(delays.chunk_by(Duration::eq).count(), 1490, "they return in groups");
         for (number, delay) in delays.into_iter().enumerate() {
             assert_eq!(pacer.delay(start + delay), None, "each key is postponed once");
             if number % 100 == 99 {
