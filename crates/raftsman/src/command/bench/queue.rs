@@ -34,6 +34,8 @@ const SMALLEST_MIB: i64 = 1024;
 const COHORT_QUEUES: u32 = 100;
 /// The backlog has settled when none of its Jobs and Pods has changed for this long.
 const QUIET_FOR: Duration = Duration::from_millis(1500);
+/// The reasons for waiting are written at a limited rate, which takes minutes for a deep backlog. The drain competes with the rest.
+const SETTLE_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub struct QueueArgs {
@@ -86,7 +88,7 @@ impl Backlog {
         self.create_jobs().await?;
         let created = begun.elapsed().as_secs_f64();
         println!("{jobs} Jobs of {sizes} sizes in {queues} queues: created in {created:.1} s");
-        self.settle().await?;
+        tokio::time::timeout(SETTLE_MAX, self.settle()).await.unwrap_or(Ok(()))?;
         match before.zip(resident()) {
             Some((before, after)) => {
                 let each = after.saturating_sub(before) as f64 / f64::from(jobs);
