@@ -54,6 +54,7 @@ pub fn summary_json(queue: &QueueSummary) -> Value {
             "state": local.state,
             "admitted": local.admitted,
             "waiting": local.waiting,
+            "notReady": local.not_ready,
         })
     });
     json!({
@@ -68,6 +69,7 @@ pub fn summary_json(queue: &QueueSummary) -> Value {
         "quotas": quotas.collect::<Value>(),
         "admitted": queue.admitted,
         "waiting": queue.waiting,
+        "notReady": queue.not_ready,
         "localQueues": local_queues.collect::<Value>(),
         "created": rfc3339(&queue.created),
     })
@@ -79,8 +81,10 @@ pub fn details_json(details: &QueueDetails) -> Value {
         "queue": details.queue.as_ref().map(summary_json),
         "admitted": entries_json(&details.admitted),
         "waiting": entries_json(&details.waiting),
+        "notReady": entries_json(&details.not_ready),
         "admittedHidden": details.admitted_hidden,
         "waitingHidden": details.waiting_hidden,
+        "notReadyHidden": details.not_ready_hidden,
     })
 }
 

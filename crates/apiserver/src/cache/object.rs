@@ -36,7 +36,7 @@ pub struct CachedObject {
     waits_in: Option<Box<str>>,
     queued: Option<Arc<Queued>>,
     /// The sequence number of a queued Job or Pod; otherwise 0.
-    pub(super) sequence: i64,
+    pub(crate) sequence: i64,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
     json: Mutex<Weak<Vec<u8>>>,

@@ -15,6 +15,7 @@ use queueing::{Engine, Explanation, Id, Notice, Waiting, Workload, reason};
 use super::forecast::{Basis, Estimate, Forecast, Subject, expected_end};
 use super::run_times::{RunTimes, Runs};
 use super::snapshot::{Holder, Member, Snapshot, all};
+use crate::cache::CachedObject;
 use crate::object::AnyObject;
 use crate::registry::Registry;
 
@@ -25,6 +26,7 @@ const COHORT_HORIZON: usize = 5000;
 const HORIZON_MIN: usize = 5;
 /// Bytes of an entry's message. With it, the largest response stays within gRPC's 4 MiB.
 const MESSAGE_MAX: usize = 500;
+const POD_NOT_READY: (&str, &str) = ("SchedulingGated", "has another scheduling gate");
 
 pub(super) struct Outlook<'a> {
     registry: &'a Registry,
@@ -156,6 +158,19 @@ impl<'a> Outlook<'a> {
             expected_end: self.ends.get(id).map(Estimate::to_message),
             ..entry(&object, split_key(&admitted.local_queue).1, requests, admitted.count)
         }
+    }
+}
+
+/// The entry of a Job or Pod that is in a queue, but asks for no quota.
+pub(super) fn not_ready_entry(cached: &CachedObject, now: Instant) -> QueueEntry {
+    let object = cached.decode();
+    let why = object.downcast_ref::<Job>().map(|job| api::why::of(job, now));
+    let (reason, line) = why.as_ref().map_or(POD_NOT_READY, |why| (&why.reason, &why.line));
+    QueueEntry {
+        since: object.metadata().creation_timestamp,
+        reason: reason.to_owned(),
+        message: text::line(line, MESSAGE_MAX),
+        ..entry(&object, split_key(cached.waits_in().unwrap_or_default()).1, std::iter::empty(), 0)
     }
 }
 

@@ -10,7 +10,7 @@ use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 use proto::raftsman_v1::{LocalQueueSummary, QueueDetails, QueueQuota, QueueSummary};
 use queueing::{Engine, Usage};
 
-use super::outlook::{Outlook, count};
+use super::outlook::{Outlook, count, not_ready_entry};
 use super::reader::Reader;
 use super::snapshot::{Local, Snapshot};
 use crate::context::RequestContext;
@@ -47,8 +47,8 @@ pub(crate) fn list(
     Ok(visible.iter().map(|(name, locals)| summary(&snapshot, &engine, name, locals)).collect())
 }
 
-/// The ClusterQueue of the LocalQueue `name` in `namespace`, or else the one of that name, with up to `limit` admitted and
-/// `limit` waiting workloads.
+/// The ClusterQueue of the LocalQueue `name` in `namespace`, or else the one of that name, with up to `limit` workloads in
+/// each list.
 ///
 /// # Errors
 /// 403 if the caller may not get that LocalQueue. 404 if there is no such queue, or the caller may not see it.
@@ -80,7 +80,11 @@ pub(crate) fn details(
     let holders: Vec<_> = snapshot.holders(cluster_queue).iter().filter(|it| reader.may_read(&it.object)).collect();
     let waiting: Vec<_> =
         (1..).zip(snapshot.waiting(cluster_queue)).filter(|(_, it)| reader.may_read(&it.object)).collect();
+    let mut not_ready: Vec<_> = snapshot.not_ready(cluster_queue).iter().filter(|it| reader.may_read(it)).collect();
+    not_ready.sort_by_key(|object| object.sequence);
     Ok(QueueDetails {
+        not_ready: not_ready.iter().take(limit).map(|object| not_ready_entry(object, ctx.now)).collect(),
+        not_ready_hidden: queue.not_ready - count(not_ready.len()),
         admitted: holders.iter().take(limit).map(|holder| outlook.holder_entry(holder)).collect(),
         waiting: waiting.iter().take(limit).filter_map(|(position, it)| outlook.waiting_entry(it, *position)).collect(),
         admitted_hidden: queue.admitted - count(holders.len()),
@@ -98,17 +102,19 @@ fn state(stop_policy: Option<&str>) -> &'static str {
 }
 
 fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) -> QueueSummary {
-    let local = |Local { queue, waiting }: &&Local| LocalQueueSummary {
+    let local = |Local { queue, waiting, not_ready }: &&Local| LocalQueueSummary {
         namespace: queue.namespace().to_owned(),
         name: queue.name().to_owned(),
         state: state(queue.spec.as_ref().and_then(|spec| spec.stop_policy.as_deref())).to_owned(),
         admitted: engine.local_report(queue.namespace(), queue.name()).map_or(0, |report| count(report.admitted)),
         waiting: count(*waiting),
+        not_ready: count(*not_ready),
     };
     let counted = QueueSummary {
         name: name.to_owned(),
         admitted: count(snapshot.holders(name).len()),
         waiting: count(snapshot.waiting_count(name)),
+        not_ready: count(snapshot.not_ready(name).len()),
         local_queues: locals.iter().map(local).collect(),
         ..QueueSummary::default()
     };

@@ -44,11 +44,13 @@ struct Workloads {
     /// Made on first use: most requests look at one queue, or only count.
     in_order: OnceLock<Vec<Member>>,
     holders: Vec<Holder>,
+    not_ready: Vec<Arc<CachedObject>>,
 }
 
 pub(super) struct Local {
     pub queue: LocalQueue,
     pub waiting: usize,
+    pub not_ready: usize,
 }
 
 impl Local {
@@ -72,7 +74,7 @@ pub(super) fn all<K: Kind>(caches: &Caches, namespace: &str) -> impl Iterator<It
 
 impl Snapshot {
     pub fn take(caches: &Caches) -> Snapshot {
-        let local = |queue: LocalQueue| (queue.key(), Local { queue, waiting: 0 });
+        let local = |queue: LocalQueue| (queue.key(), Local { queue, waiting: 0, not_ready: 0 });
         let mut snapshot = Snapshot {
             cluster_queues: all::<ClusterQueue>(caches, "").map(|queue| (queue.name().to_owned(), queue)).collect(),
             local_queues: all(caches, "").map(local).collect(),
@@ -93,7 +95,7 @@ impl Snapshot {
                     snapshot.add(Holder { id: uid.clone(), admitted: (**admitted).clone(), object: object.clone() });
                 }
                 Some(Queued::Charged { job_uid }) => charged.entry(job_uid.clone()).or_default().push(object.clone()),
-                None => {}
+                None => snapshot.add_if_not_ready(object),
             }
         }
         charged.into_iter().filter_map(|(uid, pods)| remains(uid, &pods)).for_each(|holder| snapshot.add(holder));
@@ -110,6 +112,12 @@ impl Snapshot {
 
     fn add(&mut self, holder: Holder) {
         self.workloads.entry(holder.admitted.cluster_queue.to_string()).or_default().holders.push(holder);
+    }
+
+    fn add_if_not_ready(&mut self, object: &Arc<CachedObject>) {
+        let Some(local) = object.waits_in().and_then(|key| self.local_queues.get_mut(key)) else { return };
+        local.not_ready += 1;
+        self.workloads.entry(local.cluster_queue().to_owned()).or_default().not_ready.push(object.clone());
     }
 
     /// `None` if there is no such LocalQueue.
@@ -129,6 +137,11 @@ impl Snapshot {
 
     pub(super) fn waiting_count(&self, cluster_queue: &str) -> usize {
         self.workloads.get(cluster_queue).map_or(0, |workloads| workloads.waiting.len())
+    }
+
+    /// The Jobs and Pods that are in the queue, but ask for no quota now.
+    pub(super) fn not_ready(&self, cluster_queue: &str) -> &[Arc<CachedObject>] {
+        self.workloads.get(cluster_queue).map_or(&[], |workloads| &workloads.not_ready)
     }
 
     /// In order of admission.

@@ -53,7 +53,8 @@ pub fn tenants_see_positions_and_only_their_own_names(admin: &Client) {
         [cluster_queue("shared", "any", "100m"), cluster_queue("secret", "any", "1"), local_queue("secret", "shared")];
     create(&other, &[&queues[..], &[job("secret-holder", "secret", "100m", deadline(7200))]].concat());
     let started = unix(&other.wait_for_job("secret-holder", "Admitted", seconds(120))["status"]["startTime"]);
-    create(&other, &[job("secret-first", "secret", "100m", deadline(600))]);
+    let suspended = job("secret-suspended", "secret", "100m", json!({"suspend": true}));
+    create(&other, &[job("secret-first", "secret", "100m", deadline(600)), suspended]);
     let mut urgent = job("urgent", "q", "100m", deadline(60));
     urgent["spec"]["template"]["spec"]["priority"] = json!(5);
     let [mine, last] = ["mine", "last"].map(|name| job(name, "q", "100m", json!({})));
@@ -91,6 +92,10 @@ fn a_viewer_learns_counts_but_no_other_names(own: &Client) {
     assert_eq!(each(&shown["waiting"], "/position"), json!([1, 3, 4]));
     assert_eq!([&shown["admittedHidden"], &shown["waitingHidden"], &shown["queue"]["waiting"]], [1, 1, 4]);
     assert_eq!(shown["queue"]["quotas"][0]["used"], "100m");
+    assert_eq!(each(&shown["notReady"], "/reason"), json!(["WaitingForDependencies"]));
+    let counts = [&shown["notReadyHidden"], &shown["queue"]["notReady"], &shown["queue"]["localQueues"][0]["notReady"]];
+    assert_eq!(counts, [1, 2, 1]);
+    has(&viewer.raftsman("queue show q").ok(), "Not ready: 2, of which you may not read 1\nNAME     AGE");
     let listed = viewer.raftsman("queue list -A -o json").ok();
     has(&listed, "shared");
     let console = ["queues?", "queue?name=shared&", "jobs?", "job?ns=own&name=mine&"];

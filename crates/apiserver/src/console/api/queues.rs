@@ -73,6 +73,7 @@ fn row(call: &Call, queue: &QueueSummary) -> Value {
         "quotas": queue.quotas.iter().map(quota).collect::<Value>(),
         "admitted": queue.admitted,
         "waiting": queue.waiting,
+        "notReady": queue.not_ready,
         "localQueueCount": queue.local_queues.len(),
         "localQueues": locals.collect::<Value>(),
         "actions": match state(&queue.state) {

@@ -378,6 +378,8 @@ export interface QueueRow {
   quotas: Quota[];
   admitted: number;
   waiting: number;
+  /** Its Jobs that ask for no quota now, for example because they are suspended. */
+  notReady: number;
   /** The number of its LocalQueues that the caller may see, and the first 10 of them. */
   localQueueCount: number;
   localQueues: { ns: string; name: string; state: QueueState }[];

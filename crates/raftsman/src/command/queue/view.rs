@@ -35,7 +35,7 @@ pub struct ShowArgs {
     /// A LocalQueue of the namespace, or else a ClusterQueue
     #[arg(value_parser = name::parse::<LocalQueue>)]
     name: String,
-    /// Show at most N running and N waiting Jobs
+    /// Show at most N Jobs in each list
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
     #[command(flatten)]
@@ -70,11 +70,11 @@ fn or_none(text: &str) -> String {
 /// One row for each LocalQueue, because that is the name that Jobs give. The quota is its ClusterQueue's.
 fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
     let more: &[&str] = if wide { &["CLUSTERQUEUE", "COHORT", "WEIGHT", "ORDER", "MAX LENGTH"] } else { &[] };
-    let mut table = Table::new(&[&["NAME", "STATE", "RUNNING", "WAITING", "USED/QUOTA"], more].concat());
+    let mut table = Table::new(&[&["NAME", "STATE", "RUNNING", "WAITING", "NOT READY", "USED/QUOTA"], more].concat());
     let mut rows = Vec::new();
     for queue in queues {
         let usage = or_none(&queue.quotas.iter().map(usage).collect::<Vec<_>>().join(", "));
-        let mut row = |namespace: &str, name: &str, state: &str, counts: [i32; 2]| {
+        let mut row = |namespace: &str, name: &str, state: &str, counts: [i32; 3]| {
             let mut cells = vec![name.to_owned(), state.to_owned()];
             cells.extend(counts.map(|count| count.to_string()));
             cells.push(usage.clone());
@@ -87,11 +87,11 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
             rows.push((or_none(namespace), cells));
         };
         if queue.local_queues.is_empty() {
-            row("", &queue.name, &queue.state, [queue.admitted, queue.waiting]);
+            row("", &queue.name, &queue.state, [queue.admitted, queue.waiting, queue.not_ready]);
         }
         for local in &queue.local_queues {
             let state = if queue.state == "Active" { &local.state } else { &queue.state };
-            row(&local.namespace, &local.name, state, [local.admitted, local.waiting]);
+            row(&local.namespace, &local.name, state, [local.admitted, local.waiting, local.not_ready]);
         }
     }
     rows.sort();
@@ -153,15 +153,19 @@ fn header(queue: &QueueSummary) -> String {
 }
 
 fn entries(queue: &QueueSummary, details: &QueueDetails, namespace: &str, now: Instant) -> String {
-    let cells = |entry: &QueueEntry, estimate: &Option<QueueEstimate>| {
+    let name = |entry: &QueueEntry| {
         let prefix = if entry.namespace == namespace { String::new() } else { format!("{}/", entry.namespace) };
         let kind = if entry.kind == "Job" { "" } else { " (Pod)" };
+        format!("{prefix}{}{kind}", entry.name)
+    };
+    let age = |entry: &QueueEntry| time::opt(&entry.since).map(|since| human(now - since)).unwrap_or_default();
+    let cells = |entry: &QueueEntry, estimate: &Option<QueueEstimate>| {
         vec![
-            format!("{prefix}{}{kind}", entry.name),
+            name(entry),
             entry.priority.to_string(),
             entry.pods.to_string(),
             or_none(&queue_text::amounts(&entry.requests)),
-            time::opt(&entry.since).map(|since| human(now - since)).unwrap_or_default(),
+            age(entry),
             estimate.as_ref().map_or("<unknown>".to_owned(), |estimate| queue_text::when(estimate, now)),
             entry.reason.clone(),
         ]
@@ -171,8 +175,14 @@ fn entries(queue: &QueueSummary, details: &QueueDetails, namespace: &str, now: I
     let mut waiting = Table::new(&["NAME", "PRIORITY", "PODS", "REQUESTS", "WAITING", "EXPECTED START", "REASON"]);
     details.waiting.iter().for_each(|entry| waiting.row(cells(entry, &entry.expected_start)));
     waiting.prepend_column("POSITION", details.waiting.iter().map(|entry| entry.position.to_string()));
-    section("Running", queue.admitted, details.admitted_hidden, details.admitted.len(), &running)
-        + &section("Waiting for quota", queue.waiting, details.waiting_hidden, details.waiting.len(), &waiting)
+    let mut not_ready = Table::new(&["NAME", "AGE", "WHY"]);
+    details.not_ready.iter().for_each(|entry| not_ready.row(vec![name(entry), age(entry), entry.message.clone()]));
+    let mut text = section("Running", queue.admitted, details.admitted_hidden, details.admitted.len(), &running)
+        + &section("Waiting for quota", queue.waiting, details.waiting_hidden, details.waiting.len(), &waiting);
+    if queue.not_ready > 0 {
+        text += &section("Not ready", queue.not_ready, details.not_ready_hidden, details.not_ready.len(), &not_ready);
+    }
+    text
 }
 
 fn section(title: &str, total: i32, hidden: i32, shown: usize, table: &Table) -> String {
