@@ -61,7 +61,10 @@ fn order_and_length_are_exact_across_servers() {
     has(&kubectl(&admin, "label job turn-0 --overwrite kueue.x-k8s.io/queue-name=left").fails(1), "is full");
     kubectl(&admin, "label job three-0 an=update").ok();
     kubectl(&admin, "delete job three-0").ok();
-    admin.create(&job("late", "left"));
+    admin.create(&with(job("late", "left"), json!({"spec": {"dependsOn": [{"name": "awaited"}]}})));
+    has(&send(&admin, "create", &job("late", "left")).fails(1), "AlreadyExists");
+    has(&send(&admin, "create", &job("unrelated", "left")).fails(1), "is full");
+    admin.create(&job("awaited", "left"));
 }
 
 async fn fill_concurrently(servers: &[client::Client; 2]) {

@@ -50,7 +50,7 @@ pub struct Settings {
     /// Start Jobs strictly in order: no Job passes one that waits for quota
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     strict: Option<bool>,
-    /// Reject new Jobs while N are waiting; 0 means no limit
+    /// Reject new Jobs while N are waiting or not ready; 0 means no limit
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     max_length: Option<i32>,
 }

@@ -2,6 +2,7 @@
 //!
 //! Only users' writes are limited. An evicted Job returns to a full queue, too.
 
+use api::kind::Kind;
 use api::meta::key_of;
 use api::queue::{self, MAX_LENGTH};
 use api::status;
@@ -14,6 +15,8 @@ use crate::commit::Condition;
 use crate::registry::guards::{GUARDS, Slot};
 
 const CLUSTER_QUEUE: &str = "spec.clusterQueue";
+/// Further places for Jobs that others depend on. Otherwise dependents could fill the queue and shut out what they wait for.
+const AWAITED_EXTRA: usize = 1000;
 
 /// Takes a place for a workload that moves between these LocalQueues. `from` is empty for a new one.
 pub(super) fn reserve(request: &Request<'_>, from: &str, to: &str, effects: &mut Effects) -> Option<()> {
@@ -31,9 +34,17 @@ pub(super) fn reserve(request: &Request<'_>, from: &str, to: &str, effects: &mut
     let (jobs, pods) = (cache::<Job>(request), cache::<Pod>(request));
     let length: usize = members.map(|local| jobs.waiting(local.key()) + pods.waiting(local.key())).sum();
     let cause = format!(
-        "ClusterQueue {name} is full: its maximum length is {max} ({MAX_LENGTH}); try again when waiting Jobs have started"
+        "ClusterQueue {name} is full: its maximum length is {max} ({MAX_LENGTH}); Jobs that are waiting or not ready count, so try again when some have started or are deleted"
     );
-    let full = status::forbidden(request.target.resource.info, request.target.name, &cause);
-    effects.slots.push(Slot { guard, free: usize::try_from(max).ok()?.saturating_sub(length), full });
+    let target = request.target;
+    let (own_key, kind) = (key_of(target.namespace, target.name), target.resource.info);
+    let of_kind = request.registry.caches.kind(target.resource);
+    let full = if request.old.is_none() && of_kind.get(&own_key).is_some() {
+        status::already_exists(kind, target.name)
+    } else {
+        status::forbidden(kind, target.name, &cause)
+    };
+    let extra = if kind == Job::INFO && jobs.is_awaited(&own_key) { AWAITED_EXTRA } else { 0 };
+    effects.slots.push(Slot { guard, free: (usize::try_from(max).ok()? + extra).saturating_sub(length), full });
     Some(())
 }
