@@ -35,6 +35,8 @@ pub const PODS: &str = "pods";
 pub const JOBS: &str = "raftsman.io/jobs";
 /// The annotation of a ClusterQueue that limits the number of its waiting workloads.
 pub const MAX_LENGTH: &str = "raftsman.io/max-length";
+/// The flavor in which a cohort without any quota shares the capacity of the nodes.
+pub const CAPACITY_FLAVOR: &str = "cluster-capacity";
 /// The annotation of a ClusterQueue that says whether resources without a quota block a workload: one of [`QUOTA_CHECKS`].
 pub const QUOTA_CHECK: &str = "raftsman.io/quota-check";
 /// The values of [`QUOTA_CHECK`].

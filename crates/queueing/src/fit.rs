@@ -10,7 +10,7 @@ use api::selector::node::any_term_matches;
 use api::taint;
 
 use crate::amount::{self, Name, Need, Totals, quantity};
-use crate::layout::{CAPACITY_FLAVOR, Layout};
+use crate::layout::Layout;
 use crate::notice::{Notice, reason};
 use crate::spec::QueueSpec;
 use crate::workload::Shape;
@@ -128,7 +128,7 @@ pub(crate) fn requests(
         let (mut suitable, mut mismatches) = (Vec::new(), Vec::new());
         for flavor in &layout.groups[group].flavors {
             let name = &layout.quotas[*flavor].0.flavor;
-            let missing = || (&**name != CAPACITY_FLAVOR).then(|| "does not exist".to_owned());
+            let missing = || (&**name != api::queue::CAPACITY_FLAVOR).then(|| "does not exist".to_owned());
             match flavors.get(name).map_or_else(missing, |flavor| mismatch(flavor, &pod)) {
                 Some(mismatch) => mismatches.push(format!("flavor {name} {mismatch}")),
                 None => suitable.push(*flavor),

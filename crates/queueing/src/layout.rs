@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use api::queue::PODS;
+use api::queue::{CAPACITY_FLAVOR, PODS};
 
 use crate::amount::{self, Amounts, Name, Slot};
 use crate::spec::{GroupSpec, Limits, QueueSpec};
 
-/// The flavor of a cohort that has no quota and shares the cluster's capacity.
-pub(crate) const CAPACITY_FLAVOR: &str = "cluster-capacity";
 /// Larger than any sum of quotas, and small enough for arithmetic.
 pub(crate) const UNLIMITED: i128 = i128::MAX / 4;
 

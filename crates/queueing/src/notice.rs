@@ -17,21 +17,11 @@ impl Notice {
 
 /// Kueue's reasons.
 pub mod reason {
-    /// The quota is in use, or is reserved for another workload.
-    pub const WAITING_FOR_QUOTA: &str = "WaitingForQuota";
-    /// The workload would not fit even if nothing else were admitted.
-    pub const EXCEEDS_MAX_QUOTA: &str = "ExceedsMaxQuota";
-    /// No flavor of the queue suits the workload's Pods, or has a resource that they request.
-    pub const NO_MATCHING_FLAVOR: &str = "NoMatchingFlavor";
-    /// The workload gets the quota of others once their Pods have ended.
-    pub const WAITING_FOR_PREEMPTED: &str = "WaitingForPreemptedWorkloads";
-    /// A queue or flavor is missing, or the ClusterQueue does not select the namespace.
-    pub const MISCONFIGURED: &str = "Misconfigured";
-    /// A queue is held.
-    pub const SUSPENDED: &str = "Suspended";
+    pub use api::why::reason::{
+        EXCEEDS_MAX_QUOTA, MISCONFIGURED, NO_MATCHING_FLAVOR, PREEMPTED, QUEUE_STOPPED as SUSPENDED,
+        WAITING_FOR_PREEMPTED, WAITING_FOR_QUOTA,
+    };
 
-    /// Evicted for another workload.
-    pub const PREEMPTED: &str = "Preempted";
     /// Evicted because the ClusterQueue is being drained.
     pub const CLUSTER_QUEUE_STOPPED: &str = "ClusterQueueStopped";
     /// Evicted because the LocalQueue is being drained.

@@ -8,7 +8,6 @@ use api::queue::StopPolicy;
 
 use crate::amount::{self, Name, Slot, Totals};
 use crate::fit::{self, Fit};
-use crate::layout::CAPACITY_FLAVOR;
 use crate::notice::{Notice, reason};
 use crate::state::{Class, Decision, Engine, Holder, Place};
 use crate::workload::{Admitted, Id, Shape, Waiting, Workload};
@@ -73,7 +72,7 @@ impl Engine {
             let granted = |flavor: &String| Slot { flavor: flavor.as_str().into(), resource: resource.into() };
             // Since the admission, the queue may have begun to list the resource, or its cohort may have gained or lost its quota.
             let first = queue.layout.first_slot(resource);
-            let is_capacity = |flavor: &str| flavor == CAPACITY_FLAVOR;
+            let is_capacity = |flavor: &str| flavor == api::queue::CAPACITY_FLAVOR;
             let applies = |flavor: &&String| first.is_none_or(|slot| is_capacity(&slot.flavor) == is_capacity(flavor));
             let slot = admitted.flavors.get(resource).filter(applies).map(granted).or_else(|| first.cloned());
             if let Some(slot) = slot {

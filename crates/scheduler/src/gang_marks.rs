@@ -11,8 +11,6 @@ use api::proto::core_v1::Pod;
 pub const STARTING: &str = "raftsman.io/gang-starting";
 /// On the Pods of a large gang, before the first of them is preempted.
 pub const PREEMPTED: &str = "raftsman.io/gang-preempted";
-/// The reason of a victim's `DisruptionTarget` condition.
-pub const PREEMPTION_REASON: &str = "PreemptionByScheduler";
 
 /// Whether other Pods of its gang have been bound from a reservation that includes this Pod.
 pub fn is_starting(pod: &Pod) -> bool {
@@ -23,5 +21,6 @@ pub fn is_starting(pod: &Pod) -> bool {
 pub fn is_preempted(pod: &Pod) -> bool {
     let disruption = pod.status.as_ref().and_then(|status| condition::find(&status.conditions, "DisruptionTarget"));
     pod.annotation(PREEMPTED) == Some(pod.uid())
-        || (pod.is_deleting() && disruption.is_some_and(|it| it.status == "True" && it.reason == PREEMPTION_REASON))
+        || (pod.is_deleting()
+            && disruption.is_some_and(|it| it.status == "True" && it.reason == api::job_gang::PREEMPTED))
 }

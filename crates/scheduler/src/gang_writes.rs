@@ -20,7 +20,7 @@ use api::volumes::Binding;
 use client::Write;
 use client::commit::{COMMIT_BYTES_MAX, GROUP_OPS_ETCD};
 
-use crate::gang_marks::{PREEMPTED, PREEMPTION_REASON, STARTING};
+use crate::gang_marks::{PREEMPTED, STARTING};
 use crate::pass::Placement;
 use crate::pod::SeenPod;
 use crate::preempt_plan::Victim;
@@ -101,7 +101,7 @@ pub fn delete(victim: &Victim) -> Write {
     let preconditions = Preconditions { uid: Some(victim.pod.uid.to_string()), ..Default::default() };
     let options = DeleteOptions { preconditions: Some(preconditions), ..Default::default() };
     Write::delete(Pod::INFO, victim.pod.namespace(), &victim.pod.name, options)
-        .because(PREEMPTION_REASON, victim.cause.condition())
+        .because(api::job_gang::PREEMPTED, victim.cause.condition())
 }
 
 /// Empty if the Pod already has this nomination.

@@ -22,10 +22,15 @@ pub const FAILED_CREATE: &str = "FailedCreate";
 pub const BACK_OFF: &str = "BackOff";
 
 // Of the condition `QuotaReserved`, and of evictions. These are Kueue's.
+/// The quota is in use, or is reserved for another workload.
 pub const WAITING_FOR_QUOTA: &str = "WaitingForQuota";
+/// The workload gets the quota of others once their Pods have ended.
 pub const WAITING_FOR_PREEMPTED: &str = "WaitingForPreemptedWorkloads";
+/// The workload would not fit even if nothing else were admitted.
 pub const EXCEEDS_MAX_QUOTA: &str = "ExceedsMaxQuota";
+/// No flavor of the queue suits the workload's Pods, or has a resource that they request.
 pub const NO_MATCHING_FLAVOR: &str = "NoMatchingFlavor";
+/// A queue or flavor is missing, or the ClusterQueue does not select the namespace.
 pub const MISCONFIGURED: &str = "Misconfigured";
 /// The queue is held or draining.
 pub const QUEUE_STOPPED: &str = "Suspended";
