@@ -41,10 +41,8 @@ impl Policies {
     /// Whether a limit range or a quota would reject so many Pods of this template even in an empty namespace.
     pub fn never_allow(&self, namespace: &str, template: &PodSpec, pods: usize) -> bool {
         let Cow::Owned(spec) = self.admitted_spec(namespace, template) else { return false };
-        let unused = |quota: &Arc<ResourceQuota>| ResourceQuota { spec: quota.spec.clone(), ..Default::default() };
-        let quotas: Vec<ResourceQuota> = self.quotas(namespace).iter().map(unused).collect();
         limit_range::check_pod(&self.limit_ranges(namespace), &spec).is_err()
-            || api::quota::check_pods(&quotas, &spec, pods).is_err()
+            || api::quota::never_fit(&self.quotas(namespace), &spec, pods).is_some()
     }
 
     /// The spec with the resources and the priority that a new Pod would get. A namespace with neither limit ranges nor quotas

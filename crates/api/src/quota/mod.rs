@@ -156,21 +156,21 @@ pub fn check_pods<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, po
     tightest.map_or(Ok(()), Err)
 }
 
-/// Part of every message of [`too_small_for_gang`].
+/// Part of every message of [`never_fit`] for more than one Pod that exceed a limit.
 pub const REQUESTED_BY_GANG: &str = "requested by the whole gang";
 
-/// Why `pods` Pods that must start together would not fit the quotas even in an empty namespace.
-pub fn too_small_for_gang<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, pods: usize) -> Option<String> {
-    let (usage, pods) = (Usage::of_pod(admitted, false), i64::try_from(pods).ok()?);
+/// Why the quotas would reject `pods` Pods that must start together even in an empty namespace.
+pub fn never_fit<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, pods: usize) -> Option<String> {
+    let (usage, times) = (Usage::of_pod(admitted, false), i64::try_from(pods).unwrap_or(i64::MAX));
     quotas.iter().map(Borrow::borrow).find_map(|quota: &ResourceQuota| {
-        let spec = quota.spec.as_ref().filter(|spec| usage.is_in(spec))?;
-        let all = usage.charged_to(spec).into_iter().map(|(name, amount)| (name, amount.times(pods))).collect();
-        let Err(Rejection::Exceeded { quota, requested, limited, .. }) =
-            check(quota.name(), spec, &Amounts::new(), &all)
-        else {
-            return None;
-        };
-        Some(format!("exceeded quota: {quota}, {REQUESTED_BY_GANG}: {requested}, limited: {limited}"))
+        let (name, spec) = (quota.name(), quota.spec.as_ref().filter(|spec| usage.is_in(spec))?);
+        let all = usage.charged_to(spec).into_iter().map(|(name, amount)| (name, amount.times(times))).collect();
+        match check_specified(name, spec, admitted).and_then(|()| check(name, spec, &Amounts::new(), &all)).err()? {
+            Rejection::Exceeded { requested, limited, .. } if pods > 1 => {
+                Some(format!("exceeded quota: {name}, {REQUESTED_BY_GANG}: {requested}, limited: {limited}"))
+            }
+            rejection => Some(rejection.to_string()),
+        }
     })
 }
 

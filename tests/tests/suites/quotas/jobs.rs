@@ -33,6 +33,8 @@ fn a_job_runs_as_many_pods_as_fit(client: &Client) {
     kubectl(client, r#"patch quota q -p {"spec":{"hard":{"pods":"7"}}}"#).ok();
     wait_for_usage(client, "q", &json!({"pods": "7"}));
     assert_eq!(client.list("pods", "").len(), 7);
+    let gang = client.raftsman(&["job", "run", "--image=i", "--array=8", "--gang", "--dry-run=server"]);
+    has(&gang.stderr, &["will be rejected: exceeded quota: q, requested by the whole gang: pods=8, limited: pods=7"]);
 }
 
 fn a_backlog_drains_through_a_small_quota(client: &Client) {

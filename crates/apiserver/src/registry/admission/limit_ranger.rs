@@ -9,7 +9,8 @@
 use std::sync::LazyLock;
 
 use api::kind::Kind;
-use api::{limit_range, quota, status, volumes};
+use api::{job_gang, limit_range, quota, status, volumes};
+use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{LimitRange, PersistentVolumeClaim, Pod, PodSpec, ResourceQuota};
 
 use super::{Effects, Plugin, Request, priority};
@@ -47,7 +48,8 @@ impl Plugin for LimitRanger {
             effects.needs_fresh |= old.is_some();
             limit_range::check_claim(&ranges(), claim)
         } else {
-            let problem = priority::new_template(request, object).and_then(|spec| never_fits(request, spec));
+            let template = priority::new_template(request, object);
+            let problem = template.and_then(|spec| never_fits(request, spec, pods_together(object)));
             effects.warnings.extend(problem.map(|problem| format!("its Pods will be rejected: {problem}")));
             Ok(())
         };
@@ -65,9 +67,17 @@ fn in_namespace<K: Kind>(request: &Request<'_>, resource: &Resource) -> Vec<K> {
     stored.iter().filter_map(|object| object.decode().downcast()).collect()
 }
 
-/// Why a Pod of this template would be rejected even in an empty namespace.
-fn never_fits(request: &Request<'_>, template: &PodSpec) -> Option<String> {
-    let (ranges, mut quotas) =
+/// How many Pods of a Job, or of a CronJob's runs, must start together.
+fn pods_together(object: &dyn Object) -> usize {
+    let of_runs = || object.downcast_ref::<CronJob>()?.spec.as_ref()?.job_template.as_ref()?.spec.as_ref();
+    let spec = object.downcast_ref::<Job>().map_or_else(of_runs, |job| job.spec.as_ref());
+    let size = spec.and_then(|spec| Some(job_gang::min_count(spec)?.min(spec.completions.unwrap_or(i32::MAX))));
+    size.and_then(|size| usize::try_from(size).ok()).unwrap_or(1).max(1)
+}
+
+/// Why so many Pods of this template would be rejected even in an empty namespace.
+fn never_fits(request: &Request<'_>, template: &PodSpec, pods: usize) -> Option<String> {
+    let (ranges, quotas) =
         (in_namespace::<LimitRange>(request, &RANGES), in_namespace::<ResourceQuota>(request, &QUOTAS));
     if ranges.is_empty() && quotas.is_empty() {
         return None;
@@ -75,7 +85,6 @@ fn never_fits(request: &Request<'_>, template: &PodSpec) -> Option<String> {
     let mut spec = template.clone();
     limit_range::apply(&ranges, &mut spec);
     priority::of_template(request, &mut Effects::default(), template).apply(&mut spec);
-    quotas.iter_mut().for_each(|quota| quota.status = None);
     let violation = limit_range::check_pod(&ranges, &spec).err().map(|violation| violation.to_string());
-    violation.or_else(|| quota::check_pods(&quotas, &spec, 1).err().map(|shortage| shortage.message))
+    violation.or_else(|| quota::never_fit(&quotas, &spec, pods))
 }

@@ -18,9 +18,10 @@ use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{JobAdmission, JobEviction, JobQueueStatus, JobWaiting};
 use api::quantity::Quantity;
+use api::quota::{REQUESTED_BY_GANG, Shortage};
 use api::time::{self, Instant, to_time};
 use api::why::pod::WAIT_MESSAGE_MAX;
-use api::why::reason::{FAILED_CREATE, UNSCHEDULABLE};
+use api::why::reason::{FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PREEMPTED, UNSCHEDULABLE};
 use api::{condition, job_gang, resources, text};
 use chrono::TimeDelta;
 use queueing::REQUEUED;
@@ -31,8 +32,6 @@ use super::turn::{Turn, exactly};
 use super::{gang, waiting};
 use crate::directives::Directive;
 
-const PENDING_EVALUATION: &str = "PendingEvaluation";
-const INADMISSIBLE: &str = "Inadmissible";
 const REQUESTS_CHANGED: &str = "RequestsChanged";
 
 /// The usage of a ResourceQuota falls a moment after a Pod has ended. A Job keeps its turn for this long meanwhile.
@@ -130,7 +129,9 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
     let grace_end = time::opt(&grant.time).map(|granted| granted + SHORTAGE_GRACE).filter(|end| *end > now);
     match (room::obstacle(turn, pods_together(work)), grace_end) {
         (None, _) => admit(turn, JobAdmission { count: grant.count.min(work.runnable), ..grant.clone() }),
-        (Some(Obstacle::Quota(_)), Some(end)) => look_at(turn, end),
+        (Some(Obstacle::Quota(_)), Some(end)) if room::never_fit(turn, pods_together(work)).is_none() => {
+            look_at(turn, end)
+        }
         (Some(obstacle), _) => {
             if let Some(message) = obstacle.message() {
                 if matches!(obstacle, Obstacle::Quota(_)) {
@@ -216,7 +217,7 @@ fn has_outgrown(turn: &Turn<'_>, admission: &JobAdmission) -> bool {
 fn evict(turn: &mut Turn<'_>, reason: &str, message: &str) {
     let (message, time) = (text::line(message, WAIT_MESSAGE_MAX), Some(to_time(turn.snapshot.now)));
     turn.set_condition(EVICTED, true, reason, &message);
-    turn.normal(&if reason == "Preempted" { reason.to_owned() } else { format!("EvictedDueTo{reason}") }, &message);
+    turn.normal(&if reason == PREEMPTED { reason.to_owned() } else { format!("EvictedDueTo{reason}") }, &message);
     turn.status.start_time = None;
     let queue = queue(turn);
     queue.evictions = queue.evictions.saturating_add(1);
@@ -285,7 +286,13 @@ fn stays_parked(turn: &mut Turn<'_>, work: Work) -> bool {
         look_at(turn, until);
         return true;
     }
-    !needs_nodes && matches!(room::obstacle(turn, pods_together(work)), Some(Obstacle::Quota(_)))
+    let obstacle = if needs_nodes { None } else { room::obstacle(turn, pods_together(work)) };
+    let Some(Obstacle::Quota(Shortage { message, .. })) = obstacle else { return false };
+    // The usage in other messages changes too often to be written. This one changes only with the quota or the Job.
+    if message != waiting.message && [&message, &waiting.message].iter().any(|it| it.contains(REQUESTED_BY_GANG)) {
+        park(turn, FAILED_CREATE, &message, time::opt(&waiting.since).unwrap_or(turn.snapshot.now), work);
+    }
+    true
 }
 
 fn pods_together(work: Work) -> usize {

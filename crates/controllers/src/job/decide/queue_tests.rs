@@ -161,6 +161,31 @@ fn a_job_that_cannot_run_is_parked_until_its_cause_may_be_gone() {
     assert!(job_demand::of(&world.job).is_some());
 }
 
+#[test]
+fn a_parked_gang_learns_whether_the_resource_quota_is_large_enough() {
+    let gang = json!({"schedulingPolicy": {"gang": {}}});
+    let mut world = queued(&json!({"parallelism": 8, "completions": 8, "scheduling": gang}));
+    world.pod_quota(4, 1);
+    world.grant();
+    for (hard, is_too_small) in [(4, true), (8, false), (7, true)] {
+        world.pod_quota(hard, 1);
+        world.settle();
+        let message = &job_demand::parked(&world.job).expect("it is parked").message;
+        assert_eq!(message.contains(api::quota::REQUESTED_BY_GANG), is_too_small, "{message}");
+    }
+}
+
+#[test]
+fn only_a_job_that_could_fit_its_resource_quota_keeps_its_turn_for_a_moment() {
+    for (hard, keeps_turn) in [(1, true), (0, false)] {
+        let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
+        world.pod_quota(hard, hard);
+        let grant = JobAdmission { count: 1, time: Some(time::to_time(world.now)), ..Default::default() };
+        world.direct(Directive::Grant(Arc::new(grant)));
+        assert_eq!(job_demand::parked(&world.job).is_none(), keeps_turn);
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Look,

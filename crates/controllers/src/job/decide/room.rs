@@ -60,11 +60,17 @@ pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
     quota::check_pods(quotas, spec, pods).err()
 }
 
+/// Why they would not allow so many Pods even in an empty namespace.
+pub(super) fn never_fit(turn: &Turn<'_>, pods: usize) -> Option<String> {
+    let Limits { violation, quotas, .. } = &turn.snapshot.limits;
+    violation.clone().or_else(|| quota::never_fit(quotas, pod_spec(turn)?, pods))
+}
+
 /// What keeps so many Pods from being created together. Arranges for the Job to be reconciled when that may have changed.
 pub(super) fn obstacle(turn: &mut Turn<'_>, pods: usize) -> Option<Obstacle> {
     if let Some(mut shortage) = shortage(turn, pods) {
-        let gang = pod_spec(turn).filter(|_| pods > 1 && !shortage.resource.is_empty());
-        if let Some(message) = gang.and_then(|spec| quota::too_small_for_gang(&turn.snapshot.limits.quotas, spec, pods))
+        if pods > 1
+            && let Some(message) = never_fit(turn, pods)
         {
             shortage.message = message;
         }
