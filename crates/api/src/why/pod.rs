@@ -13,6 +13,8 @@ use crate::{condition, text};
 pub const WAIT_MESSAGE_MAX: usize = 512;
 /// How long a Pod may meet an obstacle before its Job reports that. Most pass by themselves.
 pub const OBSTACLE_GRACE: TimeDelta = TimeDelta::seconds(2);
+/// Replaces the scheduler's message for a Pod whose node is chosen, mostly by preemption.
+pub(super) const NOMINATED: &str = "the scheduler has chosen a node, and is making room there";
 /// The same for an ordinary step, such as an image pull.
 const STEP_GRACE: TimeDelta = TimeDelta::seconds(10);
 
@@ -51,8 +53,11 @@ pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>
     if spec.node_name.is_empty() {
         let gates: Vec<&str> = spec.scheduling_gates.iter().map(|gate| gate.name.as_str()).collect();
         let refusal = scheduled.filter(|it| it.status == "False" && it.reason != reason::SCHEDULING_GATED);
+        let is_nominated =
+            |message: &str| !status.nominated_node_name.is_empty() && crate::placement::reservation(message).is_none();
         let wait = match (refusal, spec.scheduler_name.as_str()) {
             _ if !gates.is_empty() => Wait::obstacle(reason::SCHEDULING_GATED, &gates.join(", ")),
+            (Some(refusal), _) if is_nominated(&refusal.message) => Wait::obstacle(reason::UNSCHEDULABLE, NOMINATED),
             (Some(refusal), _) => Wait::obstacle(reason::UNSCHEDULABLE, &refusal.message),
             (None, "" | "default-scheduler") => Wait::step(reason::NOT_SCHEDULED, ""),
             (None, scheduler) => Wait::obstacle(reason::OTHER_SCHEDULER, scheduler),

@@ -192,6 +192,14 @@ fn each_reason_of_a_queue_has_its_own_remedy() {
 }
 
 #[test]
+fn a_queued_job_names_the_dependency_whose_indexes_it_waits_for() {
+    let refusal = json!({"type": "QuotaReserved", "status": "False", "reason": "Inadmissible"});
+    let on = json!([{"name": "a", "state": crate::dependency::STATE_PARTIAL}]);
+    let status = json!({"queue": {"name": "q"}, "conditions": [refusal], "dependencies": on});
+    assert_eq!(of(&job(json!({}), status), NOW).line, "waits for more indexes of a");
+}
+
+#[test]
 fn a_preemption_is_reported_until_the_next_admission() {
     let mut queue = json!({"name": "q", "eviction": {"reason": "Preempted", "message": "for another Job"}});
     let line = queued(queue.clone(), "WaitingForQuota", "full").line;
@@ -210,7 +218,26 @@ fn gangs_and_reservations_change_the_remedy() {
     let reserved = why(json!({}), "Reserved node n1; expected to start when running Pods end.");
     assert!(reserved.next_step.starts_with("It starts when the Pods on its reserved node have"), "{reserved:?}");
     assert!(why(json!({}), crate::placement::NEVER_FITS).next_step.starts_with("No suitable node is large enough"));
-    let gang = json!({"parallelism": 4, "scheduling": {"schedulingPolicy": {"gang": {}}}});
+    let mut gang = json!({"parallelism": 4, "scheduling": {"schedulingPolicy": {"gang": {}}}});
+    let waiting = json!({"reason": "Unschedulable", "message": "0/2 nodes are available.", "pods": 1});
+    let replacement = of(&job(gang.clone(), json!({"active": 4, "waiting": waiting})), NOW);
+    assert!(!replacement.line.contains("gang") && !replacement.next_step.contains("No Pod starts"), "{replacement:?}");
+    gang["scheduling"]["schedulingConstraints"] = json!({"topology": [{"key": "rack"}]});
     let gang = why(gang, crate::placement::NEVER_FITS);
-    assert!(gang.line.contains("gang of 4 Pods") && gang.next_step.contains("minCount"), "{gang:?}");
+    assert!(gang.line.contains("gang of 4 Pods") && gang.next_step.contains("label rack, or a lower"), "{gang:?}");
+    assert!(!gang.next_step.contains("when others finish"), "{gang:?}");
+}
+
+#[test]
+fn a_preemptor_waits_for_its_victims() {
+    let step = |message: &str| {
+        let refusal = json!({"type": "PodScheduled", "status": "False", "message": message});
+        let status = json!({"nominatedNodeName": "n1", "conditions": [refusal]}).to_string();
+        let status = proto::json::decode(status.as_bytes()).unwrap().value;
+        let (wait, _) = super::pod::wait(&Default::default(), &status).unwrap();
+        let waiting = json!({"reason": wait.reason, "message": wait.message, "pods": 1});
+        of(&job(json!({}), json!({"active": 1, "waiting": waiting})), NOW).next_step
+    };
+    assert!(step("1 Insufficient cpu.").contains("the preempted Pods"));
+    assert!(step("Reserved node n1; expected to start when running Pods end.").contains("its reserved node"));
 }

@@ -106,7 +106,11 @@ pub(super) fn suspended(job: &Job) -> Cause {
 pub(super) fn not_started(job: &Job) -> Cause {
     let Some(status) = &job.status else { return Cause::default() };
     if job_state::status_word(job) == "Queued" {
-        return parked(job).or_else(|| queue::held(job)).unwrap_or_default();
+        let partial = status.dependencies.iter().find(|known| known.state == STATE_PARTIAL);
+        return match (parked(job).or_else(|| queue::held(job)).unwrap_or_default(), partial) {
+            (cause, Some(on)) if cause.reason == reason::INADMISSIBLE => Obstacle::Indexes(&on.name).cause(job, None),
+            (cause, _) => cause,
+        };
     }
     let (line, namespace) = (job_state::waits_for(job, status), job.namespace());
     let note = |note: &str| {
@@ -216,7 +220,7 @@ fn gang_size(job: &Job) -> Option<i32> {
 }
 
 fn unschedulable(job: &Job, message: &str) -> String {
-    match gang_size(job) {
+    match gang_size(job).filter(|_| running(job) == 0) {
         Some(pods) => format!("waits for nodes for its gang of {pods} Pods: {message}"),
         None => format!("waits for a node: {message}"),
     }
@@ -227,10 +231,19 @@ fn placement_step(job: &Job, message: &str) -> String {
         let nodes = if reservation.other_nodes > 0 { "nodes" } else { "node" };
         return format!("It starts when the Pods on its reserved {nodes} have ended. To start it sooner, add a node.");
     }
+    if message == super::pod::NOMINATED {
+        return "It starts when the preempted Pods have ended, which can take their grace period.".to_owned();
+    }
     let step = scheduling_step(job, message);
-    match gang_size(job) {
+    match gang_size(job).filter(|_| running(job) == 0) {
         Some(_) if placement::never_fits(message) => {
-            format!("The cluster cannot hold the whole gang. Add nodes, or lower its parallelism or minCount. {step}")
+            let topology = job.spec.iter().filter_map(|spec| spec.scheduling.as_ref()?.scheduling_constraints.as_ref());
+            let key = topology.flat_map(|constraints| &constraints.topology).next().map(|topology| &topology.key);
+            let labelled = key.map(|key| format!(" with one value of the label {key}")).unwrap_or_default();
+            format!(
+                "The cluster cannot hold the whole gang. It needs more nodes{labelled}, or a lower parallelism or \
+                 minCount. {step}"
+            )
         }
         Some(pods) => format!("No Pod starts until {pods} fit at once. {step}"),
         None => step,
@@ -313,7 +326,10 @@ fn resource_step(job: &Job, resource: &str, never_fits: bool) -> String {
         amounts.reduce(Quantity::plus)
     });
     let requested = requested.map(|amount| format!(" ({amount})")).unwrap_or_default();
-    if never_fits && gang_size(job).is_none() {
+    if never_fits && gang_size(job).is_some() {
+        return format!("Compare each Pod's request for {resource}{requested} with `kubectl describe nodes`.");
+    }
+    if never_fits {
         return format!(
             "No suitable node is large enough for the Pod's request for {resource}{requested}; see `kubectl describe \
              nodes`. Add a larger node, or lower the request {RESUBMIT}."
