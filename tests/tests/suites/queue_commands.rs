@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use client::api::time;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::process::{Ran, binary};
@@ -31,9 +32,10 @@ fn only_the_job_names_the_queue() {
     let parse = |line: String| serde_json::from_str::<Value>(&offline(&line).ok()).unwrap();
     let (job, cron) = (parse(format!("job run {flags}")), parse(format!("cron create c --schedule @daily {flags}")));
     assert_eq!(cron["metadata"]["labels"], Value::Null);
+    assert_eq!(parse("job run --image i --array 1500 --gang --dry-run -o json".into())["spec"]["parallelism"], 1500);
     for job in [&job, &cron["spec"]["jobTemplate"]] {
         assert_eq!(job["metadata"]["labels"], json!({"kueue.x-k8s.io/queue-name": "q"}));
-        assert_eq!(job["spec"]["scheduling"], json!({"schedulingPolicy": {"gang": {"minCount": 3}}}));
+        assert_eq!(job["spec"]["scheduling"], json!({"schedulingPolicy": {"gang": {}}}));
         assert_eq!(job["spec"]["maxFailedIndexes"], 0);
         assert_eq!(job["spec"]["template"]["spec"]["priorityClassName"], "high");
         assert_eq!(job["spec"]["template"]["metadata"], Value::Null);
@@ -95,4 +97,20 @@ fn queues_are_created_whole_changed_and_deleted() {
     deleted.ok();
     assert_eq!(client.kubectl(&["get", "clusterqueues,localqueues", "-o", "name"]).ok(), "");
     has(&run(&client, "queue hold b").fails(1), "queue b not found");
+    a_backfill_continues_after_a_full_queue(&client);
+}
+
+fn a_backfill_continues_after_a_full_queue(client: &Client) {
+    run(client, "queue create short --jobs 0 --max-length 2").ok();
+    run(client, "cron create daily --schedule @daily --image i --queue short").ok();
+    let from = time::rfc3339(time::later(std::time::SystemTime::now().into(), -3 * 86_400));
+    let backfill = format!("cron backfill daily --from {from}");
+    let rejected = run(client, &backfill).fails(4);
+    let (_, flags) = rejected.trim().split_once("repeat the command with ").expect(&rejected);
+    run(client, "queue update short --max-length 0").ok();
+    run(client, &format!("{backfill} {flags}")).ok();
+    let path = r"jsonpath={.items[*].metadata.annotations.raftsman\.io/backfill}";
+    let ranges = client.kubectl(&["get", "jobs", "-o", path]).ok();
+    let ranges: Vec<&str> = ranges.split_whitespace().collect();
+    assert_eq!(ranges, [ranges[0]; 3]);
 }

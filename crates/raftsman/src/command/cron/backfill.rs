@@ -18,8 +18,6 @@ use crate::failure::Failure;
 
 /// Runs of one command.
 const RUNS_MAX: usize = 1_000;
-/// Finished runs may have been deleted by then, and would run again without the flag.
-const CONTINUE: &str = "to create the remaining runs, repeat the command with --skip-succeeded";
 
 #[derive(Debug, Args)]
 pub struct BackfillArgs {
@@ -71,7 +69,9 @@ async fn backfill(target: &Target<CronJob>, args: &BackfillArgs, report: &mut Re
             args.parallel, target.name
         );
     }
-    for job in jobs {
+    // The same end makes it the same backfill, within one limit. Runs that have succeeded may be deleted by then.
+    let rest = format!("to create the rest, repeat the command with --to {} --skip-succeeded", time::rfc3339(to));
+    for (earlier, job) in jobs.into_iter().enumerate() {
         let (name, exists) = (job.name().to_owned(), report.describe(&job, "already exists"));
         let repeats = has_succeeded(&cron_job, &job);
         let result = if report.is_dry_run {
@@ -90,7 +90,8 @@ async fn backfill(target: &Target<CronJob>, args: &BackfillArgs, report: &mut Re
                 eprintln!("{exists}");
                 continue;
             }
-            Err(error) => return Err(Failure::from(error).and(CONTINUE)),
+            Err(error) if earlier > 0 && !report.is_dry_run => return Err(Failure::from(error).and(&rest)),
+            Err(error) => return Err(error.into()),
         }
         if repeats {
             eprintln!("Warning: {name} repeats a run that has succeeded; --skip-succeeded leaves those out");

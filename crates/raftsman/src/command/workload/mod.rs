@@ -30,7 +30,7 @@ pub struct WorkloadArgs {
     /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
     array: Option<i32>,
-    /// How many indexes of the array run at once [default: all, up to 1000]
+    /// How many indexes of the array run at once [default: all, but without --gang at most 1000]
     #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
     parallel: Option<i32>,
     /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others
@@ -57,12 +57,14 @@ impl WorkloadArgs {
         if let Some(size) = self.array {
             spec["completionMode"] = json!(INDEXED);
             spec["completions"] = json!(size);
-            spec["parallelism"] = json!(self.parallel.unwrap_or(size.min(DEFAULT_PARALLEL_MAX)));
+            let default = if self.gang { size } else { size.min(DEFAULT_PARALLEL_MAX) };
+            spec["parallelism"] = json!(self.parallel.unwrap_or(default));
             // A failed index must not stop the others.
             spec["backoffLimitPerIndex"] = spec["backoffLimit"].take();
         }
         if self.gang {
-            spec["scheduling"] = json!({"schedulingPolicy": {"gang": {"minCount": spec["parallelism"]}}});
+            // Without minCount, the gang follows later changes of parallelism.
+            spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
             // Its peers would wait for a failed index forever.
             spec["maxFailedIndexes"] = json!(0);
         }

@@ -138,7 +138,7 @@ fn volume_name(index: usize) -> String {
     format!("host-{index}")
 }
 
-/// Removes the fields that are null, or empty lists or maps.
+/// Removes the fields that are null, or empty lists or maps. An empty `gang` stays, because it selects that policy.
 pub fn without_unset(value: Value) -> Value {
     let is_set = |value: &Value| match value {
         Value::Null => false,
@@ -150,7 +150,7 @@ pub fn without_unset(value: Value) -> Value {
         Value::Array(items) => items.into_iter().map(without_unset).collect(),
         Value::Object(fields) => {
             let fields = fields.into_iter().map(|(key, value)| (key, without_unset(value)));
-            Value::Object(fields.filter(|(_, value)| is_set(value)).collect())
+            Value::Object(fields.filter(|(key, value)| key == "gang" || is_set(value)).collect())
         }
         other => other,
     }
