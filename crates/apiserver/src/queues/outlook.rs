@@ -164,9 +164,12 @@ impl<'a> Outlook<'a> {
 /// The entry of a Job or Pod that is in a queue, but asks for no quota.
 pub(super) fn not_ready_entry(cached: &CachedObject, now: Instant) -> QueueEntry {
     let object = cached.decode();
-    let why = object.downcast_ref::<Job>().map(|job| api::why::of(job, now));
+    let job = object.downcast_ref::<Job>();
+    let status = job.map_or_else(|| queue::of_pod(object.metadata()), |job| queue::of_job(job).cloned());
+    let why = job.map(|job| api::why::of(job, now));
     let (reason, line) = why.as_ref().map_or(POD_NOT_READY, |why| (&why.reason, &why.line));
     QueueEntry {
+        priority: status.map_or(0, |status| status.priority),
         since: object.metadata().creation_timestamp,
         reason: reason.to_owned(),
         message: text::line(line, MESSAGE_MAX),

@@ -53,8 +53,8 @@ pub fn tenants_see_positions_and_only_their_own_names(admin: &Client) {
         [cluster_queue("shared", "any", "100m"), cluster_queue("secret", "any", "1"), local_queue("secret", "shared")];
     create(&other, &[&queues[..], &[job("secret-holder", "secret", "100m", deadline(7200))]].concat());
     let started = unix(&other.wait_for_job("secret-holder", "Admitted", seconds(120))["status"]["startTime"]);
-    let suspended = job("secret-suspended", "secret", "100m", json!({"suspend": true}));
-    create(&other, &[job("secret-first", "secret", "100m", deadline(600)), suspended]);
+    let dependent = job("secret-dependent", "secret", "100m", json!({"dependsOn": [{"name": "absent"}]}));
+    create(&other, &[job("secret-first", "secret", "100m", deadline(600)), dependent]);
     let mut urgent = job("urgent", "q", "100m", deadline(60));
     urgent["spec"]["template"]["spec"]["priority"] = json!(5);
     let [mine, last] = ["mine", "last"].map(|name| job(name, "q", "100m", json!({})));

@@ -39,8 +39,10 @@ pub(super) fn page(call: &Call) -> Result<Value, StatusError> {
         "queue": details.queue.as_ref().map(|queue| row(call, queue)),
         "admitted": details.admitted.iter().map(entry).collect::<Value>(),
         "waiting": details.waiting.iter().map(entry).collect::<Value>(),
+        "notReady": details.not_ready.iter().map(entry).collect::<Value>(),
         "admittedHidden": details.admitted_hidden,
         "waitingHidden": details.waiting_hidden,
+        "notReadyHidden": details.not_ready_hidden,
     }))
 }
 

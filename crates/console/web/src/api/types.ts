@@ -391,7 +391,7 @@ export type QueuesWindow = Window<QueueRow, QueueState>;
 
 export interface QueueEntry extends JobRef {
   kind: 'Job' | 'Pod';
-  /** From 1. Absent if it is admitted. */
+  /** From 1. Absent unless it waits for quota. */
   position?: number;
   priority: number;
   pods: number;
@@ -409,7 +409,9 @@ export interface QueuePage {
   queue: QueueRow;
   admitted: QueueEntry[];
   waiting: QueueEntry[];
+  notReady: QueueEntry[];
   /** The number of those that the caller may not get. */
   admittedHidden: number;
   waitingHidden: number;
+  notReadyHidden: number;
 }

@@ -1,4 +1,4 @@
-<!-- The admitted or the waiting Jobs of a queue, in order. -->
+<!-- The Jobs of a queue that are admitted, waiting or not ready, in order. -->
 <script lang="ts">
   import type { QueueEntry } from '../../api/types.ts';
   import Ago from '../../components/Ago.svelte';
@@ -9,7 +9,7 @@
   import Expected from './Expected.svelte';
 
   interface Props {
-    title: 'Admitted' | 'Waiting';
+    title: 'Admitted' | 'Waiting' | 'Not ready';
     entries: QueueEntry[];
     total: number;
     /** How many of them the user may not see. */
@@ -18,6 +18,7 @@
   const { title, entries, total, hidden }: Props = $props();
 
   const waits = $derived(title === 'Waiting');
+  const holds = $derived(title === 'Admitted');
   const unlisted = $derived(total - hidden - entries.length);
 </script>
 
@@ -28,16 +29,16 @@
       <div class="row head" role="row">
         {#if waits}<div role="columnheader" class="end">Position</div>{/if}
         <div role="columnheader">Job</div>
-        <div role="columnheader">{waits ? 'Requests' : 'Holds'}</div>
+        <div role="columnheader">{holds ? 'Holds' : 'Requests'}</div>
         <div role="columnheader">
-          {#if waits}Cause{:else}<span class="hidden">Note</span>{/if}
+          {#if holds}<span class="hidden">Note</span>{:else}Cause{/if}
         </div>
         <div role="columnheader" class="end">Priority</div>
-        <div role="columnheader" class="end">{waits ? 'Created' : 'Admitted'}</div>
-        <div role="columnheader" class="end">Expected {waits ? 'start' : 'end'}</div>
+        <div role="columnheader" class="end">{holds ? 'Admitted' : 'Created'}</div>
+        <div role="columnheader" class="end">Expected {holds ? 'end' : 'start'}</div>
       </div>
       {#each entries as entry (entry.uid)}
-        {const size = $derived([plural(entry.pods, 'Pod'), amounts(entry.requests)].filter(Boolean).join(', '))}
+        {const size = $derived([entry.pods && plural(entry.pods, 'Pod'), amounts(entry.requests)].filter(Boolean).join(', '))}
         <div class="row" role="row" tabindex="-1" data-row>
           {#if waits}<div role="cell" class="position number end">{count(entry.position)}</div>{/if}
           <div role="cell" class="job clip" title="{entry.ns}/{entry.name}">
@@ -53,7 +54,7 @@
           <div role="cell" class="number end wide-only">{entry.priority}</div>
           <div role="cell" class="muted end wide-only"><Ago time={entry.since} /></div>
           <div role="cell" class={['expected end', { 'wide-only': !entry.expected }]}>
-            <span class="narrow-only muted">{waits ? 'starts' : 'ends'}</span>
+            <span class="narrow-only muted">{holds ? 'ends' : 'starts'}</span>
             <Expected estimate={entry.expected} />
           </div>
         </div>

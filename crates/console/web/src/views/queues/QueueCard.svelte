@@ -25,6 +25,7 @@
   <div class="line bottom">
     <p class="number">
       <strong>{count(queue.admitted)}</strong> admitted, <strong>{count(queue.waiting)}</strong> waiting
+      {#if queue.notReady > 0}and <strong>{count(queue.notReady)}</strong> not ready{/if}
     </p>
     {#each actionsOf(queue) as action (action)}<ActionButton {action} target={queue} look="small" />{/each}
   </div>

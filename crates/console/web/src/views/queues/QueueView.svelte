@@ -5,7 +5,7 @@
   import StateLabel from '../../components/StateLabel.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
   import { actionsOf } from '../../lib/actions.ts';
-  import { count, plural } from '../../lib/format.ts';
+  import { count } from '../../lib/format.ts';
   import { listHref } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
@@ -83,7 +83,7 @@
   <Entries title="Admitted" entries={page.admitted} total={queue.admitted} hidden={page.admittedHidden} />
   <Entries title="Waiting" entries={page.waiting} total={queue.waiting} hidden={page.waitingHidden} />
   {#if queue.notReady > 0}
-    <p class="muted">Not ready to run, for example because of a dependency: {plural(queue.notReady, 'Job')}.</p>
+    <Entries title="Not ready" entries={page.notReady} total={queue.notReady} hidden={page.notReadyHidden} />
   {/if}
 {/if}
 
