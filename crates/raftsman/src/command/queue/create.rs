@@ -98,7 +98,8 @@ pub async fn has_flavor(session: &Session) -> Result<bool, Failure> {
 
 fn rejection(error: client::Error) -> Failure {
     if error.is_already_exists() {
-        failure(error).and("change it with `raftsman queue update`, or share it with --cluster-queue and no quota")
+        failure(error).and("change it with `raftsman queue update`, share it with --cluster-queue and no quota, or name a new one with \
+             --cluster-queue")
     } else {
         failure(error)
     }

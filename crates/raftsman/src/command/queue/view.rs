@@ -103,8 +103,11 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
     table
 }
 
-/// `cpu 3/8`, or `cpu 3/8 (spot)` for another flavor than the default.
+/// `cpu 3/8`, or `cpu 3/8 (spot)` for another flavor than the default, or `cpu 3` in a cohort without quotas.
 fn usage(quota: &QueueQuota) -> String {
+    if quota.flavor == api::queue::CAPACITY_FLAVOR && quota.nominal == "0" {
+        return format!("{} {}", flag_of(&quota.resource), quota.used);
+    }
     let flavor =
         if [FLAVOR, ""].contains(&quota.flavor.as_str()) { String::new() } else { format!(" ({})", quota.flavor) };
     format!("{} {}/{}{flavor}", flag_of(&quota.resource), quota.used, quota.nominal)
