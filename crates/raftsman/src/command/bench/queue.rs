@@ -88,7 +88,10 @@ impl Backlog {
         self.create_jobs().await?;
         let created = begun.elapsed().as_secs_f64();
         println!("{jobs} Jobs of {sizes} sizes in {queues} queues: created in {created:.1} s");
-        tokio::time::timeout(SETTLE_MAX, self.settle()).await.unwrap_or(Ok(()))?;
+        match tokio::time::timeout(SETTLE_MAX, self.settle()).await {
+            Ok(settled) => settled?,
+            Err(_) => println!("after {} s, the reasons for waiting are still being written", SETTLE_MAX.as_secs()),
+        }
         match before.zip(resident()) {
             Some((before, after)) => {
                 let each = after.saturating_sub(before) as f64 / f64::from(jobs);
