@@ -6,6 +6,7 @@ use std::process::Command;
 use client::api::time;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 
 fn run(client: &Client, line: &str) -> Ran {
@@ -100,6 +101,17 @@ fn queues_are_created_whole_changed_and_deleted() {
     a_backfill_continues_after_a_full_queue(&client);
 }
 
+fn a_rejected_run_is_listed(client: &Client) {
+    client.raftsman(&["cron", "create", "often", "--schedule=@every 2s", "--image=i", "--queue=short"]).ok();
+    let listed = eventually(seconds(180), || {
+        std::thread::sleep(seconds(1));
+        let listed = run(client, "cron list often -o wide").ok();
+        if listed.contains("Rejected") { Ok(listed) } else { Err(listed) }
+    });
+    has(&listed, "ClusterQueue short is full");
+    run(client, "cron delete often").ok();
+}
+
 fn a_backfill_continues_after_a_full_queue(client: &Client) {
     run(client, "queue create short --jobs 0 --max-length 2").ok();
     run(client, "cron create daily --schedule @daily --image i --queue short").ok();
@@ -107,6 +119,7 @@ fn a_backfill_continues_after_a_full_queue(client: &Client) {
     let backfill = format!("cron backfill daily --from {from}");
     let rejected = run(client, &backfill).fails(4);
     let (_, flags) = rejected.trim().split_once("repeat the command with ").expect(&rejected);
+    a_rejected_run_is_listed(client);
     run(client, "queue update short --max-length 0").ok();
     run(client, &format!("{backfill} {flags}")).ok();
     let path = r"jsonpath={.items[*].metadata.annotations.raftsman\.io/backfill}";

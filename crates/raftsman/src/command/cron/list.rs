@@ -7,8 +7,9 @@ use api::meta::Object;
 use api::time::{self, Instant};
 use api::{cron_run, duration, schedule};
 use chrono::Utc;
-use client::ListOptions;
+use client::{Client, ListOptions};
 use proto::batch_v1::{CronJob, CronJobRun, Job};
+use proto::core_v1::Event;
 
 use super::pause::NOTE;
 use crate::command::failures::Failures;
@@ -21,11 +22,36 @@ const NONE: &str = "<none>";
 pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
     let crons = args.filter.find(&session, &mut failures).await?;
-    let mut runs = HashMap::new();
+    let (mut runs, mut rejections) = (HashMap::new(), Rejections::new());
     if args.is_table() && !crons.is_empty() {
-        runs = latest(session.client.list::<Job>(ListOptions::namespace(args.filter.namespace(&session))).await?.items);
+        let namespace = args.filter.namespace(&session);
+        runs = latest(session.client.list::<Job>(ListOptions::namespace(namespace)).await?.items);
+        rejections = latest_rejections(&session.client, namespace).await?;
     }
-    args.print(crons, failures, |crons, wide| table(crons, &runs, wide))
+    args.print(crons, failures, |crons, wide| table(crons, &runs, &rejections, wide))
+}
+
+/// When and why the API server last rejected the Job of a run, by the uid of the CronJob.
+type Rejections = HashMap<String, (Instant, String)>;
+
+/// Only events record a rejection. A user who may not list them sees none.
+async fn latest_rejections(client: &Client, namespace: &str) -> Result<Rejections, Failure> {
+    let field_selector = "involvedObject.kind=CronJob,reason=FailedCreate".to_owned();
+    let mut events =
+        match client.list::<Event>(ListOptions { field_selector, ..ListOptions::namespace(namespace) }).await {
+            Ok(page) => page.items,
+            Err(error) if error.is_unauthorized() => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
+    events.sort_by_key(|event| time::opt(&event.last_timestamp));
+    let entry = |event: Event| Some((event.involved_object?.uid, (time::opt(&event.last_timestamp)?, event.message)));
+    Ok(events.into_iter().filter_map(entry).collect())
+}
+
+/// Whether no run was created, or has finished, since this time.
+fn has_no_run_since(cron: &CronJob, run: Option<&Run>, since: Instant) -> bool {
+    let finished = cron.status.iter().flat_map(|status| &status.runs).map(|run| time::opt(&run.finish_time));
+    finished.chain([run.and_then(|run| run.created)]).flatten().all(|at| at < since)
 }
 
 /// The latest run that is still there; if it was run again, its latest retry.
@@ -76,7 +102,7 @@ fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
     }
 }
 
-fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
+fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections, wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec![
         "NAME",
@@ -99,7 +125,9 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, wide: bool) -> Table {
         let status = cron.status.clone().unwrap_or_default();
         let since = |at: Option<Instant>| at.map_or_else(|| NONE.to_owned(), |at| duration::human(now - at));
         let run = runs.get(cron.uid());
-        let (result, why) = last_result(cron, run);
+        let rejection = rejections.get(cron.uid()).filter(|(at, _)| has_no_run_since(cron, run, *at));
+        let (result, why) =
+            rejection.map_or_else(|| last_result(cron, run), |(_, why)| ("Rejected".into(), why.clone()));
         let started = run.filter(|run| !run.is_by_user);
         let late = started.and_then(|run| Some(run.created? - run.scheduled - schedule::jitter(cron)));
         let next = status.next_schedule_times.first().and_then(time::from_time);
