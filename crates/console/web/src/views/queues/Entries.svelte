@@ -38,7 +38,9 @@
         <div role="columnheader" class="end">Expected {holds ? 'end' : 'start'}</div>
       </div>
       {#each entries as entry (entry.uid)}
-        {const size = $derived([entry.pods && plural(entry.pods, 'Pod'), amounts(entry.requests)].filter(Boolean).join(', '))}
+        {const size = $derived(
+          [entry.pods && plural(entry.pods, 'Pod'), amounts(entry.requests)].filter(Boolean).join(', '),
+        )}
         <div class="row" role="row" tabindex="-1" data-row>
           {#if waits}<div role="cell" class="position number end">{count(entry.position)}</div>{/if}
           <div role="cell" class="job clip" title="{entry.ns}/{entry.name}">
