@@ -222,9 +222,10 @@ async fn read_ahead(leader: &(String, Identity), follower: &(String, Identity)) 
     follower.put("key", &"x".repeat(64 << 10)).await.map_err(|status| status.to_string())?;
     let behind = tokio::spawn(async move { leader.get("key").await });
     tokio::time::sleep(Duration::from_millis(100)).await;
-    // One may come along with what the leader asked for itself; many in less time than it needs for one entry can't.
+    // The first read may share the leader's own ReadIndex round, but the later ones cannot. They are few, so that a
+    // loaded machine also completes them before the leader has applied the entry.
     let reads = async {
-        for _ in 0..20 {
+        for _ in 0..3 {
             follower.get("key").await?;
         }
         Ok(())
