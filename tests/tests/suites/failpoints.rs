@@ -217,7 +217,7 @@ fn a_leader_that_applies_slowly_holds_up_no_follower() {
 async fn read_ahead(leader: &(String, Identity), follower: &(String, Identity)) -> Result<(), String> {
     let [leader, follower] = [leader, follower].map(|(url, identity)| StoreClient::new(url, identity));
     // So that the read through the leader is not kept by its connection.
-    leader.status().await?;
+    let before = leader.status().await?;
     // Too long to be applied on the thread that also sends heartbeats.
     follower.put("key", &"x".repeat(64 << 10)).await.map_err(|status| status.to_string())?;
     let behind = tokio::spawn(async move { leader.get("key").await });
@@ -233,6 +233,11 @@ async fn read_ahead(leader: &(String, Identity), follower: &(String, Identity)) 
     let read = tokio::time::timeout(APPLY_DELAY / 2, reads).await;
     if behind.is_finished() {
         return Err("the leader is not slow".to_owned());
+    }
+    // Reads under another leader show nothing.
+    let after = follower.status().await?;
+    if (Some(after.leader), after.raft_term) != (before.header.map(|header| header.member_id), before.raft_term) {
+        return Err("the leader changed".to_owned());
     }
     read.map_err(|_| "the follower waits for the leader")?.map_err(|status: tonic::Status| status.to_string())
 }
