@@ -1,8 +1,15 @@
-//! Conditions of Jobs, Pods and Nodes: find one, set one.
+//! Conditions of Jobs, Pods and Nodes: find one, set one. Also the condition types of queued Jobs.
 
 use proto::meta_v1::Time;
 
 use crate::time::{Instant, to_time};
+
+/// The condition that says whether a queued Job holds quota, and if not, why.
+pub const QUOTA_RESERVED: &str = "QuotaReserved";
+/// The condition that says whether a queued Job may have Pods.
+pub const ADMITTED: &str = "Admitted";
+/// The condition that is true from an eviction until the next admission.
+pub const EVICTED: &str = "Evicted";
 
 /// What conditions of all kinds have in common.
 pub trait Condition {

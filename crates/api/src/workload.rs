@@ -11,7 +11,7 @@ use proto::{kueue_v1beta1, kueue_v1beta2, resource};
 use serde_json::{Value, json};
 
 use crate::columns::{self, AGE, Column, NAME, column};
-use crate::job_demand::{ADMITTED, EVICTED, QUOTA_RESERVED};
+use crate::condition::{ADMITTED, EVICTED, QUOTA_RESERVED};
 use crate::job_state::JobState;
 use crate::kind::{Kind, KindInfo};
 use crate::meta::{self, Object};

@@ -4,6 +4,7 @@ use chrono::TimeDelta;
 use proto::batch_v1::{JobFailure, JobUsage};
 use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
 
+use super::waiting::NOMINATED;
 use super::{REASON_MAX, failure, reason};
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
@@ -13,8 +14,6 @@ use crate::{condition, text};
 pub const WAIT_MESSAGE_MAX: usize = 512;
 /// How long a Pod may meet an obstacle before its Job reports that. Most pass by themselves.
 pub const OBSTACLE_GRACE: TimeDelta = TimeDelta::seconds(2);
-/// Replaces the scheduler's message for a Pod whose node is chosen, mostly by preemption.
-pub(super) const NOMINATED: &str = "the scheduler has chosen a node, and is making room there";
 /// The same for an ordinary step, such as an image pull.
 const STEP_GRACE: TimeDelta = TimeDelta::seconds(10);
 

@@ -3,7 +3,7 @@
 use proto::batch_v1::{Job, JobCondition, JobEviction, JobQueueStatus};
 
 use super::{Cause, RESUBMIT, reason};
-use crate::job_demand::QUOTA_RESERVED;
+use crate::condition::QUOTA_RESERVED;
 use crate::meta::Object;
 use crate::{condition, queue};
 

@@ -13,6 +13,8 @@ use crate::{cron_slot, job_demand, job_gang, placement};
 
 /// Remedies that are offered for a Pod that nodes refuse for different reasons.
 const STEPS_MAX: usize = 3;
+/// Replaces the scheduler's message for a Pod whose node is chosen, mostly by preemption.
+pub(super) const NOMINATED: &str = "the scheduler has chosen a node, and is making room there";
 
 /// What holds up a Job that Kubernetes calls Running.
 pub(super) enum Obstacle<'a> {
@@ -231,7 +233,7 @@ fn placement_step(job: &Job, message: &str) -> String {
         let nodes = if reservation.other_nodes > 0 { "nodes" } else { "node" };
         return format!("It starts when the Pods on its reserved {nodes} have ended. To start it sooner, add a node.");
     }
-    if message == super::pod::NOMINATED {
+    if message == NOMINATED {
         return "It starts when the preempted Pods have ended, which can take their grace period.".to_owned();
     }
     let step = scheduling_step(job, message);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::meta::{Object, split_key};
 use api::quantity::Quantity;
 use api::time::{self, Instant};
-use api::{condition, job_demand, queue, text};
+use api::{condition, queue, text};
 use proto::batch_v1::Job;
 use proto::core_v1::{LimitRange, Pod};
 use proto::raftsman_v1::{QueueEntry, QueueEstimate};
@@ -188,7 +188,7 @@ fn id(object: &AnyObject) -> Id {
 /// The reason and message of a Job's condition `QuotaReserved`, if it is false.
 pub(super) fn stored_refusal(object: &AnyObject) -> Option<(&str, &str)> {
     let conditions = &object.downcast_ref::<Job>()?.status.as_ref()?.conditions;
-    let refusal = condition::find(conditions, job_demand::QUOTA_RESERVED).filter(|it| it.status == "False")?;
+    let refusal = condition::find(conditions, condition::QUOTA_RESERVED).filter(|it| it.status == "False")?;
     Some((&refusal.reason, &refusal.message))
 }
 

@@ -19,13 +19,6 @@ use crate::time::{self, Instant};
 use crate::why::reason;
 use crate::{condition, cron_slot, limit_range, queue, resources};
 
-/// The condition that says whether a queued Job holds quota, and if not, why.
-pub const QUOTA_RESERVED: &str = "QuotaReserved";
-/// The condition that says whether a queued Job may have Pods.
-pub const ADMITTED: &str = "Admitted";
-/// The condition that is true from an eviction until the next admission.
-pub const EVICTED: &str = "Evicted";
-
 /// The Pods for which a Job asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
@@ -142,7 +135,7 @@ pub fn parked(job: &Job) -> Option<&JobCondition> {
 
 /// The same for a status that is not stored yet.
 pub fn parked_with(status: &JobStatus) -> Option<&JobCondition> {
-    let reserved = condition::find(&status.conditions, QUOTA_RESERVED)?;
+    let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED)?;
     let is_parked = [reason::FAILED_CREATE, reason::UNSCHEDULABLE].contains(&reserved.reason.as_str());
     (reserved.status == "False" && is_parked).then_some(reserved)
 }

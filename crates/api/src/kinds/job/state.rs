@@ -156,7 +156,7 @@ pub fn ended_at(job: &Job) -> Option<Instant> {
 /// "waits for extract, transform; not found: extract": the dependencies that are not met yet, or else a slot or quota.
 pub fn waits_for(job: &Job, status: &JobStatus) -> String {
     if let Some(queue) = status.queue.as_ref().filter(|_| !waits_for_jobs(job)) {
-        let reserved = condition::find(&status.conditions, super::demand::QUOTA_RESERVED);
+        let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED);
         let refusal = reserved.filter(|reserved| reserved.status == "False").map(|reserved| &reserved.message);
         let cause = refusal.or(queue.eviction.as_ref().map(|eviction| &eviction.message));
         let cause = cause.map(|message| format!(": {}", crate::text::printable(message))).unwrap_or_default();

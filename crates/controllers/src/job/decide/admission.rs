@@ -13,7 +13,8 @@
 
 use std::time::Duration;
 
-use api::job_demand::{self, ADMITTED, EVICTED, QUOTA_RESERVED, Work};
+use api::condition::{ADMITTED, EVICTED, QUOTA_RESERVED};
+use api::job_demand::{self, Work};
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{JobAdmission, JobEviction, JobQueueStatus, JobWaiting};

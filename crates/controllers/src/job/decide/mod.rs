@@ -202,7 +202,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     }
     turn.start(state);
     if state != JobState::Running {
-        turn.stop_waiting(&pods.active, decided.is_none());
+        waiting::stop(&mut turn, &pods.active, decided.is_none());
     }
     watch_deadlines(&mut turn, state);
     if state == JobState::Waiting && is_idle_in_queue(&turn, &gate) {

@@ -14,7 +14,7 @@ use super::turn::Turn;
 use super::{backoff, placement, room, waiting};
 use crate::job::{outputs, template};
 use crate::plan::Write;
-use crate::pod_view::{Failures, JOB_TRACKING, PodView};
+use crate::pod_view::{Failures, PodView};
 
 /// Bytes of new Pods in one group: with the rest of it they stay below a Commit's limit.
 const CREATED_BYTES_MAX: usize = 800 << 10;
@@ -193,7 +193,7 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
             turn.why(format!("released {released} of {}", surplus.len()));
             break;
         }
-        release(turn, pod);
+        turn.release(pod);
         turn.index_failures.save(pod);
         turn.active_change -= 1;
     }
@@ -208,7 +208,7 @@ pub(super) fn release_all(turn: &mut Turn<'_>, pods: &Pods<'_>) {
         if turn.room() == 0 {
             return turn.more();
         }
-        release(turn, pod);
+        turn.release(pod);
     }
     release_leaving(turn, pods);
 }
@@ -219,7 +219,7 @@ pub(super) fn release_leaving(turn: &mut Turn<'_>, pods: &Pods<'_>) {
         if turn.room() == 0 {
             return turn.more();
         }
-        release(turn, pod);
+        turn.release(pod);
     }
 }
 
@@ -240,10 +240,6 @@ pub(super) fn prune(turn: &mut Turn<'_>) {
 /// Leaves out the Pods whose write was rejected.
 fn writable<'a>(turn: &Turn<'_>, pods: impl Iterator<Item = &'a PodView>) -> Vec<&'a PodView> {
     pods.filter(|pod| turn.may_write(pod)).collect()
-}
-
-pub(super) fn release(turn: &mut Turn<'_>, pod: &PodView) {
-    turn.write(Write::release(Pod::INFO, &pod.seen(), JOB_TRACKING));
 }
 
 fn delete(turn: &mut Turn<'_>, pod: &PodView) {

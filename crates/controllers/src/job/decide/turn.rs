@@ -3,19 +3,22 @@
 use std::time::Duration;
 
 use api::job_state::JobState;
+use api::kind::Kind;
 use api::meta::{self, Object};
-use api::proto::batch_v1::{Job, JobSpec, JobStatus, UncountedTerminatedPods};
+use api::proto::batch_v1::{Job, JobSpec, JobStatus, JobWaiting, UncountedTerminatedPods};
+use api::proto::core_v1::Pod;
 use api::proto::meta_v1::Time;
 use api::time::{self, Instant, to_time};
-use api::{condition, cron_slot, dependency, job_demand};
+use api::why::reason;
+use api::{condition, cron_slot, dependency};
 
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
-use super::{Decision, Needs, Snapshot, failures, scale, waiting};
+use super::{Decision, Needs, Snapshot, failures};
 use crate::job::outputs;
 use crate::plan::{EventDraft, Plan, Write};
-use crate::pod_view::{Phase, PodView};
+use crate::pod_view::{JOB_TRACKING, Phase, PodView};
 
 pub(super) struct Turn<'a> {
     pub snapshot: &'a Snapshot,
@@ -91,19 +94,6 @@ impl<'a> Turn<'a> {
 
     // What is decided.
 
-    /// The Job is not running, so its Pods wait for nothing. But what they waited for may explain a missed deadline.
-    pub(super) fn stop_waiting(&mut self, active: &[&PodView], is_new_state: bool) {
-        let failing = JobState::Failing.condition(&self.status);
-        if failing.is_none() && job_demand::parked_with(&self.status).is_some() {
-            return;
-        }
-        if failing.is_none_or(|failing| failing.reason != api::why::reason::DEADLINE_EXCEEDED) {
-            self.status.waiting = None;
-        } else if is_new_state && self.records_causes() {
-            waiting::freeze(self, active);
-        }
-    }
-
     /// How many more Pods this group can write.
     pub(super) fn room(&self) -> usize {
         // The Job's own write comes on top.
@@ -126,9 +116,14 @@ impl<'a> Turn<'a> {
         self.plan.writes.push(write);
     }
 
+    /// Removes the Job's finalizer from a Pod.
+    pub(super) fn release(&mut self, pod: &PodView) {
+        self.write(Write::release(Pod::INFO, &pod.seen(), JOB_TRACKING));
+    }
+
     /// Counts a Pod: it is released in the same group in which it enters the ledger.
     pub(super) fn count(&mut self, ended: &Ended<'_>) {
-        scale::release(self, ended.pod);
+        self.release(ended.pod);
         self.counted.add(ended);
         if self.records_causes() {
             failures::count(&mut self.status, ended, self.snapshot.now);
@@ -360,7 +355,7 @@ impl<'a> Turn<'a> {
         let old = before.status.as_ref().unwrap_or(&none);
         let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
         let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();
-        self.plan.deferrable = !must_write && waiting::is_news(old.waiting.as_ref(), waiting.as_ref());
+        self.plan.deferrable = !must_write && is_news(old.waiting.as_ref(), waiting.as_ref());
         self.plan.deferrable |= self.only_informs && !self.has_writes();
         self.status.waiting = waiting;
         if must_write || self.plan.deferrable {
@@ -380,4 +375,20 @@ fn count(pods: usize) -> i32 {
 /// The moment with its fraction of a second, unlike other times of a status: activeDeadlineSeconds are counted from it.
 pub(super) fn exactly(at: Instant) -> Time {
     Time { nanos: i32::try_from(at.timestamp_subsec_nanos()).ok(), ..to_time(at) }
+}
+
+/// Whether a change of `status.waiting` is worth a write of its own. The scheduler's counts of nodes are not.
+fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
+    let (Some(old), Some(new)) = (old, new) else { return old != new };
+    let is_same_message = old.message == new.message
+        || (new.reason == reason::UNSCHEDULABLE && objections(&old.message) == objections(&new.message));
+    (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same_message
+}
+
+/// The parts of a scheduler's message without their counts, by which it also sorts them.
+fn objections(message: &str) -> Vec<&str> {
+    let is_count = |c: char| c.is_ascii_digit() || c == ' ' || c == '/';
+    let mut parts: Vec<&str> = message.split([':', ',', '.']).map(|part| part.trim_start_matches(is_count)).collect();
+    parts.sort_unstable();
+    parts
 }

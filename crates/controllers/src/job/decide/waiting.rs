@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use api::job_demand;
+use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
-use api::time::{self, Instant, to_time};
+use api::time::{Instant, to_time};
 use api::why::node::TroubledNodes;
 use api::why::pod::{OBSTACLE_GRACE, Wait};
 use api::why::reason;
@@ -58,8 +60,21 @@ pub(super) fn update(turn: &mut Turn<'_>, active: &[&PodView], unmade: Option<Jo
     turn.status.waiting = waiting;
 }
 
+/// The Job is not running, so its Pods wait for nothing. But what they waited for may explain a missed deadline.
+pub(super) fn stop(turn: &mut Turn<'_>, active: &[&PodView], is_new_state: bool) {
+    let failing = JobState::Failing.condition(&turn.status);
+    if failing.is_none() && job_demand::parked_with(&turn.status).is_some() {
+        return;
+    }
+    if failing.is_none_or(|failing| failing.reason != reason::DEADLINE_EXCEEDED) {
+        turn.status.waiting = None;
+    } else if is_new_state && turn.records_causes() {
+        freeze(turn, active);
+    }
+}
+
 /// The deadline has just passed and the Pods are about to be deleted. What they waited for stays in the status.
-pub(super) fn freeze(turn: &mut Turn<'_>, active: &[&PodView]) {
+fn freeze(turn: &mut Turn<'_>, active: &[&PodView]) {
     let unmade = turn.status.waiting.take().filter(|waiting| waiting.pods == 0);
     turn.status.waiting = of_pods(turn, active, OBSTACLE_GRACE).or(unmade);
 }
@@ -120,20 +135,4 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
     }
     let since = if seen.reason == reason::NODE_UNREACHABLE { now } else { seen.since };
     Some(JobWaiting { reason: seen.reason.to_owned(), message, pods: all, since: Some(to_time(since)), until: None })
-}
-
-/// Whether a change of `status.waiting` is worth a write of its own. The scheduler's counts of nodes are not.
-pub(super) fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
-    let (Some(old), Some(new)) = (old, new) else { return old != new };
-    let is_same_message = old.message == new.message
-        || (new.reason == reason::UNSCHEDULABLE && objections(&old.message) == objections(&new.message));
-    (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same_message
-}
-
-/// The parts of a scheduler's message without their counts, by which it also sorts them.
-fn objections(message: &str) -> Vec<&str> {
-    let is_count = |c: char| c.is_ascii_digit() || c == ' ' || c == '/';
-    let mut parts: Vec<&str> = message.split([':', ',', '.']).map(|part| part.trim_start_matches(is_count)).collect();
-    parts.sort_unstable();
-    parts
 }

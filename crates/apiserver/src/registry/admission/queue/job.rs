@@ -125,7 +125,7 @@ fn update(
     let status = job.status.get_or_insert_default();
     if job_demand::parked(old).is_some() && queue::of_job(old).is_some_and(|before| before.name != place.name) {
         // The other queue may have other flavors, so the Job asks again at once.
-        status.conditions.retain(|condition| condition.r#type != job_demand::QUOTA_RESERVED);
+        status.conditions.retain(|condition| condition.r#type != api::condition::QUOTA_RESERVED);
         status.waiting = None;
     }
     status.queue = Some(place);
