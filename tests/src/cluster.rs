@@ -20,9 +20,6 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long one may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(40);
 
-/// How long a Pod may take to get on, on a machine that is busy with other tests.
-const POD_WITHIN: Duration = Duration::from_secs(60);
-
 /// A running daemon.
 pub struct Daemon {
     child: Child,
@@ -200,7 +197,7 @@ impl Cluster {
         let data = SHARED_FOLDER.get().expect("set with the cluster");
         let number = NAMESPACES.fetch_add(1, Ordering::Relaxed);
         let client = Client { data: data.clone(), namespace: format!("{name}-{number}"), _turn: turn };
-        client.kubectl_anywhere(&["create", "namespace", &client.namespace]).ok();
+        client.create_namespace();
         client
     }
 
@@ -220,7 +217,7 @@ extern "C" fn stop_shared() {
     }
 }
 
-/// Real clients, pointed at one cluster and namespace.
+/// Clients of one cluster and namespace: kubectl and our CLI here, and a direct connection in `objects` and `waiting`.
 #[derive(Clone, Debug)]
 pub struct Client {
     data: PathBuf,
@@ -290,67 +287,6 @@ impl Client {
         let mut command = Command::new(binary("raftsman"));
         command.args(args).args(["--namespace", &self.namespace]).env("RAFTSMAN_KUBECONFIG", self.kubeconfig());
         Ran::run(&mut command)
-    }
-
-    /// An object as JSON.
-    #[track_caller]
-    pub fn get(&self, kind: &str, name: &str) -> serde_json::Value {
-        serde_json::from_str(&self.kubectl(&["get", kind, name, "-o", "json"]).ok()).expect("kubectl prints JSON")
-    }
-
-    /// The objects of a kind that carry a label, as JSON.
-    #[track_caller]
-    pub fn list(&self, kind: &str, selector: &str) -> Vec<serde_json::Value> {
-        let text = self.kubectl(&["get", kind, "-l", selector, "-o", "json"]).ok();
-        let list: serde_json::Value = serde_json::from_str(&text).expect("kubectl prints JSON");
-        list["items"].as_array().expect("a list has items").clone()
-    }
-
-    #[track_caller]
-    pub fn create(&self, object: &serde_json::Value) {
-        self.kubectl_with(&["create", "-f", "-"], &object.to_string()).ok();
-    }
-
-    /// Waits until a Pod is in this phase, and returns it.
-    #[track_caller]
-    pub fn wait_for_pod(&self, name: &str, phase: &str) -> serde_json::Value {
-        eventually(POD_WITHIN, || match self.get("pod", name) {
-            pod if pod["status"]["phase"] == phase => Ok(pod),
-            pod => Err(format!("pod {name}: {}\n{}", pod["status"], self.events(name))),
-        })
-    }
-
-    /// What a Pod has printed once it has succeeded.
-    #[track_caller]
-    pub fn output(&self, pod: &str) -> String {
-        self.wait_for_pod(pod, "Succeeded");
-        self.kubectl(&["logs", pod]).ok()
-    }
-
-    /// The events of a Pod, as kubectl shows them.
-    #[track_caller]
-    pub fn events(&self, pod: &str) -> String {
-        self.kubectl(&["events", "--for", &format!("pod/{pod}")]).ok()
-    }
-
-    /// Waits for an event of the Pod with these words.
-    #[track_caller]
-    pub fn wait_for_event(&self, pod: &str, words: &str) {
-        eventually(POD_WITHIN, || match self.events(pod) {
-            events if events.contains(words) => Ok(()),
-            events => Err(events),
-        });
-    }
-
-    /// Waits until a Job has this condition, and returns it.
-    #[track_caller]
-    pub fn wait_for_job(&self, name: &str, condition: &str, limit: Duration) -> serde_json::Value {
-        eventually(limit, || {
-            let job = self.get("job", name);
-            let conditions = job["status"]["conditions"].as_array().cloned().unwrap_or_default();
-            let holds = conditions.iter().any(|c| c["type"] == condition && c["status"] == "True");
-            if holds { Ok(job) } else { Err(format!("job {name}: {}", job["status"])) }
-        })
     }
 }
 

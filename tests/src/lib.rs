@@ -1,6 +1,7 @@
 //! What the suites under `tests/` share: real processes of ours, real clients, and patience.
 
 pub mod cluster;
+pub mod connection;
 pub mod dice;
 pub mod docker;
 pub mod exposition;
@@ -9,6 +10,7 @@ pub mod history;
 pub mod image;
 pub mod members;
 pub mod netns;
+pub mod objects;
 pub mod patience;
 pub mod peers;
 pub mod pod_network;
@@ -22,4 +24,8 @@ pub mod team;
 pub mod tokens;
 pub mod traffic;
 pub mod turn;
+mod waiting;
 pub mod watching;
+
+// Only their features are needed; see Cargo.toml.
+use {either as _, hyper_rustls as _, jiff as _, strum as _};
