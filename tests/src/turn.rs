@@ -1,18 +1,27 @@
-//! Whose turn it is. Most tests wait most of the time, so all of them begin at once, and each waits for its turn before it
-//! starts processes. So the machine has enough to do, and those that count seconds are not starved by the others.
+//! Limits how many tests run at a time, and starts the longest first. All tests begin at once, and each waits for a turn
+//! before it starts processes.
 //!
 //! `Cluster`, `Members` and `Docker` take a turn by themselves. What one test starts later belongs to its first turn:
 //! it never waits while it holds something that others wait for.
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::io::Write;
 use std::sync::{Arc, Condvar, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+/// The seconds that the long tests take. `make durations` rewrites the file.
+const DURATIONS: &str = include_str!("../durations.txt");
+/// How long the first test waits for the others to arrive, which may be longer than it.
+const GATHER: Duration = Duration::from_millis(500);
 
 /// Turns of one kind. A core has so many of them at a time.
 #[derive(Debug)]
 pub struct Turns {
     per_core: usize,
-    taken: Mutex<usize>,
-    ended: Condvar,
+    queue: Mutex<Queue>,
+    changed: Condvar,
 }
 
 /// Of tests that ask one server, or a cluster that is there already.
@@ -25,38 +34,112 @@ thread_local! {
     static MINE: RefCell<Weak<Turn>> = const { RefCell::new(Weak::new()) };
 }
 
+/// A test's expected seconds, and its number in the order of arrival.
+type Ticket = (Reverse<u32>, usize);
+
+#[derive(Debug)]
+struct Queue {
+    arrived: usize,
+    waiting: BTreeSet<Ticket>,
+    running: usize,
+    open: bool,
+}
+
+impl Queue {
+    const fn new() -> Queue {
+        Queue { arrived: 0, waiting: BTreeSet::new(), running: 0, open: false }
+    }
+
+    fn join(&mut self, seconds: u32) -> Ticket {
+        let ticket = (Reverse(seconds), self.arrived);
+        self.arrived += 1;
+        self.waiting.insert(ticket);
+        ticket
+    }
+
+    /// Starts this test if it is the longest that waits, and fewer than `most` run.
+    fn start(&mut self, ticket: Ticket, most: usize) -> bool {
+        let starts = self.open && self.running < most && self.waiting.first() == Some(&ticket);
+        if starts {
+            self.waiting.remove(&ticket);
+            self.running += 1;
+        }
+        starts
+    }
+}
+
 /// Ends when the last who holds it is dropped.
 #[derive(Debug)]
 pub struct Turn(&'static Turns);
 
 impl Turns {
     const fn new(per_core: usize) -> Turns {
-        Turns { per_core, taken: Mutex::new(0), ended: Condvar::new() }
+        Turns { per_core, queue: Mutex::new(Queue::new()), changed: Condvar::new() }
     }
 
     /// Waits until it is this test's turn, unless it has one.
     pub fn take(&'static self) -> Arc<Turn> {
         MINE.with_borrow_mut(|mine| {
             mine.upgrade().unwrap_or_else(|| {
-                let turn = Arc::new(self.wait());
+                let (test, since) = (std::thread::current().name().unwrap_or("-").to_owned(), Instant::now());
+                let turn = Arc::new(self.wait(expected_seconds(&test)));
+                report_wait(&test, since.elapsed());
                 *mine = Arc::downgrade(&turn);
                 turn
             })
         })
     }
 
-    fn wait(&'static self) -> Turn {
+    fn wait(&'static self, seconds: u32) -> Turn {
         let most = self.per_core * std::thread::available_parallelism().map_or(1, usize::from);
-        let taken = self.taken.lock().expect("nobody panics with it");
-        let mut taken = self.ended.wait_while(taken, |taken| *taken >= most).expect("nobody panics with it");
-        *taken += 1;
+        let queue = || self.queue.lock().expect("nobody panics with it");
+        let ticket = queue().join(seconds);
+        if ticket.1 == 0 {
+            std::thread::sleep(GATHER);
+            queue().open = true;
+            self.changed.notify_all();
+        }
+        drop(self.changed.wait_while(queue(), |queue| !queue.start(ticket, most)).expect("nobody panics with it"));
+        self.changed.notify_all();
         Turn(self)
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        *self.0.taken.lock().expect("nobody panics with it") -= 1;
-        self.0.ended.notify_one();
+        self.0.queue.lock().expect("nobody panics with it").running -= 1;
+        self.0.changed.notify_all();
+    }
+}
+
+fn expected_seconds(test: &str) -> u32 {
+    let listed = DURATIONS.lines().filter_map(|line| line.split_once(' ')).find(|(_, name)| *name == test);
+    listed.map_or(0, |(seconds, _)| seconds.parse().expect("a line of durations.txt starts with a number"))
+}
+
+/// Lets `scripts/run_tests.py` subtract the wait from the test's time.
+fn report_wait(test: &str, waited: Duration) {
+    if let Some(path) = std::env::var_os("RAFTSMAN_TURN_LOG") {
+        let mut log = std::fs::File::options().create(true).append(true).open(path).expect("the log can be opened");
+        log.write_all(format!("{} {test}\n", waited.as_secs_f64()).as_bytes()).expect("the log can be written");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_test_starts_first_and_equal_ones_in_order_of_arrival() {
+        let mut queue = Queue::new();
+        let [first, long, last] = [0, 90, 0].map(|seconds| queue.join(seconds));
+        assert!(!queue.start(long, 2), "the queue is not open yet");
+        queue.open = true;
+        assert_eq!(
+            [first, long, last, first, last].map(|test| queue.start(test, 2)),
+            [false, true, false, true, false]
+        );
+        queue.running -= 1;
+        assert!(queue.start(last, 2));
     }
 }
