@@ -2,10 +2,12 @@
 # make build           build the release executable
 # make dist            build the tarball, the .deb and SHA256SUMS into dist/
 # make images          build the image of deploy/docker-compose.yml
-# make test            run the tests
+# make test            run all tests
+# make test-quick      run the unit and component tests that need no root, Go, Docker or browser
 # make verify          check formatting, lints and structure; changes nothing
 # make fix             fix what the formatter and the linter can
 # make docs            regenerate the CLI, metrics and gRPC references
+# make durations       measure the suites' long tests again, which start first
 # make test-s3         test the log archive against SeaweedFS
 # make console         rebuild the web console in crates/console/dist; needs Node
 # make screenshots     save every view of the console, with sample data, to dist/screenshots
@@ -33,7 +35,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 export RAFTSMAN_CACHE  ?= $(HOME)/.cache/raftsman
-export ROCKSDB_LIB_DIR ?= $(RAFTSMAN_CACHE)/rocksdb
+export ROCKSDB_LIB_DIR ?= $(RAFTSMAN_CACHE)/rocksdb-dev
 export ROCKSDB_STATIC  ?= 1
 export RAFTSMAN_PEERS  ?= $(RAFTSMAN_CACHE)/peers
 # Debian has a static jemalloc, which needs.sh installs. Elsewhere the crate compiles its own.
@@ -45,46 +47,49 @@ export CARGO_INCREMENTAL ?= 0
 # Tests of random input draw the same cases here each time, so that the outcome depends on the code alone.
 export PROPTEST_RNG_SEED ?= 1
 export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
+export TIMEFORMAT := took %0lR, and %0lU of user CPU time
 TARGET := $(CARGO_TARGET_DIR)
-LAST_RELEASE := d2052af
+LAST_RELEASE := 5b3836f
+# Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
+RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb
+.PHONY: help console screenshots test-console demo build dist test test-quick durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb
 
 help:
 	@grep '^# make' Makefile | cut -c3-
 
 rocksdb:
 	@scripts/needs.sh build
-	@scripts/rocksdb.sh
+	@scripts/rocksdb.sh --prebuilt
 
-build: rocksdb
-	cargo build --release --locked --package raftsman
+python:
+	@scripts/needs.sh python
+
+build:
+	@scripts/needs.sh build
+	@$(RELEASE) scripts/rocksdb.sh
+	$(RELEASE) cargo build --release --locked --package raftsman
 	@scripts/strip.sh "$(TARGET)/release/raftsman"
 	@echo "built $(TARGET)/release/raftsman"
 
+# All other tests may have run on conda-forge's RocksDB. Those in peer:: need etcd.
 dist: build
+	$(RELEASE) CARGO_TARGET_DIR="$(TARGET)/dist" cargo test --locked --package store -- --skip peer::
 	scripts/dist.sh "$(TARGET)/release/raftsman" dist
 
+# --workspace gives it the features of the tests' build, which scripts/run_tests.py checks.
 demo: rocksdb
-	@scripts/needs.sh demo
-	cargo build --locked --package raftsman
+	scripts/needs.sh demo & cargo build --locked --workspace --bin raftsman; wait $$!
 	@scripts/demo.sh "$(TARGET)/debug/raftsman"
 
-# All commands name the whole workspace, so that they share what they compile. The suites start the binaries, so these
-# are built first; they begin all at once and take turns (tests/src/turn.rs). The Docker suite runs apart, while the
-# unit tests compile: its six daemons share one cgroup, which gets no more CPU time than each container of any other test.
-# The pause lets it pass cargo's build lock first.
-test: rocksdb peers
-	@scripts/needs.sh test
-	@scripts/python.sh
-	@scripts/promtool.sh
-	scripts/console.sh unit
-	cargo build --locked --workspace --bins
-	cargo test --locked --workspace --test suites --no-run
-	cargo test --locked --workspace --test suites -- docker:: & docker=$$!; sleep 5; \
-	  built=0; cargo test --locked --workspace --tests --no-run || built=$$?; wait $$docker; exit $$built
-	RUST_TEST_THREADS=4 cargo test --locked --workspace --tests
-	RUST_TEST_THREADS=200 cargo test --locked --workspace --test suites -- --skip docker::
+test: rocksdb python
+	@scripts/run_tests.py all
+
+test-quick: rocksdb python
+	@scripts/run_tests.py quick
+
+durations: rocksdb python
+	@scripts/run_tests.py durations
 
 test-install: dist
 	tests/install/run.sh dist
@@ -94,7 +99,7 @@ test-upgrade: rocksdb peers
 	scripts/released.sh $(LAST_RELEASE)
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
-	  cargo test --locked --workspace --test suites -- --nocapture three_servers_and_an_agent_are_upgraded
+	  cargo test --locked --workspace --test suites -- --nocapture three_servers_and_an_agent_are_upgraded old_and_new_members
 
 console:
 	scripts/console.sh build
@@ -177,11 +182,11 @@ docs: rocksdb peers
 
 verify: rocksdb
 	@scripts/needs.sh verify
-	scripts/lint.sh
-	scripts/console.sh verify
-	cargo fmt --all --check
-	cargo clippy --locked --workspace --all-targets --test suites -- -D warnings
-	cargo test --locked --package tidy
+	time scripts/lint.sh
+	time scripts/console.sh verify
+	time cargo fmt --all --check
+	time cargo clippy --locked --workspace --all-targets --test suites -- -D warnings
+	time cargo test --locked --package tidy
 
 fix: rocksdb
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -200,7 +205,7 @@ bench: build peers bench-queues
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
 	scripts/bench_dns.sh "$(TARGET)/release/raftsman"
 	"$(TARGET)/release/raftsman" bench authorization
-	cargo bench --locked --workspace --bench store --bench containers --bench cron
+	$(RELEASE) cargo bench --locked --workspace --bench store --bench containers --bench cron
 
 peers:
 	@scripts/peers.sh

@@ -14,12 +14,15 @@ if [ "$(cat "$venv/pins" 2>/dev/null)" != "${pins[*]}" ]; then
   echo "${pins[*]}" >"$venv/pins"
 fi
 
-actionlint=v1.7.12
-if [ ! -x "$venv/actionlint-$actionlint/actionlint" ]; then
-  command -v go >/dev/null || { echo "lint.sh: actionlint is built with Go; install it first" >&2; exit 1; }
-  CGO_ENABLED=0 GOBIN="$venv/actionlint-$actionlint" go install "github.com/rhysd/actionlint/cmd/actionlint@$actionlint"
+actionlint=1.7.12
+tool="$venv/actionlint-$actionlint"
+if [ ! -x "$tool/bin/actionlint" ]; then
+  if ! { command -v micromamba >/dev/null && micromamba create -q -y -p "$tool" -c conda-forge "actionlint=$actionlint" >&2; }; then
+    command -v go >/dev/null || { echo "lint.sh: actionlint needs micromamba or Go; install one of them" >&2; exit 1; }
+    CGO_ENABLED=0 GOBIN="$tool/bin" go install "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint"
+  fi
 fi
-"$venv/actionlint-$actionlint/actionlint" .github/workflows/*.yml
+"$tool/bin/actionlint" .github/workflows/*.yml
 
 checked() { find crates deploy scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
 checked sh | xargs shellcheck --external-sources deploy/debian/*

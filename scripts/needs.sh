@@ -6,6 +6,7 @@
 #                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark;
 #                    jq and curl, for the guides; musl-gcc, for its resolver; the system's Python, for Pods; and what demo needs
 #   needs.sh browser Chromium, and python with venv to get Node, for the console; part of test
+#   needs.sh python  python with venv, for scripts/run_tests.py
 #   needs.sh verify  shellcheck, and python with venv for the other linters
 #   needs.sh ecosystem  python with venv, a JDK with Maven, and Node with npm, for tests/ecosystem
 #   needs.sh images  what `make images` needs where no docker registry is reached
@@ -24,6 +25,10 @@ build() {
   has_library libstdc++.a || want g++
   # Elsewhere the crate compiles its own.
   ! command -v apt-get >/dev/null || has_library libjemalloc_pic.a || want libjemalloc-dev
+  # Optional: rocksdb_prebuilt.sh needs it.
+  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null && command -v micromamba >/dev/null; then
+    has_library libsnappy.a || want libsnappy-dev
+  fi
 }
 
 # Fedora and RHEL. Without the static libraries the build still works, and says what the executable then needs.
@@ -70,9 +75,10 @@ case "${1:-}" in
   demo) build; demo ;;
   test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
   ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
+  python) venv ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|test|browser|verify|ecosystem|images" >&2; exit 2 ;;
+  *) echo "usage: needs.sh build|demo|test|browser|python|verify|ecosystem|images" >&2; exit 2 ;;
 esac
 
 [ ${#packages[@]} -gt 0 ] || exit 0

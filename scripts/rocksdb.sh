@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Compiles RocksDB once (about 3 minutes on two cores) into $RAFTSMAN_CACHE/rocksdb, from the sources that the crate
+# Compiles RocksDB once (about 3 minutes on two cores) into $ROCKSDB_LIB_DIR, from the sources that the crate
 # librocksdb-sys of Cargo.lock brings and with the macros that its build.rs sets. Does nothing where that is done already.
+#   rocksdb.sh [--prebuilt]     --prebuilt takes conda-forge's build of that version instead, where it is available
 #
 # RocksDB's headers are large, so most of the time goes into reading them. We therefore compile a few files that each
 # include many of RocksDB's.
@@ -16,8 +17,12 @@ exec 9>"$ROCKSDB_LIB_DIR/lock"
 flock 9   # two checkouts on one machine build it once
 
 stamp="$ROCKSDB_LIB_DIR/version"
-stamped="$version $(sha256sum scripts/rocksdb.sh | cut -c1-16)"   # other flags make another library
+stamped="$version $* $(cat scripts/rocksdb*.sh | sha256sum | cut -c1-16)"   # other flags make another library
 if [ -f "$ROCKSDB_LIB_DIR/librocksdb.a" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$stamped" ]; then
+  exit 0
+fi
+if [ "${1:-}" = --prebuilt ] && scripts/rocksdb_prebuilt.sh "${version#*+}" "$ROCKSDB_LIB_DIR/librocksdb.a"; then
+  echo "$stamped" >"$stamp"
   exit 0
 fi
 echo "compiling RocksDB (librocksdb-sys $version) once into $ROCKSDB_LIB_DIR; this takes about 3 minutes on two cores" >&2
