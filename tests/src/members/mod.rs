@@ -409,6 +409,17 @@ impl Members {
         if status.leader != 0 { Ok(()) } else { Err(format!("member {} knows no leader", self.name(index))) }
     }
 
+    /// The index of the last entry in a member's log.
+    pub fn last_index(&self, index: usize) -> u64 {
+        block_on(async { self.store(index).status().await }).expect("a healthy member responds").raft_index
+    }
+
+    /// The index of a member's newest Raft snapshot, or 0.
+    pub fn snapshot_index(&self, index: usize) -> u64 {
+        let files = std::fs::read_dir(self.data_dir(index).join("store/snapshots")).into_iter().flatten().flatten();
+        files.filter_map(|file| file.file_name().to_str()?.split_once('.')?.0.parse().ok()).max().unwrap_or(0)
+    }
+
     /// A member that does not lead.
     pub fn follower(&self) -> usize {
         (self.leader() + 1) % self.count()

@@ -16,16 +16,30 @@ use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::small_disk::SmallDisk;
+use tests::store_client::block_on;
 
 const HELD: [&str; 2] = ["--max-cluster-version", "1"];
+const CLUSTER_VERSIONS: [(&str, u32); 2] = [("0.1.0", 1), ("0.2.0", 2)];
 
 fn released() -> Option<PathBuf> {
     std::env::var_os("RAFTSMAN_RELEASED").map(|dir| PathBuf::from(dir).join("raftsman"))
 }
 
+/// The release that the old members run, and the highest cluster version that they support.
+fn old_release() -> (String, u32) {
+    let Some(old) = released() else { return (env!("CARGO_PKG_VERSION").to_owned(), 1) };
+    let release = Ran::run(Command::new(old).arg("--version")).ok().split_whitespace().nth(1).unwrap().to_owned();
+    let (_, version) = CLUSTER_VERSIONS.iter().find(|(known, _)| *known == release).expect("the release is listed");
+    (release, *version)
+}
+
 fn launch_old(members: &mut Members, index: usize, state: &str) {
+    launch_old_with(members, index, state, &[]);
+}
+
+fn launch_old_with(members: &mut Members, index: usize, state: &str, flags: &[&str]) {
     members.set_binary(index, released());
-    members.launch_as(index, state, if released().is_some() { &[] } else { &HELD }, &[]);
+    members.launch_as(index, state, &[if released().is_some() { &[][..] } else { &HELD }, flags].concat(), &[]);
 }
 
 fn upgrade(members: &mut Members, index: usize) {
@@ -74,7 +88,7 @@ fn until_ok(mut run: impl FnMut() -> Ran) {
 fn fill_for_a_while(members: &Members, disk: &SmallDisk, name: &str) {
     let client = members.admin(0, "default");
     disk.fill(4);
-    // The member sees it within a second. One of the last release raises NOSPACE, which the upgraded ones clear.
+    // The member sees it within a second. One of release 0.1.0 raises NOSPACE, which the upgraded ones clear.
     std::thread::sleep(seconds(2));
     client.kubectl(&["create", "configmap", &format!("{name}-full")]).ok();
     disk.free();
@@ -100,7 +114,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
         step,
         r#""backoffLimit": 0, "completions": 40, "completionMode": "Indexed""#,
     ));
-    client.kubectl(&["wait", "--for=jsonpath={.status.ready}=1", "--timeout=60s", "job/long"]).ok();
+    client.wait_for("job", "long", seconds(60), |job| job["status"]["ready"] == 1);
 
     // Until the last server is upgraded, each one can go back.
     upgrade(&mut members, 0);
@@ -111,19 +125,19 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     upgrade(&mut members, 1);
     fill_for_a_while(&members, &disks[0], "upgraded");
     fill_for_a_while(&members, &disks[1], "old");
-    let (new, old) = (env!("CARGO_PKG_VERSION"), released().map_or(env!("CARGO_PKG_VERSION"), |_| "0.1.0"));
+    let (new, (old, old_version)) = (env!("CARGO_PKG_VERSION"), old_release());
     members.wait_listed(0, "release", &json!([new, new, old]));
-    members.wait_listed(0, "clusterVersion", &json!([1, 1, 1]));
-    let rejected = create_new_job(&client).fails(1);
-    assert!(
-        rejected.contains("spec.template.spec.requiredNodeFeatures: Forbidden: requires cluster version 2"),
-        "{rejected}"
-    );
+    members.wait_listed(0, "clusterVersion", &json!(vec![old_version; 3]));
+    if old_version < 2 {
+        let rejected = create_new_job(&client).fails(1);
+        let expected = "spec.template.spec.requiredNodeFeatures: Forbidden: requires cluster version 2";
+        assert!(rejected.contains(expected), "{rejected}");
+    }
 
     upgrade(&mut members, 2);
-    members.wait_listed(0, "clusterVersion", &json!([2, 2, 2]));
+    members.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
     until_ok(|| create_new_job(&client));
-    if released().is_some() {
+    if old == "0.1.0" {
         let pod = eventually(seconds(60), || client.list("pods", "job-name=new").pop().ok_or("no Pod".to_owned()));
         client.wait_for_event(pod["metadata"]["name"].as_str().unwrap(), "didn't match Pod's required features");
     }
@@ -142,7 +156,62 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     assert_eq!(ran, expected, "everything ran exactly once");
     assert_eq!(client.kubectl(&["logs", "job/long"]).ok(), "begun\nended\n");
     println!("all members have the hash {:x}", members.agree());
-    there_is_no_way_back(&mut members);
+    if old_version < proto::CLUSTER_VERSION {
+        there_is_no_way_back(&mut members);
+    } else {
+        members.stop(2);
+        launch_old(&mut members, 2, "new");
+        members.wait_ready(2);
+        members.agree();
+    }
+}
+
+#[test]
+fn old_and_new_members_elect_each_other_and_exchange_snapshots() {
+    const OLD: usize = 0;
+    const NEW: usize = 1;
+    const THIRD: usize = 2;
+    let start = |members: &mut Members, index: usize, snapshot_count: &str| match index {
+        OLD => launch_old_with(members, index, "new", &["--snapshot-count", snapshot_count]),
+        _ => members.launch_as(index, "new", &["--snapshot-count", snapshot_count], &[]),
+    };
+    let hand_over = |members: &Members, to: usize| {
+        until_ok(|| members.member(&[0, 1, 2], &["transfer", members.name(to)]));
+        assert_eq!(members.leader(), to);
+    };
+    for (sender, receiver) in [(OLD, NEW), (NEW, OLD)] {
+        let mut members = Members::prepare(Setup::of(Program::Store));
+        // The receiver takes no snapshot of its own.
+        let count = |index| if index == receiver { "1000000" } else { "100" };
+        (0..3).for_each(|index| start(&mut members, index, count(index)));
+        (0..3).for_each(|index| members.wait_ready(index));
+        hand_over(&members, sender);
+        hand_over(&members, receiver);
+        hand_over(&members, sender);
+
+        // The log is purged in batches of 1,024 entries.
+        let purged = members.last_index(receiver) + 1024 + 300;
+        members.kill(receiver);
+        eventually(seconds(120), || {
+            block_on(async {
+                let store = members.store(sender);
+                for key in 0..200 {
+                    store.put(&format!("key{key}"), "value").await.map_err(|status| status.to_string())?;
+                }
+                Some(members.snapshot_index(sender)).filter(|index| *index > purged).ok_or("no snapshot".to_owned())
+            })
+        });
+
+        // Only the sender has the whole log, and it needs the receiver's vote.
+        members.kill(THIRD);
+        members.kill(sender);
+        [sender, receiver].into_iter().for_each(|index| start(&mut members, index, count(index)));
+        [sender, receiver].into_iter().for_each(|index| members.wait_ready(index));
+        assert_eq!(members.leader(), sender);
+        members.restart(THIRD);
+        members.agree();
+        assert!(members.snapshot_index(receiver) > purged, "{}", members.log(receiver));
+    }
 }
 
 /// The old release neither opens the upgraded data nor joins with an empty directory.
