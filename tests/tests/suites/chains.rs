@@ -8,15 +8,13 @@ use serde_json::{Value, json};
 use tests::cluster::{Cluster, job};
 use tests::patience::{eventually, seconds};
 
-use super::job_semantics::{create, pods};
-
 #[test]
 fn only_what_is_missing_runs_again() {
     let client = Cluster::shared("retry");
     let parts = r#""completionMode": "Indexed", "completions": 3, "parallelism": 1, "backoffLimit": 0"#;
-    create(&client, &job("parts", "[ $(uname -n) != parts-1 ]", parts));
-    create(&client, &job("load", "true", r#""dependsOn": [{"name": "parts"}]"#));
-    create(&client, &job("report", "true", r#""dependsOn": [{"name": "load", "whenFailed": "Wait"}]"#));
+    client.create_from(&job("parts", "[ $(uname -n) != parts-1 ]", parts));
+    client.create_from(&job("load", "true", r#""dependsOn": [{"name": "parts"}]"#));
+    client.create_from(&job("report", "true", r#""dependsOn": [{"name": "load", "whenFailed": "Wait"}]"#));
     client.wait_for_job("load", "Failed", seconds(90));
     let refused = client.raftsman(&["job", "retry", "load"]).fails(1);
     assert!(refused.contains("retry parts, which also retries this Job"), "{refused}");
@@ -31,7 +29,7 @@ fn only_what_is_missing_runs_again() {
     let again = client.wait_for_job("parts-r1", "Complete", seconds(10));
     assert_eq!((&again["status"]["completedIndexes"], &again["status"]["succeeded"]), (&json!("0-2"), &json!(3)));
     let label = |pod: &serde_json::Value| pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"].clone();
-    let mut ran: Vec<_> = pods(&client, "parts-r1").iter().map(label).collect();
+    let mut ran: Vec<_> = client.list("pods", "job-name=parts-r1").iter().map(label).collect();
     ran.sort_by_key(ToString::to_string);
     assert_eq!(ran, ["1", "2"], "the first index had succeeded");
     client.wait_for_job("parts", "Failed", seconds(10));
@@ -68,7 +66,8 @@ fn every_run_belongs_to_its_own_night() {
         format!("{name}-{}", first + (night * 24 + hour) * 60)
     };
     let (third, fifth) = (run("extract", 3), run("extract", 5));
-    let extract = format!("case $(uname -n) in {third}-*) [ -e /notes/mended ];; {fifth}-*) sleep 6;; esac");
+    let hold = "until [ -e /notes/restarted ]; do sleep 0.2; done";
+    let extract = format!("case $(uname -n) in {third}-*) [ -e /notes/mended ];; {fifth}-*) {hold};; esac");
     client.create(&nightly("extract", 1, "", notes.path(), &extract));
     client.create(&nightly("transform", 2, "extract", notes.path(), "true"));
     client.create(&nightly("load", 3, "transform", notes.path(), "true"));
@@ -78,6 +77,7 @@ fn every_run_belongs_to_its_own_night() {
     }
     client.wait_for_job(&run("load", 3), "Failed", seconds(90));
     cluster.kill_and_restart(&[]);
+    std::fs::write(notes.path().join("restarted"), "").unwrap();
     let ran = || std::fs::read_to_string(notes.path().join("ran")).unwrap_or_default();
     let runs = |name: &str, night| ran().lines().filter(|pod| pod.starts_with(&run(name, night))).count();
     let order = |night| {
@@ -116,26 +116,26 @@ fn cron_jobs_that_wait_for_each_other_are_refused() {
 #[test]
 fn what_a_job_leaves_reaches_those_that_wait_for_it() {
     let client = Cluster::shared("outputs");
-    create(&client, &job("count-rows", "echo 42 > /dev/termination-log", ""));
+    client.create_from(&job("count-rows", "echo 42 > /dev/termination-log", ""));
     let parts = r#""completionMode": "Indexed", "completions": 2, "parallelism": 2"#;
-    create(&client, &job("parts", "echo part $JOB_COMPLETION_INDEX > /dev/termination-log", parts));
+    client.create_from(&job("parts", "echo part $JOB_COMPLETION_INDEX > /dev/termination-log", parts));
     let each = format!(r#"{parts}, "dependsOn": [{{"name": "parts", "condition": "IndexComplete"}}]"#);
-    create(&client, &job("each", r#"[ "$OUTPUT_PARTS" = "part $JOB_COMPLETION_INDEX" ]"#, &each));
+    client.create_from(&job("each", r#"[ "$OUTPUT_PARTS" = "part $JOB_COMPLETION_INDEX" ]"#, &each));
     let all = r#""backoffLimit": 0, "dependsOn": [{"name": "count-rows"}, {"name": "parts"}]"#;
-    create(&client, &job("all", r#"echo "$OUTPUT_COUNT_ROWS rows"; echo "$OUTPUT_PARTS""#, all));
+    client.create_from(&job("all", r#"echo "$OUTPUT_COUNT_ROWS rows"; echo "$OUTPUT_PARTS""#, all));
     client.wait_for_job("each", "Complete", seconds(90));
     client.wait_for_job("all", "Complete", seconds(90));
     let mut lines: Vec<String> = client.raftsman(&["job", "logs", "all"]).ok().lines().map(str::to_owned).collect();
     lines[1..].sort();
     assert_eq!(lines, ["42 rows", "part 0", "part 1"]);
-    let pod = pods(&client, "all").remove(0);
+    let pod = client.list("pods", "job-name=all").remove(0);
     assert_eq!(pod["metadata"]["annotations"]["output.raftsman.io/count-rows"], "42");
 }
 
 #[test]
 fn kubectl_shows_what_a_job_waits_for() {
     let client = Cluster::shared("waits");
-    create(&client, &job("late", "true", r#""dependsOn": [{"name": "early", "condition": "Finished"}]"#));
+    client.create_from(&job("late", "true", r#""dependsOn": [{"name": "early", "condition": "Finished"}]"#));
     tests::patience::eventually(seconds(60), || {
         let table = client.kubectl(&["get", "jobs", "-o", "wide"]).ok();
         let cells = table.lines().last().unwrap().split("  ").map(str::trim);

@@ -6,18 +6,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::cluster::Cluster;
+use tests::patience::seconds;
 
 const CRON_JOBS: usize = 60;
-/// How long after the full minute the process is killed, minute by minute: before, while and after they fire.
-const KILL_AFTER_MS: [u64; 3] = [15, 60, 180];
 
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap()
 }
 
-fn manifest() -> String {
+fn manifest() -> Value {
     let cron_job = |index: usize| {
         json!({
             "apiVersion": "batch/v1",
@@ -29,53 +27,56 @@ fn manifest() -> String {
             }}}}},
         })
     };
-    (0..CRON_JOBS).map(|index| format!("{}\n---\n", cron_job(index))).collect()
+    json!({"apiVersion": "v1", "kind": "List", "items": (0..CRON_JOBS).map(cron_job).collect::<Vec<_>>()})
 }
 
 /// How many Jobs each CronJob has for a minute.
-fn starts(client: &Client, minute: u64) -> BTreeMap<String, usize> {
-    let text = client.kubectl(&["get", "jobs", "-o", "json"]).ok();
-    let list: Value = serde_json::from_str(&text).unwrap();
+fn starts(jobs: &[Value], minute: u64) -> BTreeMap<String, usize> {
     let mut starts = BTreeMap::new();
-    for job in list["items"].as_array().unwrap() {
+    for job in jobs {
         let name = job["metadata"]["name"].as_str().unwrap();
         let (cron_job, started) = name.rsplit_once('-').unwrap();
         if started == minute.to_string() {
-            assert_eq!(job["status"].get("failed"), None, "{name}");
             *starts.entry(cron_job.to_owned()).or_default() += 1;
         }
     }
     starts
 }
 
-#[test]
-fn each_minute_is_started_once_over_kills() {
+/// Kills the process so long after the next full minute.
+fn each_is_started_once(kill_after: Duration) {
     let flags = ["--runtime", "simulated"];
     let mut cluster = Cluster::start(&flags);
-    // Not so late in a minute that the first firing comes while they are created.
-    if now().as_secs() % 60 > 50 {
-        std::thread::sleep(seconds(12));
-    }
-    cluster.client().kubectl_with(&["create", "-f", "-"], &manifest()).ok();
-    for kill_after in KILL_AFTER_MS {
-        let minute = now().as_secs() / 60 + 1;
-        let at = Duration::from_secs(minute * 60) + Duration::from_millis(kill_after);
-        std::thread::sleep(at.saturating_sub(now()));
-        cluster.kill_and_restart(&flags);
-        let client = cluster.client();
-        let starts = eventually(seconds(30), || match starts(&client, minute) {
-            starts if starts.len() == CRON_JOBS => Ok(starts),
-            starts => Err(format!("{} of {CRON_JOBS} were started for this minute", starts.len())),
-        });
-        assert!(starts.values().all(|count| *count == 1), "{starts:?}");
-    }
-    // What was created was also run, once.
     let client = cluster.client();
-    eventually(seconds(30), || {
-        let text = client.kubectl(&["get", "jobs", "-o", "json"]).ok();
-        let list: Value = serde_json::from_str(&text).unwrap();
-        let jobs = list["items"].as_array().unwrap();
-        let done = jobs.iter().filter(|job| job["status"]["succeeded"] == 1).count();
-        if done == jobs.len() { Ok(()) } else { Err(format!("{done} of {} Jobs are complete", jobs.len())) }
+    client.create(&manifest());
+    let minute = now().as_secs() / 60 + 1;
+    std::thread::sleep((seconds(minute * 60) + kill_after).saturating_sub(now()));
+    cluster.kill_and_restart(&flags);
+    client.wait_for_all("jobs", "", seconds(30), |jobs| match starts(jobs, minute).len() {
+        CRON_JOBS => Ok(()),
+        started => Err(format!("{started} of {CRON_JOBS} were started for this minute")),
     });
+    // What was created was also run, once.
+    let jobs = client.wait_for_all("jobs", "", seconds(30), |jobs| {
+        let done = jobs.iter().filter(|job| job["status"]["succeeded"] == 1).count();
+        if done == jobs.len() { Ok(jobs.to_vec()) } else { Err(format!("{done} of {} Jobs are complete", jobs.len())) }
+    });
+    assert_eq!(jobs.iter().find(|job| job["status"].get("failed").is_some()), None);
+    let starts = starts(&jobs, minute);
+    assert!(starts.values().all(|count| *count == 1), "{starts:?}");
+}
+
+#[test]
+fn a_minute_is_started_once_over_a_kill_before_it_fires() {
+    each_is_started_once(Duration::from_millis(15));
+}
+
+#[test]
+fn a_minute_is_started_once_over_a_kill_while_it_fires() {
+    each_is_started_once(Duration::from_millis(60));
+}
+
+#[test]
+fn a_minute_is_started_once_over_a_kill_after_it_fires() {
+    each_is_started_once(Duration::from_millis(180));
 }
