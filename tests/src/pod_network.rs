@@ -76,7 +76,7 @@ impl PodCluster {
     /// Creates a Pod in `default`, and returns its address once it runs.
     #[track_caller]
     pub fn run(&self, pod: &Value) -> String {
-        self.apply(pod);
+        self.admin().create(pod);
         self.ip(pod["metadata"]["name"].as_str().expect("the Pod has a name"))
     }
 

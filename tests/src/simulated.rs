@@ -47,7 +47,8 @@ pub fn launch_node(members: &Members, name: &str) -> Daemon {
 pub fn add_node(members: &Members, name: &str) -> Daemon {
     let mut agent = launch_node(members, name);
     agent.wait_ready();
-    members.admin(0, "default").kubectl(&["annotate", "node", name, "raftsman.io/simulate-time-scale=300"]).ok();
+    let annotations = json!({"raftsman.io/simulate-time-scale": "300"});
+    members.admin(0, "default").patch("node", name, &json!({"metadata": {"annotations": annotations}}));
     agent
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::members::{Members, Program, Setup};
+use tests::objects::Selector;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary, example, free_port};
 
@@ -77,19 +78,19 @@ fn output_of_several_pods_is_told_apart_and_followed() {
 fn a_drained_node_has_no_pods_and_its_jobs_go_on_when_it_is_back() {
     let cluster = Cluster::start(&["--node-name", "n1"]);
     let client = cluster.client();
-    client.kubectl_with(&["create", "-f", "-"], &job("long", "sleep 3600", r#""backoffLimit": 3"#)).ok();
-    let pods = |phase: &str| client.kubectl(&["get", "pods", "-o", "name", "--field-selector", phase]).ok();
-    let running = || match pods("status.phase=Running") {
-        pods if pods.is_empty() => Err("no Pod runs".to_owned()),
-        pods => Ok(pods),
+    client.create_from(&job("long", "sleep 3600", r#""backoffLimit": 3"#));
+    let running = || {
+        client.wait_for_all("pods", Selector::Fields("status.phase=Running"), seconds(60), |pods| {
+            pods.first().map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned()).ok_or("no Pod runs".to_owned())
+        })
     };
-    let first = eventually(seconds(60), running);
+    let first = running();
     let said = client.raftsman(&["node", "drain", "n1"]).ok();
     assert!(said.starts_with("node/n1 cordoned\n") && said.ends_with("node/n1 drained\n"), "{said}");
-    assert!(said.contains(&first.trim().replace("pod/", "pod/default/")), "{said}");
-    assert_eq!(pods("spec.nodeName=n1,status.phase=Running"), "");
+    assert!(said.contains(&format!("pod/default/{first}")), "{said}");
+    assert_eq!(client.list("pods", Selector::Fields("spec.nodeName=n1,status.phase=Running")).first(), None);
     client.kubectl_anywhere(&["uncordon", "n1"]).ok();
-    assert_ne!(eventually(seconds(60), running), first);
+    assert_ne!(running(), first);
     client.raftsman(&["node", "drain", "nowhere"]).fails(1);
     let version = client.raftsman(&["version"]).ok();
     let server = format!("at {}\n", cluster.daemon.ready.field("api"));
@@ -99,7 +100,7 @@ fn a_drained_node_has_no_pods_and_its_jobs_go_on_when_it_is_back() {
 #[test]
 fn a_terminal_gets_a_progress_bar() {
     let client = Cluster::shared("bar");
-    client.kubectl_with(&["create", "-f", "-"], &job("b", "sleep 2", r#""completions": 2, "parallelism": 2"#)).ok();
+    client.create_from(&job("b", "sleep 2", r#""completions": 2, "parallelism": 2"#));
     // script(1) gives the command a terminal.
     let line = format!("{} job watch b --namespace {}", binary("raftsman").display(), client.namespace);
     let mut command = Command::new("script");
@@ -281,11 +282,8 @@ fn commands_accept_the_names_that_they_print_and_a_finished_job_cannot_be_suspen
 
     // The controller writes its events in order, so any warning is there when this later event is.
     client.raftsman(&["job", "watch", other]).ok();
-    client.kubectl(&["patch", "cronjob", "yearly", "-p", r#"{"spec":{"successfulJobsHistoryLimit":0}}"#]).ok();
-    let events = eventually(seconds(60), || match client.kubectl(&["events", "--for", "cronjob/yearly"]).ok() {
-        events if events.contains("SuccessfulDelete") => Ok(events),
-        events => Err(events),
-    });
+    client.patch("cronjob", "yearly", &json!({"spec": {"successfulJobsHistoryLimit": 0}}));
+    let events = client.wait_for_event_of("CronJob", "yearly", "SuccessfulDelete");
     assert!(!events.contains("UnexpectedJob"), "{events}");
 }
 
@@ -294,22 +292,19 @@ fn the_pause_of_a_restore_keeps_pods_and_ends_by_one_command() {
     const PAUSED: &str = "raftsman.io/paused-by-restore";
     let cluster = Cluster::start(&["--runtime", "simulated"]);
     let (client, other) = (cluster.client(), Client::at(&cluster.data(), "kube-system"));
-    let pause = json!({"metadata": {"annotations": {PAUSED: "true"}}, "spec": {"suspend": true}}).to_string();
+    let pause = json!({"metadata": {"annotations": {PAUSED: "true"}}, "spec": {"suspend": true}});
     let wait_for_active = |name: &str, count: i64| {
-        eventually(seconds(60), || match client.get("job", name)["status"].clone() {
-            status if status["active"].as_i64().unwrap_or(0) == count => Ok(()),
-            status => Err(status.to_string()),
-        });
+        client.wait_for("job", name, seconds(60), |job| job["status"]["active"].as_i64().unwrap_or(0) == count);
     };
     for name in ["kept", "suspended", "by-kubectl"] {
         client.create(&tests::simulated::job(name, "run=1h", json!({"completions": 2})));
         wait_for_active(name, 1);
-        client.kubectl(&["patch", "job", name, "-p", &pause]).ok();
+        client.patch("job", name, &pause);
         client.wait_for_job(name, "Suspended", seconds(60));
     }
     for (client, name) in [(&other, "restored"), (&client, "paused")] {
         client.create(&cron_job(name, "true"));
-        client.kubectl(&["patch", "cronjob", name, "-p", &pause]).ok();
+        client.patch("cronjob", name, &pause);
     }
     let pods = client.list("pods", "job-name=kept");
     assert!(pods.len() == 1 && pods[0]["metadata"]["deletionTimestamp"].is_null(), "{pods:?}");

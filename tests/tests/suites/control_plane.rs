@@ -19,27 +19,16 @@ fn witness(members: &Members, leader: usize) -> Client {
 }
 
 /// Waits until so many of the Job's Pods have succeeded.
-fn wait_succeeded(client: &Client, name: &str, count: usize) {
-    eventually(seconds(90), || {
-        let ran = client.kubectl(&["get", "job", name, "-o", "jsonpath={.status.succeeded}"]);
-        match ran.stdout.parse::<usize>().unwrap_or(0) >= count {
-            true => Ok(()),
-            false => Err(format!("{ran}")),
-        }
-    });
+fn wait_succeeded(client: &Client, name: &str, count: u64) {
+    client.wait_for("job", name, seconds(90), |job| job["status"]["succeeded"].as_u64() >= Some(count));
 }
 
 /// The claims are with the raft leader's own candidates, whoever had them before.
 fn wait_claims_at(client: &Client, members: &Members, leader: usize) {
     let holder = format!("{}-", members.name(leader));
     for claim in ["controllers", "scheduler"] {
-        eventually(seconds(60), || {
-            let path = "jsonpath={.spec.holderIdentity}";
-            let ran = client.kubectl_anywhere(&["-n", "kube-system", "get", "lease", claim, "-o", path]);
-            match ran.stdout.starts_with(&holder) {
-                true => Ok(()),
-                false => Err(format!("{claim} is not held by a candidate of {holder}*: {ran}")),
-            }
+        Client::at(client.data(), "kube-system").wait_for("lease", claim, seconds(60), |lease| {
+            lease["spec"]["holderIdentity"].as_str().is_some_and(|identity| identity.starts_with(&holder))
         });
     }
 }
@@ -53,7 +42,7 @@ fn a_job_goes_on_whatever_happens_to_the_leader() {
     let client = witness(&members, leader);
     wait_claims_at(&client, &members, leader);
     let runs = Runs::new(members.folder(), "survivor", PODS);
-    client.kubectl_with(&["create", "-f", "-"], &runs.manifest(4, 1)).ok();
+    client.create_from(&runs.manifest(4, 1));
 
     wait_succeeded(&client, "survivor", 3);
     members.kill(leader);

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::process::Ran;
 
 fn spec(script: &str) -> Value {
@@ -22,18 +22,17 @@ fn debug(client: &Client, pod: &str, name: &str, flags: &[&str], script: &str) -
 /// Waits for an ephemeral container to be `running` or `terminated`, and returns its status.
 #[track_caller]
 fn wait_for(client: &Client, pod: &str, name: &str, state: &str) -> Value {
-    eventually(seconds(60), || {
-        let status = client.get("pod", pod)["status"].clone();
-        let mut all = status["ephemeralContainerStatuses"].as_array().into_iter().flatten();
-        let found = all.find(|container| container["name"] == name && container["state"][state].is_object());
-        found.cloned().ok_or_else(|| format!("{status}\n{}", client.events(pod)))
-    })
+    let find = |pod: &Value| {
+        let mut all = pod["status"]["ephemeralContainerStatuses"].as_array().into_iter().flatten();
+        all.find(|container| container["name"] == name && container["state"][state].is_object()).cloned()
+    };
+    find(&client.wait_for("pod", pod, seconds(60), |pod| find(pod).is_some())).unwrap()
 }
 
 #[track_caller]
 fn output(client: &Client, pod: &str, name: &str) -> String {
     wait_for(client, pod, name, "terminated");
-    client.kubectl(&["logs", pod, "-c", name]).ok()
+    client.logs(pod, Some(name)).unwrap()
 }
 
 #[test]
@@ -44,7 +43,8 @@ fn ephemeral_containers_see_their_target_and_do_not_change_the_jobs_result() {
     template["terminationGracePeriodSeconds"] = json!(3600);
     client.create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"},
         "spec": {"backoffLimit": 0, "template": {"spec": template}}}));
-    let name = eventually(seconds(60), || client.list("pods", "job-name=j").pop().ok_or("no Pod".to_owned()));
+    let name =
+        client.wait_for_all("pods", "job-name=j", seconds(60), |pods| pods.last().cloned().ok_or("no Pod".to_owned()));
     let name = name["metadata"]["name"].as_str().unwrap();
     client.wait_for_pod(name, "Running");
 

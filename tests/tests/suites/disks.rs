@@ -30,9 +30,7 @@ fn readyz(client: &Client) -> Ran {
 }
 
 fn wait_ready(client: &Client) {
-    eventually(seconds(60), || {
-        Some(readyz(client)).filter(|ran| ran.code != Some(0)).map_or(Ok(()), |ran| Err(ran.to_string()))
-    });
+    eventually(seconds(60), || Ok(client.get_raw("/readyz")?));
 }
 
 #[test]
@@ -84,8 +82,8 @@ fn alarms_cost_no_running_pod_and_clear_by_themselves() {
     let client = members.admin(0, "default");
     let script = "until [ -e /dev/shm/end ]; do sleep 0.2; done";
     for name in ["survivor", "unwanted"] {
-        client.kubectl_with(&["create", "-f", "-"], &job(name, script, r#""backoffLimit": 0"#)).ok();
-        client.kubectl(&["wait", "--for=jsonpath={.status.ready}=1", "--timeout=60s", &format!("job/{name}")]).ok();
+        client.create_from(&job(name, script, r#""backoffLimit": 0"#));
+        client.wait_for("job", name, seconds(60), |job| job["status"]["ready"] == 1);
     }
     let tolerations = client.list("pods", "job-name=survivor")[0]["spec"]["tolerations"].to_string();
     assert!(tolerations.contains(r#"unreachable","operator":"Exists","tolerationSeconds":40"#), "{tolerations}");
@@ -104,8 +102,9 @@ fn alarms_cost_no_running_pod_and_clear_by_themselves() {
     // The server restarts, the controllers win their election, and a Job is deleted with its Pod, all under the alarm.
     members.stop(0);
     members.restart(0);
+    let restarted = std::time::Instant::now();
     client.kubectl(&["delete", "job", "unwanted", "--cascade=foreground", "--timeout=60s"]).ok();
-    std::thread::sleep(seconds(32));
+    std::thread::sleep(seconds(32).saturating_sub(restarted.elapsed()));
     client.kubectl(&["exec", "job/survivor", "--", "touch", "/dev/shm/end"]).ok();
     client.wait_for_job("survivor", "Complete", seconds(60));
     members.wait_listed(0, "alarms", &json!([["NOSPACE"]]));

@@ -83,10 +83,9 @@ fn a_pki_create_cluster_opts_in_and_rotates() {
     apply(&a, "gone", &passwords[2]);
     // Taking a snapshot also flushes the clear text into the database's files.
     (0..3).for_each(|index| assert!(leaked(&group, index, &passwords) > 0));
-    a.kubectl(&["delete", "secret", "gone"]).ok();
+    a.delete("secret", "gone");
     let many: Vec<Value> = (0..120).map(|index| secret(&format!("many-{index}"), "x")).collect();
-    a.kubectl_with(&["create", "-f", "-"], &json!({"apiVersion": "v1", "kind": "List", "items": many}).to_string())
-        .ok();
+    a.create(&json!({"apiVersion": "v1", "kind": "List", "items": many}));
 
     distribute_the_key(&mut group, &a);
     let enabled = a.raftsman(&["encryption", "enable"]).ok();

@@ -116,9 +116,8 @@ fn settled(members: &Members) -> usize {
     let admin = members.admin(leader, "kube-system");
     let holder = format!("{}-", members.name(leader));
     for claim in ["controllers", "scheduler"] {
-        eventually(seconds(60), || {
-            let ran = admin.kubectl(&["get", "lease", claim, "-o", "jsonpath={.spec.holderIdentity}"]);
-            if ran.stdout.starts_with(&holder) { Ok(()) } else { Err(format!("{claim}: {ran}")) }
+        admin.wait_for("lease", claim, seconds(60), |lease| {
+            lease["spec"]["holderIdentity"].as_str().is_some_and(|identity| identity.starts_with(&holder))
         });
     }
     leader

@@ -23,7 +23,7 @@ const REJECTED: &str = "apiserver_flowcontrol_rejected_requests_total";
 
 /// The token of a new ServiceAccount that has a ClusterRole in the client's namespace.
 pub fn user(admin: &Client, name: &str, role: &str) -> String {
-    admin.kubectl(&["create", "serviceaccount", name]).ok();
+    admin.create(&json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}}));
     let account = format!("--serviceaccount={}:{name}", admin.namespace);
     admin.kubectl(&["create", "rolebinding", name, "--clusterrole", role, &account]).ok();
     admin.kubectl(&["create", "token", name]).ok().trim().to_owned()
@@ -74,7 +74,7 @@ impl Caller {
 }
 
 pub fn metric(admin: &Client, name: &str, label: &str) -> f64 {
-    let metrics = Exposition::parse(&admin.kubectl_anywhere(&["get", "--raw", "/metrics"]).ok());
+    let metrics = Exposition::parse(&admin.get_raw("/metrics").unwrap());
     metrics.value(name, label).unwrap_or_else(|| panic!("there is no {name} with {label}"))
 }
 
@@ -239,7 +239,7 @@ fn the_cli_of_a_plain_user_follows_a_large_job_and_waits_for_a_free_watch() {
         })
     };
     let watches = [watch(), watch()];
-    admin.kubectl_with(&["create", "-f", "-"], &job("held", "true", r#""suspend": true"#)).ok();
+    admin.create_from(&job("held", "true", r#""suspend": true"#));
     // Without kubectl, which may take longer to start than the CLI retries.
     let scraper = Caller::new(&runtime, &admin, &admin.token());
     let rejections = || {

@@ -1,7 +1,7 @@
 //! The API server on a store that is not ours: a real etcd cluster of three members with mutual TLS, two
 //! `raftsman server --store-endpoints` beside each other on it, and an agent that knows both.
 
-use tests::cluster::{Client, Daemon};
+use tests::cluster::Daemon;
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{binary, example, free_port};
@@ -28,10 +28,6 @@ fn start_server(etcd: &Members, index: usize) -> Daemon {
     Daemon::start(etcd.folder(), &format!("server-{name}"), &args)
 }
 
-fn succeeded(client: &Client, job: &str) -> usize {
-    client.kubectl(&["get", "job", job, "-o", "jsonpath={.status.succeeded}"]).stdout.parse().unwrap_or(0)
-}
-
 #[test]
 fn jobs_run_on_an_etcd_cluster_and_survive_its_members_and_ours() {
     let mut etcd = Members::start_with(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Etcd) });
@@ -46,22 +42,17 @@ fn jobs_run_on_an_etcd_cluster_and_survive_its_members_and_ours() {
     assert!(pi.starts_with("3.14159265358979"), "{pi}");
 
     // A stock etcd takes less in one transaction than our store. The Pods of a wide Job are made all the same; no node fits them.
-    client.kubectl_with(&["create", "-f", "-"], WIDE).ok();
-    eventually(seconds(60), || {
-        match client.kubectl(&["get", "pods", "-l", "job-name=wide", "-o", "name"]).ok().lines().count() {
-            300 => Ok(()),
-            some => Err(format!("{some} Pods of 300 are there\n{}", client.kubectl(&["get", "events"]).ok())),
-        }
+    client.create_from(WIDE);
+    client.wait_for_all("pods", "job-name=wide", seconds(60), |pods| match pods.len() {
+        300 => Ok(()),
+        some => Err(format!("{some} Pods of 300 are there")),
     });
-    client.kubectl(&["delete", "job", "wide"]).ok();
+    client.delete("job", "wide");
 
     // The example's half minutes are two seconds here.
     let paral = std::fs::read_to_string(example("paral.yaml")).expect("an example").replace("sleep 30", "sleep 2");
-    client.kubectl_with(&["create", "-f", "-"], &paral).ok();
-    eventually(seconds(60), || match succeeded(&client, "paral") {
-        0 => Err("no Pod of paral has succeeded".to_owned()),
-        _ => Ok(()),
-    });
+    client.create_from(&paral);
+    client.wait_for("job", "paral", seconds(60), |job| job["status"]["succeeded"].as_u64() > Some(0));
     let leader = etcd.leader();
     etcd.kill(leader);
     let paral = client.wait_for_job("paral", "Complete", seconds(120));
@@ -72,7 +63,7 @@ fn jobs_run_on_an_etcd_cluster_and_survive_its_members_and_ours() {
     first.kill();
     let client = etcd.admin(1, "default");
     let runs = Runs::new(etcd.folder(), "heirs", 4);
-    client.kubectl_with(&["create", "-f", "-"], &runs.manifest(2, 1)).ok();
+    client.create_from(&runs.manifest(2, 1));
     client.wait_for_job("heirs", "Complete", seconds(120));
     runs.expect_each_once(&client);
 }

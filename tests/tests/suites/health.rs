@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::peers::peer;
 use tests::process::free_port;
 
@@ -24,10 +24,8 @@ fn pod(name: &str, restart: &str, script: &str, more: Value) -> Value {
 /// Waits until the status of the Pod's only container is as it should be.
 #[track_caller]
 fn until(client: &Client, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    eventually(seconds(60), || match client.get("pod", name)["status"]["containerStatuses"][0].clone() {
-        status if holds(&status) => Ok(status),
-        status => Err(format!("{status}\n{}", client.events(name))),
-    })
+    let status = |pod: &Value| pod["status"]["containerStatuses"][0].clone();
+    status(&client.wait_for("pod", name, seconds(60), |pod| holds(&status(pod))))
 }
 
 #[test]
@@ -43,7 +41,7 @@ fn a_pod_is_ready_when_its_port_answers() {
     until(&client, "p", |status| status["started"] == true && status["ready"] == false);
     client.wait_for_event("p", "Readiness probe failed: dial tcp ");
     until(&client, "p", |status| status["ready"] == true);
-    client.kubectl(&["wait", "--for=condition=Ready", "pod/p", "--timeout=10s"]).ok();
+    client.wait_for_condition("pod", "p", "Ready", seconds(10));
 }
 
 #[test]
@@ -64,7 +62,7 @@ fn a_grpc_service_tells_its_health() {
     pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
     client.create(&pod);
     until(&client, "p", |status| status["ready"] == true);
-    client.kubectl(&["delete", "pod", "p"]).ok();
+    client.delete("pod", "p");
 }
 
 #[test]
@@ -142,7 +140,7 @@ fn hooks_run_after_the_start_and_before_the_end() {
     let mut logs = logs.stdout(std::process::Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(logs.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "up", "from here on it follows");
-    client.kubectl(&["delete", "pod", "p"]).ok();
+    client.delete("pod", "p");
     assert_eq!(lines.collect::<Vec<String>>(), ["begun", "ending"]);
     logs.wait().unwrap();
 }

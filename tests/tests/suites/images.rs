@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::cluster::{Client, Cluster};
 use tests::image::{self, Layer};
+use tests::objects::Selector;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::registry::{PASSWORD, Registry, USER, Wire, docker_config, written};
@@ -365,21 +366,17 @@ pub fn create_pod(client: &Client, name: &str, mut template: Value) {
 
 /// Why the Pod's container waits.
 pub fn wait_for_reason(client: &Client, pod: &str, reasons: &[&str]) -> String {
-    eventually(seconds(30), || {
-        let pod = client.get("pod", pod);
-        let waiting = &pod["status"]["containerStatuses"][0]["state"]["waiting"];
-        let is = waiting["reason"].as_str().is_some_and(|reason| reasons.contains(&reason));
-        if is { Ok(waiting["message"].as_str().unwrap_or_default().to_owned()) } else { Err(pod["status"].to_string()) }
-    })
+    let waiting = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["waiting"].clone();
+    let pod =
+        client.wait_for("pod", pod, seconds(30), |pod| reasons.iter().any(|reason| waiting(pod)["reason"] == *reason));
+    waiting(&pod)["message"].as_str().unwrap_or_default().to_owned()
 }
 
 /// The messages of a Pod's events that have this reason.
 fn events(client: &Client, pod: &str, reason: &str) -> Vec<String> {
     let select = format!("involvedObject.name={pod},reason={reason}");
-    let text = client.kubectl(&["get", "events", "--field-selector", &select, "-o", "json"]).ok();
-    let list: Value = serde_json::from_str(&text).unwrap();
-    let items = list["items"].as_array().unwrap().iter();
-    items.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
+    let events = client.list("events", Selector::Fields(&select));
+    events.iter().map(|event| event["message"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
@@ -404,11 +401,11 @@ fn a_pod_sees_the_files_of_its_image() {
         template(&image, "ls /data /srv; cat /digit; echo $GREETING; stat -c %h /bin/sh", json!({})),
     );
     let pod = client.wait_for_pod("one", "Succeeded");
-    assert_eq!(client.kubectl(&["logs", "one"]).ok(), "/data:\nkept\n\n/srv:\nnew\n6hello\n10\n");
+    assert_eq!(client.logs("one", None).unwrap(), "/data:\nkept\n\n/srv:\nnew\n6hello\n10\n");
     let id = pod["status"]["containerStatuses"][0]["imageID"].as_str().unwrap();
     assert!(id.starts_with(&format!("{}/app@sha256:", registry.address)), "{id}");
-    let pulled =
-        eventually(seconds(30), || events(&client, "one", "Pulled").pop().ok_or_else(|| "no event".to_owned()));
+    client.wait_for_event("one", " Pulled Pod/one ");
+    let pulled = events(&client, "one", "Pulled").pop().unwrap();
     assert!(pulled.starts_with(&format!("Successfully pulled image \"{image}\" in ")), "{pulled}");
     assert!(pulled.contains(" including waiting). Image size: ") && pulled.ends_with(" bytes."), "{pulled}");
     assert_eq!(events(&client, "one", "Pulling"), [format!("Pulling image \"{image}\"")]);
@@ -470,8 +467,9 @@ fn a_pod_can_be_deleted_while_its_image_is_pulled() {
     registry.freeze();
     create_pod(&client, "one", template(&image, "true", json!({})));
     wait_for_reason(&client, "one", &["ContainerCreating"]);
+    client.wait_for_event("one", "Pulling image");
     let begun = Instant::now();
-    client.kubectl(&["delete", "pod", "one"]).ok();
+    client.delete("pod", "one");
     assert!(begun.elapsed() < seconds(20), "the registry was waited for");
     registry.go_on();
     create_pod(&client, "two", template(&image, "true", json!({})));
@@ -483,7 +481,7 @@ fn an_image_stays_as_long_as_a_container_uses_it() {
     let (registry, mut cluster) = (Registry::start(), cluster());
     let client = cluster.client();
     let image = registry.push("used", &[Layer::busybox().tar()], &json!({}));
-    create_pod(&client, "user", template(&image, "sleep 3600", json!({})));
+    create_pod(&client, "user", template(&image, "sleep 3600", json!({"terminationGracePeriodSeconds": 1})));
     client.wait_for_pod("user", "Running");
     let data = cluster.data().display().to_string();
     let remove = || {
@@ -491,7 +489,7 @@ fn an_image_stays_as_long_as_a_container_uses_it() {
         Ran::run(Command::new(binary("raftsman")).args(args).env("HOME", "/nonexistent"))
     };
     assert!(remove().fails(1).contains("is in use by a container"), "it runs");
-    client.kubectl(&["delete", "pod", "user"]).ok();
+    client.delete("pod", "user");
     eventually(seconds(30), || {
         let removed = remove();
         if removed.code == Some(0) { Ok(()) } else { Err(removed.to_string()) }

@@ -21,7 +21,7 @@ const PERMISSION_DENIED: i32 = 71;
 
 /// Creates a ServiceAccount, and returns a token for it.
 fn account(client: &Client, name: &str) -> String {
-    client.kubectl(&["create", "serviceaccount", name]).ok();
+    client.create(&json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}}));
     client.kubectl(&["create", "token", name]).ok().trim().to_owned()
 }
 

@@ -108,6 +108,6 @@ fn a_token_review_checks_audience_and_validity() {
         |caller: &str| rpc(&client, caller, &[], "ReviewService/TokenReview", &json!({"spec": {"token": token}}));
     call(&token).fails(PERMISSION_DENIED);
     assert_eq!(status(call(&client.token()))["user"]["username"], user);
-    client.kubectl(&["delete", "serviceaccount", "app"]).ok();
+    client.delete("serviceaccount", "app");
     assert!(status(call(&client.token()))["error"].as_str().unwrap().contains("has been invalidated"));
 }

@@ -17,10 +17,8 @@ fn token_secret(name: &str, account: &str) -> Value {
 
 /// Waits until the Secret has this key.
 fn value(client: &Client, secret: &str, key: &str) -> String {
-    let encoded = eventually(seconds(60), || {
-        client.get("secret", secret)["data"][key].as_str().map(str::to_owned).ok_or(format!("{secret} has no {key}"))
-    });
-    String::from_utf8(STANDARD.decode(encoded).unwrap()).unwrap()
+    let secret = client.wait_for("secret", secret, seconds(60), |secret| secret["data"][key].is_string());
+    String::from_utf8(STANDARD.decode(secret["data"][key].as_str().unwrap()).unwrap()).unwrap()
 }
 
 #[track_caller]
@@ -47,18 +45,18 @@ fn a_token_in_a_secret_lasts_until_the_secret_or_its_account_is_deleted() {
     assert_eq!(whoami(&client, &first, &[]).unwrap()["username"], user_name(&client, "ci"));
     assert!(claims(&first)["exp"].is_null());
 
-    client.kubectl(&["patch", "secret", "first", "--patch", r#"{"data": {"token": null}}"#]).ok();
+    client.patch("secret", "first", &json!({"data": {"token": null}}));
     let replaced = value(&client, "first", "token");
     wait_until_rejected(&client, &first);
     whoami(&client, &replaced, &[]).unwrap();
-    client.kubectl(&["delete", "secret", "first"]).ok();
+    client.delete("secret", "first");
     wait_until_rejected(&client, &replaced);
     whoami(&client, &second, &[]).unwrap();
 
-    client.kubectl(&["delete", "serviceaccount", "ci"]).ok();
+    client.delete("serviceaccount", "ci");
     client.kubectl(&["create", "serviceaccount", "ci"]).ok();
     wait_until_rejected(&client, &second);
-    client.kubectl(&["wait", "--for=delete", "secret/second", "secret/orphan", "--timeout=60s"]).ok();
+    ["second", "orphan"].iter().for_each(|name| client.wait_until_gone("secret", name, seconds(60)));
 }
 
 fn claims(token: &str) -> Value {
@@ -92,7 +90,7 @@ fn a_token_that_a_pod_reads_once_works_as_long_as_the_pod_runs() {
     client.create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec}));
     let pod = client.wait_for_pod("p", "Running");
     let token = eventually(seconds(60), || {
-        client.kubectl(&["logs", "p"]).ok().strip_suffix('\n').map(str::to_owned).ok_or("no token yet".to_owned())
+        client.logs("p", None)?.strip_suffix('\n').map(str::to_owned).ok_or("no token yet".to_owned())
     });
     let extra = &whoami(&client, &token, &[]).unwrap()["extra"];
     assert_eq!(extra["authentication.kubernetes.io/pod-uid"][0], pod["metadata"]["uid"]);
@@ -111,6 +109,6 @@ fn a_token_that_a_pod_reads_once_works_as_long_as_the_pod_runs() {
     client.wait_for_pod("p", "Succeeded");
     wait_until_rejected(&client, &day_old);
     whoami(&client, &token, &[]).unwrap();
-    client.kubectl(&["delete", "pod", "p"]).ok();
+    client.delete("pod", "p");
     wait_until_rejected(&client, &token);
 }

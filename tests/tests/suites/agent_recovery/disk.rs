@@ -20,10 +20,14 @@ fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&SmallDisk)) {
         site.client.wait_for_pod(name, "Succeeded");
     }
     fill(&disk);
-    eventually(seconds(60), || match site.client.kubectl(&["logs", "--tail=1", "oldest"]) {
-        ran if ran.code == Some(1) && ran.stderr.contains("(Gone): unable to retrieve container logs") => Ok(()),
-        ran => Err(ran.to_string()),
+    eventually(seconds(60), || {
+        site.client
+            .get_raw("/api/v1/namespaces/default/pods/oldest/log?tailLines=1")
+            .err()
+            .ok_or("the log is still there".to_owned())
     });
+    let gone = site.client.kubectl(&["logs", "--tail=1", "oldest"]).fails(1);
+    assert!(gone.contains("(Gone): unable to retrieve container logs"), "{gone}");
     assert_eq!(site.client.kubectl(&["logs", "--tail=1", "newest"]).ok(), "end\n");
     assert_eq!(site.client.get("pod", "oldest")["status"]["phase"], "Succeeded");
     site.release("next");

@@ -75,7 +75,7 @@ fn a_new_agent_takes_over_an_expired_lease_and_the_old_one_exits() {
     // The old directory can be used again once the name is free, and what its Pods left is removed.
     new.stop();
     site.client.kubectl(&["delete", "pod", "--all", "--force", "--wait=false"]).ok();
-    site.members.admin(0, "kube-node-lease").kubectl(&["delete", "lease", "n1"]).ok();
+    site.members.admin(0, "kube-node-lease").delete("lease", "n1");
     let _old = site.agent("old", &[]);
     eventually(seconds(30), || match std::fs::read_dir(site.path("old/agent/pods")).unwrap().count() {
         0 => Ok(()),

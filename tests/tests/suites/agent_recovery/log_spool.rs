@@ -89,7 +89,7 @@ fn logs_wait_for_the_archive_within_a_bound() {
     site.submit("orphan", &script, "", "Never");
     site.wait_for_run("orphan");
     site.client.wait_for_job("restarted", "Complete", seconds(120));
-    site.expect("job/orphan", ".status.ready", "1");
+    site.client.wait_for("job", "orphan", seconds(60), |job| job["status"]["ready"] == 1);
     agent.kill();
     site.client.kubectl(&["delete", "job", "orphan", "restarted"]).ok();
     site.client.kubectl(&["delete", "pods", "--all", "--force", "--grace-period=0"]).ok();

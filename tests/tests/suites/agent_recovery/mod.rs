@@ -87,17 +87,6 @@ impl Site {
     fn lease(&self) -> Value {
         self.members.admin(0, "kube-node-lease").get("lease", "n1")
     }
-
-    /// Waits until a JSONPath of an object has this value.
-    #[track_caller]
-    fn expect(&self, object: &str, path: &str, value: &str) {
-        eventually(seconds(60), || {
-            match self.client.kubectl(&["get", object, "-o", &format!("jsonpath={{{path}}}")]) {
-                got if got.code == Some(0) && got.stdout == value => Ok(()),
-                got => Err(got.to_string()),
-            }
-        });
-    }
 }
 
 /// Waits until an agent has exited with this error.

@@ -24,8 +24,7 @@ fn opens_the_directory_of(release: &str) {
         "spec": stored("lease.json")["spec"]});
     site.members.admin(0, "kube-node-lease").create(&lease);
     site.create("done", json!({"restartPolicy": "OnFailure", "containers": pod["spec"]["containers"]}));
-    let status = json!({"status": pod["status"]}).to_string();
-    site.client.kubectl(&["patch", "pod", "done", "--subresource=status", "--type=merge", "-p", &status]).ok();
+    site.client.patch("pod", "done/status", &json!({"status": pod["status"]}));
     let directory = |pod: &Value| site.path("n1/agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
     let before = site.client.get("pod", "done");
     fs::rename(directory(&pod), directory(&before)).unwrap();

@@ -33,13 +33,14 @@ fn an_agent_reports_again_what_a_restore_has_lost_and_runs_nothing_twice() {
     site.run("overdue", json!({"restartPolicy": "OnFailure"}));
     for name in ["advanced", "vanished"] {
         site.create(name, json!({"initContainers": [site.container(&format!("{name}-init"))]}));
-        site.expect(&format!("pod/{name}"), ".status.initContainerStatuses[0].started", "true");
+        site.client
+            .wait_for("pod", name, seconds(60), |pod| pod["status"]["initContainerStatuses"][0]["started"] == true);
     }
     site.back_up();
 
     ["finished", "deleted", "advanced-init", "vanished-init", "vanished"].iter().for_each(|name| site.release(name));
     // The restore undoes this deadline. The container exits with 0 on SIGTERM.
-    site.client.kubectl(&["patch", "pod", "overdue", "-p", r#"{"spec":{"activeDeadlineSeconds":1}}"#]).ok();
+    site.client.patch("pod", "overdue", &json!({"spec": {"activeDeadlineSeconds": 1}}));
     for name in ["finished", "deleted", "vanished"] {
         site.client.wait_for_pod(name, "Succeeded");
     }
@@ -80,7 +81,7 @@ fn an_agent_corrects_a_node_that_a_restore_has_made_older() {
     agent.stop();
     let _agent = site.agent("n1", &["--max-pods", "9"]);
     site.restore();
-    site.expect("node/n1", ".status.capacity.pods", "9");
+    site.client.wait_for("node", "n1", seconds(60), |node| node["status"]["capacity"]["pods"] == "9");
 }
 
 #[test]

@@ -112,7 +112,7 @@ fn leader_and_standby_export_the_same_series_of_jobs_and_cron_jobs() {
     assert!(time("raftsman_cronjob_last_failure_timestamp_seconds") >= time("kube_cronjob_created"));
 
     // Exit code 3 is for advice on names, which some of etcd's do not follow. A malformed scrape gives 1.
-    let text = client.kubectl_anywhere(&["get", "--raw", "/metrics"]).ok();
+    let text = client.get_raw("/metrics").unwrap();
     let checked = Ran::with_input(&mut promtool(&["check", "metrics"]), text.as_bytes());
     assert!(text.contains("kube_job_failed{") && matches!(checked.code, Some(0 | 3)), "{checked}");
     assert!(!checked.stderr.lines().chain(checked.stdout.lines()).any(is_of_objects), "{checked}");

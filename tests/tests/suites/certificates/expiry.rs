@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use pki::seal::ClusterKey;
 use pki::{Keyring, Subject};
+use tests::objects::Selector;
 use tests::patience::seconds;
 use tests::team::{Setup, Team};
 
@@ -36,7 +37,7 @@ fn a_cluster_that_was_off_past_expiry_recovers_with_one_command() {
         of_kind(list, "Node").iter().filter(is_short).count() == nodes.len()
     });
     nodes.iter().for_each(|name| team.kill(name));
-    admin.kubectl(&["delete", "node", "deleted"]).ok();
+    admin.delete("node", "deleted");
     for name in ["a", "b"] {
         wait_until("the server has a short certificate", || api_expiry(&team, name) < now() + 30);
     }
@@ -57,9 +58,12 @@ fn a_cluster_that_was_off_past_expiry_recovers_with_one_command() {
     team.wait_ready("n1");
     wait_until("n2 is refused", || team.log("n2").contains("readmission is not allowed now"));
     assert!(node_expiry(&team, "n2") <= now());
-    wait_until("an event names n2", || {
-        let events = admin.kubectl(&["get", "events", "--field-selector", "reason=CertificateExpired"]).stdout;
-        events.lines().any(|line| line.contains("node/n2") && line.contains("certificate readmit"))
+    admin.wait_for_all("events", Selector::Fields("reason=CertificateExpired"), seconds(90), |events| {
+        let of_n2 = events
+            .iter()
+            .filter(|event| event["involvedObject"]["kind"] == "Node" && event["involvedObject"]["name"] == "n2");
+        let mut messages = of_n2.map(|event| event["message"].to_string());
+        messages.find(|message| message.contains("certificate readmit")).ok_or("no advice for n2".to_owned())
     });
 
     assert_contains(&admin.raftsman(&["certificate", "readmit", "--node", "typo"]).fails(1), "\"typo\" not found");

@@ -30,8 +30,9 @@ fn load(admin: &Client, stop: &AtomicBool, pods: usize, pause: Duration) -> usiz
     let mut count = 0;
     while !stop.load(Ordering::Relaxed) {
         let name = format!("load-{count}");
+        // kubectl makes a new TLS handshake, with the certificates of the moment.
         admin.kubectl_with(&["create", "-f", "-"], &job(&name, "sleep 1; echo done", &spec)).ok();
-        admin.kubectl(&["wait", "--for=condition=Complete", "--timeout=120s", &format!("job/{name}")]).ok();
+        admin.wait_for_job(&name, "Complete", seconds(120));
         assert_eq!(admin.raftsman(&["job", "logs", &name]).ok().matches("done").count(), pods);
         count += 1;
         std::thread::sleep(pause);

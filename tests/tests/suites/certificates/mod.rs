@@ -108,21 +108,15 @@ impl OldPod {
         manifest["spec"]["template"]["spec"]["automountServiceAccountToken"] = true.into();
         admin.create(&manifest);
         wait_until("the Pod has read its ca.crt", || copy.exists());
-        wait_until("the Pod is Running", || admin.get("job", name)["status"]["ready"] == 1);
+        admin.wait_for("job", name, seconds(90), |job| job["status"]["ready"] == 1);
         OldPod { name: name.to_owned(), signal }
     }
 
     #[track_caller]
     fn finish(self, admin: &Client) {
         std::fs::write(&self.signal, "").unwrap();
-        let status = eventually(seconds(90), || {
-            let status = admin.get("job", &self.name)["status"].clone();
-            if status["succeeded"].is_null() && status["failed"].is_null() {
-                Err(status.to_string())
-            } else {
-                Ok(status)
-            }
-        });
+        let has_ended = |job: &Value| !job["status"]["succeeded"].is_null() || !job["status"]["failed"].is_null();
+        let status = admin.wait_for("job", &self.name, seconds(90), has_ended)["status"].take();
         let logs = admin.kubectl(&["logs", &format!("job/{}", self.name)]);
         assert!(status["failed"].is_null(), "{status}\n{logs}");
         assert_contains(&logs.ok(), "APIGroupList");

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use pki::{Authority, Identity, Subject, Usage};
 use tests::cluster::{Cluster, job};
 use tests::members::{Members, Program, Setup};
+use tests::objects::Selector;
 use tests::patience::seconds;
 
 use super::{assert_contains, certificate, client_certificate, now, raftsman, set_identity, text, wait_until};
@@ -55,7 +56,7 @@ fn dev_renews_while_it_runs_and_after_it_was_off() {
     std::fs::remove_file(pki.join("store-ca.key")).unwrap();
     dev.kill_and_restart(&flags);
     assert!(is_fresh());
-    admin.kubectl_with(&["create", "-f", "-"], &job("after", "true", "")).ok();
+    admin.create_from(&job("after", "true", ""));
     admin.wait_for_job("after", "Complete", seconds(90));
 }
 
@@ -72,13 +73,16 @@ fn pki_create_credentials_warn_and_are_renewed_offline() {
     wait_until("both have warned", || {
         members.log(0).contains("the api certificate expires at") && agent.log().contains("run `raftsman pki adopt`")
     });
-    wait_until("there are events", || {
-        let events = admin.kubectl(&["get", "events", "--field-selector", "reason=CertificateExpiring"]).stdout;
-        events.contains("node/n1") && events.contains("The api certificate of a")
+    admin.wait_for_all("events", Selector::Fields("reason=CertificateExpiring"), seconds(90), |events| {
+        let of_n1 = events
+            .iter()
+            .any(|event| event["involvedObject"]["kind"] == "Node" && event["involvedObject"]["name"] == "n1");
+        let of_a = events.iter().any(|event| event["message"].to_string().contains("The api certificate of a"));
+        if of_n1 && of_a { Ok(()) } else { Err(format!("{events:?}")) }
     });
     let expiry = certificate(&directory.join("api.crt")).not_after.timestamp();
     let series = format!("raftsman_certificate_expiration_timestamp_seconds{{certificate=\"api\"}} {expiry}");
-    assert_contains(&admin.kubectl(&["get", "--raw", "/metrics"]).ok(), &series);
+    assert_contains(&admin.get_raw("/metrics").unwrap(), &series);
 
     members.kill(0);
     age_api_certificate(&directory, 400);

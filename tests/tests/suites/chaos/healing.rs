@@ -39,10 +39,9 @@ pub fn verify(cluster: &mut Cluster) {
         assert!(cluster.members.runs(member), "member {} has exited", cluster.members.name(member));
         let admin = cluster.members.admin(member, "default");
         eventually(seconds(60), || {
-            let (alarms, ready) =
-                (cluster.members.etcdctl([member], &["alarm", "list"]), admin.kubectl(&["get", "--raw", "/readyz"]));
-            let is_well = alarms.code == Some(0) && alarms.stdout.trim().is_empty() && ready.code == Some(0);
-            if is_well { Ok(()) } else { Err(format!("{alarms}\n{ready}")) }
+            let (alarms, ready) = (cluster.members.etcdctl([member], &["alarm", "list"]), admin.get_raw("/readyz"));
+            let is_well = alarms.code == Some(0) && alarms.stdout.trim().is_empty() && ready.is_ok();
+            if is_well { Ok(()) } else { Err(format!("{alarms}\n{ready:?}")) }
         });
     }
     cluster.members.agree();

@@ -38,7 +38,7 @@ fn assert_kept(released: &Value, now: &Value, path: &str) {
 #[track_caller]
 fn assert_objects(client: &Client, objects: &Value) {
     for (path, released) in objects.as_object().unwrap() {
-        let now = client.kubectl(&["get", "--raw", path]).ok();
+        let now = client.get_raw(path).unwrap();
         assert_kept(released, &serde_json::from_str(&now).unwrap(), path);
     }
 }

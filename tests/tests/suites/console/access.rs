@@ -26,7 +26,7 @@ fn each_part_needs_its_permission_and_streams_end_without_it() {
     for stream in &streams {
         stream.until(|value| value["kind"] != "Status");
     }
-    client.kubectl(&["delete", "rolebinding", "view"]).ok();
+    client.delete("rolebinding", "view");
     streams.iter_mut().for_each(super::Stream::wait_for_end);
     assert_eq!(viewer.get("/ui/api/me?")["namespaces"], json!([]));
 

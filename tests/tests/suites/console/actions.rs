@@ -26,7 +26,7 @@ fn an_editor_steers_jobs_and_cron_jobs() {
     console.act("cancel?ns=NS&name=a", 409);
     console.act("suspend?ns=NS&name=a", 409);
 
-    client.kubectl(&["delete", "job", "a"]).ok();
+    client.delete("job", "a");
     assert_eq!(console.act(&format!("retry?ns=NS&name=a&uid={uid}"), 200)["job"]["name"], "a-r1");
     let attempts = &page("a-r1", "waiting")["attempts"];
     assert_eq!((column(attempts, "name"), column(attempts, "deleted")), (json!(["a", "a-r1"]), json!([true, null])));

@@ -36,7 +36,7 @@ fn the_server_filters_sorts_and_counts_jobs_and_streams_changes() {
     // The graph also shows a Job that has been deleted, and one that has never existed.
     let is_met = |page: &Value| column(&page["graph"]["edges"], "state") == json!(["Waiting", "Met", "Waiting"]);
     console.until("/ui/rows/job?ns=NS&name=held&graph=true", is_met);
-    client.kubectl(&["delete", "job", "done-0"]).ok();
+    client.delete("job", "done-0");
     let page = console.get("/ui/rows/job?ns=NS&name=held&graph=true");
     let nodes = &page["graph"]["nodes"];
     assert_eq!(column(nodes, "name"), json!(["absent", "done-0", "held", "second"]));

@@ -20,7 +20,7 @@ fn limited() -> Value {
 fn namespace(name: &str) -> Client {
     let Some(pki) = std::env::var_os("RAFTSMAN_TEST_PKI") else { return Cluster::shared(name) };
     let client = Client::at(Path::new(&pki), name);
-    client.kubectl_anywhere(&["create", "namespace", name]).ok();
+    client.create_namespace();
     client
 }
 
@@ -102,7 +102,7 @@ fn a_container_sees_its_limits_and_cannot_change_them() {
     let resources = json!({"resources": {"limits": {"memory": "64Mi", "cpu": "500m"}, "requests": {"cpu": "1m"}}});
     client.create(&pod("p", &container("main", &script, &resources), &json!({})));
     wait_for_field(&client, "p", "/status/containerStatuses/0/state/terminated");
-    let logs = client.kubectl(&["logs", "p"]).ok();
+    let logs = client.logs("p", None).unwrap();
     let open_files = logs.strip_prefix(expected).and_then(|rest| rest.trim().parse::<u64>().ok());
     assert!(open_files > Some(1024), "{logs}");
 }

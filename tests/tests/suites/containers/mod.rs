@@ -30,7 +30,6 @@ fn pod(name: &str, main: &Value, spec: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Creates several objects with one kubectl.
 fn create_all(client: &Client, objects: &[Value]) {
     client.create(&json!({"apiVersion": "v1", "kind": "List", "items": objects}));
 }
@@ -38,19 +37,13 @@ fn create_all(client: &Client, objects: &[Value]) {
 /// Waits until the Pod has a value at this JSON pointer, and returns it.
 #[track_caller]
 fn wait_for_field(client: &Client, pod: &str, pointer: &str) -> Value {
-    eventually(seconds(60), || {
-        let pod = client.get("pod", pod);
-        pod.pointer(pointer).cloned().ok_or_else(|| pod["status"].to_string())
-    })
+    client.wait_for("pod", pod, seconds(60), |pod| pod.pointer(pointer).is_some()).pointer(pointer).unwrap().clone()
 }
 
 /// Waits until the Pod's default container has printed this.
 #[track_caller]
 fn wait_for_log(client: &Client, pod: &str, text: &str) {
-    eventually(seconds(60), || match client.kubectl(&["logs", pod]) {
-        logs if logs.stdout.contains(text) => Ok(()),
-        logs => Err(logs.to_string()),
-    });
+    eventually(seconds(60), || Some(client.logs(pod, None)?).filter(|log| !log.contains(text)).map_or(Ok(()), Err));
 }
 
 /// The reason and exit code of a container state such as `state` or `lastState`.

@@ -34,7 +34,7 @@ fn sidecars_stop_in_reverse_order() {
     let client = Cluster::shared("sidecar-order");
     client.create(&with_sidecars("p", "true"));
     client.wait_for_pod("p", "Succeeded");
-    assert_eq!(client.kubectl(&["logs", "p", "-c", "shipper"]).ok(), "/mnt/tunnel\n");
+    assert_eq!(client.logs("p", Some("shipper")).unwrap(), "/mnt/tunnel\n");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_container_stopped_by_its_probe_has_failed_whatever_its_exit_code() {
         wait_for_field(&client, "again", "/status/containerStatuses/0/lastState/terminated/reason"),
         "Unhealthy"
     );
-    client.kubectl(&["delete", "pod", "again", "--wait=false"]).ok();
+    client.start_delete("pod", "again");
 }
 
 #[test]
@@ -88,8 +88,9 @@ fn a_shutdown_marks_the_pods_that_it_cuts_short_and_no_others() {
         wait_for_log(&client, name, "up");
     }
     for (name, container, text) in [("init", "init", "up"), ("done", "sidecar", "told")] {
-        let logs = || client.kubectl(&["logs", name, "-c", container]);
-        eventually(seconds(60), || if logs().stdout.contains(text) { Ok(()) } else { Err(logs().to_string()) });
+        eventually(seconds(60), || {
+            Some(client.logs(name, Some(container))?).filter(|log| !log.contains(text)).map_or(Ok(()), Err)
+        });
     }
     // An init system that shuts the machine down sends SIGTERM to the shims.
     let uid = client.get("pod", "machine")["metadata"]["uid"].as_str().unwrap().to_owned();
@@ -112,7 +113,7 @@ fn a_shutdown_marks_the_pods_that_it_cuts_short_and_no_others() {
         assert_eq!(ending(&pod["status"][statuses][0]["state"]), ("NodeShutdown", code), "{name}");
     }
     assert_eq!(disruption(&client.wait_for_pod("done", "Succeeded")), None);
-    assert_eq!(client.kubectl(&["logs", "obedient", "-c", "shipper"]).ok(), "/mnt/tunnel\n");
+    assert_eq!(client.logs("obedient", Some("shipper")).unwrap(), "/mnt/tunnel\n");
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn without_port_53_the_hosts_file_has_the_services() {
     daemon.wait_ready();
 
     let (client, other) = (Client::at(&data, "default"), Client::at(&data, "other"));
-    client.kubectl(&["create", "namespace", "other"]).ok();
+    other.create_namespace();
     apply(&other, &[database("far"), slice("far", 5432, &["192.0.2.9"])]);
     let names = glibc("db db.default.svc.cluster.local. far far.other.svc outside inside");
     let objects = [
@@ -60,10 +60,10 @@ fn without_port_53_the_hosts_file_has_the_services() {
     assert_eq!(exec(&client, "running", "cat /etc/resolv.conf").ok(), format!("nameserver {nameserver}\n"));
 
     apply(&client, &[slice("db", 5432, &["192.0.2.8"]), external_name("late", "db.example.org")]);
-    other.kubectl(&["delete", "service", "far"]).ok();
+    other.delete("service", "far");
     wait_for_output(&client, "running", &glibc("db late far.other"), "192.0.2.8\n192.0.2.53\n-\n");
     assert!(dns_processes(&data).is_empty());
-    client.kubectl(&["delete", "pod", "running"]).ok();
+    client.delete("pod", "running");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
+use tests::cluster::Client;
 use tests::patience::{eventually, seconds};
 use tests::pod_network::{PodCluster, pod};
 use tests::process::Ran;
@@ -38,7 +39,7 @@ fn pods_resolve_services_with_and_without_the_pod_network() {
     let own = cluster.exec("own", "grep nameserver /etc/resolv.conf").ok();
     std::fs::write(&resolv_conf, format!("{own}nameserver 127.0.0.55\nnameserver 127.0.0.54\n")).unwrap();
     wait_for_output(&cluster.admin(), "own", &glibc("db.example.org"), "192.0.2.54\n");
-    cluster.admin().kubectl(&["delete", "service", "outside"]).ok();
+    cluster.admin().delete("service", "outside");
     wait_for_output(&cluster.admin(), "own", &glibc("outside"), "-\n");
 }
 
@@ -67,7 +68,7 @@ fn the_first_lookup_succeeds(cluster: &PodCluster) -> String {
     for (pod, expected) in [("own", db.as_str()), ("host", "192.0.2.7")] {
         cluster.ip(pod);
         let first = eventually(seconds(60), || {
-            Some(client.kubectl(&["logs", pod]).ok()).filter(|log| !log.is_empty()).ok_or("no output".to_owned())
+            Some(client.logs(pod, None)?).filter(|log| !log.is_empty()).ok_or("no output".to_owned())
         });
         assert_eq!(first.trim(), expected, "{pod}");
     }
@@ -117,10 +118,8 @@ fn a_node_without_the_pod_network_returns_endpoints(cluster: &PodCluster) {
 }
 
 fn each_dns_policy_has_its_resolv_conf(cluster: &PodCluster, db: &str) {
-    let dns = cluster
-        .admin()
-        .kubectl_anywhere(&["-n", "kube-system", "get", "service", "kube-dns", "-o=jsonpath={.spec.clusterIP}"])
-        .ok();
+    let service = Client::at(cluster.admin().data(), "kube-system").get("service", "kube-dns");
+    let dns = service["spec"]["clusterIP"].as_str().unwrap();
     let config =
         json!({"nameservers": ["192.0.2.1"], "searches": ["a.example"], "options": [{"name": "ndots", "value": "2"}]});
     let cases: [(&str, Value, String); 5] = [
@@ -158,13 +157,11 @@ fn bad_clients_harm_nobody(cluster: &PodCluster, db: &str) {
     let (client, process) = (cluster.admin(), dns_processes(&cluster.team.data_dir("n1")));
     assert_eq!(cluster.exec("own", &probe("malformed db.default.svc.cluster.local")).ok(), "1\n", "FORMERR");
     cluster.run(&pod("flood", "n1", &probe("flood large.default.svc.cluster.local")));
-    eventually(seconds(60), || {
-        Some(client.kubectl(&["logs", "flood"]).ok()).filter(|log| !log.is_empty()).ok_or(String::new())
-    });
+    eventually(seconds(60), || Some(client.logs("flood", None)?).filter(|log| !log.is_empty()).ok_or(String::new()));
     let script = format!("{}; getent hosts large | wc -l", glibc("db db.example.org"));
     wait_for_output(&client, "own", &script, &format!("{db}\n192.0.2.53\n200\n"));
     assert_eq!(client.get("pod", "flood")["status"]["phase"], "Running");
-    client.kubectl(&["delete", "pod", "flood"]).ok();
+    client.delete("pod", "flood");
     assert_eq!((process.len(), dns_processes(&cluster.team.data_dir("n1"))), (1, process));
     assert!(cluster.exec("own", &probe("latency db.default.svc.cluster.local 100")).ok().starts_with("100 queries"));
 

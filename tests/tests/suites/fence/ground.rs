@@ -39,7 +39,7 @@ impl Ground {
 
     /// Marks a node as one of those that a Job may use.
     pub fn label(&self, node: &str, pool: &str) {
-        self.client.kubectl_anywhere(&["label", "--overwrite", "node", node, &format!("pool={pool}")]).ok();
+        self.client.patch("node", node, &serde_json::json!({"metadata": {"labels": {"pool": pool}}}));
     }
 
     /// Creates a Job of one completion on the nodes of a pool, whose Pod lives until the Job is told to end.
@@ -60,25 +60,17 @@ impl Ground {
             "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
             "spec": {"backoffLimit": 6, "template": {"spec": spec}},
         });
-        self.client.kubectl_with(&["create", "-f", "-"], &job.to_string()).ok();
+        self.client.create(&job);
         diary
     }
 
     /// What a node's condition Ready says.
     pub fn ready(&self, node: &str) -> String {
-        let object: serde_json::Value =
-            serde_json::from_str(&self.client.kubectl_anywhere(&["get", "node", node, "-o", "json"]).ok()).unwrap();
-        let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let ready = conditions.iter().find(|condition| condition["type"] == "Ready");
-        let taints = object["spec"]["taints"].as_array().map_or(0, Vec::len);
-        format!("{} with {taints} taints", ready.map_or("-", |ready| ready["status"].as_str().unwrap_or("-")))
+        readiness(&self.client.get("node", node))
     }
 
     pub fn wait_ready(&self, node: &str) {
-        eventually(seconds(60), || {
-            let ready = self.ready(node);
-            if ready == "True with 0 taints" { Ok(()) } else { Err(format!("node {node} is ready: {ready}")) }
-        });
+        self.client.wait_for("node", node, seconds(60), |node| readiness(node) == "True with 0 taints");
     }
 
     /// The Pods of a Job, the oldest first.
@@ -87,6 +79,13 @@ impl Ground {
         pods.sort_by_key(|pod| pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned());
         pods
     }
+}
+
+fn readiness(node: &serde_json::Value) -> String {
+    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+    let ready = conditions.find(|condition| condition["type"] == "Ready");
+    let taints = node["spec"]["taints"].as_array().map_or(0, Vec::len);
+    format!("{} with {taints} taints", ready.map_or("-", |ready| ready["status"].as_str().unwrap_or("-")))
 }
 
 /// Tolerates an unreachable node for so long.

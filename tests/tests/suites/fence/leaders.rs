@@ -244,18 +244,16 @@ fn a_frozen_leader_that_is_let_go_has_no_effect() {
         submitted
     });
 
-    let jobs = eventually(seconds(120), || {
-        let jobs: Value = serde_json::from_str(&client.kubectl(&["get", "jobs", "-o", "json"]).ok()).unwrap();
-        let jobs = jobs["items"].as_array().unwrap().clone();
+    let jobs = client.wait_for_all("jobs", "", seconds(120), |jobs| {
         let complete = jobs.iter().filter(|job| job["status"]["succeeded"] == COMPLETIONS).count();
         if complete as u32 == submitted {
-            Ok(jobs)
+            Ok(jobs.to_vec())
         } else {
             Err(format!("{complete} of {submitted} Jobs are complete"))
         }
     });
     assert!(jobs.iter().all(|job| job["status"]["failed"].is_null()));
-    let pods = client.kubectl(&["get", "pods", "-o", "name"]).ok().lines().count();
+    let pods = client.list("pods", "").len();
     assert_eq!(pods, jobs.len() * COMPLETIONS as usize, "every completion has one Pod");
     let fenced = expect_fenced(&rivals);
     // Whether a round catches it in the middle of something is chance; that no round of many does is a fault.

@@ -1,7 +1,7 @@
 //! Nodes that are cut off, whose agents die, that come back, that are deleted.
 
 use serde_json::Value;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 use super::ground::{Diary, Ground, Life, clock, now, tolerates};
 
@@ -58,10 +58,7 @@ fn a_node_that_is_cut_off_has_ended_its_pods_before_they_are_replaced() {
     let cut_diary = ground.create("cut", "cut", tolerates(20));
     let killed_diary = ground.create("killed", "killed", tolerates(20));
     let (cut, orphan) = (cut_diary.wait_for(0, seconds(60)), killed_diary.wait_for(0, seconds(60)));
-    eventually(seconds(60), || match pod_named(&ground, "cut", &cut.pod)["status"]["phase"].as_str() {
-        Some("Running") => Ok(()),
-        phase => Err(format!("{phase:?} is reported")),
-    });
+    ground.client.wait_for_pod(&cut.pod, "Running");
     ground.label("n2", "cut");
     ground.label("n4", "killed");
 
@@ -134,14 +131,9 @@ fn a_node_that_comes_back_continues_its_pods_or_has_them_ended() {
     ground.wait_ready("n1");
 
     // Its Node is deleted under it: it registers anew, and its Pods go on.
-    let uid = || ground.client.kubectl_anywhere(&["get", "node", "n1", "-o", "jsonpath={.metadata.uid}"]);
-    let before = uid().ok();
-    ground.client.kubectl_anywhere(&["delete", "node", "n1"]).ok();
-    eventually(seconds(60), || {
-        let found = uid();
-        let is_another = found.code == Some(0) && found.stdout != before && !found.stdout.is_empty();
-        if is_another { Ok(()) } else { Err(format!("{} after {before}", found.stdout)) }
-    });
+    let before = ground.client.get("node", "n1")["metadata"]["uid"].take();
+    ground.client.start_delete("node", "n1");
+    ground.client.wait_for("node", "n1", seconds(60), |node| node["metadata"]["uid"] != before);
     restarted.expect_alive_for(seconds(22));
     assert!(lives[0].is_running());
     ground.label("n1", "here");

@@ -33,16 +33,8 @@ fn an_outage_of_the_control_plane_touches_nothing_that_tolerates_it() {
     lives[0].expect_alive_for(seconds(12));
     short.wait_for(1, seconds(100));
     assert_eq!(ground.ready("n1"), "True with 0 taints");
-    let doubts = ground.client.kubectl_anywhere(&[
-        "get",
-        "events",
-        "-A",
-        "-o",
-        "name",
-        "--field-selector",
-        "reason=NodeNotReady",
-    ]);
-    assert_eq!(doubts.ok(), "", "nobody doubted the node");
+    let doubts = ground.client.get_raw("/api/v1/events?fieldSelector=reason%3DNodeNotReady").unwrap();
+    assert!(!doubts.contains("NodeNotReady"), "nobody doubted the node: {doubts}");
     for (name, diary) in [("long", &long), ("default", &default), ("short", &short)] {
         diary.end();
         ground.client.wait_for_job(name, "Complete", seconds(60));

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tests::cluster::Cluster;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 use super::{app, policy};
 
@@ -45,16 +45,13 @@ fn a_terminating_namespace_keeps_its_policies_until_its_pods_are_gone() {
     client.create(&pod);
     client.create(&policy("deny", json!({})));
     client.kubectl(&["create", "configmap", "other"]).ok();
-    client.kubectl_anywhere(&["delete", "namespace", &client.namespace, "--wait=false"]).ok();
+    client.start_delete("namespace", &client.namespace);
     let wait_until_gone = |kind: &str| {
-        eventually(
-            seconds(60),
-            || if client.list(kind, "").is_empty() { Ok(()) } else { Err(format!("{kind} remain")) },
-        );
+        client.wait_for_all(kind, "", seconds(60), |left| left.first().map_or(Ok(()), |one| Err(one.to_string())));
     };
     wait_until_gone("configmaps");
     assert_eq!(client.list("networkpolicies", "").len(), 1);
     client.kubectl(&["delete", "pod", "held", "--force", "--wait=false"]).ok();
-    client.kubectl(&["patch", "pod", "held", "--type=merge", "-p", r#"{"metadata":{"finalizers":null}}"#]).ok();
+    client.patch("pod", "held", &json!({"metadata": {"finalizers": null}}));
     wait_until_gone("networkpolicies");
 }

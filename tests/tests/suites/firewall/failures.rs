@@ -42,7 +42,7 @@ fn install_nft(cluster: &PodCluster, tools: &Path, first: &str) {
 
 #[track_caller]
 fn assert_ready(cluster: &PodCluster) {
-    cluster.admin().kubectl(&["wait", "--for=condition=Ready", "node/n1", "--timeout=60s"]).ok();
+    cluster.admin().wait_for_condition("node", "n1", "Ready", seconds(60));
 }
 
 fn without_nft(cluster: &PodCluster, tools: &Path) {
@@ -118,7 +118,7 @@ fn a_reused_address(cluster: &PodCluster, server: &Peer) {
     cluster.admin().kubectl(&["label", "pod", &heir.name, "role=client"]).ok();
     let (target, hello) = (server.tcp(8000), server.greets(&heir.ip));
     heir.expect(cluster, &[(&target, &hello)]);
-    cluster.admin().kubectl(&["delete", "pod", "ended"]).ok();
+    cluster.admin().delete("pod", "ended");
     // This change follows the deletion through the view.
     let witness = pods.iter().find(|pod| pod.ip != heir.ip).expect("five Pods");
     cluster.admin().kubectl(&["label", "pod", &witness.name, "role=client"]).ok();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
+use tests::cluster::Client;
 use tests::dice::{Dice, rounds};
 use tests::patience::{eventually, seconds};
 use tests::pod_network::PodCluster;
@@ -100,16 +101,11 @@ fn contains(cidr: &Value, address: &str) -> bool {
 
 impl World {
     fn change(&mut self, cluster: &PodCluster, dice: &mut Dice) {
-        let label = |namespace: &str, object: String, color: &str| {
-            cluster
-                .admin()
-                .kubectl_anywhere(&["-n", namespace, "label", "--overwrite", &object, &format!("color={color}")])
-                .ok();
-        };
         for pod in &mut self.pods {
             let before = std::mem::replace(&mut pod.color, color(dice));
             if before != pod.color {
-                label(pod.namespace, format!("pod/{}", pod.peer.name), pod.color);
+                let client = Client::at(cluster.admin().data(), pod.namespace);
+                client.patch("pod", &pod.peer.name, &json!({"metadata": {"labels": {"color": pod.color}}}));
             }
         }
         let mut objects = Vec::new();

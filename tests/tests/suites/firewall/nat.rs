@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use tests::objects::Selector;
 use tests::patience::{eventually, seconds};
 use tests::pod_network::PodCluster;
 
@@ -119,7 +120,7 @@ fn host_ports(cluster: &PodCluster, [one, two, client]: &[Peer; 3]) {
     one.expect(cluster, &[(&tcp, &local)]);
 
     // A UDP flow follows the port from one Pod to the next.
-    cluster.admin().kubectl(&["delete", "pod", "one"]).ok();
+    cluster.admin().delete("pod", "one");
     outside.expect(cluster, &[(&tcp, "refused"), (&udp, "refused")]);
     let mut next = peer_pod("next", "n1");
     next["spec"]["containers"][0]["ports"] = json!([{"containerPort": 8000, "hostPort": 9000, "protocol": "UDP"}]);
@@ -223,10 +224,10 @@ fn other_firewalls(cluster: &PodCluster, [_, two, client]: &[Peer; 3]) {
 
 /// The command that follows these words in a warning about the node.
 fn advice(cluster: &PodCluster, node: &str, before: &str) -> String {
-    eventually(seconds(60), || {
-        let selector = format!("--field-selector=involvedObject.name={node},reason=HostFirewall");
-        let events = cluster.admin().kubectl(&["get", "events", &selector]).ok();
-        let command = events.split_once(before).and_then(|(_, rest)| rest.split_once('`'));
-        command.map(|(command, _)| command.to_owned()).ok_or_else(|| events.clone())
+    let selector = format!("involvedObject.name={node},reason=HostFirewall");
+    cluster.admin().wait_for_all("events", Selector::Fields(&selector), seconds(60), |events| {
+        let command =
+            |event: &Value| Some(event["message"].as_str()?.split_once(before)?.1.split_once('`')?.0.to_owned());
+        events.iter().find_map(command).ok_or_else(|| format!("no message has {before:?}"))
     })
 }

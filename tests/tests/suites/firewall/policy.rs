@@ -46,8 +46,8 @@ fn default_deny_holds_from_the_first_packet(cluster: &PodCluster, [db, near, far
     let mut probed = peer_pod("probed", "n2");
     probed["spec"]["containers"][0]["readinessProbe"] = json!({"tcpSocket": {"port": "web"}, "periodSeconds": 1});
     apply(cluster, &[probed]);
-    cluster.admin().kubectl(&["wait", "--for=condition=Ready", "pod/probed", "--timeout=60s"]).ok();
-    cluster.admin().kubectl(&["delete", "pod", "probed", "--wait=false"]).ok();
+    cluster.admin().wait_for_condition("pod", "probed", "Ready", seconds(60));
+    cluster.admin().start_delete("pod", "probed");
 }
 
 fn one_rule_opens_one_path(cluster: &PodCluster, [db, near, far]: &[Peer; 3]) {

@@ -28,9 +28,8 @@ fn a_victim_has_its_grace_period_and_then_hands_over_its_gpu_and_port() {
         json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "finalizers": ["example.com/keep"]}, "spec": spec})
     };
     let wait_for_log = |words: &str| {
-        eventually(seconds(120), || match client.kubectl(&["logs", "victim"]) {
-            ran if ran.stdout.contains(words) => Ok(()),
-            ran => Err(ran.to_string()),
+        eventually(seconds(120), || {
+            Some(client.logs("victim", None)?).filter(|log| !log.contains(words)).map_or(Ok(()), Err)
         });
     };
     create_class(&client, "high", 100);

@@ -40,8 +40,8 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
     let client = members.admin(scheduling_leader(&members), "default");
     for name in ["n1", "n2"] {
         client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}));
-        let status = r#"{"status": {"allocatable": {"cpu": "64", "pods": "100000"}}}"#;
-        client.kubectl(&["patch", "node", name, "--subresource=status", "-p", status]).ok();
+        let status = json!({"status": {"allocatable": {"cpu": "64", "pods": "100000"}}});
+        client.patch("node", &format!("{name}/status"), &status);
     }
     // On a loaded machine, the kill can come too late.
     for round in 0..8 {
@@ -59,9 +59,9 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
 fn scheduling_leader(members: &Members) -> usize {
     eventually(seconds(120), || {
         let leader = members.leader_now()?;
-        let holder = ["get", "lease", "scheduler", "-o", "jsonpath={.spec.holderIdentity}"];
-        let ran = members.admin(leader, "kube-system").kubectl(&holder);
-        if ran.stdout.starts_with(&format!("{}-", members.name(leader))) { Ok(leader) } else { Err(ran.to_string()) }
+        let lease = members.admin(leader, "kube-system").try_get("lease", "scheduler")?;
+        let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
+        if holder.starts_with(&format!("{}-", members.name(leader))) { Ok(leader) } else { Err(lease.to_string()) }
     })
 }
 

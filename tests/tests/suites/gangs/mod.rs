@@ -8,7 +8,7 @@ mod scheduling;
 
 use serde_json::{Value, json};
 use tests::cluster::Client;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::simulated;
 
 /// A Job whose Pods each request these CPUs. A simulated node has 64.
@@ -30,7 +30,10 @@ fn whole_node_pod(name: &str, class: &str) -> Value {
 }
 
 fn create_class(client: &Client, name: &str, value: i32) {
-    client.kubectl(&["create", "priorityclass", name, &format!("--value={value}")]).ok();
+    let metadata = json!({"name": name});
+    client.create(
+        &json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": metadata, "value": value}),
+    );
 }
 
 fn condition<'a>(pod: &'a Value, kind: &str) -> &'a Value {
@@ -45,10 +48,7 @@ fn pods(client: &Client, job: &str) -> Vec<Value> {
 /// Waits until the object satisfies `holds`, and returns it.
 #[track_caller]
 fn wait_until(client: &Client, kind: &str, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    eventually(seconds(180), || match client.get(kind, name) {
-        object if holds(&object) => Ok(object),
-        object => Err(format!("{kind} {name}: {}", object["status"])),
-    })
+    client.wait_for(kind, name, seconds(180), holds)
 }
 
 #[track_caller]
@@ -58,11 +58,8 @@ fn wait_ready(client: &Client, job: &str, pods: usize) -> Value {
 
 /// Deletes all Jobs and Pods of the namespace, and waits until they are gone.
 fn clear(client: &Client) {
-    client.kubectl(&["delete", "jobs", "--all"]).ok();
+    client.list("jobs", "").iter().for_each(|job| client.delete("job", job["metadata"]["name"].as_str().unwrap()));
     let path = format!("/api/v1/namespaces/{}/pods", client.namespace);
     client.kubectl(&["delete", "--raw", &path]).ok();
-    eventually(seconds(180), || match client.kubectl(&["get", "pods", "-o", "name"]).ok() {
-        names if names.is_empty() => Ok(()),
-        names => Err(names),
-    });
+    client.wait_for_all("pods", "", seconds(180), |pods| pods.first().map_or(Ok(()), |pod| Err(pod.to_string())));
 }

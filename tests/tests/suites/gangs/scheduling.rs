@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::exposition::scrape;
-use tests::patience::{eventually, seconds};
+use tests::objects::Selector;
+use tests::patience::seconds;
 use tests::process::free_port;
 
 use super::{clear, condition, create_class, gang, pods, wait_ready, whole_node_pod};
@@ -26,8 +27,7 @@ fn gangs_start_and_are_preempted_as_a_whole() {
 /// Waits until the Job has this many Pods, all of which wait with a message that contains `words`.
 #[track_caller]
 fn wait_unschedulable(client: &Client, job: &str, size: usize, words: &str) {
-    eventually(seconds(120), || {
-        let pods = pods(client, job);
+    client.wait_for_all("pods", &format!("job-name={job}"), seconds(120), |pods| {
         let says =
             |pod: &&Value| condition(pod, "PodScheduled")["message"].as_str().is_some_and(|it| it.contains(words));
         let statuses = || format!("{:?}", pods.iter().map(|pod| &pod["status"]).collect::<Vec<_>>());
@@ -45,7 +45,7 @@ fn two_gangs_that_each_need_60_percent_both_finish(client: &Client) {
     // The gangs that wait leave the two free nodes to others.
     client.create(&gang("small", 2, 60, ""));
     client.wait_for_job("small", "Complete", seconds(180));
-    client.kubectl(&["delete", "job", "first"]).ok();
+    client.delete("job", "first");
     let both = [gang("a", 3, 60, "run=500ms"), gang("b", 3, 60, "run=500ms")];
     client.create(&json!({"apiVersion": "v1", "kind": "List", "items": both}));
     for name in ["second", "a", "b"] {
@@ -60,10 +60,11 @@ fn two_gangs_that_each_need_60_percent_both_finish(client: &Client) {
 }
 
 fn a_gang_stays_in_one_domain(client: &Client) {
-    let names = client.kubectl(&["get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"]).ok();
-    let nodes: Vec<&str> = names.split_whitespace().collect();
-    client.kubectl(&["label", "node", nodes[0], nodes[2], "rack=small"]).ok();
-    client.kubectl(&["label", "node", nodes[1], nodes[3], nodes[4], "rack=large"]).ok();
+    let nodes = client.list("nodes", "");
+    let nodes: Vec<&str> = nodes.iter().map(|node| node["metadata"]["name"].as_str().unwrap()).collect();
+    for (node, rack) in nodes.iter().zip(["small", "large", "small", "large", "large"]) {
+        client.patch("node", node, &json!({"metadata": {"labels": {"rack": rack}}}));
+    }
     for name in ["racked", "no-rack"] {
         let mut job = gang(name, 3, 60, "run=1h");
         job["spec"]["scheduling"]["schedulingConstraints"] = json!({"topology": [{"key": "rack"}]});
@@ -79,7 +80,7 @@ fn a_gang_stays_in_one_domain(client: &Client) {
 
 fn a_preempted_gang_restarts(client: &Client, other: &Client) {
     create_class(client, "high", 100);
-    client.kubectl(&["create", "namespace", &other.namespace]).ok();
+    other.create_namespace();
     client.create(&gang("low", 5, 60, "run=1h"));
     wait_ready(client, "low", 5);
     let uids = || pods(client, "low").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect::<BTreeSet<_>>();
@@ -99,8 +100,8 @@ fn a_preempted_gang_restarts(client: &Client, other: &Client) {
     other.create(&whole_node_pod("confidential", "high"));
     other.wait_for_pod("confidential", "Running");
     wait_unschedulable(client, "low", 5, "Only 4 of 5");
-    let events = eventually(seconds(60), || {
-        let events = client.kubectl(&["get", "events", "--field-selector", "reason=Preempted", "-o", "json"]).ok();
+    let events = client.wait_for_all("events", Selector::Fields("reason=Preempted"), seconds(60), |events| {
+        let events = json!(events).to_string();
         if events.matches("Preempted by pod").count() == 5 { Ok(events) } else { Err(events) }
     });
     assert!(!events.contains("confidential") && !events.contains(&other.namespace), "{events}");

@@ -3,7 +3,8 @@
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::objects::Selector;
+use tests::patience::seconds;
 use tests::simulated::job;
 
 const HOLD: &str = "example.com/hold";
@@ -24,7 +25,7 @@ fn dependents_follow_their_owners() {
         for (namespace, case) in cases {
             let client = Client::at(&data, namespace);
             scope.spawn(move || {
-                client.kubectl(&["create", "namespace", namespace]).ok();
+                client.create_namespace();
                 case(&client);
             });
         }
@@ -47,22 +48,19 @@ fn reference(client: &Client, kind: &str, name: &str) -> Value {
     json!({"apiVersion": version, "kind": kind, "name": name, "uid": uid, "blockOwnerDeletion": true})
 }
 
-fn set_metadata(client: &Client, object: &str, metadata: Value) {
-    client.kubectl(&["patch", object, "--type=merge", "-p", &json!({"metadata": metadata}).to_string()]).ok();
-}
-
-/// Waits until a JSONPath of `kubectl get` gives these words.
+/// Waits until the objects of a kind have these values at a JSON pointer, in the order of their names.
 #[track_caller]
-fn wait_for(client: &Client, what: &str, path: &str, expected: &[&str]) {
-    eventually(seconds(90), || {
-        let text = client.kubectl(&["get", what, "--ignore-not-found", "-o", &format!("jsonpath={{{path}}}")]).ok();
-        if text.split_whitespace().eq(expected.iter().copied()) { Ok(()) } else { Err(text) }
+fn wait_for<T: Clone + Into<Value>>(client: &Client, kind: &str, fields: &str, pointer: &str, expected: &[T]) {
+    let expected = Value::from(expected);
+    client.wait_for_all(kind, Selector::Fields(fields), seconds(90), |objects| {
+        let found: Value = objects.iter().filter_map(|object| object.pointer(pointer).cloned()).collect();
+        if found == expected { Ok(()) } else { Err(found.to_string()) }
     });
 }
 
 #[track_caller]
 fn wait_for_config_maps(client: &Client, expected: &[&str]) {
-    wait_for(client, "configmaps", ".items[?(@.metadata.name!='kube-root-ca.crt')].metadata.name", expected);
+    wait_for(client, "configmaps", "metadata.name!=kube-root-ca.crt", "/metadata/name", expected);
 }
 
 fn all_pods_stop_while_finalizers_hold_them_and_their_job(client: &Client) {
@@ -70,9 +68,9 @@ fn all_pods_stop_while_finalizers_hold_them_and_their_job(client: &Client) {
     wide["metadata"]["finalizers"] = json!([HOLD]);
     wide["spec"]["template"]["metadata"]["finalizers"] = json!([HOLD]);
     client.create(&wide);
-    wait_for(client, "pods", ".items[*].status.phase", &["Running"; 100]);
+    wait_for(client, "pods", "", "/status/phase", &["Running"; 100]);
     client.kubectl(&["delete", "job", "wide", "--cascade=foreground", "--wait=false"]).ok();
-    wait_for(client, "pods", ".items[*].status.phase", &["Failed"; 100]);
+    wait_for(client, "pods", "", "/status/phase", &["Failed"; 100]);
     assert_eq!(client.get("job", "wide")["metadata"]["finalizers"], json!([HOLD, "foregroundDeletion"]));
 }
 
@@ -86,8 +84,8 @@ fn references_across_namespaces_are_reported(client: &Client) {
     let namespace = reference(client, "namespace", "scopes");
     create_all(&scratch, [config_map("across", &[owner], &[]), config_map("below", &[namespace], &[])]);
     for (namespace, object) in [("default", "scratch"), ("scratch", "across")] {
-        let warned = ".items[?(@.reason=='OwnerRefInvalidNamespace')].involvedObject.name";
-        wait_for(&Client::at(client.data(), namespace), "events", warned, &[object]);
+        let client = Client::at(client.data(), namespace);
+        wait_for(&client, "events", "reason=OwnerRefInvalidNamespace", "/involvedObject/name", &[object]);
     }
     wait_for_config_maps(&scratch, &["below"]);
     client.kubectl(&["delete", "job", "owner", "--cascade=foreground", "--timeout=90s"]).ok();
@@ -111,16 +109,17 @@ fn other_owners_keep_a_dependent(client: &Client) {
     ];
     create_all(client, dependents);
     client.kubectl(&["delete", "configmap", "goes", "--cascade=foreground", "--wait=false"]).ok();
-    wait_for(client, "configmap/goes", ".metadata.finalizers[*]", &[HOLD]);
+    client.wait_for("configmap", "goes", seconds(90), |goes| goes["metadata"]["finalizers"] == json!([HOLD]));
     wait_for_config_maps(client, &["both", "goes", "stays", "unserved"]);
-    wait_for(client, "configmaps", ".items[*].metadata.ownerReferences[*].name", &["stays", "w"]);
+    wait_for(client, "configmaps", "", "/metadata/ownerReferences/0/name", &["stays", "w"]);
+    wait_for::<&str>(client, "configmaps", "", "/metadata/ownerReferences/1/name", &[]);
 }
 
 fn cycles_do_not_hang(client: &Client) {
     create_all(client, ["a", "b", "c", "self"].map(|name| config_map(name, &[], &[])));
     for (dependent, owner) in [("a", "b"), ("b", "c"), ("c", "a"), ("self", "self")] {
         let owners = json!({"ownerReferences": [reference(client, "configmap", owner)]});
-        set_metadata(client, &format!("configmap/{dependent}"), owners);
+        client.patch("configmap", dependent, &json!({"metadata": owners}));
     }
     client.kubectl(&["delete", "configmap", "a", "self", "--cascade=foreground", "--wait=false"]).ok();
     wait_for_config_maps(client, &[]);
@@ -139,7 +138,7 @@ fn many_dependents_are_orphaned_and_deleted_with_their_namespace(client: &Client
         left.iter()
             .all(|one| one["metadata"]["ownerReferences"].is_null() && one["metadata"]["deletionTimestamp"].is_null())
     );
-    client.kubectl(&["delete", "namespace", "many", "--wait=false"]).ok();
-    wait_for(client, "configmaps", ".items[*].metadata.deletionGracePeriodSeconds", &["0"; 85]);
-    wait_for(client, "configmaps", ".items[*].kind", &["ConfigMap"; 85]);
+    client.start_delete("namespace", "many");
+    wait_for(client, "configmaps", "", "/metadata/deletionGracePeriodSeconds", &[0; 85]);
+    wait_for(client, "configmaps", "", "/kind", &["ConfigMap"; 85]);
 }

@@ -15,8 +15,8 @@ fn the_status_tells_completed_from_deleted_and_missing() {
     client.kubectl_with(&["create", "-f", "-"], &[job("good", "true", spec), job("gone", "true", spec)].concat()).ok();
     let [mut good, mut gone] = ["good", "gone"].map(|name| Stream::open(&client, FOLLOW, &named(name)));
     assert_eq!([&good.next()["completions"], &gone.next()["completions"]], ["0/2"; 2]);
-    client.kubectl(&["patch", "job", "good", "-p", r#"{"spec": {"suspend": false}}"#]).ok();
-    client.kubectl(&["delete", "job", "gone"]).ok();
+    client.patch("job", "good", &json!({"spec": {"suspend": false}}));
+    client.delete("job", "gone");
     // Its TTL deletes it right after it completes.
     let last = messages(&good.end().ok()).pop().unwrap();
     assert_eq!([&last["state"], &last["completions"]], ["Complete", "2/2"]);
@@ -29,9 +29,9 @@ fn a_failed_job_is_an_error_until_its_retry_completes() {
     let client = Cluster::shared("grpc-follow-retry");
     let named = json!({"namespace": client.namespace, "name": "flaky"});
     let script = "case $HOSTNAME in flaky-r1-*) exit 0;; *) exit 1;; esac";
-    client.kubectl_with(&["create", "-f", "-"], &job("flaky", script, r#""backoffLimit": 0"#)).ok();
+    client.create_from(&job("flaky", script, r#""backoffLimit": 0"#));
     let handler = job("sweep", "true", r#""dependsOn": [{"name": "flaky", "condition": "Finished"}]"#);
-    client.kubectl_with(&["create", "-f", "-"], &handler).ok();
+    client.create_from(&handler);
     let sweep = json!({"namespace": client.namespace, "name": "sweep"});
     Stream::open(&client, FOLLOW, &sweep).end().ok();
     let failed = Stream::open(&client, FOLLOW, &named).end();

@@ -3,7 +3,7 @@
 use proto::etcdserverpb::PutRequest;
 use serde_json::json;
 use tests::cluster::Cluster;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::simulated::job;
 use tests::store_client::{Identity, StoreClient, block_on};
 
@@ -46,10 +46,7 @@ fn they_can_be_read_run_changed_and_deleted() {
         client.create(&job);
     }
     client.wait_for_job("waiting", "Suspended", seconds(60));
-    eventually(seconds(60), || match client.get("job", "running") {
-        job if job["status"]["ready"] == 1 => Ok(()),
-        job => Err(job["status"].to_string()),
-    });
+    client.wait_for("job", "running", seconds(60), |job| job["status"]["ready"] == 1);
     let pod = client.list("pods", "job-name=running")[0]["metadata"]["name"].as_str().unwrap().to_owned();
     for key in ["jobs/default/running", "jobs/default/waiting", &format!("pods/default/{pod}")] {
         spoil(&cluster, &format!("/registry/{key}"));
@@ -77,9 +74,6 @@ fn they_can_be_read_run_changed_and_deleted() {
     // The agent reports the Pod's end, and the Job controller counts it and removes its finalizer.
     client.kubectl(&["drain", "-l", "kubernetes.io/os", "--force", "--timeout=60s"]).ok();
     client.kubectl(&["get", "pod", &pod]).fails(1);
-    eventually(seconds(60), || match client.get("job", "running") {
-        job if job["status"]["failed"] == 1 => Ok(()),
-        job => Err(job["status"].to_string()),
-    });
+    client.wait_for("job", "running", seconds(60), |job| job["status"]["failed"] == 1);
     client.kubectl(&["delete", "jobs", "--all", "--cascade=foreground", "--timeout=60s"]).ok();
 }

@@ -60,9 +60,7 @@ fn queued_runs_are_cancelled_before_the_one_that_holds_their_slot() {
     let client = Cluster::shared("cancel-queue");
     sh(&client, "r cron create one --schedule @yearly --concurrency forbid --image busybox -- sleep 600").ok();
     sh(&client, "r cron run one --name a").ok();
-    tests::patience::eventually(tests::patience::seconds(60), || {
-        client.get("job", "a")["status"].get("startTime").cloned().ok_or_else(|| "it has not started".to_owned())
-    });
+    client.wait_for("job", "a", tests::patience::seconds(60), |job| job["status"]["startTime"].is_string());
     sh(&client, "r cron run one --name b; r cron run one --name c").ok();
     assert_eq!(sh(&client, "r job cancel --all").ok(), jobs(&["b", "c", "a"], " cancelled"));
 }

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use tests::cluster::Cluster;
-use tests::patience::{eventually, seconds};
+use tests::objects::Selector;
+use tests::patience::seconds;
 
 use super::{assert_has, json_of, lines, sh};
 
@@ -11,13 +12,13 @@ fn nodes_are_cordoned_drained_and_uncordoned() {
     let cluster = Cluster::start(&["--runtime", "simulated", "--nodes", "3", "--node-name", "n"]);
     let client = cluster.client();
     let running = || {
-        let args = ["get", "pods", "--field-selector=status.phase=Running", "-o=jsonpath={.items[*].spec.nodeName}"];
-        Some(client.kubectl(&args).ok()).filter(|node| !node.is_empty()).ok_or_else(|| "no Pod runs".to_owned())
+        client.wait_for_all("pods", Selector::Fields("status.phase=Running"), seconds(60), |pods| match pods {
+            [pod] => Ok(pod["spec"]["nodeName"].clone()),
+            _ => Err(format!("{} Pods run", pods.len())),
+        })
     };
-    eventually(seconds(60), || match sh(&client, "r nodes ls -o name").ok() {
-        nodes if nodes.lines().count() == 3 => Ok(()),
-        nodes => Err(nodes),
-    });
+    ["n-0", "n-1", "n-2"].iter().for_each(|name| drop(client.wait_for("node", name, seconds(60), |_| true)));
+    assert_eq!(sh(&client, "r nodes ls -o name").ok().lines().count(), 3);
     client.kubectl(&["label", "node", "n-0", "n-1", "rack=a"]).ok();
     assert_eq!(sh(&client, "r node cordon n-2").ok(), "node/n-2 cordoned\n");
     let again = sh(&client, "r node cordon gone node/n-2");
@@ -26,10 +27,10 @@ fn nodes_are_cordoned_drained_and_uncordoned() {
     assert_has(&client.kubectl(&["get", "node", "n-2"]).ok(), "SchedulingDisabled");
 
     client.create(&tests::simulated::job("long", "run=1h", json!({})));
-    let first = eventually(seconds(60), running);
+    let first = running();
     assert_ne!(first, "n-2");
     assert_has(&sh(&client, "r node drain -l rack=a --dry-run").ok(), "evicted (dry run)");
-    assert_eq!(running(), Ok(first));
+    assert_eq!(running(), first);
     assert_ne!(json_of(&client, "r node get n-0 -o json")["spec"]["unschedulable"], true);
 
     let flags = "--timeout 1m30s --grace-period=-1 --force --ignore-daemonsets --delete-emptydir-data";
@@ -39,5 +40,5 @@ fn nodes_are_cordoned_drained_and_uncordoned() {
     assert_eq!(sh(&client, "r node drain n-0 --timeout 600 -o name").ok(), "node/n-0\n");
     let piped = sh(&client, "r node list -l '!rack' -o name | xargs raftsman node uncordon").ok();
     assert_eq!(piped, "node/n-2 uncordoned\n");
-    assert_eq!(eventually(seconds(60), running), "n-2");
+    assert_eq!(running(), "n-2");
 }

@@ -93,6 +93,6 @@ fn large_pulls_do_not_hold_up_a_small_one_and_end_with_their_pods() {
     create_pod(&client, "small", template(&server.push("small", &[Layer::busybox().tar()]), "true", json!({})));
     client.wait_for_pod("small", "Succeeded");
     hanging(5);
-    client.kubectl(&["delete", "pod", "first", "second"]).ok();
+    ["first", "second"].iter().for_each(|name| client.delete("pod", name));
     hanging(0);
 }

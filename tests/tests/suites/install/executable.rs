@@ -37,7 +37,7 @@ fn a_lone_executable_runs_containers_even_after_it_was_deleted() {
     fs::remove_file(&executable).unwrap();
 
     let client = Client::at(&data, "default");
-    client.kubectl_with(&["create", "-f", "-"], &job("alone", "echo running; sleep 600", "")).ok();
+    client.create_from(&job("alone", "echo running; sleep 600", ""));
     eventually(seconds(60), || match client.raftsman(&["job", "logs", "alone"]) {
         ran if ran.stdout == "running\n" => Ok(()),
         ran => Err(ran.to_string()),
