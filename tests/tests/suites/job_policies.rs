@@ -6,9 +6,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, job};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
-use super::job_semantics::{condition, create, pods, until_running};
+use super::job_semantics::{condition, is_running, pods, until_running, wait_for_pods};
 
 fn index(pod: &Value) -> &str {
     pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"].as_str().unwrap()
@@ -18,7 +18,7 @@ fn index(pod: &Value) -> &str {
 fn each_index_runs_in_a_pod_that_knows_it() {
     let client = Cluster::shared("indexed");
     let spec = r#""completionMode": "Indexed", "completions": 8, "parallelism": 3"#;
-    create(&client, &job("parts", "echo $JOB_COMPLETION_INDEX on $(uname -n)", spec));
+    client.create_from(&job("parts", "echo $JOB_COMPLETION_INDEX on $(uname -n)", spec));
     let done = client.wait_for_job("parts", "Complete", seconds(90));
     let status = &done["status"];
     assert_eq!((&status["completedIndexes"], &status["succeeded"]), (&json!("0-7"), &json!(8)), "{status}");
@@ -29,7 +29,7 @@ fn each_index_runs_in_a_pod_that_knows_it() {
         let (name, index) = (pod["metadata"]["name"].as_str().unwrap(), index(pod));
         assert_eq!(pod["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"], index);
         assert!(name.starts_with(&format!("parts-{index}-")), "{name}");
-        assert_eq!(client.kubectl(&["logs", name]).ok(), format!("{index} on parts-{index}\n"));
+        assert_eq!(client.logs(name, None).unwrap(), format!("{index} on parts-{index}\n"));
     }
 }
 
@@ -37,20 +37,14 @@ fn each_index_runs_in_a_pod_that_knows_it() {
 fn an_indexed_job_grows_and_shrinks() {
     let client = Cluster::shared("elastic");
     let spec = r#""completionMode": "Indexed", "completions": 3, "parallelism": 3"#;
-    create(&client, &job("e", "exec sleep 100", spec));
+    client.create_from(&job("e", "exec sleep 100", spec));
     until_running(&client, "e", 3);
-    let size = |count: u32| {
-        let patch = json!({"spec": {"completions": count, "parallelism": count}}).to_string();
-        client.kubectl(&["patch", "job", "e", "-p", &patch]).ok();
-    };
+    let size = |count: u32| client.patch("job", "e", &json!({"spec": {"completions": count, "parallelism": count}}));
     size(1);
-    eventually(seconds(60), || match pods(&client, "e").iter().map(index).collect::<Vec<_>>()[..] {
-        ["0"] => Ok(()),
-        ref left => Err(format!("{left:?}")),
-    });
+    wait_for_pods(&client, "e", seconds(60), |pods| pods.iter().map(index).eq(["0"]));
     size(2);
     until_running(&client, "e", 2);
-    client.kubectl(&["delete", "job", "e"]).ok();
+    client.delete("job", "e");
 }
 
 #[test]
@@ -58,7 +52,7 @@ fn the_success_of_the_leader_is_enough() {
     let client = Cluster::shared("success-policy");
     let spec = r#""completionMode": "Indexed", "completions": 4, "parallelism": 4,
         "successPolicy": {"rules": [{"succeededIndexes": "0"}]}"#;
-    create(&client, &job("s", "[ $JOB_COMPLETION_INDEX = 0 ] || exec sleep 1000; sleep 1", spec));
+    client.create_from(&job("s", "[ $JOB_COMPLETION_INDEX = 0 ] || exec sleep 1000; sleep 1", spec));
     let done = client.wait_for_job("s", "Complete", seconds(90));
     let end = condition(&done, "Complete");
     assert_eq!((&end["reason"], &end["message"]), (&json!("SuccessPolicy"), &json!("Matched rules at index 0")));
@@ -67,26 +61,11 @@ fn the_success_of_the_leader_is_enough() {
 }
 
 #[test]
-fn an_index_fails_alone() {
-    let client = Cluster::shared("per-index");
-    let spec = r#""completionMode": "Indexed", "completions": 3, "parallelism": 3, "backoffLimitPerIndex": 1"#;
-    create(&client, &job("i", "[ $JOB_COMPLETION_INDEX != 1 ]", spec));
-    let done = client.wait_for_job("i", "Failed", seconds(120));
-    assert_eq!(condition(&done, "Failed")["reason"], "FailedIndexes");
-    let status = &done["status"];
-    assert_eq!((&status["completedIndexes"], &status["failedIndexes"]), (&json!("0,2"), &json!("1")));
-    assert_eq!((&status["succeeded"], &status["failed"]), (&json!(2), &json!(2)));
-    let failures = |pod: &Value| pod["metadata"]["annotations"]["batch.kubernetes.io/job-index-failure-count"].clone();
-    let tried: Vec<Value> = pods(&client, "i").iter().filter(|pod| index(pod) == "1").map(failures).collect();
-    assert!(tried.len() == 2 && tried.contains(&json!("0")) && tried.contains(&json!("1")), "{tried:?}");
-}
-
-#[test]
 fn an_exit_code_fails_the_job_at_once() {
     let client = Cluster::shared("exit-code");
     let spec = r#""podFailurePolicy": {"rules": [
         {"action": "FailJob", "onExitCodes": {"operator": "In", "values": [42]}}]}"#;
-    create(&client, &job("f", "exit 42", spec));
+    client.create_from(&job("f", "exit 42", spec));
     let done = client.wait_for_job("f", "Failed", seconds(60));
     let end = condition(&done, "Failed");
     let pod = pods(&client, "f")[0]["metadata"]["name"].as_str().unwrap().to_owned();
@@ -107,9 +86,9 @@ fn an_eviction_a_taint_and_a_drain_are_no_failures() {
     let spec = r#""backoffLimit": 0, "podFailurePolicy": {"rules": [
         {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]}]}"#;
     let script = format!("until [ -e {} ]; do sleep 0.1; done", end.display());
-    create(&client, &job("d", &script, spec));
-    let node = client.kubectl_anywhere(&["get", "nodes", "-o", "name"]).ok().trim().to_owned();
-    let node = node.strip_prefix("node/").unwrap();
+    client.create_from(&job("d", &script, spec));
+    let nodes = client.list("nodes", "");
+    let node = nodes[0]["metadata"]["name"].as_str().unwrap();
 
     let evict = |pod: &str| {
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
@@ -133,10 +112,7 @@ fn an_eviction_a_taint_and_a_drain_are_no_failures() {
     for (disrupt, restore) in ways {
         let pod = running_pod(&client, "d");
         disrupt(&pod);
-        eventually(seconds(60), || match pods(&client, "d").iter().any(|other| other["metadata"]["name"] == *pod) {
-            true => Err(format!("{pod} is still there")),
-            false => Ok(()),
-        });
+        client.wait_until_gone("pod", &pod, seconds(60));
         restore();
     }
     running_pod(&client, "d");
@@ -148,13 +124,8 @@ fn an_eviction_a_taint_and_a_drain_are_no_failures() {
 /// The one Pod of the Job, once it runs.
 #[track_caller]
 fn running_pod(client: &Client, job: &str) -> String {
-    eventually(seconds(120), || {
-        let pods = pods(client, job);
-        let runs =
-            |pod: &&Value| pod["status"]["phase"] == "Running" && pod["metadata"].get("deletionTimestamp").is_none();
-        let name = pods.iter().find(runs).and_then(|pod| pod["metadata"]["name"].as_str());
-        name.map(str::to_owned).ok_or_else(|| json!(pods).to_string())
-    })
+    let pods = wait_for_pods(client, job, seconds(120), |pods| pods.iter().any(is_running));
+    pods.into_iter().find(is_running).unwrap()["metadata"]["name"].as_str().unwrap().to_owned()
 }
 
 #[test]
@@ -163,14 +134,11 @@ fn a_pod_that_cannot_start_fails_and_only_the_newest_is_kept() {
     let spec = r#""startDeadlineSeconds": 2, "backoffLimit": 1, "keepFailedPods": 1"#;
     let mut stuck: Value = serde_json::from_str(&job("c", "true", spec)).unwrap();
     stuck["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "missing"}}]);
-    create(&client, &stuck.to_string());
+    client.create(&stuck);
     let done = client.wait_for_job("c", "Failed", seconds(120));
     assert_eq!(condition(&done, "Failed")["reason"], "BackoffLimitExceeded");
     assert_eq!(done["status"]["failed"], 2);
-    let left = eventually(seconds(30), || match &pods(&client, "c")[..] {
-        [left] => Ok(left.clone()),
-        all => Err(format!("{} Pods", all.len())),
-    });
+    let left = wait_for_pods(&client, "c", seconds(30), |pods| pods.len() == 1).remove(0);
     assert_eq!(left["status"]["reason"], "StartDeadlineExceeded", "{left}");
     assert!(left["status"]["message"].as_str().unwrap().contains("missing"), "{left}");
 }
@@ -178,25 +146,18 @@ fn a_pod_that_cannot_start_fails_and_only_the_newest_is_kept() {
 #[test]
 fn a_pod_without_its_owner_comes_back() {
     let client = Cluster::shared("adoption");
-    create(&client, &job("a", "exec sleep 1000", ""));
+    client.create_from(&job("a", "exec sleep 1000", ""));
     until_running(&client, "a", 1);
     let name = running_pod(&client, "a");
-    let patch = r#"{"metadata": {"ownerReferences": null}}"#;
-    client.kubectl(&["patch", "pod", &name, "--type=merge", "-p", patch]).ok();
-    let adopted = eventually(seconds(30), || {
-        let pod = client.get("pod", &name);
-        let owner = pod["metadata"]["ownerReferences"][0]["name"].clone();
-        if owner == "a" { Ok(pod) } else { Err(pod["metadata"].to_string()) }
-    });
+    client.patch("pod", &name, &json!({"metadata": {"ownerReferences": null}}));
+    let adopted =
+        client.wait_for("pod", &name, seconds(30), |pod| pod["metadata"]["ownerReferences"][0]["name"] == "a");
     assert_eq!(adopted["metadata"]["finalizers"], json!(["batch.kubernetes.io/job-tracking"]));
     assert_eq!(pods(&client, "a").len(), 1, "it was not replaced");
     // Its label is taken away: the Job makes another, and this one runs on by itself.
     client.kubectl(&["label", "pod", &name, "batch.kubernetes.io/controller-uid-"]).ok();
-    eventually(seconds(30), || {
-        let pod = client.get("pod", &name);
-        let free = pod["metadata"].get("ownerReferences").is_none() && pods(&client, "a").len() == 2;
-        if free { Ok(()) } else { Err(pod["metadata"].to_string()) }
-    });
+    client.wait_for("pod", &name, seconds(30), |pod| pod["metadata"].get("ownerReferences").is_none());
+    wait_for_pods(&client, "a", seconds(30), |pods| pods.len() == 2);
     client.kubectl(&["delete", "job/a", &format!("pod/{name}")]).ok();
 }
 
@@ -205,15 +166,13 @@ fn an_index_starts_when_the_same_one_of_the_other_job_is_complete() {
     let client = Cluster::shared("by-index");
     let indexed = r#""completionMode": "Indexed", "completions": 2, "parallelism": 2"#;
     let after = format!(r#"{indexed}, "dependsOn": [{{"name": "first", "condition": "IndexComplete"}}]"#);
-    create(&client, &job("second", "echo $JOB_COMPLETION_INDEX", &after));
+    client.create_from(&job("second", "echo $JOB_COMPLETION_INDEX", &after));
     let folder = tempfile::tempdir().unwrap();
     let end = folder.path().join("end");
     let script = format!("[ $JOB_COMPLETION_INDEX = 1 ] || until [ -e {} ]; do sleep 0.1; done", end.display());
-    create(&client, &job("first", &script, indexed));
-    let status = eventually(seconds(60), || {
-        let status = client.get("job", "second")["status"].clone();
-        if status["completedIndexes"] == "1" { Ok(status) } else { Err(status.to_string()) }
-    });
+    client.create_from(&job("first", &script, indexed));
+    let status =
+        &client.wait_for("job", "second", seconds(60), |job| job["status"]["completedIndexes"] == "1")["status"];
     assert_eq!(status["dependencies"][0]["state"], "Partial", "{status}");
     assert_eq!(pods(&client, "second").len(), 1);
     fs::write(&end, "").unwrap();

@@ -14,10 +14,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde_json::json;
 use tests::cluster::Client;
 use tests::dice::{Dice, rounds};
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 const RUNS: u32 = 4;
 /// Of each process, in each run: twenty in all.
@@ -27,7 +28,7 @@ const PODS: usize = 30;
 fn manifest(name: &str, files: &Path) -> String {
     let script =
         format!("echo ran >> {}/$POD; sleep 3; for i in 1 2 3; do echo \"$POD line $i\"; done", files.display());
-    serde_json::json!({
+    json!({
         "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
         "spec": {"completions": PODS, "parallelism": 10, "backoffLimit": 0, "template": {"spec": {
             "restartPolicy": "Never",
@@ -47,10 +48,15 @@ fn write_on(client: Client, run: u32, stop: Arc<AtomicBool>) -> std::thread::Joi
                 break;
             }
             let name = format!("write-{run}-{number}");
-            let ran = client.kubectl(&["create", "configmap", &name, "--from-literal=a=b", "--request-timeout=5s"]);
-            if ran.code == Some(0) {
+            if client
+                .try_create(
+                    &json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "b"}}),
+                )
+                .is_ok()
+            {
                 acknowledged.insert(name);
             }
+            std::thread::sleep(seconds(1) / 20);
         }
         acknowledged
     })
@@ -70,7 +76,7 @@ fn expect_all_ran_once(client: &Client, name: &str, files: &Path) {
         assert_eq!(text, "ran\n", "{pod_name} ran once");
         let ended = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
         assert_eq!((&ended["exitCode"], &ended["reason"]), (&0.into(), &"Completed".into()), "{pod}");
-        let output = client.kubectl(&["logs", pod_name]).ok();
+        let output = client.logs(pod_name, None).unwrap();
         let expected: String = (1..=3).map(|i| format!("{pod_name} line {i}\n")).collect();
         assert_eq!(output, expected);
     }
@@ -88,7 +94,7 @@ fn nothing_is_lost_or_run_twice() {
         let name = format!("run-{run}");
         let files = members.folder().join(&name);
         std::fs::create_dir(&files).unwrap();
-        client.kubectl_with(&["create", "-f", "-"], &manifest(&name, &files)).ok();
+        client.create_from(&manifest(&name, &files));
         let stop = Arc::new(AtomicBool::new(false));
         let writer = write_on(client.clone(), run, stop.clone());
         for _ in 0..KILLS {
@@ -104,12 +110,8 @@ fn nothing_is_lost_or_run_twice() {
         written.extend(writer.join().unwrap());
         expect_all_ran_once(&client, &name, &files);
     }
-    let there: BTreeSet<String> = client
-        .kubectl(&["get", "configmaps", "-o", "name"])
-        .ok()
-        .lines()
-        .map(|line| line.replace("configmap/", ""))
-        .collect();
+    let maps = client.list("configmaps", "");
+    let there: BTreeSet<String> = maps.iter().map(|map| map["metadata"]["name"].as_str().unwrap().to_owned()).collect();
     let lost: Vec<&String> = written.difference(&there).collect();
     assert!(lost.is_empty(), "acknowledged and gone: {lost:?}");
     assert!(written.len() > 20, "only {} writes were acknowledged", written.len());
@@ -122,7 +124,7 @@ fn create_pods(client: &Client, wave: usize, count: usize, files: &Path) {
         format!("echo ran >> {}/$POD; sleep $((CODE + 3)); echo \"$POD ends with $CODE\"; exit $CODE", files.display());
     let pod = |number: usize| {
         let name = format!("w{wave}-{number}");
-        serde_json::json!({
+        json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"wave": wave.to_string()}},
             "spec": {"restartPolicy": "Never", "containers": [{
                 "name": "main", "image": "busybox", "command": ["/bin/sh", "-c", script],
@@ -130,16 +132,15 @@ fn create_pods(client: &Client, wave: usize, count: usize, files: &Path) {
             }]},
         })
     };
-    let list =
-        serde_json::json!({"apiVersion": "v1", "kind": "List", "items": (0..count).map(pod).collect::<Vec<_>>()});
-    client.kubectl_with(&["create", "-f", "-"], &list.to_string()).ok();
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": (0..count).map(pod).collect::<Vec<_>>()});
+    client.create(&list);
 }
 
 /// How many Pods of a wave have not ended.
-fn left(client: &Client, wave: usize) -> usize {
+fn left(pods: &[serde_json::Value]) -> usize {
     let has_ended =
         |pod: &serde_json::Value| ["Succeeded", "Failed"].iter().any(|phase| pod["status"]["phase"] == *phase);
-    client.list("pods", &format!("wave={wave}")).iter().filter(|pod| !has_ended(pod)).count()
+    pods.iter().filter(|pod| !has_ended(pod)).count()
 }
 
 /// `RAFTSMAN_AGENT_KILLS=100` kills it a hundred times under 50 Pods.
@@ -155,23 +156,23 @@ fn an_agent_that_is_killed_loses_no_pod_and_no_last_word() {
         let files = members.folder().join(format!("wave-{wave}"));
         std::fs::create_dir(&files).unwrap();
         create_pods(&client, wave, count, &files);
-        while killed < kills && left(&client, wave) > 0 {
+        let selector = format!("wave={wave}");
+        while killed < kills && left(&client.list("pods", &selector)) > 0 {
             std::thread::sleep(dice.millis(0..1500));
             agent.kill();
             agent = members.agent("n1");
             killed += 1;
         }
-        eventually(seconds(120), || match left(&client, wave) {
-            0 => Ok(()),
-            left => Err(format!("{left} Pods of wave {wave} have not ended")),
+        let pods = client.wait_for_all("pods", &selector, seconds(120), |pods| match left(pods) {
+            0 => Ok(pods.to_vec()),
+            left => Err(format!("{left} Pods have not ended")),
         });
-        let pods = client.list("pods", &format!("wave={wave}"));
         assert_eq!((pods.len(), std::fs::read_dir(&files).unwrap().count()), (count, count));
         for pod in pods {
             let name = pod["metadata"]["name"].as_str().unwrap();
             let code: usize = name.rsplit_once('-').unwrap().1.parse::<usize>().unwrap() % 4;
             assert_eq!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"], code, "{pod}");
-            assert_eq!(client.kubectl(&["logs", name]).ok(), format!("{name} ends with {code}\n"));
+            assert_eq!(client.logs(name, None).unwrap(), format!("{name} ends with {code}\n"));
             assert_eq!(std::fs::read_to_string(files.join(name)).unwrap(), "ran\n", "{name} ran once");
         }
         wave += 1;

@@ -36,14 +36,14 @@ fn a_normal_user_runs_containers() {
         "spec": {"template": {"metadata": {"labels": {"a": "b"}}, "spec": {"restartPolicy": "Never", "hostname": "own",
             "containers": [{"name": "main", "image": "any", "command": ["/bin/sh", "-c", script]}]}}},
     });
-    client.kubectl_with(&["create", "-f", "-"], &job.to_string()).ok();
+    client.create(&job);
     client.wait_for_job("a", "Complete", seconds(90));
     assert_eq!(client.kubectl(&["logs", "job/a"]).ok(), "0\n/proc/1\nown\n");
     // Without cgroups, the shim adds up the processes. Each dd holds its buffer until the pipe's reader exits.
     let hold = "for i in 1 2; do dd if=/dev/zero bs=40M count=1 | { head -c 1; sleep 7; } & done; wait";
     client.kubectl(&["run", "--restart=Never", "--image=any", "b", "--command", "--", "sh", "-c", hold]).ok();
     client.kubectl(&["run", "--restart=Never", "--image=any", "c", "--command", "--", "sleep", "100"]).ok();
-    client.kubectl(&["wait", "--for=condition=Ready", "pod/c", "--timeout=60s"]).ok();
+    client.wait_for_condition("pod", "c", "Ready", seconds(60));
     assert_eq!(client.kubectl(&["exec", "c", "--", "sh", "-c", "id -u; exit 7"]).code, Some(7));
     client.kubectl(&["delete", "pod", "c", "--grace-period=0", "--force"]).ok();
     let ended = &client.wait_for_pod("b", "Succeeded")["status"]["containerStatuses"][0]["state"]["terminated"];

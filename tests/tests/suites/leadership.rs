@@ -138,7 +138,7 @@ spec:
         };
         let stop = CancellationToken::new();
         let rival = tokio::spawn(controllers::run(config, stop.clone().cancelled_owned()));
-        cluster.kubectl_with(&["create", "-f", "-"], manifest).ok();
+        cluster.create_from(manifest);
         let watched = cluster.clone();
         let job = tokio::task::spawn_blocking(move || watched.wait_for_job("rivals", "Complete", seconds(60)));
         let job = job.await.expect("it completes");

@@ -2,9 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
@@ -217,21 +216,15 @@ fn no_job_is_early_where_the_leaders_clock_runs_ahead() {
     done(|| group.member(&[0], &["transfer", group.name(fast)]));
     // The controllers go where the store's leader is.
     let client = group.admin(fast, "default");
-    let holder = ["-n", "kube-system", "get", "lease", "controllers", "-o", "jsonpath={.spec.holderIdentity}"];
-    eventually(seconds(60), || match client.kubectl(&holder).stdout {
-        name if name.starts_with(group.name(fast)) => Ok(()),
-        name => Err(format!("{name} has the controllers")),
+    let is_fast = |holder: &str| holder.starts_with(group.name(fast));
+    group.admin(fast, "kube-system").wait_for("lease", "controllers", seconds(60), |lease| {
+        lease["spec"]["holderIdentity"].as_str().is_some_and(is_fast)
     });
-    client.kubectl(&["create", "cronjob", "m", "--image", "any", "--schedule", "* * * * *", "--", "true"]).ok();
-    let mut watch = client.kubectl_command(&["get", "jobs", "--watch", "--output", "name"]);
-    let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
-    let mut first = String::new();
-    BufReader::new(watch.stdout.take().unwrap()).read_line(&mut first).unwrap();
+    client.kubectl(&["create", "cronjob", "m", "--image", "any", "--schedule", "@every 15s", "--", "true"]).ok();
+    let first = client.wait_for_all("jobs", "", seconds(300), |jobs| jobs.first().cloned().ok_or("no Job".to_owned()));
     let seen = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    watch.kill().and_then(|()| watch.wait()).unwrap();
-    // Its name ends with the minute that it is for.
-    let minute: u64 = first.trim().rsplit('-').next().unwrap().parse().unwrap();
-    let late = seen.as_secs_f64() - (minute * 60) as f64;
+    let time = first["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"].as_str().unwrap();
+    let late = seen.as_secs_f64() - client::api::time::parse_rfc3339(time).unwrap().timestamp() as f64;
     assert!((0.0..10.0).contains(&late), "{first} was seen {late} s after its time");
 }
 

@@ -19,7 +19,7 @@ use tests::turn::LIGHT;
 
 /// What the API's port tells.
 fn api_port(client: &Client) -> Exposition {
-    Exposition::parse(&client.kubectl_anywhere(&["get", "--raw", "/metrics"]).ok())
+    Exposition::parse(&client.get_raw("/metrics").unwrap())
 }
 
 /// What the store's port tells those who have the control plane's certificate.
@@ -54,7 +54,7 @@ fn expressions(value: &serde_json::Value, found: &mut Vec<String>) {
 fn every_family_is_explained_and_the_dashboard_asks_for_what_there_is() {
     let cluster = Cluster::start(&[]);
     let client = cluster.client();
-    client.kubectl_with(&["create", "-f", "-"], &job("counted", "true", r#""completions": 3"#)).ok();
+    client.create_from(&job("counted", "true", r#""completions": 3"#));
     client.wait_for_job("counted", "Complete", seconds(60));
     let (api, store) = eventually(seconds(30), || {
         // Informers hear of the end a moment after the API does, each for itself.
@@ -239,7 +239,7 @@ fn the_agent_counts_what_happens_to_its_pods() {
     let items = [stays, unstartable, absent, hog, pod("pulled", &pulled, "exit 3")];
     client.create(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
     client.wait_for_event("absent", "Failed to pull");
-    client.kubectl(&["delete", "pod", "absent"]).ok();
+    client.delete("pod", "absent");
     let seen = wait_for_values(
         &address,
         &[

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::patience::{eventually, seconds};
 
+use crate::job_semantics::wait_for_events;
+
 /// Creates a Pod that runs a script; `spec` is merged into its spec, `container` into its container's.
 fn create(client: &Client, name: &str, script: &str, spec: Value, container: Value) {
     let mut pod = json!({
@@ -25,8 +27,7 @@ fn create(client: &Client, name: &str, script: &str, spec: Value, container: Val
 }
 
 fn node(client: &Client) -> Value {
-    let list: Value = serde_json::from_str(&client.kubectl_anywhere(&["get", "nodes", "-o", "json"]).ok()).unwrap();
-    list["items"][0].clone()
+    client.list("nodes", "").remove(0)
 }
 
 /// A vendor with one device, and a hook that leaves a trace in `folder` when it has seen the container's root.
@@ -63,10 +64,9 @@ fn a_device_is_had_by_one_container_at_a_time() {
     let mut cluster = Cluster::start(&flags);
     let client = cluster.client();
     describe_device(folder);
-    let name = eventually(seconds(60), || {
-        let node = node(&client);
-        let offered = &node["status"]["allocatable"]["example.com/widget"];
-        if offered == "1" { Ok(node["metadata"]["name"].clone()) } else { Err(node["status"].to_string()) }
+    let name = client.wait_for_all("nodes", "", seconds(60), |nodes| match nodes {
+        [node] if node["status"]["allocatable"]["example.com/widget"] == "1" => Ok(node["metadata"]["name"].clone()),
+        _ => Err(json!(nodes).to_string()),
     });
     // On the machine's own root: they see each other's files.
     let (lock, end) = (folder.join("lock"), folder.join("end"));
@@ -80,26 +80,21 @@ fn a_device_is_had_by_one_container_at_a_time() {
     create(&client, "first", &script, json!({}), wants());
     client.wait_for_pod("first", "Running");
     create(&client, "second", &script, json!({}), wants());
-    let message = |client: &Client| client.get("pod", "second")["status"]["conditions"][0]["message"].clone();
-    eventually(seconds(30), || match message(&client) {
-        Value::String(told) if told == "0/1 nodes are available: 1 Insufficient example.com/widget." => Ok(()),
-        other => Err(other.to_string()),
-    });
+    let message = "0/1 nodes are available: 1 Insufficient example.com/widget.";
+    client.wait_for("pod", "second", seconds(30), |pod| pod["status"]["conditions"][0]["message"] == message);
 
     // Another agent knows who has it. This one comes past the scheduler.
     cluster.kill_and_restart(&flags);
     let client = cluster.client();
     create(&client, "pushy", &script, json!({"nodeName": name}), wants());
-    eventually(seconds(60), || {
-        let waiting = client.get("pod", "pushy")["status"]["containerStatuses"][0]["state"]["waiting"].clone();
-        let expected = "not enough example.com/widget devices: 1 requested, 0 available";
-        if waiting["message"] == expected { Ok(()) } else { Err(waiting.to_string()) }
+    let message = "not enough example.com/widget devices: 1 requested, 0 available";
+    client.wait_for("pod", "pushy", seconds(60), |pod| {
+        pod["status"]["containerStatuses"][0]["state"]["waiting"]["message"] == message
     });
-    client.kubectl(&["delete", "pod", "pushy", "--wait=true"]).ok();
+    client.delete("pod", "pushy");
     fs::write(end, "").unwrap();
     for pod in ["first", "second"] {
-        client.wait_for_pod(pod, "Succeeded");
-        assert_eq!(client.kubectl(&["logs", pod]).ok(), "w0\nof the vendor");
+        assert_eq!(client.output(pod), "w0\nof the vendor");
     }
     assert_eq!(fs::read_to_string(folder.join("hooks")).unwrap(), "hook\nhook\n");
 }
@@ -142,27 +137,24 @@ fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
     let (first, second) = (target(&evicted), target(&next));
     assert!(first["lastTransitionTime"].as_str() < second["lastTransitionTime"].as_str(), "{first} {second}");
     assert_eq!((&first["reason"], &first["message"]), (&json!("TerminationByKubelet"), &evicted["message"]));
-    eventually(seconds(30), || {
-        let node = node(&client);
+    let name = node(&client)["metadata"]["name"].take();
+    client.wait_for("node", name.as_str().unwrap(), seconds(30), |node| {
         let taints = node["spec"]["taints"].to_string();
         let conditions = node["status"]["conditions"].as_array().unwrap().clone();
         let short: Vec<_> = conditions.iter().filter(|condition| condition["status"] == "True").collect();
         let is_told = short.len() == 2 && short[0]["type"] == "DiskPressure" && short[1]["type"] == "Ready";
-        if is_told && taints.contains("disk-pressure") { Ok(()) } else { Err(format!("{taints} {short:?}")) }
+        is_told && taints.contains("disk-pressure")
     });
     let mut list = std::process::Command::new(tests::process::binary("raftsman"));
     let listed = tests::process::Ran::run(list.args(["node", "list", "--kubeconfig", &client.kubeconfig()])).ok();
     assert!(listed.contains(" Ready,DiskPressure "), "{listed}");
     // One that comes past the scheduler is turned away.
-    let name = node(&client)["metadata"]["name"].clone();
     create(&client, "late", "true", json!({"nodeName": name}), json!({}));
     let status = client.wait_for_pod("late", "Failed")["status"].clone();
     assert_eq!(status["message"], "Pod was rejected: The node had condition: [DiskPressure]. ");
-    eventually(seconds(30), || {
-        let events = client.kubectl(&["get", "events", "-o", "jsonpath={..reason}"]).ok();
-        let wanted = ["Evicted", "EvictionThresholdMet", "NodeHasDiskPressure"];
-        if wanted.iter().all(|reason| events.contains(reason)) { Ok(()) } else { Err(events) }
-    });
+    for reason in ["Evicted", "EvictionThresholdMet", "NodeHasDiskPressure"] {
+        wait_for_events(&client, "", seconds(30), reason);
+    }
 }
 
 #[test]

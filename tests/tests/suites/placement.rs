@@ -6,12 +6,13 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
+use tests::objects::Selector::Fields;
+use tests::patience::seconds;
 use tests::process::{binary, free_port};
 use tests::turn::LIGHT;
 
 /// A Pod that runs until it is deleted; `spec` is merged into its spec.
-fn pod(name: &str, spec: Value) -> String {
+fn pod(name: &str, spec: Value) -> Value {
     let mut object = json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -21,47 +22,34 @@ fn pod(name: &str, spec: Value) -> String {
     for (field, value) in spec.as_object().unwrap() {
         object["spec"][field] = value.clone();
     }
-    object.to_string()
-}
-
-fn create(client: &Client, manifest: &str) {
-    client.kubectl_with(&["create", "-f", "-"], manifest).ok();
+    object
 }
 
 /// The node of a Pod, once it has one.
 #[track_caller]
 fn node_of(client: &Client, name: &str) -> String {
-    eventually(seconds(60), || {
-        let pod = client.get("pod", name);
-        pod["spec"]["nodeName"].as_str().map(str::to_owned).ok_or_else(|| pod["status"].to_string())
-    })
+    let pod = client.wait_for("pod", name, seconds(60), |pod| pod["spec"]["nodeName"].is_string());
+    pod["spec"]["nodeName"].as_str().unwrap().to_owned()
 }
 
 /// Waits until the Pod is told why it fits nowhere.
 #[track_caller]
 fn refused(client: &Client, name: &str, expected: &str) {
-    eventually(seconds(60), || {
-        let pod = client.get("pod", name);
-        let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let told = conditions.iter().find(|condition| condition["type"] == "PodScheduled");
-        match told {
-            // After a minute, the scheduler may add a sentence.
-            Some(told) if told["message"].as_str().is_some_and(|message| message.starts_with(expected)) => {
-                assert_eq!((&told["status"], &told["reason"]), (&json!("False"), &json!("Unschedulable")));
-                Ok(())
-            }
-            _ => Err(format!("{conditions:?}")),
-        }
+    client.wait_for("pod", name, seconds(60), |pod| {
+        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        let told = conditions.find(|condition| condition["type"] == "PodScheduled").unwrap_or(&Value::Null);
+        // After a minute, the scheduler may add a sentence.
+        let is_expected = told["message"].as_str().is_some_and(|message| message.starts_with(expected));
+        is_expected && told["status"] == "False" && told["reason"] == "Unschedulable"
     });
 }
 
 fn nodes(client: &Client) -> Vec<String> {
-    let text = client.kubectl_anywhere(&["get", "nodes", "-o", "name"]).ok();
-    text.lines().map(|line| line.trim_start_matches("node/").to_owned()).collect()
+    client.list("nodes", "").iter().map(|node| node["metadata"]["name"].as_str().unwrap().to_owned()).collect()
 }
 
 /// A Job of four Pods that run until they are deleted, each on a node of its own.
-fn hermits() -> String {
+fn hermits() -> Value {
     let far = json!({
         "topologyKey": "kubernetes.io/hostname",
         "labelSelector": {},
@@ -77,7 +65,7 @@ fn hermits() -> String {
         },
     });
     let spec = json!({"parallelism": 4, "completions": 4, "template": template});
-    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "hermits"}, "spec": spec}).to_string()
+    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "hermits"}, "spec": spec})
 }
 
 /// One cluster for all, step by step, for nodes are shared.
@@ -91,27 +79,20 @@ fn pods_go_where_they_fit_and_say_why_they_do_not() {
     let on = |args: &[&str]| client.kubectl_anywhere(args).ok();
 
     // Labels.
-    create(&client, &pod("picky", json!({"nodeSelector": {"disk": "ssd"}})));
+    client.create(&pod("picky", json!({"nodeSelector": {"disk": "ssd"}})));
     refused(&client, "picky", "0/3 nodes are available: 3 node(s) didn't match Pod's node affinity/selector.");
     on(&["label", "node", second, "disk=ssd"]);
     assert_eq!(node_of(&client, "picky"), second, "a change of a node wakes the Pod that waits for it");
-    eventually(seconds(30), || {
-        let told = ["get", "events", "--field-selector", "involvedObject.name=picky", "-o", "jsonpath={..reason}"];
-        let told = client.kubectl(&told).ok();
-        let reasons: Vec<&str> = told.split_whitespace().collect();
-        if reasons.contains(&"FailedScheduling") && reasons.contains(&"Scheduled") { Ok(()) } else { Err(told) }
-    });
+    client.wait_for_event("picky", " FailedScheduling ");
+    client.wait_for_event("picky", " Scheduled ");
     let affine = json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {
         "nodeSelectorTerms": [{"matchExpressions": [{"key": "disk", "operator": "NotIn", "values": ["ssd"]}]}]}}}});
-    create(&client, &pod("affine", affine));
+    client.create(&pod("affine", affine));
     assert_ne!(node_of(&client, "affine"), second);
 
     // Other Pods.
-    create(&client, &hermits());
-    let waits = eventually(seconds(60), || {
-        let pods = client.kubectl(&["get", "pods", "-l", "job-name=hermits", "-o", "json"]).ok();
-        let pods: Value = serde_json::from_str(&pods).unwrap();
-        let pods = pods["items"].as_array().cloned().unwrap_or_default();
+    client.create(&hermits());
+    let waits = client.wait_for_all("pods", "job-name=hermits", seconds(60), |pods| {
         let (waiting, placed): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pod["spec"]["nodeName"].is_null());
         let mut taken: Vec<_> = placed.iter().filter_map(|pod| pod["spec"]["nodeName"].as_str()).collect();
         taken.sort_unstable();
@@ -123,11 +104,11 @@ fn pods_go_where_they_fit_and_say_why_they_do_not() {
         }
     });
     refused(&client, &waits, "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.");
-    client.kubectl(&["delete", "job", "hermits"]).ok();
+    client.delete("job", "hermits");
 
     // Resources, ports and priority of reasons.
     let huge = json!({"containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "9999"}}}]});
-    create(&client, &pod("huge", huge));
+    client.create(&pod("huge", huge));
     refused(&client, "huge", "0/3 nodes are available: 3 Insufficient cpu.");
     on(&["cordon", first]);
     on(&["taint", "nodes", third, "gpu=yes:NoSchedule"]);
@@ -136,18 +117,18 @@ fn pods_go_where_they_fit_and_say_why_they_do_not() {
         "huge",
         "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s), 1 node(s) were unschedulable.",
     );
-    create(&client, &pod("plain", json!({})));
+    client.create(&pod("plain", json!({})));
     assert_eq!(node_of(&client, "plain"), second, "the others are cordoned and tainted");
     let tolerant = json!({
         "nodeSelector": {"kubernetes.io/hostname": third},
         "tolerations": [{"key": "gpu", "operator": "Exists"}],
     });
-    create(&client, &pod("tolerant", tolerant));
+    client.create(&pod("tolerant", tolerant));
     assert_eq!(node_of(&client, "tolerant"), third);
     let port = json!({"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80, "hostPort": 8080}]}]});
-    create(&client, &pod("port-a", port.clone()));
+    client.create(&pod("port-a", port.clone()));
     assert_eq!(node_of(&client, "port-a"), second);
-    create(&client, &pod("port-b", port));
+    client.create(&pod("port-b", port));
     refused(
         &client,
         "port-b",
@@ -158,9 +139,9 @@ fn pods_go_where_they_fit_and_say_why_they_do_not() {
     assert_eq!(node_of(&client, "port-b"), first);
 
     // Who waits for somebody else.
-    create(&client, &pod("foreign", json!({"schedulerName": "other"})));
-    create(&client, &pod("gated", json!({"schedulingGates": [{"name": "example.com/wait"}]})));
-    create(&client, &pod("after", json!({})));
+    client.create(&pod("foreign", json!({"schedulerName": "other"})));
+    client.create(&pod("gated", json!({"schedulingGates": [{"name": "example.com/wait"}]})));
+    client.create(&pod("after", json!({})));
     node_of(&client, "after");
     for waiting in ["foreign", "gated"] {
         assert!(client.get("pod", waiting)["spec"]["nodeName"].is_null(), "{waiting}");
@@ -171,11 +152,8 @@ fn pods_go_where_they_fit_and_say_why_they_do_not() {
 
     // NoExecute ends what doesn't tolerate it.
     on(&["taint", "nodes", second, "maintenance=now:NoExecute"]);
-    eventually(seconds(60), || {
-        let left =
-            client.kubectl(&["get", "pods", "--field-selector", &format!("spec.nodeName={second}"), "-o", "name"]);
-        let left = left.ok();
-        if left.is_empty() { Ok(()) } else { Err(left) }
+    client.wait_for_all("pods", Fields(&format!("spec.nodeName={second}")), seconds(60), |left| {
+        left.first().map_or(Ok(()), |pod| Err(pod.to_string()))
     });
     assert_eq!(node_of(&client, "tolerant"), third, "other nodes keep theirs");
 }
@@ -186,13 +164,13 @@ fn huge_requests_that_came_and_went_leave_no_room_behind() {
     let client = cluster.client();
     let asking = |memory: &str| json!([{"name": "c", "image": "i", "resources": {"requests": {"memory": memory}}}]);
     for name in ["a", "b"] {
-        create(&client, &pod(name, json!({"nodeName": "n1", "containers": asking("8Ei")})));
+        client.create(&pod(name, json!({"nodeName": "n1", "containers": asking("8Ei")})));
     }
-    create(&client, &pod("small", json!({"containers": asking("1Gi")})));
+    client.create(&pod("small", json!({"containers": asking("1Gi")})));
     refused(&client, "small", "0/1 nodes are available: 1 Insufficient memory.");
     client.kubectl(&["delete", "pod", "a", "b"]).ok();
     node_of(&client, "small");
-    create(&client, &pod("large", json!({"containers": asking("500Gi")})));
+    client.create(&pod("large", json!({"containers": asking("500Gi")})));
     refused(&client, "large", "0/1 nodes are available: 1 Insufficient memory.");
 }
 
@@ -207,24 +185,24 @@ fn pods_with_a_sidecar_take_turns_on_a_port() {
         (sidecar["restartPolicy"], sidecar["ports"]) = (json!("Always"), json!([{"containerPort": port}]));
         json!({"nodeName": node, "initContainers": [sidecar], "containers": [sleeper("main")]})
     };
-    create(&client, &pod("first", spec(Value::Null)));
+    client.create(&pod("first", spec(Value::Null)));
     let node = client.wait_for_pod("first", "Running")["spec"]["nodeName"].clone();
-    create(&client, &pod("second", spec(Value::Null)));
+    client.create(&pod("second", spec(Value::Null)));
     let why = format!("{port}/TCP is in use, and a Pod with more than one container cannot share a declared port");
     let message =
         format!("0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports ({why}).");
     refused(&client, "second", &message);
     for name in ["pinned", "cancelled"] {
-        create(&client, &pod(name, spec(node.clone())));
+        client.create(&pod(name, spec(node.clone())));
     }
     client.wait_for_event("pinned", &format!("Waiting for port {port}/TCP, which Pod {}/first uses", client.namespace));
     assert_eq!(client.get("pod", "pinned")["status"]["phase"], "Pending");
     client.kubectl(&["delete", "pod", "cancelled", "--grace-period=30", "--timeout=60s"]).ok();
     for (ends, follows) in [("first", "pinned"), ("pinned", "second")] {
-        client.kubectl(&["delete", "pod", ends]).ok();
+        client.delete("pod", ends);
         client.wait_for_pod(follows, "Running");
     }
-    client.kubectl(&["delete", "pod", "second"]).ok();
+    client.delete("pod", "second");
 }
 
 #[test]

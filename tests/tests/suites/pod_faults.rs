@@ -25,10 +25,9 @@ fn pod(name: &str, script: &str, container: Value, spec: Value) -> Value {
 /// Waits until the Pod's container waits for this reason, and an event says the same.
 #[track_caller]
 fn waits(client: &Client, pod: &str, reason: &str, message: &str) {
-    eventually(seconds(60), || {
-        let waiting = client.get("pod", pod)["status"]["containerStatuses"][0]["state"]["waiting"].clone();
-        let is_told = waiting["message"].as_str().unwrap_or_default().contains(message);
-        if waiting["reason"] == reason && is_told { Ok(()) } else { Err(format!("{waiting}\n{}", client.events(pod))) }
+    client.wait_for("pod", pod, seconds(60), |pod| {
+        let waiting = &pod["status"]["containerStatuses"][0]["state"]["waiting"];
+        waiting["reason"] == reason && waiting["message"].as_str().unwrap_or_default().contains(message)
     });
     client.wait_for_event(pod, message);
 }
@@ -85,7 +84,8 @@ fn what_a_container_can_not_have_is_told() {
     let refused = pod("upwards", "true", upwards, json!({"volumes": [{"name": "v", "emptyDir": {}}]}));
     let refused = client.kubectl_with(&["create", "-f", "-"], &refused.to_string()).fails(1);
     assert!(refused.contains("spec.containers[0].volumeMounts.subPath: Invalid value"), "{refused}");
-    client.kubectl_anywhere(&["wait", "--for=condition=Ready", "node", "--all", "--timeout=10s"]).ok();
+    let node = client.list("nodes", "").remove(0);
+    client.wait_for_condition("node", node["metadata"]["name"].as_str().unwrap(), "Ready", seconds(10));
 }
 
 /// A disk in memory. Needs root.
@@ -114,7 +114,7 @@ fn what_a_pod_has_left_is_removed_as_soon_as_it_can_be() {
     let folder = client.data().join("agent/pods").join(uid);
     let obstacle = folder.join("obstacle");
     let disk = SmallDisk::at(&obstacle);
-    client.kubectl(&["delete", "pod", "p"]).ok();
+    client.delete("pod", "p");
     std::thread::sleep(seconds(2));
     assert!(folder.exists(), "so the first attempt has failed");
     drop(disk);

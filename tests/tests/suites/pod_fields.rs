@@ -92,7 +92,7 @@ fn a_container_finds_what_its_pod_asks_for() {
     let expected = "33 2000 2000 3000 4000\nh.s.default.svc.cluster.local\nnameserver 10.9.9.9\nsearch a.example\n\
         10.1.2.3\talias\n/deep/below\nmap image map file\n1\nshared\n1\nclosed\nfiltered\n1\ndefault\n\
         ca.crt namespace token\n127.0.0.1\n";
-    assert_eq!(client.kubectl(&["logs", "all", "-c", "main"]).ok(), expected);
+    assert_eq!(client.logs("all", Some("main")).unwrap(), expected);
     // The process that held them together has gone with them.
     let uid = client.get("pod", "all")["metadata"]["uid"].as_str().unwrap().to_owned();
     eventually(seconds(20), || match processes(&uid) {
@@ -175,7 +175,7 @@ fn a_container_is_told_to_end_by_the_signal_of_its_image() {
     let mut logs = client.kubectl_command(&["logs", "-f", "p"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(logs.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "up");
-    client.kubectl(&["delete", "pod", "p"]).ok();
+    client.delete("pod", "p");
     assert_eq!(lines.collect::<Vec<_>>(), ["QUIT"]);
     assert!(logs.wait().unwrap().success());
 }
@@ -185,17 +185,13 @@ fn a_pod_with_a_gate_is_ready_when_somebody_opens_it() {
     let client = Cluster::shared("gates");
     let gates = json!([{"conditionType": "example.com/warm"}]);
     client.create(&pod("p", json!({"readinessGates": gates, "containers": [shell("main", "any", "sleep 600")]})));
-    let ready = || {
-        let conditions = client.get("pod", "p")["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        conditions.into_iter().find(|condition| condition["type"] == "Ready").unwrap_or_default()
-    };
-    eventually(seconds(30), || match ready() {
-        ready if ready["reason"] == "ReadinessGatesNotReady" => Ok(()),
-        ready => Err(ready.to_string()),
+    client.wait_for("pod", "p", seconds(30), |pod| {
+        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        conditions.any(|condition| condition["type"] == "Ready" && condition["reason"] == "ReadinessGatesNotReady")
     });
     let opened = json!({"status": {"conditions": [{"type": "example.com/warm", "status": "True"}]}}).to_string();
     client.kubectl(&["patch", "pod", "p", "--subresource=status", "-p", &opened]).ok();
-    client.kubectl(&["wait", "--for=condition=Ready", "pod/p", "--timeout=30s"]).ok();
+    client.wait_for_condition("pod", "p", "Ready", seconds(30));
     client.kubectl(&["delete", "pod", "p", "--now", "--wait=false"]).ok();
 }
 

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::cluster::{self, Client, Cluster};
+use tests::objects::Selector::Fields;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 
@@ -29,20 +30,16 @@ fn a_job_with_forbidden_pods_says_so_and_runs_once_they_are_allowed() {
     assert!(created.code == Some(0) && created.stderr.contains(&format!("would violate {violation}")), "{created}");
 
     // Attempts are counted in one event, and back off.
-    let count = eventually(seconds(60), || {
-        let events = client.kubectl(&["get", "events", "--field-selector=reason=FailedCreate", "-o=json"]).ok();
-        let list: Value = serde_json::from_str(&events).unwrap();
-        match &list["items"].as_array().unwrap()[..] {
-            [event] if event["message"].as_str().unwrap().contains(violation) => Ok(event["count"].as_i64()),
-            _ => Err(events),
-        }
+    let count = client.wait_for_all("events", Fields("reason=FailedCreate"), seconds(60), |events| match events {
+        [event] if event["message"].as_str().unwrap().contains(violation) => Ok(event["count"].as_i64()),
+        _ => Err(json!(events).to_string()),
     });
     assert!(count < Some(20), "{count:?}");
     eventually(seconds(60), || match client.raftsman(&["job", "watch", "host", "--timeout", "1s"]).fails(124) {
         said if said.contains("Job host cannot create Pods") && said.contains(violation) => Ok(()),
         said => Err(said),
     });
-    assert_eq!(client.kubectl(&["get", "pods", "-o=name"]).ok(), "");
+    assert_eq!(client.list("pods", "").len(), 0);
     enforce(&client, "privileged");
     client.wait_for_job("host", "Complete", seconds(120));
 }
@@ -74,15 +71,14 @@ fn running_jobs_end_when_their_namespace_turns_restricted() {
         spec["containers"][0]["volumeMounts"] = json!([{"name": "gate", "mountPath": "/gate"}]);
         client.create(&manifest);
     }
-    let pods = eventually(seconds(60), || {
-        let pods = client.kubectl(&["get", "pods", "-o=name", "--field-selector=status.phase=Running"]).ok();
-        if pods.lines().count() == 2 { Ok(pods) } else { Err(pods) }
+    let pod = &client.wait_for_all("pods", Fields("status.phase=Running"), seconds(60), |pods| match pods {
+        [pod, _] => Ok(format!("pod/{}", pod["metadata"]["name"].as_str().unwrap())),
+        _ => Err(format!("{} Pods run", pods.len())),
     });
     let warnings = enforce(&client, "restricted");
     assert!(warnings.contains(r#"violate the new PodSecurity enforce level "restricted:latest""#), "{warnings}");
     assert!(warnings.contains("(and 1 other pod): allowPrivilegeEscalation != false"), "{warnings}");
 
-    let pod = pods.lines().next().unwrap();
     client.kubectl(&["label", pod, "seen=yes"]).ok();
     assert!(client.kubectl(&["set", "image", pod, "main=alpine"]).fails(1).contains("violates PodSecurity"));
     client.raftsman(&["job", "cancel", "cancelled"]).ok();

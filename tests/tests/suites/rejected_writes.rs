@@ -2,23 +2,18 @@
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::objects::Selector::Fields;
+use tests::patience::seconds;
 use tests::simulated::{self, job};
 
-/// Waits until `kubectl get ARGS -o name` prints `expected`.
-#[track_caller]
-fn wait_for_names(client: &Client, args: &[&str], expected: &str) {
-    eventually(seconds(90), || {
-        let names = client.kubectl(&[&["get", "-o", "name", "--ignore-not-found"], args].concat()).ok();
-        if names.trim() == expected { Ok(()) } else { Err(format!("{args:?}: {names}")) }
-    });
-}
+use crate::job_semantics::{wait_for_events, wait_for_pods};
 
+/// Waits until the objects with these labels have exactly these names.
 #[track_caller]
-fn wait_for_event(client: &Client, selector: &str, words: &str) {
-    eventually(seconds(60), || match client.kubectl(&["get", "events", "--field-selector", selector]).ok() {
-        events if events.contains(words) => Ok(()),
-        events => Err(events),
+fn wait_for_names(client: &Client, kind: &str, labels: &str, expected: &[&str]) {
+    client.wait_for_all(kind, labels, seconds(90), |objects| {
+        let names: Vec<&Value> = objects.iter().map(|object| &object["metadata"]["name"]).collect();
+        if json!(names) == json!(expected) { Ok(()) } else { Err(format!("{names:?}")) }
     });
 }
 
@@ -28,7 +23,7 @@ fn deleted_pods_of_a_dead_node_go_and_their_neighbours_are_replaced() {
     members.restart(0);
     let mut dying = simulated::add_node(&members, "n1");
     let (client, doomed) = (members.admin(0, "default"), members.admin(0, "doomed"));
-    client.kubectl(&["create", "namespace", "doomed"]).ok();
+    doomed.create_namespace();
     for (client, name) in [(&client, "unwanted"), (&client, "bystander"), (&client, "late"), (&doomed, "inside")] {
         client.create(&job(name, "run=1h", json!({})));
     }
@@ -36,30 +31,26 @@ fn deleted_pods_of_a_dead_node_go_and_their_neighbours_are_replaced() {
     (pod["apiVersion"], pod["kind"], pod["metadata"]["name"]) = (json!("v1"), json!("Pod"), json!("half-deleted"));
     pod["spec"]["terminationGracePeriodSeconds"] = json!(3600);
     client.create(&pod);
-    let running = |node: &str| {
-        let selector = format!("spec.nodeName={node},status.phase=Running");
-        client.kubectl(&["get", "pods", "-A", "-o", "name", "--field-selector", &selector]).ok()
-    };
-    eventually(seconds(60), || if running("n1").lines().count() == 5 { Ok(()) } else { Err(running("n1")) });
+    for (client, count) in [(&client, 4), (&doomed, 1)] {
+        client.wait_for_all("pods", Fields("spec.nodeName=n1,status.phase=Running"), seconds(60), |pods| {
+            if pods.len() == count { Ok(()) } else { Err(json!(pods).to_string()) }
+        });
+    }
     let _other = simulated::add_node(&members, "n2");
 
     dying.kill();
     client.raftsman(&["job", "cancel", "unwanted"]).ok();
-    client.kubectl(&["patch", "job", "late", "-p", r#"{"spec":{"activeDeadlineSeconds":1}}"#]).ok();
-    client.kubectl(&["delete", "namespace", "doomed", "--wait=false"]).ok();
+    client.patch("job", "late", &json!({"spec": {"activeDeadlineSeconds": 1}}));
+    client.start_delete("namespace", "doomed");
     // As if the agent had died between its report of the Pod's end and its final delete.
-    client.kubectl(&["delete", "pod", "half-deleted", "--wait=false"]).ok();
-    client
-        .kubectl(&["patch", "pod", "half-deleted", "--subresource=status", "-p", r#"{"status":{"phase":"Failed"}}"#])
-        .ok();
+    client.start_delete("pod", "half-deleted");
+    client.patch("pod", "half-deleted/status", &json!({"status": {"phase": "Failed"}}));
 
-    eventually(seconds(120), || match running("n2") {
-        pods if pods.starts_with("pod/bystander-") => Ok(()),
-        _ => Err(client.kubectl(&["get", "pods", "-A", "-o", "wide"]).ok()),
-    });
+    let replaces = |pod: &Value| pod["spec"]["nodeName"] == "n2" && pod["status"]["phase"] == "Running";
+    wait_for_pods(&client, "bystander", seconds(120), |pods| pods.iter().any(replaces));
     client.wait_for_job("late", "Failed", seconds(60));
-    wait_for_names(&client, &["pods", "-l", "job-name!=bystander"], "");
-    wait_for_names(&client, &["namespace", "doomed"], "");
+    wait_for_names(&client, "pods", "job-name!=bystander", &[]);
+    client.wait_until_gone("namespace", "doomed", seconds(90));
     assert!(!members.log(0).contains("field is immutable"), "{}", members.log(0));
 }
 
@@ -76,8 +67,13 @@ fn a_job_whose_pods_are_rejected_meets_its_deadline_and_releases_its_dependency(
     client.create(&without_account("next", json!({"dependsOn": [{"name": "late", "condition": "Finished"}]})));
     client.wait_for_job("late", "Failed", seconds(60));
     client.raftsman(&["job", "cancel", "late"]).ok();
-    wait_for_names(&client, &["jobs"], "job.batch/next");
-    wait_for_event(&client, "involvedObject.name=next,reason=FailedCreate", "serviceaccount \"missing\" not found");
+    wait_for_names(&client, "jobs", "", &["next"]);
+    wait_for_events(
+        &client,
+        "involvedObject.name=next,reason=FailedCreate",
+        seconds(60),
+        "serviceaccount \"missing\" not found",
+    );
     client.kubectl(&["create", "serviceaccount", "missing"]).ok();
     client.wait_for_job("next", "Complete", seconds(120));
 }
@@ -96,11 +92,7 @@ fn the_garbage_collector_passes_over_dependents_that_it_cannot_delete() {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
     };
     // The API rejects the delete of this namespace.
-    let own = |owners: &Value| {
-        let patch = json!({"metadata": {"ownerReferences": owners}}).to_string();
-        client.kubectl(&["patch", "namespace", "kube-system", "--type=merge", "-p", &patch]).ok();
-    };
-    own(&owners);
+    client.patch("namespace", "kube-system", &json!({"metadata": {"ownerReferences": owners}}));
     // More dependents with a finalizer than one group deletes, and more lost owners than one group can check.
     let mut items: Vec<Value> =
         (0..81).map(|n| config_map(format!("held-{n}"), &owners, &["example.com/hold"])).collect();
@@ -110,8 +102,13 @@ fn the_garbage_collector_passes_over_dependents_that_it_cannot_delete() {
     client.create(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
 
     client.kubectl(&["delete", "namespace", "owner", "--cascade=foreground", "--wait=false"]).ok();
-    wait_for_names(&client, &["configmaps", "-l", "held=false"], "");
-    wait_for_event(&client, "involvedObject.name=kube-system,type=Warning", "this namespace may not be deleted");
+    wait_for_names(&client, "configmaps", "held=false", &[]);
+    wait_for_events(
+        &client,
+        "involvedObject.name=kube-system,type=Warning",
+        seconds(60),
+        "this namespace may not be deleted",
+    );
     let log = cluster.daemon.log();
     assert!((1..20).contains(&log.matches("a write was rejected").count()), "{log}");
     assert_eq!(client.get("namespace", "owner")["metadata"]["finalizers"], json!(["foregroundDeletion"]));
@@ -130,7 +127,7 @@ fn an_invalid_event_does_not_take_other_events_with_it() {
             recorder.record(client::EventDraft::normal(object, "Tested", "a message"));
         }
         let observer = cluster.clone();
-        let wait = move || ["pod/before", "pod/after"].map(|pod| wait_for_event(&observer, "reason=Tested", pod));
+        let wait = move || ["before", "after"].map(|pod| observer.wait_for_event(pod, "Tested"));
         tokio::task::spawn_blocking(wait).await.expect("both are written");
     });
 }

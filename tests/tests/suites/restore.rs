@@ -13,6 +13,8 @@ use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 
+use crate::job_semantics::wait_for_pods;
+
 const PAUSED: &str = "raftsman.io/paused-by-restore";
 
 fn one_server() -> Members {
@@ -43,7 +45,7 @@ fn restore(members: &mut Members, file: &Path, flags: &[&str]) -> String {
 }
 
 fn revision(client: &Client) -> i64 {
-    let list: Value = serde_json::from_str(&client.kubectl(&["get", "--raw", "/apis/batch/v1/jobs"]).ok()).unwrap();
+    let list: Value = serde_json::from_str(&client.get_raw("/apis/batch/v1/jobs").unwrap()).unwrap();
     list["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap()
 }
 
@@ -87,7 +89,7 @@ fn revisions_rise_and_watchers_list_again() {
         assert!(epochs(&members).iter().all(|epoch| *epoch > lost), "no leader of the old cluster stays in office");
 
         let name = format!("after-{round}");
-        client.kubectl_with(&["create", "-f", "-"], &job(&name, "true", "")).ok();
+        client.create_from(&job(&name, "true", ""));
         client.wait_for_job(&name, "Complete", seconds(60));
     }
 }
@@ -114,10 +116,7 @@ fn runs(dir: &Path) -> String {
 }
 
 fn wait_for_pod_of(client: &Client, job: &str, phase: &str) {
-    eventually(seconds(60), || match client.list("pods", &format!("job-name={job}")) {
-        pods if pods.iter().any(|pod| pod["status"]["phase"] == phase) => Ok(()),
-        pods => Err(format!("{job} has no {phase} Pod: {pods:?}")),
-    });
+    wait_for_pods(client, job, seconds(60), |pods| pods.iter().any(|pod| pod["status"]["phase"] == phase));
 }
 
 #[test]
@@ -133,7 +132,7 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     let mut unstarted = traced("unstarted", &short, r#""backoffLimit": 0"#, "Never");
     let source = json!([{"configMapRef": {"name": "late"}}]);
     unstarted["spec"]["template"]["spec"]["containers"][0]["envFrom"] = source;
-    client.kubectl_with(&["create", "-f", "-"], &job("done", "true", "")).ok();
+    client.create_from(&job("done", "true", ""));
     client.create(&unstarted);
     client.create(&traced("payout", &short, &format!(r#"{ttl}, "backoffLimit": 0"#), "Never"));
     client.create(&traced("restarting", &short, ttl, "OnFailure"));
@@ -176,7 +175,7 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     for name in ["payout", "restarting"] {
         wait_for_pod_of(&client, name, "Failed");
     }
-    client.kubectl_with(&["create", "-f", "-"], &job("new", "sleep 3", "")).ok();
+    client.create_from(&job("new", "sleep 3", ""));
     client.wait_for_job("new", "Complete", seconds(60));
     assert_eq!(runs(&short), before);
     let payout = client.get("job", "payout");

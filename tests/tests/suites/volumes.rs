@@ -71,7 +71,8 @@ fn a_running_pod_sees_a_changed_config_map() {
     let volumes = json!([{"name": "v", "configMap": {"name": "m"}}]);
     client.create(&pod("p", script, volumes, json!([{"name": "v", "mountPath": "/srv"}])));
     client.wait_for_pod("p", "Running");
-    client.kubectl(&["patch", "configmap", "m", "-p", r#"{"data": {"a": "new"}}"#]).ok();
+    eventually(seconds(60), || client.logs("p", None).ok().filter(|log| log == "old").ok_or("no output".to_owned()));
+    client.patch("configmap", "m", &json!({"data": {"a": "new"}}));
     assert_eq!(client.output("p"), "oldnew");
 }
 
@@ -144,7 +145,7 @@ fn a_token_speaks_for_its_pod_about_nothing_but_itself() {
     let volumes = json!([{"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}]);
     client.create(&pod("p", "cat /srv/token; echo; sleep 600", volumes, json!([{"name": "t", "mountPath": "/srv"}])));
     client.wait_for_pod("p", "Running");
-    let token = eventually(seconds(20), || match client.kubectl(&["logs", "p"]).ok() {
+    let token = eventually(seconds(20), || match client.logs("p", None)? {
         text if text.is_empty() => Err("no token".to_owned()),
         text => Ok(text.trim().to_owned()),
     });
@@ -152,7 +153,7 @@ fn a_token_speaks_for_its_pod_about_nothing_but_itself() {
     assert_eq!(who, format!("system:serviceaccount:{}:default", client.namespace));
     let refused = client.kubectl_as(&token, &["get", "pod", "p", "--namespace", &client.namespace]).fails(1);
     assert!(refused.contains("is forbidden"), "{refused}");
-    client.kubectl(&["delete", "pod", "p"]).ok();
+    client.delete("pod", "p");
     eventually(seconds(10), || match client.kubectl_as(&token, &["auth", "whoami"]).code {
         Some(1) => Ok(()),
         code => Err(format!("the token is still taken: {code:?}")),
@@ -204,7 +205,7 @@ fn pods_leave_nothing_on_their_node() {
         let uids: Vec<String> = client.list("pods", &format!("job-name={name}")).iter().map(uid).collect();
         let all = belongings(&cluster);
         assert_eq!(uids.iter().filter(|uid| all.contains(*uid)).count(), completions, "their output is there");
-        client.kubectl(&["delete", "job", name]).ok();
+        client.delete("job", name);
         eventually(seconds(60), || {
             let all = belongings(&cluster);
             match uids.iter().filter(|uid| all.contains(*uid)).count() {

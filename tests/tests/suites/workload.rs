@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use tests::cluster::Cluster;
 use tests::image::Layer;
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
+use tests::objects::Selector::Fields;
+use tests::patience::seconds;
 use tests::registry::Registry;
 
 /// One container with 64 MiB of memory at most and a volume at /work, by a normal user. `spec` goes into the Job's spec.
@@ -80,14 +81,10 @@ fn a_job_goes_on_elsewhere_when_its_node_is_drained() {
     let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "containers": [container]});
     let spec = json!({"completions": 6, "parallelism": 6, "template": {"spec": pod}});
     client.create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"}, "spec": spec}));
-    let running = |node: &str| {
-        let selector = format!("spec.nodeName={node},status.phase=Running");
-        client.kubectl(&["get", "pods", "-o", "name", "--field-selector", &selector]).ok().lines().count()
-    };
     let are = |on: [usize; 2]| {
-        eventually(seconds(60), || match ["n1", "n2"].map(running) {
-            found if found == on => Ok(()),
-            found => Err(format!("{found:?} Pods run")),
+        client.wait_for_all("pods", Fields("status.phase=Running"), seconds(60), |pods| {
+            let found = ["n1", "n2"].map(|node| pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).count());
+            if found == on { Ok(()) } else { Err(format!("{found:?} Pods run")) }
         });
     };
     are([3, 3]);

@@ -4,9 +4,11 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
+use tests::patience::seconds;
 use tests::process::{Ran, binary};
 
-use super::{fail, history, idle_job, results, wait_until_gone};
+use super::{fail, history, idle_job, results};
+use crate::job_semantics::wait_for_events;
 
 /// Runs `raftsman ARGS` as a ServiceAccount of the client's namespace.
 fn runner(admin: &Client, account: &str) -> impl Fn(&[&str]) -> Ran {
@@ -34,7 +36,7 @@ fn records_need_get_on_their_jobs() {
     let (admin, other) = (Cluster::shared("history"), Cluster::shared("history"));
     for (client, name) in [(&admin, "open"), (&admin, "secret"), (&other, "foreign")] {
         client.create(&idle_job(name));
-        client.kubectl(&["delete", "job", name]).ok();
+        client.delete("job", name);
     }
     let [viewer, narrow, nobody] = ["viewer", "narrow", "nobody"].map(|account| runner(&admin, account));
     bind(&admin, "viewer", "--clusterrole=view");
@@ -60,15 +62,14 @@ fn a_retry_of_a_deleted_job_is_the_callers_and_passes_todays_admission() {
     job["spec"]["suspend"] = json!(true);
     job["status"] = json!({"createdBy": "forged"});
     admin.create(&job);
-    let forged = r#"{"status": {"createdBy": "forged"}}"#;
-    admin.kubectl(&["patch", "job", "host", "--subresource=status", "--type=merge", "-p", forged]).ok();
-    admin.kubectl(&["delete", "job", "host"]).ok();
+    admin.patch("job", "host/status", &json!({"status": {"createdBy": "forged"}}));
+    admin.delete("job", "host");
     assert_eq!(history(&admin, &["host"])[0]["startedBy"], "admin");
 
     let editor = runner(&admin, "editor");
     bind(&admin, "editor", "--clusterrole=edit");
     editor(&["job", "retry", "host"]).ok();
-    admin.kubectl(&["delete", "job", "host-r1"]).ok();
+    admin.delete("job", "host-r1");
     assert_eq!(
         history(&admin, &["host-r1"])[0]["startedBy"],
         format!("system:serviceaccount:{}:editor", admin.namespace)
@@ -87,13 +88,8 @@ fn a_retry_of_a_deleted_job_is_the_callers_and_passes_todays_admission() {
     admin.kubectl(&["label", "namespace", &admin.namespace, "pod-security.kubernetes.io/enforce=restricted"]).ok();
     admin.raftsman(&["job", "retry", "host"]).ok();
     admin.raftsman(&["job", "resume", "host-r2"]).ok();
-    tests::patience::eventually(tests::patience::seconds(120), || {
-        match admin.kubectl(&["events", "--for", "job/host-r2"]).ok() {
-            events if events.contains("violates PodSecurity") => Ok(()),
-            events => Err(events),
-        }
-    });
-    admin.kubectl(&["delete", "job", "host-r2"]).ok();
+    wait_for_events(&admin, "involvedObject.name=host-r2", seconds(120), "violates PodSecurity");
+    admin.delete("job", "host-r2");
 }
 
 #[test]
@@ -103,9 +99,9 @@ fn a_new_namespace_of_the_same_name_has_no_records() {
     fail(&client, "failed", json!({}));
     client.create(&idle_job("running"));
     assert_eq!(results(&client, &[]), ["failed Failed"]);
-    client.kubectl(&["delete", "namespace", &client.namespace, "--wait=false"]).ok();
-    wait_until_gone(&client, "namespace", &client.namespace);
-    client.kubectl(&["create", "namespace", &client.namespace]).ok();
+    client.start_delete("namespace", &client.namespace);
+    client.wait_until_gone("namespace", &client.namespace, seconds(120));
+    client.create_namespace();
     assert_eq!(results(&client, &[]), [""; 0]);
     assert!(client.raftsman(&["job", "retry", "failed"]).fails(1).contains("not found"));
 }

@@ -35,14 +35,6 @@ fn wait_for_results(client: &Client, args: &[&str], expected: &[&str]) {
     });
 }
 
-#[track_caller]
-fn wait_until_gone(client: &Client, kind: &str, name: &str) {
-    eventually(seconds(120), || match client.kubectl(&["get", kind, name, "--ignore-not-found"]).ok() {
-        found if found.is_empty() => Ok(()),
-        found => Err(found),
-    });
-}
-
 /// A Job that no controller runs, so that the test decides how it ends.
 fn idle_job(name: &str) -> Value {
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {
@@ -57,13 +49,7 @@ fn fail(client: &Client, name: &str, mut status: Value) {
     let condition = |kind| json!({"type": kind, "status": "True", "reason": "BackoffLimitExceeded"});
     status["conditions"] = json!(["FailureTarget", "Failed"].map(condition));
     status["startTime"] = json!("2026-01-01T00:00:00Z");
-    let patch = json!({"status": status}).to_string();
-    client
-        .kubectl_with(
-            &["patch", "job", name, "--subresource=status", "--type=merge", "--patch-file=/dev/stdin"],
-            &patch,
-        )
-        .ok();
+    client.patch("job", &format!("{name}/status"), &json!({"status": status}));
 }
 
 /// Creates the Jobs and deletes them again over gRPC, `per_group` in each atomic group.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tests::cluster::{Cluster, job};
 use tests::patience::{eventually, seconds};
 
-use super::{create_and_delete, fail, history, idle_job, idle_jobs, owner, results, wait_for_results, wait_until_gone};
+use super::{create_and_delete, fail, history, idle_job, idle_jobs, owner, results, wait_for_results};
 
 #[test]
 fn each_attempt_keeps_its_record_after_its_ttl_and_can_be_retried() {
@@ -17,7 +17,7 @@ fn each_attempt_keeps_its_record_after_its_ttl_and_can_be_retried() {
     manifest["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
         json!([{"configMapRef": {"name": "fix", "optional": true}}]);
     client.create(&manifest);
-    wait_until_gone(&client, "job", "etl");
+    client.wait_until_gone("job", "etl", seconds(120));
     let first = history(&client, &["etl"]).remove(0);
     assert_eq!((&first["result"], &first["exitCodes"], &first["cut"]), (&json!("Failed"), &json!([3]), &json!([])));
     assert!(first["startTime"].is_string() && first["startedBy"] == "admin", "{first}");
@@ -25,13 +25,13 @@ fn each_attempt_keeps_its_record_after_its_ttl_and_can_be_retried() {
     client.kubectl(&["create", "configmap", "fix", "--from-literal=CODE=0"]).ok();
     client.raftsman(&["job", "retry", "etl", "--dry-run"]).ok();
     assert_eq!(client.raftsman(&["job", "retry", "etl"]).ok(), "job.batch/etl-r1 created\n");
-    wait_until_gone(&client, "job", "etl-r1");
+    client.wait_until_gone("job", "etl-r1", seconds(120));
     assert_eq!(results(&client, &["etl"]), ["etl-r1 Complete", "etl Failed"]);
     let again = client.raftsman(&["job", "retry", "etl"]).fails(1);
     assert!(again.contains("etl-r1") && again.contains("is Complete"), "{again}");
 
     client.create(&manifest);
-    wait_until_gone(&client, "job", "etl");
+    client.wait_until_gone("job", "etl", seconds(120));
     let all = history(&client, &["etl"]);
     assert_eq!(results(&client, &["etl"]), ["etl Complete", "etl-r1 Complete", "etl Failed"]);
     assert_eq!(all[2], first);
@@ -61,19 +61,19 @@ fn an_unfinished_job_is_recorded_once_however_it_is_deleted() {
         client.create(&job);
     }
     client.kubectl(&["delete", "job", "background", "--dry-run=server"]).ok();
-    client.kubectl(&["delete", "job", "held", "--wait=false"]).ok();
+    client.start_delete("job", "held");
     assert_eq!(results(&client, &[]), [""; 0]);
 
     for cascade in ["background", "foreground", "orphan"] {
         client.kubectl(&["delete", "job", cascade, &format!("--cascade={cascade}")]).ok();
     }
-    client.kubectl(&["patch", "job", "held", "--type=merge", "-p", r#"{"metadata": {"finalizers": null}}"#]).ok();
+    client.patch("job", "held", &json!({"metadata": {"finalizers": null}}));
     let collection = format!("/apis/batch/v1/namespaces/{}/jobs?labelSelector=name%3Dcollection", client.namespace);
     client.kubectl(&["delete", "--raw", &collection]).ok();
-    client.kubectl(&["delete", "cronjob", "nightly"]).ok();
-    wait_until_gone(&client, "job", "owned");
+    client.delete("cronjob", "nightly");
+    client.wait_until_gone("job", "owned", seconds(120));
     fail(&client, "finished", json!({}));
-    client.kubectl(&["delete", "job", "finished"]).ok();
+    client.delete("job", "finished");
     let mut all = results(&client, &[]);
     all.sort();
     let cancelled =
@@ -93,10 +93,10 @@ fn a_replaced_run_is_cancelled_and_can_be_retried_without_its_cron_job() {
     }}));
     let run = eventually(seconds(120), || history(&client, &["--cron", "tick"]).pop().ok_or("no record".to_owned()));
     assert_eq!((&run["result"], &run["startedBy"]), (&json!("Cancelled"), &json!("cronjob/tick")));
-    client.kubectl(&["delete", "cronjob", "tick"]).ok();
+    client.delete("cronjob", "tick");
 
     let name = run["name"].as_str().unwrap();
-    wait_until_gone(&client, "job", name);
+    client.wait_until_gone("job", name, seconds(120));
     let url = format!(
         "/apis/batch/v1/namespaces/{}/jobs/{name}/retry?uid={}",
         client.namespace,
@@ -105,7 +105,7 @@ fn a_replaced_run_is_cancelled_and_can_be_retried_without_its_cron_job() {
     client.kubectl(&["create", "--raw", &url, "-f", "/dev/null"]).ok();
     let retry = client.get("job", &format!("{name}-r1"));
     assert_eq!((&retry["metadata"]["ownerReferences"], &retry["status"]["createdBy"]), (&Value::Null, &json!("admin")));
-    client.kubectl(&["delete", "job", &format!("{name}-r1")]).ok();
+    client.delete("job", &format!("{name}-r1"));
 }
 
 #[test]
@@ -124,7 +124,8 @@ fn a_record_of_a_huge_job_is_cut_and_says_so() {
     client.create(&wide);
     let indexes: Vec<String> = (0..50_000).map(|index| (index * 2).to_string()).collect();
     fail(&client, "wide", json!({"failed": 50_000, "failedIndexes": indexes.join(",")}));
-    client.kubectl(&["delete", "job", "large", "wide"]).ok();
+    client.delete("job", "large");
+    client.delete("job", "wide");
 
     let all = history(&client, &["--failed"]);
     assert_eq!((&all[0]["cut"], &all[1]["cut"]), (&json!(["status.failedIndexes"]), &json!(["spec.template"])));

@@ -15,7 +15,7 @@ use tests::store_client::block_on;
 use super::{create_and_delete, fail, history, idle_job, idle_jobs, owner, results, wait_for_results};
 
 fn metric(client: &Client, name: &str, label: &str) -> f64 {
-    Exposition::parse(&client.kubectl(&["get", "--raw", "/metrics"]).ok()).value(name, label).unwrap()
+    Exposition::parse(&client.get_raw("/metrics").unwrap()).value(name, label).unwrap()
 }
 
 /// Waits until the store has this many keys of the history.
@@ -33,8 +33,8 @@ fn a_flood_displaces_only_its_own_records() {
     let mut members = Members::start_with(Setup { count: 2, flags, ..Setup::of(Program::Server) });
     let (first, second) = (members.admin(0, "default"), members.admin(1, "default"));
     wait_for_version(&first);
-    first.kubectl(&["create", "namespace", "quiet"]).ok();
     let quiet = members.admin(0, "quiet");
+    quiet.create_namespace();
     create_and_delete(&quiet, &idle_jobs("once", 3), 1);
     let (nightly, mut runs) = (owner(&first, "nightly"), idle_jobs("nightly", 30));
     runs.iter_mut().for_each(|run| run["metadata"]["ownerReferences"] = nightly.clone());
@@ -61,7 +61,7 @@ fn a_flood_displaces_only_its_own_records() {
     let keys = |flood: usize| 2 * flood + 30 + 1;
     let left = history(&second, &["--limit", "0"]).len() - 30;
     wait_for_keys(&members, keys(left) + 3 + 1);
-    first.kubectl(&["delete", "namespace", "quiet", "--wait=false"]).ok();
+    first.start_delete("namespace", "quiet");
     wait_for_keys(&members, keys(left));
 }
 
@@ -90,7 +90,7 @@ fn a_job_from_before_the_upgrade_is_recorded_at_its_deletion_restored_and_expire
     start(&mut members, &["--quota-backend-bytes", "67108864"]);
     wait_for_version(&client);
     assert_eq!(results(&client, &[]), [""; 0]);
-    client.kubectl(&["delete", "job", "old"]).ok();
+    client.delete("job", "old");
     assert_eq!(results(&client, &[]), ["old Failed"]);
     eventually(seconds(60), || match metric(&client, "raftsman_history_limit_bytes", "") as u64 {
         0x80_0000 => Ok(()),
@@ -136,7 +136,7 @@ fn on_etcd_records_fit_its_limits_and_do_not_block_deletions_under_an_alarm() {
         let alarm = AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm: AlarmType::Nospace.into() };
         store.maintenance().alarm(alarm).await.unwrap();
     });
-    client.kubectl(&["delete", "job", "last"]).ok();
+    client.delete("job", "last");
     assert_eq!(metric(&client, "raftsman_history_dropped_total", "alarm"), 1.0);
     assert_eq!(history(&client, &["--limit", "0"]).len(), 199);
 }

@@ -45,7 +45,7 @@ fn each_failure_has_its_code() {
             });
         }
     });
-    client.kubectl(&["wait", "--for=delete", "job/no-command", "--timeout=60s"]).ok();
+    client.wait_until_gone("job", "no-command", seconds(60));
     assert!(client.raftsman(&["job", "logs", "missing"]).stderr.contains("could not start"));
     assert!(run(client, "job run --name three", "true").fails(1).contains("already exists"));
 }

@@ -45,7 +45,7 @@ fn arguments_and_variables_arrive_as_typed() {
     let expected: String =
         ["$(A)$$=x", "copied", "/usr"].iter().chain(&arguments).map(|it| format!("[{it}]")).collect();
     assert_eq!(Ran::run(&mut command).ok(), expected);
-    assert_eq!(client.kubectl(&["get", "jobs", "-o", "name"]).ok(), "");
+    assert_eq!(client.list("jobs", "").len(), 0);
 }
 
 #[test]

@@ -70,15 +70,18 @@ fn five_commands_make_a_cluster_whose_servers_can_all_be_replaced_under_a_job() 
     let finished = team.admin().wait_for_job("long", "Complete", seconds(90));
     assert_eq!(finished["status"]["failed"], Value::Null);
     wait_for_logs("before\nafter\n");
+    let pod = team.admin().list("pods", "job-name=long").remove(0);
     for server in ["d", "e", "f"] {
         eventually(seconds(60), || {
-            let ran = team.admin_at(server).kubectl(&["logs", "job/long"]);
-            if ran.stdout == "before\nafter\n" { Ok(()) } else { Err(ran.to_string()) }
+            match team.admin_at(server).logs(pod["metadata"]["name"].as_str().unwrap(), None)? {
+                log if log == "before\nafter\n" => Ok(()),
+                log => Err(log),
+            }
         });
     }
 
     team.stop("n1");
-    team.admin().kubectl(&["delete", "node", "n1"]).ok();
+    team.admin().delete("node", "n1");
     team.restart("n1");
     wait_for_node(&team, "n1");
 }

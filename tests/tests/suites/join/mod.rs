@@ -58,11 +58,5 @@ fn wait_for_members(team: &Team, names: &[&str]) {
 /// Waits until the Node is Ready, and returns it.
 #[track_caller]
 fn wait_for_node(team: &Team, name: &str) -> Value {
-    eventually(seconds(60), || {
-        let ran = team.admin().kubectl(&["get", "node", name, "-o", "json"]);
-        let node: Value = serde_json::from_str(&ran.stdout).map_err(|_| ran.to_string())?;
-        let conditions = node["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let is_ready = conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
-        if is_ready { Ok(node) } else { Err(node.to_string()) }
-    })
+    team.admin().wait_for_condition("node", name, "Ready", seconds(60))
 }

@@ -183,7 +183,7 @@ fn an_agent_does_not_return_to_the_retired_ca_that_its_token_pins() {
     eventually(seconds(90), || if trusted() == current { Ok(()) } else { Err("the old CA is trusted".into()) });
 
     team.stop("n1");
-    team.admin().kubectl(&["delete", "node", "n1"]).ok();
+    team.admin().delete("node", "n1");
     team.restart("n1");
     wait_for_node(&team, "n1");
 

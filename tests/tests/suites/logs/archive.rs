@@ -4,6 +4,7 @@ use client::{Config, Identity};
 use proto::raftsman_v1::{ListLogRunsRequest, LogRunFilter, OutputRequest};
 use serde_json::json;
 use tests::cluster::{Client, Cluster};
+use tests::patience::seconds;
 
 use super::{Site, archived, assert_has, uid_of, until};
 
@@ -31,7 +32,7 @@ fn every_option_reads_the_same_after_the_ttl() {
     assert_eq!((live[2].as_str(), live[5].as_str()), ("two\nthree", "one 0\ntwo\nthree"));
 
     let uid = uid_of(&site.client.get("job", "parts"));
-    site.client.kubectl(&["patch", "job", "parts", "-p", r#"{"spec": {"ttlSecondsAfterFinished": 0}}"#]).ok();
+    site.client.patch("job", "parts", &json!({"spec": {"ttlSecondsAfterFinished": 0}}));
     site.wait_for_no_pods("parts");
     until(|| archived(site.client.data(), &uid).len(), |count| *count == 4);
     assert_eq!(read(), live);
@@ -55,14 +56,14 @@ fn pods_that_the_controller_or_a_user_deleted_keep_their_logs() {
     assert_eq!(site.job_logs(&["cancelled"]).ok(), "up\nbye\n");
 
     site.follow_job("looping").wait_for("try 1\ntry 2\n");
-    site.client.kubectl(&["patch", "job", "looping", "-p", r#"{"spec": {"activeDeadlineSeconds": 1}}"#]).ok();
+    site.client.patch("job", "looping", &json!({"spec": {"activeDeadlineSeconds": 1}}));
     site.wait("looping", "Failed");
     site.wait_for_no_pods("looping");
     assert_eq!(site.job_logs(&["looping"]).ok(), "try 2\n");
     assert_eq!(site.job_logs(&["looping", "--previous"]).ok(), "try 1\n");
     assert_eq!(site.job_logs(&["looping", "--follow"]).ok(), "try 1\ntry 2\n");
 
-    until(|| site.client.kubectl(&["get", "job", "brief"]).code, |code| *code == Some(1));
+    site.client.wait_until_gone("job", "brief", seconds(120));
     assert_eq!(site.job_logs(&["brief"]).ok(), "at once\n");
 }
 
@@ -126,8 +127,8 @@ fn logs_need_their_permissions_and_end_with_their_namespace() {
         assert_eq!(denied.unwrap().reason(), "Forbidden");
     }
 
-    admin.kubectl(&["delete", "namespace", namespace]).ok();
-    admin.kubectl(&["create", "namespace", namespace]).ok();
+    admin.delete("namespace", namespace);
+    admin.create_namespace();
     assert_eq!(read(&reader(admin, "next-team", "jobs,pods/log")).err().unwrap().reason(), "Gone");
     assert_has(&site.job_logs(&["secret", "--uid", &run.job_uid]).fails(1), "not found");
     until(|| archived(admin.data(), &namespace_uid), Vec::is_empty);

@@ -51,8 +51,8 @@ fn logs_outlive_their_node_and_a_missing_server_is_reported() {
     let mut members =
         Members::start_with(Setup { nodes: vec!["n1".into(), "n2".into()], ..Setup::of(Program::Server) });
     let mut agent = members.agent("n1");
-    members.admin(0, "default").kubectl(&["create", "namespace", "team"]).ok();
     let site = Site::new(members.admin(0, "team"));
+    site.client.create_namespace();
     site.submit("report", "echo one; echo two; exit 7", r#""backoffLimit": 0"#);
     site.wait("report", "Failed");
     let (pod, uid) = (site.pod("report", ""), uid_of(&site.client.get("job", "report")));
@@ -68,7 +68,7 @@ fn logs_outlive_their_node_and_a_missing_server_is_reported() {
     assert_eq!(site.kubectl_logs(&[&pod, "--tail=1"]).ok(), "two\n");
     agent.kill();
     until(|| site.kubectl_logs(&[&pod, "--limit-bytes=5"]).stdout, |text| text == "one\nt");
-    site.client.kubectl(&["delete", "node", "n1"]).ok();
+    site.client.delete("node", "n1");
     site.delete("report");
     assert_eq!(site.job_logs(&["report"]).ok(), "one\ntwo\n");
 
@@ -76,7 +76,7 @@ fn logs_outlive_their_node_and_a_missing_server_is_reported() {
     let warning = format!("may be incomplete: the log archive of server {} cannot be reached", members.name(holder));
     let ran = until(|| site.job_logs(&["report"]), |ran| ran.stderr.contains(&warning));
     assert_has(&ran.fails(1), "could not be listed");
-    site.client.kubectl(&["delete", "namespace", "team"]).ok();
+    site.client.delete("namespace", "team");
     assert_eq!(archived(&members.data_dir(holder), &uid).len(), 1);
     members.restart(holder);
     until(|| archived(&members.data_dir(holder), &uid), Vec::is_empty);

@@ -70,8 +70,8 @@ fn jobs_finish_while_the_bucket_is_down_and_their_logs_follow() {
     let count = |name: &str, label: &str| {
         scrape(&metrics).unwrap().value(&format!("raftsman_log_archive_{name}_total"), label).unwrap() as u32
     };
-    cluster.client().kubectl(&["create", "namespace", "team"]).ok();
     let site = Site::new(tests::cluster::Client::at(&cluster.data(), "team"));
+    site.client.create_namespace();
     let run = |name: &str| {
         site.submit(name, &format!("seq 20000; echo {name}"), "");
         site.wait(name, "Complete");
@@ -91,6 +91,6 @@ fn jobs_finish_while_the_bucket_is_down_and_their_logs_follow() {
     s3.set_down(false);
     until(|| count("uploads", "stored"), |stored| *stored >= 2);
     assert_eq!(site.job_logs(&["during", "--tail=2"]).ok(), "20000\nduring\n");
-    site.client.kubectl(&["delete", "namespace", "team"]).ok();
+    site.client.delete("namespace", "team");
     until(|| count("deleted", "namespace"), |deleted| *deleted >= 2);
 }

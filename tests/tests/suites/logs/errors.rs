@@ -48,7 +48,7 @@ fn previous_is_the_run_in_the_last_state_also_during_a_back_off() {
     let restarts = || site.client.get("pod", &pod)["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap();
     let (before, previous, after) = (restarts(), site.kubectl_logs(&[&pod, "--previous"]).ok(), restarts());
     assert!((before..=after).any(|run| previous == format!("try {}\n", run + 1)), "{before} {after} {previous}");
-    site.client.kubectl(&["delete", "job", "looping"]).ok();
+    site.client.delete("job", "looping");
 }
 
 #[test]

@@ -19,6 +19,8 @@ use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::{Ran, binary};
 
+use crate::job_semantics::wait_for_pods;
+
 /// A namespace, and a directory that its Pods see as `/mnt`.
 struct Site {
     client: Client,
@@ -57,11 +59,9 @@ impl Site {
 
     /// Waits for a Pod of the Job whose JSON contains `text`, and returns its name.
     fn pod(&self, job: &str, text: &str) -> String {
-        eventually(seconds(120), || {
-            let pods = self.client.list("pods", &format!("job-name={job}"));
-            let pod = pods.iter().find(|pod| pod.to_string().contains(text)).ok_or_else(|| format!("{pods:?}"))?;
-            Ok(pod["metadata"]["name"].as_str().unwrap().to_owned())
-        })
+        let matches = |pod: &Value| pod.to_string().contains(text);
+        let pods = wait_for_pods(&self.client, job, seconds(120), |pods| pods.iter().any(matches));
+        pods.into_iter().find(matches).unwrap()["metadata"]["name"].as_str().unwrap().to_owned()
     }
 
     fn job_logs(&self, args: &[&str]) -> Ran {
@@ -70,12 +70,12 @@ impl Site {
 
     /// Deletes a Job, and waits until its Pods are gone too.
     fn delete(&self, job: &str) {
-        self.client.kubectl(&["delete", "job", job]).ok();
+        self.client.delete("job", job);
         self.wait_for_no_pods(job);
     }
 
     fn wait_for_no_pods(&self, job: &str) {
-        until(|| self.client.list("pods", &format!("job-name={job}")), Vec::is_empty);
+        wait_for_pods(&self.client, job, seconds(120), <[_]>::is_empty);
     }
 
     fn kubectl_logs(&self, args: &[&str]) -> Ran {

@@ -63,7 +63,7 @@ fn two_nodes_share_a_directory_once_it_is_mounted() {
     let nested = SmallDisk::mount(&data.join("nested/other disk"), "size=1m");
     fs::write(nested.path().join("file"), "").unwrap();
     admin.kubectl(&["delete", "pods,pvc", "--all"]).ok();
-    wait_for_text(&admin, &["get", "pv", &volume, "-o", "yaml"], "is a mount point");
+    wait_for_text(&admin, &volume, "is a mount point");
     assert!(nested.path().join("file").exists() && data.join("go").exists());
     drop(nested);
     wait_until_deleted(&admin, &volume, &data);
@@ -94,7 +94,7 @@ fn a_missing_disk_never_yields_an_empty_volume() {
     admin.wait_for_event("old", "the volume's data is missing");
     admin.wait_for_event("new", "the disk for local volumes is not mounted");
     admin.wait_for_event("elsewhere", "is on node \"n1\"");
-    wait_for_text(&admin, &["get", "pv", &volume, "-o", "yaml"], "is not mounted");
+    wait_for_text(&admin, &volume, "is not mounted");
     assert!(is_empty(&root));
 
     drop(unmounted);

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tests::cluster::Client;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 /// Waits for a file in the claim, and gives up after three minutes so that a failed test leaves no container behind.
 const UNTIL_RELEASED: &str = "timeout 180 sh -c 'until [ -e /srv/go ]; do sleep 0.2; done'";
@@ -63,11 +63,11 @@ fn run(client: &Client, pod: &Value) -> String {
     output(client, pod["metadata"]["name"].as_str().unwrap())
 }
 
-/// Like [`Client::output`], but with one watch instead of a kubectl process per poll.
+/// Like [`Client::output`], with more time for agents that restart.
 #[track_caller]
 fn output(client: &Client, pod: &str) -> String {
-    let waited = client.kubectl(&["wait", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s", "pod", pod]);
-    if waited.code == Some(0) { client.kubectl(&["logs", pod]).ok() } else { client.output(pod) }
+    client.wait_for("pod", pod, seconds(120), |pod| pod["status"]["phase"] == "Succeeded");
+    client.logs(pod, None).unwrap()
 }
 
 #[track_caller]
@@ -83,18 +83,14 @@ fn volume_of(client: &Client, claim: &str) -> (String, PathBuf) {
     (name, path)
 }
 
-/// Waits until the output of `kubectl ARGS` contains `expected`.
+/// Waits until the PersistentVolume contains `expected`.
 #[track_caller]
-fn wait_for_text(client: &Client, args: &[&str], expected: &str) {
-    eventually(seconds(90), || {
-        let ran = client.kubectl(args);
-        let is_there = ran.stdout.contains(expected) || ran.stderr.contains(expected);
-        if is_there { Ok(()) } else { Err(ran.to_string()) }
-    });
+fn wait_for_text(client: &Client, volume: &str, expected: &str) {
+    client.wait_for("pv", volume, seconds(90), |volume| volume.to_string().contains(expected));
 }
 
 #[track_caller]
 fn wait_until_deleted(client: &Client, volume: &str, data: &Path) {
-    wait_for_text(client, &["get", "pv", volume], "NotFound");
+    client.wait_until_gone("pv", volume, seconds(90));
     assert!(!data.parent().unwrap().exists(), "{} is left", data.display());
 }

@@ -15,7 +15,7 @@ use super::{
 };
 
 fn node(client: &Client) -> String {
-    client.kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]).ok()
+    client.list("nodes", "")[0]["metadata"]["name"].as_str().unwrap().to_owned()
 }
 
 /// Creates a PersistentVolume with these fields in its spec, and the claim `name` for it.
@@ -72,7 +72,7 @@ fn a_claim_keeps_its_data_between_pods_of_different_users() {
     let (volume, data) = volume_of(&client, "data");
     client.kubectl(&["delete", "pods", "--all"]).ok();
     assert_eq!(fs::read_to_string(data.join("db/table")).unwrap(), "one\n");
-    client.kubectl(&["delete", "pvc", "data"]).ok();
+    client.delete("pvc", "data");
     client.create(&claim("data", None, "ReadWriteOnce"));
     assert_eq!(run(&client, &pod("reuser", "data", "ls -A /srv")), "", "a reused name gets a new volume");
     wait_until_deleted(&client, &volume, &data);
@@ -146,7 +146,7 @@ fn static_volumes_are_checked_and_only_local_ones_get_the_fs_group() {
     assert!(!absent.exists());
 
     client.kubectl(&["delete", "pods,pvc", "--all"]).ok();
-    wait_for_text(&client, &["get", "pv", &format!("{}-host", client.namespace)], "Released");
+    wait_for_text(&client, &format!("{}-host", client.namespace), r#""phase":"Released""#);
     assert!(host.join("program").exists());
 }
 

@@ -4,10 +4,12 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use tests::patience::seconds;
 use tests::process::{Ran, binary};
 use tests::team::Team;
 
 use super::{claim, create_all, output, pod, run, volume_of, wait_for_text};
+use crate::job_semantics::wait_for_events;
 
 fn snapshot(args: &[&str]) {
     Ran::run(Command::new(binary("raftsman")).arg("snapshot").args(args)).ok();
@@ -44,16 +46,16 @@ fn an_older_snapshot_neither_deletes_nor_exposes_data() {
     snapshot(&["save", file, "--pki-dir", &format!("{data_dir}/pki"), "--store-endpoints", &store]);
 
     let (deleted, (passed_on, passed_on_data)) = (volume_of(&admin, "deleted").0, volume_of(&admin, "passed-on"));
-    admin.kubectl(&["patch", "pv", &passed_on, "-p", r#"{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}"#]).ok();
+    admin.patch("pv", &passed_on, &json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
     admin.kubectl(&["delete", "pvc", "deleted", "passed-on"]).ok();
-    admin.kubectl(&["delete", "pv", &passed_on]).ok();
+    admin.delete("pv", &passed_on);
     admin.create(&adoption(&passed_on, "heir"));
     create_all(&admin, ["heir", "later"].map(|name| claim(name, None, "ReadWriteOnce")));
     let written = ["pending", "heir", "later"];
     create_all(&admin, written.map(|name| pod(name, name, &format!("echo {name} > /srv/file"))));
     written.into_iter().for_each(|name| drop(output(&admin, name)));
     let (later, later_data) = volume_of(&admin, "later");
-    wait_for_text(&admin, &["get", "pv", &deleted], "NotFound");
+    admin.wait_until_gone("pv", &deleted, seconds(90));
 
     team.kill("a");
     team.kill("n1");
@@ -73,11 +75,11 @@ fn an_older_snapshot_neither_deletes_nor_exposes_data() {
     admin.wait_for_event("deleted", "the volume's data is missing");
     admin.wait_for_event("passed-on", "has since been used by another claim");
     admin.kubectl(&["delete", "pod/passed-on", "pvc/passed-on"]).ok();
-    wait_for_text(&admin, &["get", "pv", &passed_on, "-o", "yaml"], "has since been used by another claim");
+    wait_for_text(&admin, &passed_on, "has since been used by another claim");
     assert_eq!(fs::read_to_string(passed_on_data.join("file")).unwrap(), "heir\n");
 
     let orphan = format!("{} holds the data of claim default/later", later_data.parent().unwrap().display());
-    wait_for_text(&admin, &["events", "--for", "node/n1"], &orphan);
+    wait_for_events(&admin, "involvedObject.kind=Node,involvedObject.name=n1", seconds(90), &orphan);
     create_all(&admin, [adoption(&later, "recovered"), claim("recovered", None, "ReadWriteOnce")]);
     assert_eq!(run(&admin, &pod("recovered", "recovered", "cat /srv/file")), "later\n");
 }

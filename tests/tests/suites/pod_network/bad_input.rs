@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::pod_network::{PodCluster, pod};
 use tests::process::{Ran, binary};
 use tests::team::Setup;
@@ -13,13 +13,12 @@ use super::{condition, network_of};
 /// Waits until the node is Ready and its `NetworkUnavailable` condition and taint agree with `problem`.
 #[track_caller]
 fn wait_for_problem(cluster: &PodCluster, name: &str, problem: Option<&str>) {
-    eventually(seconds(90), || {
-        let node = cluster.admin().get("node", name);
-        let unavailable = condition(&node, "NetworkUnavailable");
+    cluster.admin().wait_for("node", name, seconds(90), |node| {
+        let unavailable = condition(node, "NetworkUnavailable");
         let says = |words| unavailable["status"] == "True" && unavailable["message"].as_str().unwrap().contains(words);
         let holds = problem.map_or(unavailable["status"] == "False", says)
             && node["spec"]["taints"].to_string().contains("network-unavailable") == problem.is_some();
-        if holds && condition(&node, "Ready")["status"] == "True" { Ok(()) } else { Err(node.to_string()) }
+        holds && condition(node, "Ready")["status"] == "True"
     });
 }
 
@@ -71,7 +70,7 @@ fn an_exhausted_subnet_keeps_one_pod_waiting(cluster: &PodCluster) {
     assert_eq!(cluster.on("n1", &flows).stdout, "1\n");
     cluster.apply(&pod("p5", "n1", "exec sleep 600"));
     cluster.admin().wait_for_event("p5", "Pod subnet 10.48.0.0/29 is exhausted");
-    cluster.admin().kubectl(&["delete", "pod", "p1"]).ok();
+    cluster.admin().delete("pod", "p1");
     assert_eq!(cluster.ip("p5"), reused);
     assert_eq!(cluster.on("n1", &flows).stdout, "0\n");
 }
@@ -83,10 +82,7 @@ fn a_second_agent_leaves_the_first_one_alone(cluster: &mut PodCluster) {
         format!("--join {url} --token {token} --node-name twin --image-root '*=/' --data-dir {}", data.display());
     let twin = cluster
         .spawn_on("n1", &format!("exec {} agent {flags} --eviction-hard 'memory.available<1'", program.display()));
-    eventually(seconds(60), || match cluster.admin().kubectl(&["get", "node", "twin"]) {
-        ran if ran.code == Some(0) => Ok(()),
-        ran => Err(ran.to_string()),
-    });
+    cluster.admin().wait_for("node", "twin", seconds(60), |_| true);
     wait_for_problem(cluster, "twin", Some(&cluster.team.data_dir("n1").display().to_string()));
     let refusal = cluster.on("n1", &format!("{} node reset-network --force", program.display())).fails(1);
     assert!(refusal.contains("is running; stop it first"), "{refusal}");
@@ -106,17 +102,14 @@ fn nft_is_missing_and_then_the_range_is_exhausted(cluster: &mut PodCluster) {
     let agent = format!("exec {} agent {flags} --eviction-hard 'memory.available<1'", program.display());
     let hide = "mount -t tmpfs none $(dirname $(readlink -f $(command -v nft)))";
     let without_nft = cluster.spawn_on("n2", &format!("exec unshare --mount sh -c \"{hide} && {agent}\""));
-    eventually(seconds(60), || match cluster.admin().kubectl(&["get", "node", "n2"]) {
-        ran if ran.code == Some(0) => Ok(()),
-        ran => Err(ran.to_string()),
-    });
+    cluster.admin().wait_for("node", "n2", seconds(60), |_| true);
     wait_for_problem(cluster, "n2", Some("nftables"));
     drop(without_nft);
     assert_eq!(network_of(cluster, "n2"), before);
 
     cluster.team.start_as("n2", &["agent"]);
     wait_for_problem(cluster, "n2", Some("the Pod range 10.48.0.0/28 is probably exhausted"));
-    cluster.admin().kubectl(&["delete", "node", "twin"]).ok();
+    cluster.admin().delete("node", "twin");
     assert_eq!(cluster.wait_for_network("n2"), "10.48.0.8/29");
     wait_for_problem(cluster, "n2", None);
 }

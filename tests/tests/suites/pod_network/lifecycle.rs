@@ -76,14 +76,13 @@ fn the_ranges_move_and_the_network_is_turned_off_without_harming_pods() {
 
     // The old Pod keeps its network until it ends, and new ones get the node's.
     cluster.team.start_as("a", &["server", "--pod-network=false"]);
-    eventually(seconds(60), || match cluster.admin().get("node", "n1")["status"]["declaredFeatures"].to_string() {
-        features if features.contains("PodNetwork") => Err(features),
-        _ => Ok(()),
+    cluster.admin().wait_for("node", "n1", seconds(60), |node| {
+        !node["status"]["declaredFeatures"].to_string().contains("PodNetwork")
     });
     assert_eq!(cluster.run(&pod("new", "n1", "exec sleep 600")), cluster.team.host("n1"));
     cluster.team.restart("n1");
     wait_for_output("old", || cluster.exec("new", &ask(&address)));
-    cluster.admin().kubectl(&["delete", "pod", "old"]).ok();
+    cluster.admin().delete("pod", "old");
     wait_until_clean(&cluster, "n1");
     wait_for_network(&cluster, "n1", &before);
 

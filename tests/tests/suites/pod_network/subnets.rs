@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tests::cluster::Client;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::team::Team;
 
 fn node(name: &str, spec: Value) -> Value {
@@ -19,11 +19,11 @@ fn create(client: &Client, names: impl Iterator<Item = String>) {
 /// The subnets by node, once `count` nodes have one. At no time may two have the same.
 #[track_caller]
 fn subnets(client: &Client, count: usize) -> BTreeMap<String, String> {
-    eventually(seconds(60), || {
+    client.wait_for_all("nodes", "", seconds(60), |nodes| {
         let subnet = |node: &Value| {
             Some((node["metadata"]["name"].as_str()?.to_owned(), node["spec"]["podCIDRs"][0].as_str()?.to_owned()))
         };
-        let found: BTreeMap<String, String> = client.list("nodes", "").iter().filter_map(subnet).collect();
+        let found: BTreeMap<String, String> = nodes.iter().filter_map(subnet).collect();
         assert_eq!(found.values().collect::<BTreeSet<_>>().len(), found.len(), "{found:?}");
         if found.len() == count { Ok(found) } else { Err(format!("{found:?}")) }
     })

@@ -31,7 +31,7 @@ fn a_node_is_a_peer_until_its_last_attached_pod_ends(cluster: &mut PodCluster) {
     wait_for_output("right", || cluster.exec("left", &ask(&right)));
     let mentions = format!("(bridge fdb show dev rmvxlan; nft list ruleset) | grep -cwF {}", cluster.team.host("n2"));
     cluster.on("n1", &mentions).ok();
-    cluster.admin().kubectl(&["delete", "pod", "right"]).ok();
+    cluster.admin().delete("pod", "right");
     wait_for_output("0", || cluster.on("n1", &mentions));
 }
 
@@ -56,13 +56,12 @@ fn pods_on_one_port_each_reach_their_own_sidecar(cluster: &PodCluster) {
         let own = files.filter(|file| file.file_name() == std::fs::read_to_string(file.path()).unwrap().trim()).count();
         if own == count { Ok(()) } else { Err(format!("{own} Pods have reached their sidecars")) }
     });
-    eventually(seconds(60), || {
-        let pods = cluster.admin().list("pods", "job-name=sidecars");
+    cluster.admin().wait_for_all("pods", "job-name=sidecars", seconds(60), |pods| {
         let running = pods.iter().filter(|pod| pod["status"]["phase"] == "Running");
         let addresses: BTreeSet<&str> = running.filter_map(|pod| pod["status"]["podIP"].as_str()).collect();
         if addresses.len() == count { Ok(()) } else { Err(format!("{addresses:?}")) }
     });
-    cluster.admin().kubectl(&["delete", "job", "sidecars"]).ok();
+    cluster.admin().delete("job", "sidecars");
     wait_until_clean(cluster, "n1");
 }
 

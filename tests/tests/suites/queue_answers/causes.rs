@@ -47,7 +47,7 @@ pub fn bad_input_is_explained(admin: &Client) {
     explained(&client, "next", ["ExceedsMaxQuota", "cpu", "raise the quota"]);
     let quota = &state()["quotas"][0];
     assert_eq!([&quota["used"], &quota["nominal"]], ["200m", "100m"]);
-    client.kubectl(&["delete", "clusterqueue", "small"]).ok();
+    client.delete("clusterqueue", "small");
     let next = explained(&client, "next", ["Misconfigured", "small", "raftsman queue create"]);
     assert_eq!(next["queue"]["position"], 2);
     let missing = state();

@@ -23,8 +23,9 @@ fn queues_explain_themselves() {
 }
 
 fn namespace(admin: &Client, name: &str) -> Client {
-    admin.kubectl(&["create", "namespace", name]).ok();
-    Client::at(admin.data(), name)
+    let client = Client::at(admin.data(), name);
+    client.create_namespace();
+    client
 }
 
 fn kueue(kind: &str, name: &str, spec: Value) -> Value {

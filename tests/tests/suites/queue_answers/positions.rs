@@ -134,7 +134,7 @@ pub fn earlier_runs_give_an_estimate(admin: &Client) {
     create(&client, &[cluster_queue("history", "any", "100m"), local_queue("q", "history"), short("earlier")]);
     let status = &client.wait_for_job("earlier", "Complete", seconds(120))["status"];
     let took = unix(&status["completionTime"]) - unix(&status["startTime"]);
-    client.kubectl(&["delete", "job", "earlier"]).ok();
+    client.delete("job", "earlier");
     create(
         &client,
         &[job("holder", "q", "100m", json!({"activeDeadlineSeconds": 7200})), short("first"), short("second")],

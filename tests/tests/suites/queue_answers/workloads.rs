@@ -25,7 +25,7 @@ pub fn queued_jobs_have_workloads(admin: &Client) {
     assert_eq!(rows[0], ["NAME", "QUEUE", "RESERVED", "IN", "ADMITTED", "FINISHED", "AGE"]);
     assert_eq!((rows.len(), &rows[1][..4]), (3, &[&name, "q", "workloads", "True"][..]), "{table}");
     has(&client.kubectl(&["describe", "workload", &name]).ok(), "QuotaReserved");
-    let old = client.get("workloads.v1beta1.kueue.x-k8s.io", &name);
+    let old = parse(&client.kubectl(&["get", "workloads.v1beta1.kueue.x-k8s.io", &name, "-o=json"]).ok());
     assert_eq!(old["apiVersion"], "kueue.x-k8s.io/v1beta1");
     assert_eq!(old["status"]["admission"]["podSetAssignments"][0]["resourceUsage"]["cpu"], "100m");
     let names = |query: &str| each(&parse(&get(&client, query))["items"], "/metadata/name");
@@ -47,7 +47,7 @@ pub fn queued_jobs_have_workloads(admin: &Client) {
 }
 
 fn get(client: &Client, query: &str) -> String {
-    client.kubectl(&["get", "--raw", &format!("{PATH}?{query}")]).ok()
+    client.get_raw(&format!("{PATH}?{query}")).unwrap()
 }
 
 fn only_active_can_be_changed(client: &Client, name: &str) {
@@ -63,7 +63,7 @@ fn only_active_can_be_changed(client: &Client, name: &str) {
     let wait = ["wait", "--for=condition=Admitted", "--timeout=120s", "kwl", "-l"];
     let second = format!("kueue.x-k8s.io/job-uid={}", client.get("job", "c")["metadata"]["uid"].as_str().unwrap());
     client.kubectl(&[&wait[..], &[&second]].concat()).ok();
-    client.kubectl(&["delete", "job", "a"]).ok();
+    client.delete("job", "a");
 
     let query = format!("watch=true&timeoutSeconds=1&resourceVersion={version}&fieldSelector=metadata.name%3D{name}");
     let events = tests::patience::eventually(seconds(120), || {

@@ -5,10 +5,10 @@
 use serde_json::{Value, json};
 use tests::cluster::Client;
 use tests::dice::rounds;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::simulated;
 
-use super::{create_queue, job_of, pod_quota, pods, queued, wait_complete, wait_held, wait_ready, wait_until};
+use super::{create_queue, pod_quota, pods, queued, wait_complete, wait_held, wait_ready, wait_until};
 
 fn gang(name: &str, simulate: &str, parallelism: usize, completions: usize) -> Value {
     let spec = json!({
@@ -28,7 +28,7 @@ pub fn the_last_pods_start(client: &Client) {
     for (pod, phase) in pods(client, "four").iter().zip(["Succeeded", "Failed"]) {
         let (name, patch) = (pod["metadata"]["name"].as_str().unwrap(), json!({"status": {"phase": phase}}));
         assert_eq!(pod["spec"]["gang"]["minCount"], 4);
-        client.kubectl(&["patch", "pod", name, "--subresource=status", "-p", &patch.to_string()]).ok();
+        client.patch("pod", &format!("{name}/status"), &patch);
     }
     wait_until(client, "four", |status| status["succeeded"] == 1 && status["failed"] == 1 && status["ready"] == 3);
     assert_eq!(wait_complete(client, "waves")["status"]["failed"], Value::Null);
@@ -56,7 +56,7 @@ pub fn large_gangs_do_not_split_a_resource_quota(client: &Client) {
 /// The second gang starts when the first is gone.
 fn compete(client: &Client, size: usize, is_queued: bool) {
     let winner = start_both(client, size, is_queued);
-    client.kubectl(&["delete", "job", winner]).ok();
+    client.delete("job", winner);
     let second = wait_until(client, other(winner), |status| status["active"] == size);
     assert_eq!(second["status"]["failed"], Value::Null);
 }
@@ -80,9 +80,10 @@ fn start_both(client: &Client, size: usize, is_queued: bool) -> &'static str {
     }
     client.create(&simulated::job("signal", "", json!({})));
     let is_refused = |status: &Value| status["waiting"]["reason"] == "FailedCreate" && status["active"].is_null();
-    let winner = eventually(seconds(120), || {
-        let statuses = ["a", "b"].map(|name| job_of(client, name)["status"].take());
-        let winner = (0..2).find(|at| statuses[*at]["active"] == size && is_refused(&statuses[1 - at]));
+    let winner = client.wait_for_all("jobs", "", seconds(120), |jobs| {
+        let job = |name: &str| jobs.iter().find(|job| job["metadata"]["name"] == name).unwrap_or(&Value::Null);
+        let statuses = ["a", "b"].map(|name| &job(name)["status"]);
+        let winner = (0..2).find(|at| statuses[*at]["active"] == size && is_refused(statuses[1 - at]));
         winner.map(|at| ["a", "b"][at]).ok_or(format!("{statuses:?}"))
     });
     if is_queued {

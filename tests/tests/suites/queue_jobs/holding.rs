@@ -68,7 +68,7 @@ fn deadlines_start_at_admission(client: &Client) {
         wait_held(client, name, "WaitingForQuota");
         assert_eq!(client.get("job", name)["status"]["startTime"], Value::Null);
     }
-    client.kubectl(&["delete", "job", "first"]).ok();
+    client.delete("job", "first");
     for name in ["active", "limited"] {
         let status =
             wait_until(client, name, |status| condition(status, "Failed")["status"] == "True")["status"].take();
@@ -104,7 +104,7 @@ fn a_suspended_or_failed_job_returns_its_quota(client: &Client) {
     wait_ready(client, "b", 1);
     client.raftsman(&["job", "resume", "a"]).ok();
     wait_held(client, "a", "WaitingForQuota");
-    client.kubectl(&["patch", "job", "b", "-p", r#"{"spec":{"activeDeadlineSeconds":1}}"#]).ok();
+    client.patch("job", "b", &json!({"spec": {"activeDeadlineSeconds": 1}}));
     assert_eq!(wait_ready(client, "a", 1)["status"]["failed"], Value::Null, "it has kept its place before c");
     client.raftsman(&["job", "retry", "b"]).ok();
     wait_held(client, "b-r1", "WaitingForQuota");
@@ -170,6 +170,6 @@ fn a_resource_quota_slows_a_job_down(client: &Client) {
         ran if ran.stdout.contains("exceeded quota") => Ok(()),
         ran => Err(ran.to_string()),
     });
-    client.kubectl(&["delete", "job", "wide"]).ok();
+    client.delete("job", "wide");
     wait_complete(client, "next");
 }

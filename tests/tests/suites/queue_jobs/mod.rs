@@ -9,14 +9,9 @@ mod order;
 mod retries;
 mod stopping;
 
-use client::api::proto::batch_v1::Job;
-use client::api::proto::core_v1::Pod;
-use client::api::proto::json::{self, Json};
-use client::{Config, ListOptions, Resource};
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
-use tests::store_client::block_on;
+use tests::patience::seconds;
 
 const QUEUE_LABEL: &str = "kueue.x-k8s.io/queue-name";
 
@@ -28,7 +23,7 @@ fn run_cases(cluster: &Cluster, cases: &[(&str, Case)]) {
         for (name, case) in cases {
             let client = Client::at(&cluster.data(), name);
             let run = move || {
-                client.kubectl_anywhere(&["create", "namespace", name]).ok();
+                client.create_namespace();
                 case(&client);
             };
             std::thread::Builder::new().name((*name).to_owned()).spawn_scoped(scope, run).unwrap();
@@ -55,29 +50,14 @@ fn pod_quota(client: &Client, pods: usize) {
     client.kubectl(&["create", "quota", "pods", &format!("--hard=pods={pods}")]).ok();
 }
 
-/// Polling with kubectl would cost more CPU time than the cluster does.
-fn list<K: Resource + Json>(client: &Client, label_selector: String, field_selector: String) -> Vec<Value> {
-    let config = Config::from_kubeconfig(client.kubeconfig()).unwrap();
-    let options = ListOptions { namespace: client.namespace.clone(), label_selector, field_selector };
-    let items = block_on(async { client::Client::connect(&config)?.list::<K>(options).await }).unwrap().items;
-    items.iter().map(|item| serde_json::from_str(&json::to_string(item)).unwrap()).collect()
-}
-
 fn pods(client: &Client, job: &str) -> Vec<Value> {
-    list::<Pod>(client, format!("job-name={job}"), String::new())
-}
-
-fn job_of(client: &Client, name: &str) -> Value {
-    list::<Job>(client, String::new(), format!("metadata.name={name}")).pop().unwrap_or_default()
+    client.list("pods", &format!("job-name={job}"))
 }
 
 /// Waits until the Job satisfies `holds`, and returns it.
 #[track_caller]
 fn wait_until(client: &Client, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    eventually(seconds(120), || match job_of(client, name) {
-        job if holds(&job["status"]) => Ok(job),
-        job => Err(format!("job {name}: {}", job["status"])),
-    })
+    client.wait_for("job", name, seconds(120), |job| holds(&job["status"]))
 }
 
 #[track_caller]

@@ -59,7 +59,7 @@ fn a_forbidden_class_does_not_preempt(client: &Client) {
     client.create(&urgent(client, "forbidden"));
     wait_held(client, "forbidden", "WaitingForQuota");
     assert_eq!(client.get("job", "low")["status"]["queue"]["evictions"], Value::Null);
-    client.kubectl(&["delete", "resourcequota", "high"]).ok();
+    client.delete("resourcequota", "high");
     wait_complete(client, "forbidden");
 }
 
@@ -70,9 +70,9 @@ fn running_jobs_count_towards_a_first_quota(client: &Client) {
     client.create(&running);
     wait_ready(client, "running", 1);
     client.raftsman(&["queue", "update", "capacity", "--cpu", "1"]).ok();
-    eventually(seconds(120), || match client.get("clusterqueue", "capacity")["status"]["flavorsUsage"][0].take() {
-        usage if usage["name"] == "default-flavor" && usage["resources"][0]["total"] == "1" => Ok(()),
-        usage => Err(usage.to_string()),
+    client.wait_for("clusterqueue", "capacity", seconds(120), |queue| {
+        let usage = &queue["status"]["flavorsUsage"][0];
+        usage["name"] == "default-flavor" && usage["resources"][0]["total"] == "1"
     });
 }
 
@@ -98,6 +98,6 @@ fn other_flavors_end_the_wait_for_nodes(client: &Client) {
         }
     });
     wait_complete(client, "moved");
-    client.kubectl(&["patch", "resourceflavor", "typo", "--type=merge", "-p", r#"{"spec":{"nodeLabels":null}}"#]).ok();
+    client.patch("resourceflavor", "typo", &json!({"spec": {"nodeLabels": null}}));
     wait_complete(client, "stays");
 }

@@ -29,9 +29,9 @@ fn urgent(name: &str) -> Value {
 fn wait_for_line(client: &Client, job: &str, line: &str) -> String {
     eventually(seconds(120), || {
         let pod = pods(client, job).pop().ok_or("no Pod")?["metadata"]["name"].as_str().unwrap().to_owned();
-        match client.kubectl(&["logs", &pod]) {
-            ran if ran.stdout.contains(line) => Ok(pod),
-            ran => Err(ran.to_string()),
+        match client.logs(&pod, None)? {
+            log if log.contains(line) => Ok(pod),
+            log => Err(log),
         }
     })
 }
@@ -57,7 +57,7 @@ fn deleted(client: &Client) {
     let pod = wait_for_line(client, "first", "running");
     wait_held(client, "second", "WaitingForQuota");
     assert!(client.kubectl(&["get", "job", "second"]).ok().contains(" Queued "));
-    client.kubectl(&["delete", "job", "first", "--wait=false"]).ok();
+    client.start_delete("job", "first");
     wait_for_line(client, "first", "stopping");
     expect_waiting(client, "second");
     finish(client, &pod);
@@ -80,14 +80,13 @@ fn preempted(client: &Client) {
     assert_eq!(pods(client, "dependent"), Vec::<Value>::new());
     finish(client, &wait_for_line(client, "low", "running"));
     wait_complete(client, "dependent");
-    eventually(seconds(60), || match client.kubectl(&["events", "--for", "job/low"]).ok() {
-        events if ["QuotaReserved", "Admitted", "Preempted"].iter().all(|reason| events.contains(reason)) => Ok(()),
-        events => Err(events),
-    });
+    for reason in ["QuotaReserved", "Admitted", "Preempted"] {
+        client.wait_for_event_of("Job", "low", reason);
+    }
 }
 
 fn preempted_by_the_scheduler(client: &Client) {
-    let memory = client.kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].status.allocatable.memory}"]).ok();
+    let memory = client.list("nodes", "")[0]["status"]["allocatable"]["memory"].take();
     let mut jobs = [job("low", SLOW, r#""podReplacementPolicy": "Failed""#), urgent("high")];
     jobs.iter_mut().for_each(|job| *resources(job) = json!({"requests": {"memory": memory}}));
     client.create(&jobs[0]);
@@ -98,5 +97,5 @@ fn preempted_by_the_scheduler(client: &Client) {
     let low = wait_until(client, "low", |status| status["failed"] == 1 || status["succeeded"] == 1);
     assert_eq!(low["status"]["succeeded"], Value::Null);
     wait_complete(client, "high");
-    client.kubectl(&["delete", "job", "low", "--wait=false"]).ok();
+    client.start_delete("job", "low");
 }

@@ -30,11 +30,11 @@ pub fn missing_and_shrunk_queues_lose_nothing(client: &Client) {
 
     patch(client, "clusterqueue", "later", cluster_queue("later", "unknown", "1", json!({}))["spec"].clone());
     wait_reason(client, "second", "QuotaReserved", "ExceedsMaxQuota");
-    client.kubectl(&["delete", "clusterqueue", "later"]).ok();
+    client.delete("clusterqueue", "later");
     has(&wait_reason(client, "second", "QuotaReserved", "Misconfigured"), "ClusterQueue later");
     client.create(&cluster_queue("later", "unknown", "3", json!({})));
     wait_reason(client, "second", "QuotaReserved", "WaitingForQuota");
     wait_running(client, &["first"]);
-    client.kubectl(&["delete", "job", "first"]).ok();
+    client.delete("job", "first");
     wait_running(client, &["second"]);
 }

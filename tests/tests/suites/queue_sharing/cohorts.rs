@@ -8,8 +8,8 @@ use super::{create, create_queue, has, job, running, wait_for, wait_reason, wait
 /// Waits until so many Jobs of the teams `a` and `b` run, none of which is in `gone`.
 #[track_caller]
 fn wait_shares(client: &Client, expected: [usize; 2], gone: &[String]) -> Vec<String> {
-    eventually(seconds(120), || {
-        let running = running(client);
+    client.wait_for_all("jobs", "kueue.x-k8s.io/queue-name", seconds(120), |jobs| {
+        let running = running(jobs);
         let shares = ['a', 'b'].map(|team| running.iter().filter(|name| name.starts_with(team)).count());
         let is_new = running.iter().all(|name| !gone.contains(name));
         if shares == expected && is_new { Ok(running) } else { Err(format!("{running:?}")) }
@@ -17,8 +17,7 @@ fn wait_shares(client: &Client, expected: [usize; 2], gone: &[String]) -> Vec<St
 }
 
 fn delete(client: &Client, jobs: &[String]) {
-    let names = jobs.iter().map(String::as_str);
-    client.kubectl(&Vec::from_iter(["delete", "--wait=false", "jobs"].into_iter().chain(names))).ok();
+    jobs.iter().for_each(|job| client.start_delete("job", job));
 }
 
 pub fn weights_divide_the_cluster(client: &Client) {
@@ -66,10 +65,10 @@ pub fn idle_quota_is_lent_and_comes_back(client: &Client) {
 
     client.create(&job("patient", "patient", "1"));
     wait_reason(client, "patient", "QuotaReserved", "WaitingForQuota");
-    client.kubectl(&["delete", "job", "busy1"]).ok();
+    client.delete("job", "busy1");
     wait_running(client, &["busy2", "firm", "patient"]);
     eventually(seconds(120), || {
-        let metrics = Exposition::parse(&client.kubectl_anywhere(&["get", "--raw", "/metrics"]).ok());
+        let metrics = Exposition::parse(&client.get_raw("/metrics").unwrap());
         assert_eq!(metrics.faults, Vec::<String>::new());
         let values = [
             metrics.value("kueue_pending_workloads", r#"cluster_queue="busy""#),

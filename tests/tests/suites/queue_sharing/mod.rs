@@ -9,7 +9,7 @@ mod preemption;
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 type Case = fn(&Client);
 
@@ -30,8 +30,9 @@ fn queues_divide_their_quota() {
     admin.create(&kueue("ResourceFlavor", "any", json!({})));
     for (namespace, case) in cases {
         println!("case: {namespace}");
-        admin.kubectl(&["create", "namespace", namespace]).ok();
-        case(&Client::at(admin.data(), namespace));
+        let client = Client::at(admin.data(), namespace);
+        client.create_namespace();
+        case(&client);
     }
 }
 
@@ -52,10 +53,9 @@ fn cluster_queue(name: &str, flavor: &str, cpu: &str, mut spec: Value) -> Value 
 /// Creates that, and a LocalQueue of the same name.
 fn create_queue(client: &Client, name: &str, flavor: &str, cpu: &str, spec: Value) {
     create(client, [cluster_queue(name, flavor, cpu, spec), kueue("LocalQueue", name, json!({"clusterQueue": name}))]);
-    eventually(seconds(120), || {
-        let status = client.get("localqueue", name)["status"].clone();
-        let reason = &status["conditions"][0]["reason"];
-        if reason.is_string() && reason != "ClusterQueueDoesNotExist" { Ok(()) } else { Err(status.to_string()) }
+    client.wait_for("localqueue", name, seconds(120), |queue| {
+        let reason = &queue["status"]["conditions"][0]["reason"];
+        reason.is_string() && reason != "ClusterQueueDoesNotExist"
     });
 }
 
@@ -73,20 +73,19 @@ fn create(client: &Client, items: impl IntoIterator<Item = Value>) {
 }
 
 fn patch(client: &Client, kind: &str, name: &str, spec: Value) {
-    client.kubectl(&["patch", kind, name, "--type=merge", "-p", &json!({"spec": spec}).to_string()]).ok();
+    client.patch(kind, name, &json!({"spec": spec}));
 }
 
 /// The Jobs that hold quota and have a ready Pod, by name.
-fn running(client: &Client) -> Vec<String> {
+fn running(jobs: &[Value]) -> Vec<String> {
     let is_running = |job: &&Value| job["status"]["queue"]["admission"].is_object() && job["status"]["ready"] == 1;
-    let jobs = client.list("jobs", "kueue.x-k8s.io/queue-name");
     jobs.iter().filter(is_running).map(|job| job["metadata"]["name"].as_str().unwrap().to_owned()).collect()
 }
 
 #[track_caller]
 fn wait_running(client: &Client, expected: &[&str]) {
-    eventually(seconds(120), || {
-        let running = running(client);
+    client.wait_for_all("jobs", "kueue.x-k8s.io/queue-name", seconds(120), |jobs| {
+        let running = running(jobs);
         if running == expected { Ok(()) } else { Err(format!("{running:?} run instead of {expected:?}")) }
     });
 }
@@ -95,21 +94,18 @@ fn wait_running(client: &Client, expected: &[&str]) {
 #[track_caller]
 fn wait_for(client: &Client, kind: &str, name: &str, pointer: &str, expected: impl Into<Value>) -> Value {
     let expected = expected.into();
-    eventually(seconds(120), || {
-        let object = client.get(kind, name);
-        if object.pointer(pointer) == Some(&expected) { Ok(object) } else { Err(format!("{pointer} of {object:#}")) }
-    })
+    client.wait_for(kind, name, seconds(120), |object| object.pointer(pointer) == Some(&expected))
 }
 
 /// Waits until a Job's condition has this reason, and returns its message.
 #[track_caller]
 fn wait_reason(client: &Client, job: &str, condition: &str, reason: &str) -> String {
-    eventually(seconds(120), || {
-        let status = client.get("job", job)["status"].clone();
-        let mut conditions = status["conditions"].as_array().into_iter().flatten();
-        let found = conditions.find(|it| it["type"] == condition && it["reason"] == reason);
-        found.map(|it| it["message"].as_str().unwrap().to_owned()).ok_or_else(|| format!("{job}: {status:#}"))
-    })
+    let message = |job: &Value| {
+        let mut conditions = job["status"]["conditions"].as_array()?.iter();
+        let found = conditions.find(|it| it["type"] == condition && it["reason"] == reason)?;
+        Some(found["message"].as_str().unwrap().to_owned())
+    };
+    message(&client.wait_for("job", job, seconds(120), |job| message(job).is_some())).unwrap()
 }
 
 #[track_caller]

@@ -29,10 +29,10 @@ pub fn bare_pods_wait_for_quota(client: &Client) {
     last["metadata"]["labels"]["kueue.x-k8s.io/max-exec-time-seconds"] = json!("5000");
     create(client, [job("between", "mixed", "1"), last]);
     wait_for(client, "localqueue", "mixed", "/status/pendingWorkloads", 3);
-    client.kubectl(&["delete", "pod", "first"]).ok();
+    client.delete("pod", "first");
     wait_running(client, &["between"]);
     assert_eq!(client.get("pod", "last")["spec"]["schedulingGates"], json!([{"name": "kueue.x-k8s.io/admission"}]));
-    client.kubectl(&["delete", "job", "between"]).ok();
+    client.delete("job", "between");
     let last = wait_for(client, "pod", "last", "/status/phase", "Running");
     assert_eq!(last["spec"]["activeDeadlineSeconds"], 5000);
 

@@ -1,8 +1,9 @@
 use serde_json::json;
 use tests::cluster::Client;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 use super::{create, create_queue, job, patch, wait_for, wait_reason, wait_running};
+use crate::job_semantics::wait_for_pods;
 
 pub fn only_a_class_preempts(client: &Client) {
     let class = json!({
@@ -40,10 +41,7 @@ pub fn draining_evicts_jobs_and_orphaned_pods(client: &Client) {
 
     patch(client, "clusterqueue", "drained", json!({"stopPolicy": "HoldAndDrain"}));
     wait_reason(client, "kept", "Evicted", "ClusterQueueStopped");
-    eventually(seconds(120), || {
-        let pods = client.list("pods", "job-name=orphaning");
-        if pods.is_empty() { Ok(()) } else { Err(json!(pods).to_string()) }
-    });
+    wait_for_pods(client, "orphaning", seconds(120), <[_]>::is_empty);
     wait_for(client, "clusterqueue", "drained", "/status/admittedWorkloads", 0);
     for kind in ["clusterqueue", "localqueue"] {
         patch(client, kind, "drained", json!({"stopPolicy": "None"}));

@@ -68,12 +68,12 @@ fn an_ephemeral_container_has_the_limit_of_its_pod() {
     client
         .kubectl(&["debug", "target", "--image=any", "-c", "look", "--profile=baseline", "--", "sh", "-c", script])
         .ok();
-    let limit = eventually(seconds(120), || match kubectl(&client, "logs target -c look") {
-        logs if logs.stdout.ends_with('\n') => Ok(logs.stdout),
-        logs => Err(logs.stderr),
+    let limit = eventually(seconds(120), || match client.logs("target", Some("look"))? {
+        log if log.ends_with('\n') => Ok(log),
+        log => Err(log),
     });
     assert_eq!(limit, "67108864\n");
-    kubectl(&client, "delete pod target --wait=false").ok();
+    client.start_delete("pod", "target");
 }
 
 pub fn invalid_ranges_are_rejected(client: &Client) {

@@ -11,7 +11,7 @@ mod servers;
 use serde_json::{Value, json};
 use tests::cluster::Client;
 use tests::members::Members;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::process::Ran;
 use tests::simulated;
 
@@ -39,7 +39,7 @@ fn server() -> Members {
 
 fn namespace(members: &Members, name: &str) -> Client {
     let client = members.admin(0, name);
-    kubectl(&client, &format!("create namespace {name}")).ok();
+    client.create_namespace();
     client
 }
 
@@ -82,8 +82,5 @@ fn has(text: &str, parts: &[&str]) {
 
 #[track_caller]
 fn wait_for_usage(client: &Client, name: &str, expected: &Value) {
-    eventually(seconds(120), || match client.get("quota", name)["status"]["used"].take() {
-        used if used == *expected => Ok(()),
-        used => Err(format!("{used} is used instead of {expected}")),
-    });
+    client.wait_for("quota", name, seconds(120), |quota| quota["status"]["used"] == *expected);
 }

@@ -142,5 +142,5 @@ pub fn tenants_only_read_limits(client: &Client) {
     ] {
         has(&kubectl(client, &format!("--as=tenant {line}")).fails(1), &[r#"User "tenant" cannot"#]);
     }
-    assert_eq!(client.list("quota,limits", "").len(), 2);
+    assert_eq!(client.list("quota", "").len() + client.list("limits", "").len(), 2);
 }

@@ -91,6 +91,7 @@ fn roles_and_bindings_go_with_their_owner_and_their_namespace() {
         admin.create(&json!({"apiVersion": api_version, "kind": "RoleBinding", "metadata": metadata, "roleRef": role}));
     }
     sh(&admin, "k delete clusterrole $NS").ok();
-    until(&admin, "k get rolebindings -o name", "rolebinding.rbac.authorization.k8s.io/kept");
+    admin.wait_until_gone("rolebinding", "system:owned", seconds(60));
+    assert_eq!(sh(&admin, "k get rolebindings -o name").ok(), "rolebinding.rbac.authorization.k8s.io/kept\n");
     assert_eq!(sh(&admin, "k delete namespace $NS --timeout 60s >&2; k get roles,rolebindings -o name").ok(), "");
 }

@@ -7,7 +7,7 @@ use proto::rbac_v1::{RoleBinding, RoleRef, Subject};
 use serde_json::json;
 use tests::cluster::{Client, Daemon};
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::process::free_port;
 
 use super::{User, assert_has, refused, sh};
@@ -37,9 +37,7 @@ fn default_roles_appear_at_version_2_and_are_repaired_at_each_start() {
 
     members.kill(0);
     members.restart(0);
-    eventually(seconds(60), || {
-        sh(&admin, "k get clusterrole edit").code.filter(|code| *code == 0).ok_or("none".into())
-    });
+    admin.wait_for("clusterrole", "edit", seconds(60), |_| true);
     let custom = json!({"verbs": ["get"], "nonResourceURLs": ["/custom"]});
     let kept = json!({"metadata": {"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}, "subjects": null});
     let damage = format!(

@@ -48,7 +48,8 @@ impl Drop for Open {
 
 fn run_pod(admin: &Client) {
     let run = "k run p --image any --restart Never --command -- sh -c 'while :; do echo tick; sleep 0.5; done'";
-    sh(admin, &format!("{run}; k wait pod/p --for condition=Ready --timeout 60s")).ok();
+    sh(admin, run).ok();
+    admin.wait_for_condition("pod", "p", "Ready", seconds(60));
 }
 
 fn kubectl(client: &Client, line: &str) -> Command {

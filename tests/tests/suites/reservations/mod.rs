@@ -18,8 +18,7 @@ struct Site {
 impl Site {
     fn of(cluster: &Cluster) -> Site {
         let client = cluster.client();
-        let quarter_millis = eventually(seconds(60), || {
-            let nodes = client.list("nodes", "kubernetes.io/hostname");
+        let quarter_millis = client.wait_for_all("nodes", "kubernetes.io/hostname", seconds(60), |nodes| {
             let cpus: Vec<_> = nodes.iter().filter_map(|node| node["status"]["allocatable"]["cpu"].as_str()).collect();
             let [cpu, _] = cpus[..] else { return Err(format!("{nodes:?}")) };
             Ok(cpu.strip_suffix('m').map_or_else(|| cpu.parse::<u64>().unwrap() * 1000, |it| it.parse().unwrap()) / 4)
@@ -53,30 +52,19 @@ impl Site {
 
     #[track_caller]
     fn node_of(&self, name: &str) -> String {
-        eventually(seconds(120), || {
-            let pod = self.client.get("pod", name);
-            pod["spec"]["nodeName"].as_str().map(str::to_owned).ok_or_else(|| pod["status"].to_string())
-        })
+        let pod = self.client.wait_for("pod", name, seconds(120), |pod| pod["spec"]["nodeName"].is_string());
+        pod["spec"]["nodeName"].as_str().unwrap().to_owned()
     }
 
     /// Waits until the Pod's message contains the text. Returns the message and the nominated node.
     #[track_caller]
     fn told(&self, name: &str, text: &str) -> (String, String) {
-        eventually(seconds(120), || {
-            let pod = self.client.get("pod", name);
+        let message = |pod: &Value| pod["status"]["conditions"][0]["message"].as_str().unwrap_or_default().to_owned();
+        let pod = self.client.wait_for("pod", name, seconds(120), |pod| {
             assert!(pod["spec"]["nodeName"].is_null(), "{name} was bound");
-            let message = pod["status"]["conditions"][0]["message"].as_str().unwrap_or_default();
-            let nominated = pod["status"]["nominatedNodeName"].as_str().unwrap_or_default();
-            if message.contains(text) {
-                Ok((message.to_owned(), nominated.to_owned()))
-            } else {
-                Err(message.to_owned())
-            }
-        })
-    }
-
-    fn delete(&self, what: &[&str]) {
-        self.client.kubectl(&[&["delete"], what].concat()).ok();
+            message(pod).contains(text)
+        });
+        (message(&pod), pod["status"]["nominatedNodeName"].as_str().unwrap_or_default().to_owned())
     }
 }
 
@@ -127,9 +115,8 @@ fn a_reservation_admits_only_backfill_and_survives_a_restart_and_a_cordon() {
     site.client.wait_for_job("short", "Complete", seconds(120));
 
     site.job("huge", site.template(5, "0s", json!({})), json!({}));
-    eventually(seconds(120), || match site.client.get("job", "huge")["status"]["waiting"]["message"].as_str() {
-        Some(message) if message.contains("It would not fit even if the nodes were empty.") => Ok(()),
-        other => Err(format!("{other:?}")),
+    site.client.wait_for("job", "huge", seconds(120), |job| {
+        job["status"]["waiting"]["message"].to_string().contains("It would not fit even if the nodes were empty.")
     });
 
     // The new leader has made a pass when it has placed `urgent`.
@@ -144,7 +131,7 @@ fn a_reservation_admits_only_backfill_and_survives_a_restart_and_a_cordon() {
     let (message, nominated) = site.told("big", &format!("Reserved node {second};"));
     assert!(message.ends_with("expected to start when running Pods end."), "{message}");
     assert_eq!(nominated, second);
-    site.delete(&["pod", "service"]);
+    site.client.delete("pod", "service");
     assert_eq!(site.node_of("big"), second);
     assert!(site.client.get("pod", "big")["status"]["nominatedNodeName"].is_null());
 }
@@ -167,10 +154,7 @@ fn a_reservation_yields_to_a_driver_and_still_beats_a_stream_of_small_pods() {
     for (name, run) in [("stream1", "2s"), ("stream2", "3s")] {
         site.job(name, site.template(1, run, on(&node)), json!({"parallelism": 3, "completions": 100_000}));
     }
-    eventually(seconds(120), || match site.client.get("job", "stream2")["status"]["succeeded"].as_u64() {
-        Some(_) => Ok(()),
-        None => Err("the streams have not started".to_owned()),
-    });
-    site.delete(&["pod", "driver"]);
+    site.client.wait_for("job", "stream2", seconds(120), |job| job["status"]["succeeded"].is_u64());
+    site.client.delete("pod", "driver");
     assert_eq!(site.node_of("big"), node);
 }

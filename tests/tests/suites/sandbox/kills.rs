@@ -64,7 +64,7 @@ fn a_killed_agent_uses_no_address_twice_and_leaves_nothing() {
         let before = begun_pods();
         eventually(seconds(120), || match begun_pods() {
             now if now > before || now == pods => Ok(()),
-            _ => Err(admin.kubectl(&["get", "jobs,pods"]).stdout + &cluster.team.log("n1")),
+            _ => Err(format!("{:?}\n{}", admin.try_list("jobs", ""), cluster.team.log("n1"))),
         });
         std::thread::sleep(dice.millis(0..20 * at_once as u64));
         cluster.team.kill("n1");

@@ -30,7 +30,7 @@ fn init_and_main_containers_share_namespaces(cluster: &PodCluster) {
     steps["spec"]["initContainers"] = json!([container("init", &format!("{NAMESPACES}; ipcmk -M 4711 > /dev/null"))]);
     steps["spec"]["securityContext"] = json!({"sysctls": [{"name": "net.ipv4.tcp_keepalive_time", "value": "77"}]});
     cluster.apply(&steps);
-    let (main, init) = (cluster.finish("steps"), cluster.admin().kubectl(&["logs", "steps", "-c", "init"]).ok());
+    let (main, init) = (cluster.finish("steps"), cluster.admin().logs("steps", Some("init")).unwrap());
     // The address outlasts the sandbox.
     wait_until_clean(cluster, "n1");
     let ended = cluster.admin().get("pod", "steps");
@@ -55,10 +55,7 @@ fn a_failed_sandbox_is_reported_and_blocks_nobody(cluster: &PodCluster) {
     let admin = cluster.admin();
     admin.wait_for_event("broken", "FailedCreatePodSandBox");
     assert!(admin.events("broken").contains("net/ipv4/no_such_setting"), "{}", admin.events("broken"));
-    let waiting = eventually(seconds(60), || match admin.get("pod", "broken") {
-        pod if pod["status"]["containerStatuses"].is_array() => Ok(pod),
-        pod => Err(pod.to_string()),
-    });
+    let waiting = admin.wait_for("pod", "broken", seconds(60), |pod| pod["status"]["containerStatuses"].is_array());
     assert_eq!(condition(&waiting, "PodReadyToStartContainers"), "False");
     assert_eq!(waiting["status"]["containerStatuses"][0]["state"]["waiting"]["reason"], "ContainerCreating");
 }
@@ -76,7 +73,7 @@ fn probes_hooks_and_sessions_reach_the_pod(cluster: &PodCluster) {
     sidecar["restartPolicy"] = json!("Always");
     web["spec"]["initContainers"] = json!([sidecar]);
     let ip = cluster.run(&web);
-    admin.kubectl(&["wait", "--for=condition=Ready", "pod/web", "--timeout=120s"]).ok();
+    admin.wait_for_condition("pod", "web", "Ready", seconds(120));
     assert_eq!(condition(&admin.get("pod", "web"), "PodReadyToStartContainers"), "True");
     assert_eq!(cluster.exec("web", "hostname -I").ok().trim(), ip);
 
@@ -97,19 +94,19 @@ fn probes_hooks_and_sessions_reach_the_pod(cluster: &PodCluster) {
 
     let script = "curl -sf 127.0.0.1:9090/hostname";
     admin.kubectl(&["debug", "web", "--image=busybox", "-c", "debug", "--", "sh", "-c", script]).ok();
-    eventually(seconds(60), || match admin.kubectl(&["logs", "web", "-c", "debug"]) {
-        ran if ran.stdout == "web\n" => Ok(()),
-        ran => Err(ran.to_string()),
+    eventually(seconds(60), || match admin.logs("web", Some("debug"))? {
+        log if log == "web\n" => Ok(()),
+        log => Err(log),
     });
 
     // The finalizer keeps the log.
     admin.kubectl(&["patch", "pod", "web", "-p", r#"{"metadata": {"finalizers": ["example.com/keep"]}}"#]).ok();
     admin.kubectl(&["delete", "pod", "web", "--grace-period=20", "--wait=false"]).ok();
-    eventually(seconds(60), || match admin.kubectl(&["logs", "web", "-c", "main"]).ok() {
+    eventually(seconds(60), || match admin.logs("web", Some("main"))? {
         log if log.contains("GET /pre-stop") => Ok(()),
         log => Err(log),
     });
-    admin.kubectl(&["patch", "pod", "web", "--type=merge", "-p", r#"{"metadata": {"finalizers": null}}"#]).ok();
+    admin.patch("pod", "web", &json!({"metadata": {"finalizers": null}}));
     admin.kubectl(&["delete", "pod", "web", "--grace-period=1", "--ignore-not-found"]).ok();
 }
 
@@ -123,6 +120,6 @@ fn only_host_ports_conflict(cluster: &PodCluster) {
     assert_ne!(cluster.run(&with_port("one", 0)), cluster.run(&with_port("two", 15432)));
     cluster.apply(&with_port("three", 15432));
     cluster.admin().wait_for_event("three", "Waiting for host port 15432/TCP, which Pod default/two uses");
-    cluster.admin().kubectl(&["delete", "pod", "two"]).ok();
+    cluster.admin().delete("pod", "two");
     cluster.ip("three");
 }

@@ -25,7 +25,7 @@ fn network_of(cluster: &PodCluster, name: &str, restarts: u32) -> (String, Strin
         let status = cluster.admin().get("pod", name)["status"].clone();
         let container = &status["containerStatuses"][0];
         let is_there = container["restartCount"] == restarts && container["state"]["running"].is_object();
-        match cluster.admin().kubectl(&["logs", name]).stdout {
+        match cluster.admin().logs(name, None).unwrap_or_default() {
             log if is_there && log.starts_with("net:") => Ok((log, status["podIP"].as_str().unwrap().to_owned())),
             _ => Err(format!("{status}\n{}", cluster.admin().events(name))),
         }

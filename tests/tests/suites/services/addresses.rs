@@ -3,8 +3,9 @@
 use serde_json::json;
 use tests::cluster::Cluster;
 use tests::members::{Members, Program, Setup};
+use tests::patience::seconds;
 
-use super::{apply, cluster_ip, list, service, wait_for};
+use super::{apply, cluster_ip, list, service, wait_for_api_endpoint, wait_for_api_service};
 
 #[test]
 fn a_cluster_ip_is_unique_immutable_and_released() {
@@ -65,21 +66,24 @@ fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
     members.stop(0);
     members.set_binary(0, None);
     members.restart(0);
-    wait_for(true, || cluster_ip(&client, "web").starts_with("10.47."));
-    wait_for("10.47.0.1", || cluster_ip(&client, "kubernetes"));
-    wait_for(1, || client.list("endpointslices", "kubernetes.io/service-name=web").len());
+    client.wait_for("service", "web", seconds(90), |web| {
+        web["spec"]["clusterIP"].as_str().is_some_and(|ip| ip.starts_with("10.47."))
+    });
+    wait_for_api_service(&client, "10.47.0.1");
+    client.wait_for_all("endpointslices", "kubernetes.io/service-name=web", seconds(90), |slices| {
+        if slices.len() == 1 { Ok(()) } else { Err(format!("{slices:?}")) }
+    });
     let taken = apply(&client, &service("other", json!({"clusterIP": "10.47.0.50"}))).fails(1);
     assert!(taken.contains("already allocated"), "{taken}");
     let kept = client.kubectl(&["label", "service", "foreign", "a=b"]);
     assert!(kept.code == Some(0) && kept.stderr.contains("spec.clusterIP is not routed"), "{kept}");
 
     client.kubectl(&["delete", "service", "kubernetes"]).ok();
-    let addresses = ["get", "services", "-A", "-l", "provider=kubernetes", "-o", "jsonpath={..clusterIP}"];
-    wait_for("10.47.0.1", || client.kubectl_anywhere(&addresses).ok());
+    wait_for_api_service(&client, "10.47.0.1");
+    assert_eq!(client.get("service", "kubernetes")["metadata"]["labels"]["provider"], "kubernetes");
     let dns = ["get", "service", "kube-dns", "-n", "kube-system", "-o", "jsonpath={.spec.clusterIP}"];
     assert_eq!(client.kubectl_anywhere(&dns).ok(), "10.47.0.10");
-    let server = members.api_url(0).replace("https://", "");
-    wait_for(true, || client.kubectl(&["get", "endpoints", "kubernetes"]).stdout.contains(&server));
+    wait_for_api_endpoint(&client, &members.api_url(0));
     for name in ["kubernetes.default.svc", "10.47.0.1"] {
         client.kubectl(&["--tls-server-name", name, "get", "service", "web"]).ok();
     }

@@ -46,6 +46,21 @@ fn cluster_ip(client: &Client, name: &str) -> String {
 }
 
 #[track_caller]
+fn wait_for_api_service(client: &Client, address: &str) {
+    client.wait_for("service", "kubernetes", seconds(90), |service| service["spec"]["clusterIP"] == address);
+}
+
+/// Waits until the Endpoints of the Service `kubernetes` have the server with this URL.
+#[track_caller]
+fn wait_for_api_endpoint(client: &Client, url: &str) {
+    Client::at(client.data(), "default").wait_for("endpoints", "kubernetes", seconds(90), |endpoints| {
+        let subset = &endpoints["subsets"][0];
+        let ip = subset["addresses"][0]["ip"].as_str().unwrap_or_default();
+        url == format!("https://{ip}:{}", subset["ports"][0]["port"])
+    });
+}
+
+#[track_caller]
 fn wait_for<T: PartialEq<E> + std::fmt::Debug, E: std::fmt::Debug>(expected: E, mut read: impl FnMut() -> T) {
     eventually(seconds(90), || match read() {
         found if found == expected => Ok(()),

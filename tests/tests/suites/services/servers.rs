@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tests::members::{Members, Program, Setup};
 use tests::patience::seconds;
 
-use super::{apply, cluster_ip, endpoints, list, service, wait_for};
+use super::{apply, cluster_ip, endpoints, list, service, wait_for_api_service};
 
 fn typed(name: &str, spec: Value) -> Service {
     proto::json::decode(service(name, spec).to_string().as_bytes()).unwrap().value
@@ -64,10 +64,8 @@ async fn exhaust(members: &Members) {
 
 /// A node that turns the Pod network off stays in the view until its last Pod on that network has ended.
 async fn leave_pod_network(admin: &tests::cluster::Client, stream: &mut NetworkViewStream) {
-    let set_status = |kind, name, status: Value| {
-        let patch = json!({"status": status}).to_string();
-        admin.kubectl(&["patch", kind, name, "--subresource=status", "--type=merge", "-p", &patch]).ok();
-    };
+    let set_status =
+        |kind, name: &str, status: Value| admin.patch(kind, &format!("{name}/status"), &json!({"status": status}));
     let has_node = |update: &NetworkViewUpdate| update.items.iter().any(|item| item.key == "n1");
     admin.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
     let addresses = json!([{"type": "InternalIP", "address": "192.0.2.9"}]);
@@ -123,7 +121,7 @@ fn three_servers_allocate_each_address_once_and_stream_the_view() {
     let flags = ["--service-cidr", "10.9.0.0/24"].map(str::to_owned).to_vec();
     let mut members = Members::start_with(Setup { flags, nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
     for index in 0..3 {
-        wait_for("10.9.0.1", || cluster_ip(&members.admin(index, "default"), "kubernetes"));
+        wait_for_api_service(&members.admin(index, "default"), "10.9.0.1");
     }
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         exhaust(&members).await;

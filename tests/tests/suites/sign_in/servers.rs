@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tests::cluster::Daemon;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::process::Ran;
 use tests::team::{Setup, Team};
 
@@ -61,9 +61,8 @@ fn any_server_takes_a_code_once_and_the_session_until_its_ca_is_retired() {
     assert_eq!(sites[0].at("https://localhost:6443").request("/ui/", &to_a).status, 200);
 
     // The proxy can fail over only to servers that it has heard of.
-    eventually(seconds(90), || {
-        let listed = admin.kubectl(&["get", "endpoints", "kubernetes", "-o", "json"]).ok();
-        ["b", "c"].iter().all(|name| listed.contains(&team.host(name))).then_some(()).ok_or(listed)
+    admin.wait_for("endpoints", "kubernetes", seconds(90), |listed| {
+        ["b", "c"].iter().all(|name| listed.to_string().contains(&team.host(name)))
     });
     let _proxy = Daemon::launch(team.folder(), "ui", ui(&admin, &["--listen", "127.0.0.1:0"]));
     let (origin, _, code) = split_link(&first_line(team.folder(), "ui"));

@@ -27,7 +27,7 @@ fn an_unknown_class_waits_for_the_command_in_its_warning(team: &Team) {
     let warning = create(&client, &claim("data", &json!({"storageClassName": "longhorn"})));
     let command = warning.split('`').nth(1).unwrap();
     assert_eq!(command, "raftsman storage-class create longhorn --local");
-    create(&client, &pod("writer", "data", "echo kept > /srv/f", &on("n2")));
+    client.create(&pod("writer", "data", "echo kept > /srv/f", &on("n2")));
     wait_for(&client, "describe pvc data", command);
     client.wait_for_event("writer", command);
     assert_eq!(client.kubectl(&["get", "pv", "-o=name"]).ok(), "");
@@ -36,10 +36,10 @@ fn an_unknown_class_waits_for_the_command_in_its_warning(team: &Team) {
     assert_has(&team.raftsman(&command).ok(), "longhorn created");
     assert_has(&team.raftsman(&command).ok(), "longhorn unchanged");
     client.output("writer");
-    create(&client, &pod("reader", "data", "cat /srv/f", &json!({})));
+    client.create(&pod("reader", "data", "cat /srv/f", &json!({})));
     assert_eq!(client.output("reader"), "kept\n");
     assert_eq!(client.get("pod", "reader")["spec"]["nodeName"], "n2");
-    create(&client, &pod("elsewhere", "data", "true", &on("n1")));
+    client.create(&pod("elsewhere", "data", "true", &on("n1")));
     client.wait_for_event("elsewhere", "1 node(s) didn't match PersistentVolume's node affinity");
 
     let retaining = [&command[..], &["--retain"]].concat();
@@ -53,12 +53,12 @@ fn read_write_once_is_on_one_node_at_a_time(team: &Team) {
     let (client, root) = (team.admin(), team.folder().join("shared"));
     std::fs::create_dir(&root).unwrap();
     team.raftsman(&["storage-class", "create", "nfs", "--shared", root.to_str().unwrap()]).ok();
-    create(&client, &claim("once", &json!({"storageClassName": "nfs"})));
+    client.create(&claim("once", &json!({"storageClassName": "nfs"})));
     bound_volume(&client, "once");
-    create(&client, &pod("first", "once", "echo first > /srv/f; sleep 600", &on("n1")));
+    client.create(&pod("first", "once", "echo first > /srv/f; sleep 600", &on("n1")));
     client.wait_for_pod("first", "Running");
-    create(&client, &pod("scheduled", "once", "cat /srv/f", &on("n2")));
-    create(&client, &pod("assigned", "once", "cat /srv/f", &json!({"nodeName": "n2"})));
+    client.create(&pod("scheduled", "once", "cat /srv/f", &on("n2")));
+    client.create(&pod("assigned", "once", "cat /srv/f", &json!({"nodeName": "n2"})));
     client.wait_for_event("assigned", "ReadWriteOnce and is in use on node n1");
     assert_eq!(client.get("pod", "scheduled")["status"]["phase"], "Pending");
     client.kubectl(&["delete", "pod", "first"]).ok();
@@ -119,7 +119,7 @@ fn a_deleted_node_is_explained(team: &mut Team) {
     let directory = client.get("pv", &name)["status"]["directory"]["path"].as_str().unwrap().to_owned();
     team.stop("n2");
     client.kubectl(&["delete", "node", "n2"]).ok();
-    create(&client, &pod("stranded", "data", "true", &json!({})));
+    client.create(&pod("stranded", "data", "true", &json!({})));
     client.wait_for_event("stranded", "is on node n2, which has been deleted");
     client.kubectl(&["delete", "pvc", "data"]).ok();
     wait_for(&client, &format!("describe pv {name}"), "VolumeFailedDelete");

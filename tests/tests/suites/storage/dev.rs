@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tests::cluster::Cluster;
+use tests::patience::seconds;
 
 use super::{assert_has, bound_volume, claim, create, pod, try_create, volume, wait_for};
 
@@ -11,7 +12,7 @@ fn a_claim_needs_no_set_up_and_goes_with_its_namespace() {
     wait_for(&client, "get sc local", "local (default) raftsman.io/local Delete WaitForFirstConsumer true");
     assert_eq!(create(&client, &claim("c", &json!({}))), "");
     wait_for(&client, "describe pvc c", "waiting for first consumer");
-    create(&client, &pod("p", "c", "sleep 600", &json!({})));
+    client.create(&pod("p", "c", "sleep 600", &json!({})));
     let name = bound_volume(&client, "c");
     client.wait_for_pod("p", "Running");
     wait_for(&client, "get pvc c", &format!("c Bound {name} 1Gi RWO local <unset>"));
@@ -29,22 +30,22 @@ fn a_claim_needs_no_set_up_and_goes_with_its_namespace() {
     assert_has(&resize("2Gi").fails(1), "field can not be less than status.capacity");
 
     client.kubectl(&["delete", "pvc", "c", "--wait=false"]).ok();
-    create(&client, &pod("late", "c", "true", &json!({})));
+    client.create(&pod("late", "c", "true", &json!({})));
     client.wait_for_event("late", "persistentvolumeclaim \"c\" is being deleted");
     wait_for(&client, "get pvc c", "c Terminating");
     client.kubectl(&["delete", "namespace", &client.namespace, "--wait=false"]).ok();
-    wait_for(&client, &format!("get pv {name}"), "NotFound");
-    wait_for(&client, &format!("get namespace {}", client.namespace), "NotFound");
+    client.wait_until_gone("pv", &name, seconds(90));
+    client.wait_until_gone("namespace", &client.namespace, seconds(90));
 }
 
 #[test]
 fn dev_maps_every_class_to_local_and_says_so() {
     let client = Cluster::shared("fallback");
     let warnings =
-        create(&client, &claim("c", &json!({"storageClassName": "longhorn", "accessModes": ["ReadWriteMany"]})));
+        client.create(&claim("c", &json!({"storageClassName": "longhorn", "accessModes": ["ReadWriteMany"]})));
     assert_has(&warnings, "storage class longhorn is mapped to the fallback class local");
     assert_has(&warnings, "all Pods that use this claim run on one node");
-    create(&client, &pod("p", "c", "echo mapped > /srv/f; cat /srv/f", &json!({})));
+    client.create(&pod("p", "c", "echo mapped > /srv/f; cat /srv/f", &json!({})));
     assert_eq!(client.output("p"), "mapped\n");
     assert_has(&create(&client, &claim("block", &json!({"volumeMode": "Block"}))), "Block is not supported");
     let source = json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "c"}});
@@ -61,7 +62,7 @@ fn static_volumes_are_matched_released_and_never_handed_to_a_namesake() {
             json!({"storageClassName": class, "capacity": {"storage": size}, "hostPath": {"path": directory.path()}});
         let mut volume = volume(&name(suffix), &spec);
         volume["metadata"]["labels"] = json!({"size": suffix});
-        create(&client, &volume);
+        client.create(&volume);
     }
     assert_eq!(create(&client, &claim("c", &json!({"storageClassName": class}))), "");
     assert_eq!(bound_volume(&client, "c"), name("fitting"));
@@ -86,7 +87,7 @@ fn static_volumes_are_matched_released_and_never_handed_to_a_namesake() {
     wait_for(&client, &format!("get pv {}", name("large")), "Terminating");
     client.kubectl(&["patch", "pv", &name("large"), "--type=merge", "-p", r#"{"metadata":{"finalizers":null}}"#]).ok();
     wait_for(&client, "get pvc picky", "picky Lost");
-    create(&client, &pod("p", "picky", "true", &json!({})));
+    client.create(&pod("p", "picky", "true", &json!({})));
     client.wait_for_event("p", "bound to non-existent persistentvolume");
 }
 
@@ -113,5 +114,5 @@ fn inline_nfs_needs_the_allow_list_of_a_baseline_namespace() {
     assert_has(&allow("files.invalid").fails(1), "must be SERVER:/PATH");
     allow("files.invalid:/a").ok();
     assert_has(&try_create(&client, &mounting("/a/b")).fails(1), "does not allow");
-    create(&client, &mounting("/a"));
+    client.create(&mounting("/a"));
 }

@@ -71,8 +71,6 @@ fn wait_for(client: &Client, args: &str, expected: &str) {
 /// Waits until the claim is bound, and returns the name of its volume.
 #[track_caller]
 fn bound_volume(client: &Client, claim: &str) -> String {
-    eventually(seconds(90), || match client.get("pvc", claim) {
-        claim if claim["status"]["phase"] == "Bound" => Ok(claim["spec"]["volumeName"].as_str().unwrap().to_owned()),
-        claim => Err(claim.to_string()),
-    })
+    let claim = client.wait_for("pvc", claim, seconds(90), |claim| claim["status"]["phase"] == "Bound");
+    claim["spec"]["volumeName"].as_str().unwrap().to_owned()
 }

@@ -31,7 +31,7 @@ impl Tenant {
     fn new(beside: &Client, role: &str) -> Tenant {
         let admin = Client::at(beside.data(), &format!("{role}-for-{}", beside.namespace.replace('-', "")));
         let namespace = admin.namespace.as_str();
-        admin.kubectl_anywhere(&["create", "namespace", namespace]).ok();
+        admin.create_namespace();
         admin.kubectl(&["create", "serviceaccount", "tenant"]).ok();
         let account = format!("--serviceaccount={namespace}:tenant");
         admin.kubectl(&["create", "rolebinding", "tenant", "--clusterrole", role, &account]).ok();

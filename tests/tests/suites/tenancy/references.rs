@@ -3,10 +3,11 @@
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, job};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 use super::Tenant;
 use super::victim::{NAME, SECRET, Victim};
+use crate::job_semantics::wait_for_events;
 
 /// The name of the tenant's objects. It must not appear in the other namespace.
 const INTRUDER: &str = "intruder";
@@ -35,15 +36,6 @@ fn owned_by(owner: &Value) -> Value {
     ])
 }
 
-/// Waits until kubectl prints `words`, and returns all that it prints.
-#[track_caller]
-fn wait_for(client: &Client, args: &[&str], words: &str) -> String {
-    eventually(seconds(120), || match client.kubectl(args).ok() {
-        printed if printed.contains(words) => Ok(printed),
-        printed => Err(printed),
-    })
-}
-
 #[test]
 fn names_resolve_only_in_their_own_namespace() {
     let victim = Victim::new(Cluster::shared("names-of"));
@@ -58,7 +50,9 @@ fn names_resolve_only_in_their_own_namespace() {
     forged["metadata"]["uid"] = victim.client.get("job", NAME)["metadata"]["uid"].clone();
     forged["status"] = json!({"dependencies": [{"name": NAME, "state": "Met"}]});
     tenant.create(&forged);
-    wait_for(&tenant.admin, &["get", "job", INTRUDER, "-o", "json"], &format!("Waiting for {NAME}"));
+    tenant
+        .admin
+        .wait_for("job", INTRUDER, seconds(120), |job| job.to_string().contains(&format!("Waiting for {NAME}")));
 
     let mut reader = pod("reader", "env; cat /etc/hosts");
     let optional = json!({"name": NAME, "optional": true});
@@ -94,7 +88,7 @@ fn a_job_adopts_no_pod_from_another_namespace() {
     let before = tenant.admin.get("pod", INTRUDER);
     other.create(&selecting);
     // A Job adopts before it creates.
-    wait_for(&other, &["get", "pods"], NAME);
+    other.wait_for_all("pods", "app=a", seconds(120), |pods| pods.first().map(drop).ok_or("no Pod".to_owned()));
     assert_eq!(tenant.admin.get("pod", INTRUDER)["metadata"], before["metadata"]);
     other.kubectl(&["delete", "job", NAME, "--wait=false"]).ok();
 }
@@ -109,7 +103,8 @@ fn a_cron_job_counts_no_run_from_another_namespace() {
     tenant.create(&intruder);
     tenant.admin.wait_for_job(INTRUDER, "Complete", seconds(120));
     other.kubectl(&["create", "job", "genuine", &format!("--from=cronjob/{NAME}")]).ok();
-    wait_for(&other, &["get", "cronjob", NAME, "-o", "jsonpath={.status.runs}"], "genuine");
+    other
+        .wait_for("cronjob", NAME, seconds(120), |cron_job| cron_job["status"]["runs"].to_string().contains("genuine"));
     let visible = other.kubectl(&["get", "cronjobs,events", "-o", "json"]).ok();
     assert!(!visible.contains(INTRUDER), "{visible}");
 }
@@ -140,7 +135,7 @@ fn an_event_names_no_pod_of_another_namespace() {
     let mut intruder = with_port(INTRUDER);
     intruder["spec"]["nodeName"] = other.wait_for_pod(SECRET, "Running")["spec"]["nodeName"].clone();
     tenant.create(&intruder);
-    let events = wait_for(&tenant.admin, &["events"], "WaitingForPort");
+    let events = wait_for_events(&tenant.admin, "", seconds(120), "WaitingForPort");
     assert!(events.contains("which a Pod in another namespace uses") && !events.contains(SECRET), "{events}");
     tenant.kubectl(&["delete", "pod", INTRUDER, "--now", "--wait=false"], "").ok();
     other.kubectl(&["delete", "pod", SECRET, "--now", "--wait=false"]).ok();

@@ -80,8 +80,8 @@ impl Victim {
         client.create(&json!({"apiVersion": "v1", "kind": "List", "items": objects.collect::<Vec<_>>()}));
         let finished = client.wait_for_job(NAME, "Complete", seconds(120));
         assert!(finished["status"]["outputs"].to_string().contains(SECRET), "{finished}");
-        client.kubectl(&["wait", "--for=condition=Ready", "pod", NAME, "--timeout=120s"]).ok();
-        eventually(seconds(60), || match client.kubectl(&["logs", NAME]).ok() {
+        client.wait_for_condition("pod", NAME, "Ready", seconds(120));
+        eventually(seconds(60), || match client.logs(NAME, None)? {
             log if log.contains(SECRET) => Ok(()),
             log => Err(log),
         });
@@ -93,8 +93,9 @@ impl Victim {
 
     /// The resourceVersion of the namespace and of its objects, by uid. The control plane's own events arrive late, and are left out.
     pub fn snapshot(&self) -> BTreeMap<String, String> {
-        let resources: Vec<String> = stored_kinds(&self.client).into_iter().map(|[_, _, resource]| resource).collect();
-        let mut objects = self.client.list(&resources.join(","), "");
+        let kinds = stored_kinds(&self.client);
+        let mut objects: Vec<Value> =
+            kinds.iter().flat_map(|[_, _, resource]| self.client.list(resource, "")).collect();
         objects.retain(|object| object["kind"] != "Event" || object["metadata"]["name"] == NAME);
         objects.push(self.client.get("namespace", &self.client.namespace));
         let entry = |object: &Value| {

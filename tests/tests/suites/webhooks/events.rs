@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, job};
 use tests::exposition::Exposition;
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 use super::receiver::{Receiver, Reply, TOKEN};
 use super::{add, wait_for_status, webhook};
@@ -32,10 +32,6 @@ fn create_cron_job(client: &Client, name: &str, start_within: &str, mut spec: Va
     spec["jobTemplate"] = json!({"spec": job});
     let metadata = json!({"name": name, "annotations": {"raftsman.io/start-within-seconds": start_within}});
     client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec}));
-}
-
-fn patch(client: &Client, kind: &str, name: &str, patch: Value) {
-    client.kubectl(&["patch", kind, name, "--type=merge", "-p", &patch.to_string()]).ok();
 }
 
 #[test]
@@ -79,7 +75,7 @@ fn every_event_reaches_a_good_receiver_beside_one_that_hangs_and_one_that_reject
     assert_eq!(redelivered.headers["webhook-signature"].split(' ').count(), 2);
     assert_eq!(redelivered.body["id"], good.wait_for("failed", "job", "etl").body["id"]);
 
-    let metrics = client.kubectl_anywhere(&["get", "--raw", "/metrics"]).ok();
+    let metrics = client.get_raw("/metrics").unwrap();
     let dropped =
         Exposition::parse(&metrics).value("raftsman_webhook_dropped_total", r#"webhook="picky",reason="rejected""#);
     assert_eq!(dropped, Some(1.0));
@@ -105,9 +101,9 @@ fn failures_and_recoveries(client: &Client, good: &Receiver) {
 
     create_cron_job(client, "report", "0", json!({"schedule": "@every 2s", "concurrencyPolicy": "Forbid"}), job_spec());
     good.wait_for("failed", "cronJob", "report");
-    patch(client, "configmap", "exit", json!({"data": {"CODE": "0"}}));
+    client.patch("configmap", "exit", &json!({"data": {"CODE": "0"}}));
     good.wait_for("recovered", "cronJob", "report");
-    patch(client, "cronjob", "report", json!({"spec": {"suspend": true}}));
+    client.patch("cronjob", "report", &json!({"spec": {"suspend": true}}));
     client.raftsman(&["job", "retry", "etl"]).ok();
     assert_eq!(good.wait_for("recovered", "retryOf", "etl").body["data"]["reason"], "RetrySucceeded");
 }
@@ -116,10 +112,9 @@ fn late_and_missed_but_not_for_a_suspension(client: &Client, good: &Receiver) {
     // The schedule ends before the resume, so all of its times are in the suspension.
     client.kubectl(&["create", "configmap", "now"]).ok();
     let now = client.get("configmap", "now")["metadata"]["creationTimestamp"].clone();
-    patch(client, "cronjob", "paused", json!({"spec": {"suspend": false, "stopAfter": now}}));
-    eventually(seconds(120), || match client.get("cronjob", "paused")["status"].clone() {
-        status if status["counts"]["missed"].as_i64() > Some(0) && status["active"].is_array() => Ok(()),
-        status => Err(status.to_string()),
+    client.patch("cronjob", "paused", &json!({"spec": {"suspend": false, "stopAfter": now}}));
+    client.wait_for("cronjob", "paused", seconds(120), |paused| {
+        paused["status"]["counts"]["missed"].as_i64() > Some(0) && paused["status"]["active"].is_array()
     });
 
     create_cron_job(
@@ -132,7 +127,7 @@ fn late_and_missed_but_not_for_a_suspension(client: &Client, good: &Receiver) {
     let late = good.wait_for("late", "cronJob", "stuck").body["data"].clone();
     assert!(late["message"].as_str().unwrap().starts_with("the run scheduled for "), "{late}");
     good.wait(|body| body["data"]["cronJob"] == "stuck" && body["data"]["reason"] == "ConcurrencyLimit");
-    client.kubectl(&["delete", "cronjob", "stuck"]).ok();
+    client.delete("cronjob", "stuck");
     wait_for_status(client, "good", |status| status["backlog"] == 0);
     let of_pause: Vec<_> = good.accepted().into_iter().filter(|it| it.body["data"]["cronJob"] == "paused").collect();
     assert!(of_pause.is_empty(), "{of_pause:?}");

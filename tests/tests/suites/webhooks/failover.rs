@@ -14,10 +14,10 @@ use super::{add, wait_for_status};
 
 /// Creates a Job that fails at its deadline, because the cluster has no node.
 fn create_failing_job(client: &Client, name: &str) {
-    eventually(seconds(120), || {
-        let ran = client.kubectl_with(&["create", "-f", "-"], &job(name, "true", r#""activeDeadlineSeconds": 1"#));
-        let text = ran.to_string();
-        if ran.stdout.contains("created") || text.contains("already exists") { Ok(()) } else { Err(text) }
+    let job: serde_json::Value = serde_json::from_str(&job(name, "true", r#""activeDeadlineSeconds": 1"#)).unwrap();
+    eventually(seconds(120), || match client.try_create(&job) {
+        Err(error) if !error.to_string().contains("already exists") => Err(error.into()),
+        _ => Ok(()),
     });
 }
 

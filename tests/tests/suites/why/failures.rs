@@ -64,19 +64,20 @@ fn each_failure_has_its_cause_and_next_step() {
     for name in ["cancelled", "drained", "deleted"] {
         client.create(&Job::new(name, "sleep 600").0);
     }
-    client.kubectl(&["wait", "job/drained", "--for=jsonpath={.status.ready}=1", "--timeout=120s"]).ok();
+    client.wait_for("job", "drained", seconds(120), |job| job["status"]["ready"] == 1);
     let (namespace, pod) = (&client.namespace, client.list("pods", "job-name=drained")[0]["metadata"]["name"].clone());
     let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}).to_string();
     let path = format!("/api/v1/namespaces/{namespace}/pods/{}/eviction", pod.as_str().unwrap());
     client.kubectl_with(&["create", "--raw", &path, "-f", "-"], &eviction).ok();
     let path = format!("/apis/batch/v1/namespaces/{namespace}/jobs/cancelled/cancel");
     client.kubectl(&["create", "--raw", &path, "-f", "/dev/null"]).ok();
-    client.kubectl(&["delete", "job", "deleted"]).ok();
+    client.delete("job", "deleted");
 
     explained(&client, "drained", "Failed", ["Evicted", "evicted: Eviction API", "kubectl describe node"]);
     explained(&client, "cancelled", "Failed", ["Cancelled", "was cancelled", "job retry cancelled"]);
     explained(&client, "deleted", "Cancelled", ["Cancelled", "deleted before it finished", "job retry deleted"]);
     for (job, expected) in &cases {
+        client.wait_for_job(job.name(), "Failed", seconds(180));
         let why = explained(&client, job.name(), "Failed", *expected).to_string();
         assert_eq!(why.contains("OOM"), job.name() == "oom", "exit code 137 does not mean OOM: {why}");
     }
@@ -130,13 +131,14 @@ fn a_record_names_the_same_cause_as_its_job() {
     ];
     create(&client, &cases);
     for (job, expected) in &cases {
+        client.wait_for_job(job.name(), "Failed", seconds(180));
         explained(&client, job.name(), "Failed", *expected);
         client.kubectl(&["delete", "job", job.name()]).ok();
         assert_eq!(explained(&client, job.name(), "Failed", *expected)["deleted"], true);
     }
     client.raftsman(&["job", "retry", "late"]).ok();
     assert!(why(&client, "late")["nextStep"].as_str().unwrap().contains("job why late-r1"));
-    client.kubectl(&["delete", "job", "late-r1"]).ok();
+    client.delete("job", "late-r1");
     assert!(client.raftsman(&["job", "why", "late"]).ok().contains("Retried:   late-r1"));
     assert!(client.raftsman(&["job", "why", "late", "--uid", "other"]).fails(1).contains("has the UID other"));
 }
@@ -186,7 +188,7 @@ fn cron_list_keeps_the_result_of_a_run_that_its_ttl_has_deleted() {
     let spec = json!({"schedule": "0 0 29 2 *", "jobTemplate": {"spec": job.0["spec"]}});
     client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "sweep"}, "spec": spec}));
     client.raftsman(&["cron", "run", "sweep", "--name", "once"]).ok();
-    client.kubectl(&["wait", "--for=delete", "job/once", "--timeout=180s"]).ok();
+    client.wait_until_gone("job", "once", seconds(180));
     eventually(seconds(60), || match client.raftsman(&["cron", "list", "-o", "wide"]).ok() {
         table if table.contains(" Failed ") && table.contains("raftsman job why once") => Ok(table),
         table => Err(table),

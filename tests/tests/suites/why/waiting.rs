@@ -140,10 +140,10 @@ fn a_manual_run_waits_for_a_slot_of_its_cron_job() {
     let spec = json!({"schedule": "0 0 29 2 *", "concurrencyPolicy": "Forbid", "jobTemplate": template});
     client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "solo"}, "spec": spec}));
     client.raftsman(&["cron", "run", "solo", "--name", "first"]).ok();
-    client.kubectl(&["wait", "job/first", "--for=jsonpath={.status.active}=1", "--timeout=120s"]).ok();
+    client.wait_for("job", "first", seconds(120), |job| job["status"]["active"] == 1);
     client.raftsman(&["cron", "run", "solo", "--name", "second"]).ok();
     explained(&client, "second", "Waiting", ["WaitingForSlot", "slot of the CronJob solo", "edit cronjob solo"]);
-    client.kubectl(&["delete", "cronjob", "solo", "--wait=false"]).ok();
+    client.start_delete("cronjob", "solo");
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn the_state_of_the_nodes_is_explained_and_a_failure_outlives_its_node() {
     client.create(&Job::new("long", "sleep 600").0);
     client.create(&job("image").container(json!({"image": format!("{}/absent:1", registry.address)})).0);
     explained(&client, "image", "Waiting", ["ImagePullBackOff", "/absent:1", "imagePullSecrets"]);
-    client.kubectl(&["wait", "job/long", "--for=jsonpath={.status.ready}=1", "--timeout=120s"]).ok();
+    client.wait_for("job", "long", seconds(120), |job| job["status"]["ready"] == 1);
 
     client.kubectl(&["taint", "node", "n1", "team=other:NoSchedule"]).ok();
     // The selector keeps the Pod off the node until the scheduler has seen the taint.
@@ -180,9 +180,9 @@ fn the_state_of_the_nodes_is_explained_and_a_failure_outlives_its_node() {
 
     team.daemon("n1").signal(libc::SIGSTOP);
     explained(&client, "long", "Waiting", ["NodeUnreachable", "node n1, which is unreachable", "agent on n1"]);
-    client.kubectl(&["delete", "node", "n1"]).ok();
+    client.delete("node", "n1");
     explained(&client, "long", "Waiting", ["NodeNotFound", "node n1", "raftsman node list"]);
-    client.kubectl(&["delete", "job", "first"]).ok();
+    client.delete("job", "first");
     let deleted = explained(&client, "first", "Failed", ["Error", "exit 7, disk full", "raftsman job retry first"]);
     assert_eq!((&deleted["deleted"], &deleted["failures"][0]["lastNode"]), (&json!(true), &json!("n1")));
     team.daemon("n1").signal(libc::SIGCONT);

@@ -4,16 +4,24 @@ use client::api::meta::Object;
 use proto::batch_v1::{CronJob, Job};
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 
 use super::stage::{Stage, job_spec};
 use super::{cron_job, ends, names};
+use crate::job_semantics::wait_for_events;
 
 const YEARLY: &str = "0 2 1 1 *";
 
 fn staged(name: &str, mut spec: Value, job: Value) -> Value {
     spec["jobTemplate"] = json!({"spec": job_spec(job)});
     json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec})
+}
+
+#[track_caller]
+fn wait_for_jobs(client: &Client, count: usize) {
+    client.wait_for_all("jobs", "", seconds(60), |jobs| {
+        if jobs.len() == count { Ok(()) } else { Err(format!("{} Jobs", jobs.len())) }
+    });
 }
 
 fn backfill(client: &Client, name: &str, from: &str, to: &str, parallel: &str) -> Vec<String> {
@@ -36,9 +44,8 @@ fn a_chain_run_by_hand_gets_the_output_of_a_deleted_run() {
     client.raftsman(&["cron", "run", "store", "--name", "early"]).ok();
     assert!(ends(&client, "early", "Failed").contains("raftsman cron backfill gather --from"));
     client.kubectl(&["create", "job", "one", "--from=cronjob/gather"]).ok();
-    eventually(seconds(90), || {
-        Some(names(&client, "jobs")).filter(|names| names == &["early"]).ok_or("it is there".into())
-    });
+    client.wait_until_gone("job", "one", seconds(90));
+    assert_eq!(names(&client, "jobs"), ["early"]);
     client.raftsman(&["cron", "run", "store", "--name", "two"]).ok();
     ends(&client, "two", "Complete");
     let logs = client.kubectl(&["logs", "job/two"]).ok();
@@ -65,7 +72,7 @@ fn a_backfilled_chain_gets_each_days_output_and_time() {
     for (day, name) in days.iter().enumerate() {
         stage.finish(&stage.pod(name, None), true, &format!("day {}", day + 1));
     }
-    stage.until(|| Some(stage.list::<Job>().len()).filter(|jobs| *jobs == 3).ok_or("history is not pruned".into()));
+    wait_for_jobs(&stage.cli, 3);
     let on = json!({"dependsOn": [{"cronJob": "gather"}]});
     stage.cli.create(&staged("store", json!({"schedule": "0 3 * * *", "suspend": true}), on));
     for (day, name) in (1..).zip(backfill(&stage.cli, "store", "2025-03-01", "2025-03-26", "25")) {
@@ -105,8 +112,7 @@ fn manual_backfilled_and_scheduled_runs_take_turns_under_forbid() {
     assert!(waits.contains("The Job is queued"), "{waits}");
     let past = backfill(cli, "solo", "2025-03-04T10:00:00Z", "2025-03-04T10:00:00Z", "1").remove(0);
     cli.raftsman(&["cron", "resume", "solo"]).ok();
-    let skipped = || stage.list::<CronJob>().remove(0).status?.counts.filter(|counts| counts.skipped > 2);
-    stage.until(|| skipped().ok_or("no time is skipped".into()));
+    cli.wait_for("cronjob", "solo", seconds(60), |solo| solo["status"]["counts"]["skipped"].as_i64() > Some(2));
     assert!(
         cli.raftsman(&["job", "list", "second", "-o", "wide"])
             .ok()
@@ -123,7 +129,7 @@ fn manual_backfilled_and_scheduled_runs_take_turns_under_forbid() {
         stage.finish(&pods[0], true, "");
     }
     assert!(!cli.kubectl(&["events"]).ok().contains("UnexpectedJob"));
-    cli.kubectl(&["delete", "cronjob", "solo"]).ok();
+    cli.delete("cronjob", "solo");
 }
 
 #[test]
@@ -132,10 +138,10 @@ fn deleting_a_cron_job_does_not_start_its_waiting_runs() {
     stage.cli.create(&staged("daily", json!({"schedule": "@daily", "suspend": true}), json!({})));
     let days = backfill(&stage.cli, "daily", "2025-03-01", "2025-03-10", "1");
     stage.pod(&days[0], None);
-    let hold = r#"{"metadata": {"finalizers": ["example.com/audit"]}}"#;
-    stage.cli.kubectl(&["patch", "job", &days[9], "--type=merge", "-p", hold]).ok();
-    stage.cli.kubectl(&["delete", "cronjob", "daily"]).ok();
-    stage.until(|| Some(stage.list::<Job>().len()).filter(|jobs| *jobs == 1).ok_or("Jobs are left".into()));
+    let hold = json!({"metadata": {"finalizers": ["example.com/audit"]}});
+    stage.cli.patch("job", &days[9], &hold);
+    stage.cli.delete("cronjob", "daily");
+    wait_for_jobs(&stage.cli, 1);
     assert_eq!(stage.list::<Job>().remove(0).status.unwrap().start_time, None);
 }
 
@@ -144,18 +150,18 @@ fn replace_stops_a_run_that_a_finalizer_holds() {
     let stage = Stage::new("replace");
     let tick = staged("tick", json!({"schedule": "@every 3s", "concurrencyPolicy": "Replace"}), json!({}));
     stage.cli.create(&tick);
-    let hold = r#"{"metadata": {"finalizers": ["example.com/audit"]}}"#;
+    let hold = json!({"metadata": {"finalizers": ["example.com/audit"]}});
     let active = || stage.cli.get("cronjob", "tick")["status"]["active"][0]["name"].as_str().map(str::to_owned);
-    stage.until(|| active().ok_or("no run".into()));
+    stage.cli.wait_for("cronjob", "tick", seconds(60), |tick| tick["status"]["active"][0].is_object());
     // Paused, so that the finalizer does not race with a replacement that is already decided.
     stage.cli.raftsman(&["cron", "pause", "tick"]).ok();
     let held = active().unwrap();
     stage.pod(&held, None);
-    stage.cli.kubectl(&["patch", "job", &held, "--type=merge", "-p", hold]).ok();
+    stage.cli.patch("job", &held, &hold);
     stage.cli.raftsman(&["cron", "resume", "tick"]).ok();
     stage.until_no_pod(&held);
     assert!(names(&stage.cli, "jobs").contains(&held));
-    stage.cli.kubectl(&["delete", "cronjob", "tick"]).ok();
+    stage.cli.delete("cronjob", "tick");
 }
 
 #[test]
@@ -166,15 +172,16 @@ fn every_scheduled_time_is_started_or_missed() {
     stage.cli.create(&staged("tick", spec, json!({})));
     // The last minute but one.
     stage.create_job("tick-29017439", json!({}));
-    let since = r#"{"status": {"lastScheduleTime": "2025-03-01T00:00:00Z"}}"#;
-    stage.cli.kubectl(&["patch", "cronjob", "tick", "--subresource=status", "--type=merge", "-p", since]).ok();
+    stage.cli.patch("cronjob", "tick/status", &json!({"status": {"lastScheduleTime": "2025-03-01T00:00:00Z"}}));
     let counts = || stage.list::<CronJob>().remove(0).status.and_then(|status| status.counts).unwrap_or_default();
-    stage.until(|| Some(counts()).filter(|counts| counts.started == 2).ok_or(format!("{:?}", counts())));
+    stage.cli.wait_for("cronjob", "tick", seconds(60), |tick| tick["status"]["counts"]["started"] == 2);
     assert_eq!(counts().missed, 3 * 1_440 - 2);
-    eventually(seconds(60), || {
-        let events = stage.cli.kubectl(&["events", "--types", "Warning"]).ok();
-        events.contains("tick-29017439 already exists and is not owned by this CronJob").then_some(()).ok_or(events)
-    });
+    wait_for_events(
+        &stage.cli,
+        "type=Warning",
+        seconds(60),
+        "tick-29017439 already exists and is not owned by this CronJob",
+    );
 
     let change =
         |spec: &str| stage.cli.kubectl(&["patch", "cronjob", "tick", "-p", &format!(r#"{{"spec": {spec}}}"#)]).ok();

@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::cluster::{Client, Cluster, job};
 use tests::patience::{eventually, seconds};
 
-use super::super::job_semantics::{create, pods, until_running};
+use super::super::job_semantics::{until_running, wait_for_events, wait_for_pods};
 use super::stage::Stage;
 use super::{ends, names};
 
@@ -16,10 +16,7 @@ fn after(name: &str, script: &str, on: &str, condition: &str) -> String {
 
 #[track_caller]
 fn wait_for_warning(client: &Client, job: &str, words: &str) {
-    eventually(seconds(60), || {
-        let events = client.kubectl(&["events", "--types", "Warning", "--for", &format!("job/{job}")]).ok();
-        if events.contains(words) { Ok(()) } else { Err(events) }
-    });
+    wait_for_events(client, &format!("type=Warning,involvedObject.name={job}"), seconds(60), words);
 }
 
 /// The Pod's exit follows its deletion so closely that the controller sees both at once.
@@ -41,13 +38,15 @@ fn a_pod_that_was_told_to_stop_fails_however_fast_it_exits() {
 #[test]
 fn an_evicted_program_that_exits_zero_does_not_start_its_dependents() {
     let client = Cluster::shared("evicted");
-    create(&client, &job("export", "trap 'exit 0' TERM; echo started; sleep 600 & wait", ONCE));
-    create(&client, &after("publish", "true", "export", "Complete"));
-    eventually(seconds(90), || match client.kubectl(&["logs", "job/export"]).stdout {
+    client.create_from(&job("export", "trap 'exit 0' TERM; echo started; sleep 600 & wait", ONCE));
+    client.create_from(&after("publish", "true", "export", "Complete"));
+    let pods = wait_for_pods(&client, "export", seconds(90), |pods| !pods.is_empty());
+    let pod = pods[0]["metadata"]["name"].as_str().unwrap();
+    eventually(seconds(90), || match client.logs(pod, None)? {
         logs if logs.contains("started") => Ok(()),
         logs => Err(logs),
     });
-    let pod = pods(&client, "export")[0]["metadata"]["name"].as_str().unwrap().to_owned();
+
     let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
     let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", client.namespace);
     client.kubectl_with(&["create", "--raw", &path, "-f", "-"], &eviction.to_string()).ok();
@@ -57,7 +56,7 @@ fn an_evicted_program_that_exits_zero_does_not_start_its_dependents() {
 #[test]
 fn variables_can_refer_to_the_index_and_to_outputs() {
     let client = Cluster::shared("env-order");
-    create(&client, &job("pick", "printf batch7 > /dev/termination-log", ""));
+    client.create_from(&job("pick", "printf batch7 > /dev/termination-log", ""));
     let spec = r#""completionMode": "Indexed", "completions": 1, "dependsOn": [{"name": "pick"}]"#;
     let mut using: serde_json::Value = serde_json::from_str(&job("use", "echo $BOTH", spec)).unwrap();
     using["spec"]["template"]["spec"]["containers"][0]["env"] =
@@ -71,18 +70,20 @@ fn variables_can_refer_to_the_index_and_to_outputs() {
 fn an_output_arrives_whole_or_the_user_is_told() {
     let client = Cluster::shared("whole");
     let write = |bytes: usize| format!("printf %0{bytes}d 1 > /dev/termination-log");
-    create(&client, &job("fits", &write(4_095), ""));
-    create(&client, &after("reads", r#"[ ${#OUTPUT_FITS} = 4095 ] && [ -n "$OUTPUT_FITS" ]"#, "fits", "Complete"));
-    create(&client, &job("long", &write(5_000), ""));
-    create(&client, &job("binary", r"printf '\377' > /dev/termination-log", ""));
-    create(&client, &job("several", &write(1), r#""completions": 2, "parallelism": 2"#));
+    client.create_from(&job("fits", &write(4_095), ""));
+    client.create_from(&after("reads", r#"[ ${#OUTPUT_FITS} = 4095 ] && [ -n "$OUTPUT_FITS" ]"#, "fits", "Complete"));
+    client.create_from(&job("long", &write(5_000), ""));
+    client.create_from(&job("binary", r"printf '\377' > /dev/termination-log", ""));
+    client.create_from(&job("several", &write(1), r#""completions": 2, "parallelism": 2"#));
     for parent in ["long", "binary", "several"] {
-        create(
-            &client,
-            &after(&format!("{parent}-used"), &format!("echo $OUTPUT_{}", parent.to_uppercase()), parent, "Complete"),
-        );
+        client.create_from(&after(
+            &format!("{parent}-used"),
+            &format!("echo $OUTPUT_{}", parent.to_uppercase()),
+            parent,
+            "Complete",
+        ));
     }
-    create(&client, &after("unused", "! env | grep OUTPUT_", "long", "Complete"));
+    client.create_from(&after("unused", "! env | grep OUTPUT_", "long", "Complete"));
     ends(&client, "reads", "Complete");
     for parent in ["long", "binary", "several"] {
         let why = ends(&client, &format!("{parent}-used"), "Failed");
@@ -99,11 +100,12 @@ fn an_output_arrives_whole_or_the_user_is_told() {
 #[test]
 fn cancelling_a_job_fails_it_for_its_dependents() {
     let client = Cluster::shared("cancel");
-    create(&client, &job("work", "sleep 600", ""));
-    create(&client, &after("sweep", "true", "work", "Finished"));
-    create(&client, &after("publish", "true", "work", "Complete"));
-    create(&client, &after("orphan", "true", "wrok", "Complete"));
+    client.create_from(&job("work", "sleep 600", ""));
+    client.create_from(&after("sweep", "true", "work", "Finished"));
+    client.create_from(&after("publish", "true", "work", "Complete"));
+    client.create_from(&after("orphan", "true", "wrok", "Complete"));
     until_running(&client, "work", 1);
+    client.wait_for("job", "work", seconds(60), |job| job["metadata"]["finalizers"].is_array());
     assert_eq!(client.raftsman(&["job", "cancel", "work"]).ok(), "job.batch/work cancelled\n");
     assert_eq!(names(&client, "jobs"), ["orphan", "publish", "sweep"]);
     ends(&client, "sweep", "Complete");
@@ -117,8 +119,7 @@ fn cancelling_stops_the_pods_of_a_job_that_a_finalizer_holds() {
     let stage = Stage::new("cancel-held");
     stage.create_job("work", json!({}));
     stage.pod("work", None);
-    let finalizers = |list: &str| format!(r#"{{"metadata": {{"finalizers": {list}}}}}"#);
-    stage.cli.kubectl(&["patch", "job", "work", "--type=merge", "-p", &finalizers(r#"["example.com/audit"]"#)]).ok();
+    stage.cli.patch("job", "work", &json!({"metadata": {"finalizers": ["example.com/audit"]}}));
     stage.cli.raftsman(&["job", "cancel", "work"]).ok();
     stage.until_no_pod("work");
 }
@@ -146,7 +147,7 @@ fn every_command_follows_retries_and_handlers_run_again() {
     stage.pod("page-r1", None);
     stage.pod("sweep-r1", None);
 
-    cli.kubectl(&["delete", "job", "work"]).ok();
+    cli.delete("job", "work");
     assert!(cli.raftsman(&["job", "retry", "work"]).ok().starts_with("job.batch/work-r2 created\n"));
     stage.finish(&stage.pod("work-r2", None), true, "");
     assert!(cli.raftsman(&["job", "watch", "work"]).ok().contains("work-r2   Complete"));
@@ -167,12 +168,9 @@ fn a_follower_grows_after_its_dependency_is_deleted() {
     load["dependsOn"] = json!([{"name": "extract", "condition": "IndexComplete"}]);
     stage.create_job("load", load);
     (0..4).for_each(|index| stage.finish(&stage.pod("extract", Some(index)), true, ""));
-    stage
-        .cli
-        .kubectl(&["wait", "job/load", "--for=jsonpath={.status.dependencies[0].result}=Complete", "--timeout=60s"])
-        .ok();
-    stage.cli.kubectl(&["delete", "job", "extract"]).ok();
-    stage.cli.kubectl(&["patch", "job", "load", "--type=merge", "-p", &json!({"spec": indexed(5)}).to_string()]).ok();
+    stage.cli.wait_for("job", "load", seconds(60), |job| job["status"]["dependencies"][0]["result"] == "Complete");
+    stage.cli.delete("job", "extract");
+    stage.cli.patch("job", "load", &json!({"spec": indexed(5)}));
     (0..5).for_each(|index| stage.finish(&stage.pod("load", Some(index)), true, ""));
     ends(&stage.cli, "load", "Complete");
 }

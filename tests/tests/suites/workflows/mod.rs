@@ -26,6 +26,5 @@ fn cron_job(name: &str, mut spec: Value, script: &str, job_spec: &str) -> Value 
 }
 
 fn names(client: &Client, kind: &str) -> Vec<String> {
-    let names = client.kubectl(&["get", kind, "-o", "jsonpath={.items[*].metadata.name}"]).ok();
-    names.split_whitespace().map(str::to_owned).collect()
+    client.list(kind, "").iter().map(|object| object["metadata"]["name"].as_str().unwrap().to_owned()).collect()
 }

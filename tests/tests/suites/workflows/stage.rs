@@ -10,6 +10,7 @@ use proto::core_v1::{ContainerState, ContainerStateTerminated, ContainerStatus, 
 use proto::meta_v1::{DeleteOptions, Time};
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
+use tests::objects::Selector::Fields;
 use tokio::runtime::Runtime;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -86,21 +87,27 @@ impl Stage {
         self.call(self.api.list::<Pod>(options)).items
     }
 
-    fn pending_of(&self, job: &str) -> impl Iterator<Item = Pod> {
-        self.pending().into_iter().filter(move |pod| pod.controller().is_some_and(|owner| owner.name == job))
+    /// Waits until `check` accepts the Job's pending Pods.
+    #[track_caller]
+    fn wait_for_pending<T>(&self, job: &str, check: impl Fn(Vec<Pod>) -> Result<T, String>) -> T {
+        let decode = |pod: &Value| proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value;
+        let is_of_job = |pod: &Pod| pod.controller().is_some_and(|owner| owner.name == job);
+        self.cli.wait_for_all("pods", Fields("status.phase=Pending"), TIMEOUT, |pods| {
+            check(pods.iter().map(decode).filter(is_of_job).collect())
+        })
     }
 
     /// Waits for the Job's Pod of this index.
     #[track_caller]
     pub fn pod(&self, job: &str, index: Option<i32>) -> Pod {
-        self.until(|| {
-            self.pending_of(job).find(|pod| index_of(pod) == index).ok_or(format!("no Pod {index:?} of {job}"))
+        self.wait_for_pending(job, |pods| {
+            pods.into_iter().find(|pod| index_of(pod) == index).ok_or(format!("no Pod {index:?} of {job}"))
         })
     }
 
     #[track_caller]
     pub fn until_no_pod(&self, job: &str) {
-        self.until(|| self.pending_of(job).next().map_or(Ok(()), |pod| Err(format!("{} is there", pod.name()))));
+        self.wait_for_pending(job, |pods| pods.first().map_or(Ok(()), |pod| Err(format!("{} is there", pod.name()))));
     }
 
     /// The Pod ended long ago, so its Job does not back off.
