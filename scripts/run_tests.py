@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -26,6 +26,7 @@ BUILD = ["cargo", "build", "--locked", "--workspace", "--message-format=json-ren
 TOOLS = [["needs.sh", "test"], ["python.sh"], ["promtool.sh"], ["console.sh", "install"], ["peers.sh"]]
 # What `quick` leaves out, by package and test target: tests with these prefixes, or with "" all.
 NOT_QUICK: dict[str, list[str]] = {}
+SUITES = "tests/suites"
 # Shorter tests are not listed in tests/durations.txt.
 LONG_SECONDS = 15
 
@@ -115,9 +116,8 @@ class Report:
             env = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
             flags = ["-Zunstable-options", "--format=json", "--report-time", f"--test-threads={threads}"]
             code = self.run(phase, [binary.path, *flags, *filters], read, cwd=binary.directory, env=env)
-            for seconds, test in map(str.split, turns):
-                if (binary.name, test) in self.tests:
-                    self.tests[binary.name, test] -= float(seconds)
+            held = seconds_in_turns(turns)
+            self.tests.update({(binary.name, test): held[test] for test in held if (binary.name, test) in self.tests})
         if "passed" not in summary or (code != 0 and not summary["failed"]):
             self.failures.append((phase, f"ended with {code}; unfinished tests: {sorted(running)}"))
         elif summary["filtered_out"] and not summary["passed"] + summary["failed"]:
@@ -135,7 +135,15 @@ class Report:
         return "\n".join([*lines, f"{len(self.tests)} tests, {len(self.failures)} failures, in {clock(seconds).strip()}\n"])
 
 
-SUITES = "tests/suites"
+def seconds_in_turns(log: Iterable[str]) -> dict[str, float]:
+    """For how long each test had at least one turn, from lines of the form `START END TEST`."""
+    seconds: dict[str, float] = {}
+    until: dict[str, float] = {}
+    for start, end, test in sorted((float(start), float(end), test) for start, end, test in map(str.split, log)):
+        counted = max(start, until.get(test, start))
+        until[test] = max(counted, end)
+        seconds[test] = seconds.get(test, 0) + until[test] - counted
+    return seconds
 
 
 def echo(text: str) -> None:

@@ -49,7 +49,8 @@ class Runner(unittest.TestCase):
         self.assertEqual(len(run(filtered=summary(0, 0, filtered_out=3)).failures), 1)
 
     def test_the_time_excludes_the_wait_for_a_turn_and_other_output_is_no_event(self):
-        report = run(waits='echo 25 a >>"$RAFTSMAN_TURN_LOG"; printf noise\n' + event("a", "ok") + summary(1, 0))
+        turns = 'printf "%s a\\n" "21 24" "20 22" "22 23" "28 29" >>"$RAFTSMAN_TURN_LOG"\n'
+        report = run(waits=turns + "printf noise\n" + event("a", "ok") + summary(1, 0))
         self.assertEqual((report.tests, report.failures), ({("waits", "a"): 5}, []))
 
     def test_a_crate_that_the_demo_compiles_differently_fails(self):

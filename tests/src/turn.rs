@@ -8,13 +8,16 @@ use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::sync::{Arc, Condvar, Mutex, Weak};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, Weak};
+use std::thread::{Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 /// The seconds that the long tests take. `make durations` rewrites the file.
 const DURATIONS: &str = include_str!("../durations.txt");
 /// How long the first test waits for the others to arrive, which may be longer than it.
 const GATHER: Duration = Duration::from_millis(500);
+
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Turns of one kind. A core has so many of them at a time.
 #[derive(Debug)]
@@ -70,7 +73,11 @@ impl Queue {
 
 /// Ends when the last who holds it is dropped.
 #[derive(Debug)]
-pub struct Turn(&'static Turns);
+pub struct Turn {
+    of: &'static Turns,
+    test: String,
+    since: Duration,
+}
 
 impl Turns {
     const fn new(per_core: usize) -> Turns {
@@ -81,16 +88,16 @@ impl Turns {
     pub fn take(&'static self) -> Arc<Turn> {
         MINE.with_borrow_mut(|mine| {
             mine.upgrade().unwrap_or_else(|| {
-                let (test, since) = (std::thread::current().name().unwrap_or("-").to_owned(), Instant::now());
-                let turn = Arc::new(self.wait(expected_seconds(&test)));
-                report_wait(&test, since.elapsed());
+                let test = test_name();
+                self.wait(expected_seconds(&test));
+                let turn = Arc::new(Turn { of: self, test, since: START.elapsed() });
                 *mine = Arc::downgrade(&turn);
                 turn
             })
         })
     }
 
-    fn wait(&'static self, seconds: u32) -> Turn {
+    fn wait(&self, seconds: u32) {
         let most = self.per_core * std::thread::available_parallelism().map_or(1, usize::from);
         let queue = || self.queue.lock().expect("nobody panics with it");
         let ticket = queue().join(seconds);
@@ -101,14 +108,19 @@ impl Turns {
         }
         drop(self.changed.wait_while(queue(), |queue| !queue.start(ticket, most)).expect("nobody panics with it"));
         self.changed.notify_all();
-        Turn(self)
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.0.queue.lock().expect("nobody panics with it").running -= 1;
-        self.0.changed.notify_all();
+        self.of.queue.lock().expect("nobody panics with it").running -= 1;
+        self.of.changed.notify_all();
+        // `scripts/run_tests.py` counts only this part of the test's time.
+        if let Some(path) = std::env::var_os("RAFTSMAN_TURN_LOG") {
+            let line = format!("{} {} {}\n", self.since.as_secs_f64(), START.elapsed().as_secs_f64(), self.test);
+            let log = std::fs::File::options().append(true).open(path);
+            log.and_then(|mut log| log.write_all(line.as_bytes())).expect("the log of turns can be written");
+        }
     }
 }
 
@@ -117,12 +129,17 @@ fn expected_seconds(test: &str) -> u32 {
     listed.map_or(0, |(seconds, _)| seconds.parse().expect("a line of durations.txt starts with a number"))
 }
 
-/// Lets `scripts/run_tests.py` subtract the wait from the test's time.
-fn report_wait(test: &str, waited: Duration) {
-    if let Some(path) = std::env::var_os("RAFTSMAN_TURN_LOG") {
-        let mut log = std::fs::File::options().create(true).append(true).open(path).expect("the log can be opened");
-        log.write_all(format!("{} {test}\n", waited.as_secs_f64()).as_bytes()).expect("the log can be written");
-    }
+/// Starts a thread that takes turns of its own, in the name of this test.
+pub fn spawn<'scope, T: Send + 'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    body: impl FnOnce() -> T + Send + 'scope,
+) -> ScopedJoinHandle<'scope, T> {
+    std::thread::Builder::new().name(test_name()).spawn_scoped(scope, body).expect("a thread starts")
+}
+
+/// libtest names each thread after its test.
+fn test_name() -> String {
+    std::thread::current().name().unwrap_or("-").to_owned()
 }
 
 #[cfg(test)]

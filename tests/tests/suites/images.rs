@@ -5,6 +5,7 @@ use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -17,13 +18,14 @@ use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::registry::{PASSWORD, Registry, USER, Wire, docker_config, written};
 use tests::tokens::{Tokens, certificate};
+use tests::turn::{LIGHT, Turn};
 
 /// A node's data directory, without an agent.
-pub struct Node(pub TempDir);
+pub struct Node(pub TempDir, #[expect(dead_code, reason = "only held")] Arc<Turn>);
 
 impl Node {
     pub(crate) fn new() -> Node {
-        Node(tempfile::tempdir().unwrap())
+        Node(tempfile::tempdir().unwrap(), LIGHT.take())
     }
 
     pub fn command(&self, args: &[&str]) -> Command {

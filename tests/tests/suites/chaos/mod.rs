@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tests::dice::rounds;
-use tests::turn::LIGHT;
+use tests::turn::{self, LIGHT};
 
 use cluster::Cluster;
 
@@ -46,8 +46,8 @@ fn the_cluster_heals_after_random_actions_and_faults() {
     };
     std::thread::scope(|scope| match (minutes, given) {
         (0, Some(seed)) => check(seed),
-        (0, None) => SEEDS.into_iter().for_each(|seed| drop(scope.spawn(move || check(seed)))),
-        _ => SEEDS.iter().for_each(|_| drop(scope.spawn(check_until_end))),
+        (0, None) => SEEDS.into_iter().for_each(|seed| drop(turn::spawn(scope, move || check(seed)))),
+        _ => SEEDS.iter().for_each(|_| drop(turn::spawn(scope, check_until_end))),
     });
     let failed = failed.into_inner().unwrap();
     assert!(failed.is_empty(), "these seeds failed; run one again with RAFTSMAN_SEED=n: {failed:?}");

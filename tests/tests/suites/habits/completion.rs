@@ -18,6 +18,7 @@ fn offers(line: &str) -> Vec<String> {
 
 #[test]
 fn bash_completes_commands_flags_and_values() {
+    let _turn = tests::turn::LIGHT.take();
     assert_eq!(offers("raftsman doc"), ["doctor"]);
     assert_eq!(offers("raftsman --names"), ["--namespace"]);
     assert_eq!(offers("raftsman -n etl nodes unc"), ["uncordon"]);

@@ -47,6 +47,7 @@ fn usage_errors_say_what_is_wrong_before_anything_is_contacted() {
 
 #[test]
 fn an_unset_variable_never_selects_everything() {
+    let _turn = tests::turn::LIGHT.take();
     let job = ["cancel", "suspend", "resume", "retry", "watch", "logs"].map(|verb| format!("job {verb}"));
     let cron = ["pause", "resume", "run", "delete", "backfill --from 2026-01-01"].map(|verb| format!("cron {verb}"));
     let node = ["cordon", "uncordon", "drain"].map(|verb| format!("node {verb}"));

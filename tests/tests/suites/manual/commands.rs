@@ -124,6 +124,7 @@ fn raftsman_arguments(words: &[String]) -> Option<&[String]> {
 
 #[test]
 fn every_command_in_the_manual_exists() {
+    let _turn = tests::turn::LIGHT.take();
     let mut cli = Cli::default();
     assert_none(&Page::all().iter().flat_map(|page| cli.problems(page)).collect::<Vec<_>>());
 }

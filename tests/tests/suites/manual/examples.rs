@@ -10,7 +10,7 @@ use std::process::Command;
 use tests::cluster::{Cluster, EVICTION_HARD, IMAGE_ROOT};
 use tests::peers::peer;
 use tests::process::{Ran, binary};
-use tests::turn::LIGHT;
+use tests::turn::{self, LIGHT};
 
 use super::assert_none;
 use super::output::missing_line;
@@ -94,7 +94,7 @@ fn the_quickstart_and_every_guide_run() {
     pages.retain(|page| page.path.contains(&only));
     assert!(!pages.is_empty(), "no page has {only:?} in its path");
     let problems: Vec<String> = std::thread::scope(|scope| {
-        let threads: Vec<_> = pages.iter().map(|page| scope.spawn(|| run(page, ANY_PORT))).collect();
+        let threads: Vec<_> = pages.iter().map(|page| turn::spawn(scope, || run(page, ANY_PORT))).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
     assert_none(&problems);

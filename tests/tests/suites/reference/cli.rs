@@ -42,6 +42,7 @@ fn the_cli_reference_is_current() {
 
 #[test]
 fn every_command_and_flag_is_in_the_reference_and_in_a_man_page() {
+    let _turn = tests::turn::LIGHT.take();
     let directory = tempfile::tempdir().unwrap();
     let pages = directory.path().join("man1");
     raftsman(&["generate", "man", pages.to_str().unwrap()]);

@@ -26,7 +26,9 @@ fn random_workflows_behave_like_the_model() {
     std::thread::scope(|scope| {
         for lane in 0..4 {
             let seeds = &seeds;
-            scope.spawn(move || seeds.iter().skip(lane).step_by(4).for_each(|seed| Play::new(*seed).run()));
+            tests::turn::spawn(scope, move || {
+                seeds.iter().skip(lane).step_by(4).for_each(|seed| Play::new(*seed).run())
+            });
         }
     });
 }
