@@ -124,6 +124,14 @@ impl Client {
         self.wait_for("pod", name, LIMIT, |pod| pod["status"]["phase"] == phase)
     }
 
+    /// Waits until `holds` is true of the Pods of a Job, and returns them.
+    #[track_caller]
+    pub fn wait_for_pods(&self, job: &str, limit: Duration, holds: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+        self.wait_for_all("pods", &format!("job-name={job}"), limit, |pods| {
+            if holds(pods) { Ok(pods.to_vec()) } else { Err(Value::from(pods).to_string()) }
+        })
+    }
+
     /// What a Pod has printed once it has succeeded.
     #[track_caller]
     pub fn output(&self, pod: &str) -> String {
@@ -164,7 +172,13 @@ impl Client {
     /// The same for an object of any kind, such as `Job`. Returns the lines.
     #[track_caller]
     pub fn wait_for_event_of(&self, kind: &str, name: &str, words: &str) -> String {
-        self.wait_for_all("events", Selector::Fields(&about(kind, name)), LIMIT, |events| match describe(events) {
+        self.wait_for_events(&about(kind, name), LIMIT, words)
+    }
+
+    /// The same for the events that match a field selector.
+    #[track_caller]
+    pub fn wait_for_events(&self, fields: &str, limit: Duration, words: &str) -> String {
+        self.wait_for_all("events", Selector::Fields(fields), limit, |events| match describe(events) {
             lines if lines.contains(words) => Ok(lines),
             _ => Err(format!("none has {words:?}")),
         })

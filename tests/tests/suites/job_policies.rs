@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, job};
 use tests::patience::seconds;
 
-use super::job_semantics::{condition, is_running, pods, until_running, wait_for_pods};
+use super::job_semantics::{condition, is_running, pods, until_running};
 
 fn index(pod: &Value) -> &str {
     pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"].as_str().unwrap()
@@ -41,7 +41,7 @@ fn an_indexed_job_grows_and_shrinks() {
     until_running(&client, "e", 3);
     let size = |count: u32| client.patch("job", "e", &json!({"spec": {"completions": count, "parallelism": count}}));
     size(1);
-    wait_for_pods(&client, "e", seconds(60), |pods| pods.iter().map(index).eq(["0"]));
+    client.wait_for_pods("e", seconds(60), |pods| pods.iter().map(index).eq(["0"]));
     size(2);
     until_running(&client, "e", 2);
     client.delete("job", "e");
@@ -124,7 +124,7 @@ fn an_eviction_a_taint_and_a_drain_are_no_failures() {
 /// The one Pod of the Job, once it runs.
 #[track_caller]
 fn running_pod(client: &Client, job: &str) -> String {
-    let pods = wait_for_pods(client, job, seconds(120), |pods| pods.iter().any(is_running));
+    let pods = client.wait_for_pods(job, seconds(120), |pods| pods.iter().any(is_running));
     pods.into_iter().find(is_running).unwrap()["metadata"]["name"].as_str().unwrap().to_owned()
 }
 
@@ -138,7 +138,7 @@ fn a_pod_that_cannot_start_fails_and_only_the_newest_is_kept() {
     let done = client.wait_for_job("c", "Failed", seconds(120));
     assert_eq!(condition(&done, "Failed")["reason"], "BackoffLimitExceeded");
     assert_eq!(done["status"]["failed"], 2);
-    let left = wait_for_pods(&client, "c", seconds(30), |pods| pods.len() == 1).remove(0);
+    let left = client.wait_for_pods("c", seconds(30), |pods| pods.len() == 1).remove(0);
     assert_eq!(left["status"]["reason"], "StartDeadlineExceeded", "{left}");
     assert!(left["status"]["message"].as_str().unwrap().contains("missing"), "{left}");
 }
@@ -157,7 +157,7 @@ fn a_pod_without_its_owner_comes_back() {
     // Its label is taken away: the Job makes another, and this one runs on by itself.
     client.kubectl(&["label", "pod", &name, "batch.kubernetes.io/controller-uid-"]).ok();
     client.wait_for("pod", &name, seconds(30), |pod| pod["metadata"].get("ownerReferences").is_none());
-    wait_for_pods(&client, "a", seconds(30), |pods| pods.len() == 2);
+    client.wait_for_pods("a", seconds(30), |pods| pods.len() == 2);
     client.kubectl(&["delete", "job/a", &format!("pod/{name}")]).ok();
 }
 

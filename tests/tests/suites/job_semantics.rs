@@ -1,33 +1,12 @@
 //! What becomes of a Job: retries, back-off, limits, restarts, suspension, deletion, dependencies.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, job, job_with};
-use tests::objects::Selector::Fields;
 use tests::patience::{eventually, seconds};
 
 pub fn pods(client: &Client, job: &str) -> Vec<Value> {
     client.list("pods", &format!("job-name={job}"))
-}
-
-/// Waits until the Pods of a Job satisfy `holds`, and returns them.
-#[track_caller]
-pub fn wait_for_pods(client: &Client, job: &str, limit: Duration, holds: impl Fn(&[Value]) -> bool) -> Vec<Value> {
-    client.wait_for_all("pods", &format!("job-name={job}"), limit, |pods| {
-        if holds(pods) { Ok(pods.to_vec()) } else { Err(json!(pods).to_string()) }
-    })
-}
-
-/// Waits until the events with these fields contain `words`. Returns the reason and message of each.
-#[track_caller]
-pub fn wait_for_events(client: &Client, fields: &str, limit: Duration, words: &str) -> String {
-    let line = |event: &Value| format!("{} {}\n", event["reason"], event["message"].as_str().unwrap_or_default());
-    client.wait_for_all("events", Fields(fields), limit, |events| match events.iter().map(line).collect::<String>() {
-        lines if lines.contains(words) => Ok(lines),
-        lines => Err(lines),
-    })
 }
 
 pub fn is_running(pod: &Value) -> bool {
@@ -36,7 +15,7 @@ pub fn is_running(pod: &Value) -> bool {
 
 #[track_caller]
 pub fn until_running(client: &Client, job: &str, count: usize) {
-    wait_for_pods(client, job, seconds(40), |pods| pods.iter().filter(|pod| is_running(pod)).count() == count);
+    client.wait_for_pods(job, seconds(40), |pods| pods.iter().filter(|pod| is_running(pod)).count() == count);
 }
 
 pub fn condition<'a>(job: &'a Value, kind: &str) -> &'a Value {
@@ -84,14 +63,20 @@ fn a_number_that_no_clock_can_hold_is_never() {
         client.create_from(&job(name, "exit 0", &never));
         client.wait_for_job(name, "Complete", seconds(60));
         // And one whose deletion has to be counted, too.
-        let sleeper = job(&format!("{name}-deleted"), "exec sleep 1000", &never);
-        let graced = format!(r#""terminationGracePeriodSeconds": {seconds_}, "restartPolicy""#);
-        client.create_from(&sleeper.replacen(r#""restartPolicy""#, &graced, 1));
+        let sleeper = job(&format!("{name}-deleted"), "trap exit TERM; echo ready; sleep 1000 & wait", &never);
+        let mut sleeper: Value = serde_json::from_str(&sleeper).unwrap();
+        sleeper["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = json!(seconds_);
+        client.create(&sleeper);
         until_running(&client, &format!("{name}-deleted"), 1);
+        let pod = pods(&client, &format!("{name}-deleted")).remove(0);
+        eventually(seconds(60), || match client.logs(pod["metadata"]["name"].as_str().unwrap(), None)? {
+            log if log == "ready\n" => Ok(()),
+            log => Err(log),
+        });
         client.start_delete("job", &format!("{name}-deleted"));
     }
     for (name, _) in cases {
-        wait_for_pods(&client, &format!("{name}-deleted"), seconds(60), <[_]>::is_empty);
+        client.wait_for_pods(&format!("{name}-deleted"), seconds(60), <[_]>::is_empty);
     }
 }
 
@@ -132,7 +117,7 @@ fn always_goes_on_after_success_until_its_deadline() {
     let client = Cluster::shared("always-deadline");
     client.create_from(&job_with("a", "echo again", r#""activeDeadlineSeconds": 600"#, "Always"));
     let has_restarted = |pod: &Value| pod["status"]["containerStatuses"][0]["restartCount"].as_i64() >= Some(1);
-    wait_for_pods(&client, "a", seconds(60), |pods| pods.first().is_some_and(has_restarted));
+    client.wait_for_pods("a", seconds(60), |pods| pods.first().is_some_and(has_restarted));
     client.patch("job", "a", &json!({"spec": {"activeDeadlineSeconds": 1}}));
     let done = client.wait_for_job("a", "Failed", seconds(90));
     assert_eq!(condition(&done, "Failed")["reason"], "DeadlineExceeded");
@@ -155,7 +140,7 @@ fn always_ends_by_suspension() {
     until_running(&client, "a", 1);
     client.raftsman(&["job", "suspend", "a"]).ok();
     client.wait_for_job("a", "Suspended", seconds(30));
-    wait_for_pods(&client, "a", seconds(30), <[_]>::is_empty);
+    client.wait_for_pods("a", seconds(30), <[_]>::is_empty);
 }
 
 #[test]
@@ -164,7 +149,7 @@ fn always_ends_by_deletion() {
     client.create_from(&job_with("a", "sleep 100", "", "Always"));
     until_running(&client, "a", 1);
     client.raftsman(&["job", "cancel", "a"]).ok();
-    wait_for_pods(&client, "a", seconds(30), <[_]>::is_empty);
+    client.wait_for_pods("a", seconds(30), <[_]>::is_empty);
 }
 
 #[test]
@@ -183,7 +168,7 @@ fn finished_jobs_go_when_their_time_is_over() {
     client.create_from(&job("t", "true", r#""ttlSecondsAfterFinished": 2"#));
     client.wait_for_event_of("Job", "t", "Created pod");
     client.wait_until_gone("job", "t", seconds(60));
-    wait_for_pods(&client, "t", seconds(60), <[_]>::is_empty);
+    client.wait_for_pods("t", seconds(60), <[_]>::is_empty);
 }
 
 #[test]

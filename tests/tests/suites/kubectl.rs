@@ -23,9 +23,9 @@ fn names(objects: &[Value]) -> Vec<String> {
 /// Waits until nothing of this kind with this label is left.
 #[track_caller]
 fn until_gone(client: &Client, kind: &str, selector: &str) {
-    eventually(seconds(40), || match client.list(kind, selector) {
-        left if left.is_empty() => Ok(()),
-        left => Err(format!("{kind} left: {:?}", names(&left))),
+    client.wait_for_all(kind, selector, seconds(40), |left| match left {
+        [] => Ok(()),
+        left => Err(format!("left: {:?}", names(left))),
     });
 }
 
@@ -113,9 +113,8 @@ fn paral_runs_in_four_waves_of_two() {
 fn hello_starts_within_a_second_of_each_minute() {
     let client = Cluster::shared("hello");
     client.kubectl(&["create", "-f", &example("hello.yaml")]).ok();
-    let jobs = eventually(seconds(215), || {
-        let jobs: Vec<Value> =
-            client.list("jobs", "").into_iter().filter(|job| job["status"]["succeeded"] == 1).collect();
+    let jobs = client.wait_for_all("jobs", "", seconds(215), |jobs| {
+        let jobs: Vec<Value> = jobs.iter().filter(|job| job["status"]["succeeded"] == 1).cloned().collect();
         if jobs.len() >= 3 { Ok(jobs) } else { Err(format!("{} Jobs so far: {:?}", jobs.len(), names(&jobs))) }
     });
     for job in &jobs {

@@ -8,8 +8,6 @@ use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::patience::{eventually, seconds};
 
-use crate::job_semantics::wait_for_events;
-
 /// Creates a Pod that runs a script; `spec` is merged into its spec, `container` into its container's.
 fn create(client: &Client, name: &str, script: &str, spec: Value, container: Value) {
     let mut pod = json!({
@@ -153,7 +151,7 @@ fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
     let status = client.wait_for_pod("late", "Failed")["status"].clone();
     assert_eq!(status["message"], "Pod was rejected: The node had condition: [DiskPressure]. ");
     for reason in ["Evicted", "EvictionThresholdMet", "NodeHasDiskPressure"] {
-        wait_for_events(&client, "", seconds(30), reason);
+        client.wait_for_events("", seconds(30), reason);
     }
 }
 

@@ -6,8 +6,6 @@ use tests::objects::Selector::Fields;
 use tests::patience::seconds;
 use tests::simulated::{self, job};
 
-use crate::job_semantics::{wait_for_events, wait_for_pods};
-
 /// Waits until the objects with these labels have exactly these names.
 #[track_caller]
 fn wait_for_names(client: &Client, kind: &str, labels: &str, expected: &[&str]) {
@@ -47,7 +45,7 @@ fn deleted_pods_of_a_dead_node_go_and_their_neighbours_are_replaced() {
     client.patch("pod", "half-deleted/status", &json!({"status": {"phase": "Failed"}}));
 
     let replaces = |pod: &Value| pod["spec"]["nodeName"] == "n2" && pod["status"]["phase"] == "Running";
-    wait_for_pods(&client, "bystander", seconds(120), |pods| pods.iter().any(replaces));
+    client.wait_for_pods("bystander", seconds(120), |pods| pods.iter().any(replaces));
     client.wait_for_job("late", "Failed", seconds(60));
     wait_for_names(&client, "pods", "job-name!=bystander", &[]);
     client.wait_until_gone("namespace", "doomed", seconds(90));
@@ -68,8 +66,7 @@ fn a_job_whose_pods_are_rejected_meets_its_deadline_and_releases_its_dependency(
     client.wait_for_job("late", "Failed", seconds(60));
     client.raftsman(&["job", "cancel", "late"]).ok();
     wait_for_names(&client, "jobs", "", &["next"]);
-    wait_for_events(
-        &client,
+    client.wait_for_events(
         "involvedObject.name=next,reason=FailedCreate",
         seconds(60),
         "serviceaccount \"missing\" not found",
@@ -103,8 +100,7 @@ fn the_garbage_collector_passes_over_dependents_that_it_cannot_delete() {
 
     client.kubectl(&["delete", "namespace", "owner", "--cascade=foreground", "--wait=false"]).ok();
     wait_for_names(&client, "configmaps", "held=false", &[]);
-    wait_for_events(
-        &client,
+    client.wait_for_events(
         "involvedObject.name=kube-system,type=Warning",
         seconds(60),
         "this namespace may not be deleted",

@@ -13,8 +13,6 @@ use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 
-use crate::job_semantics::wait_for_pods;
-
 const PAUSED: &str = "raftsman.io/paused-by-restore";
 
 fn one_server() -> Members {
@@ -116,7 +114,7 @@ fn runs(dir: &Path) -> String {
 }
 
 fn wait_for_pod_of(client: &Client, job: &str, phase: &str) {
-    wait_for_pods(client, job, seconds(60), |pods| pods.iter().any(|pod| pod["status"]["phase"] == phase));
+    client.wait_for_pods(job, seconds(60), |pods| pods.iter().any(|pod| pod["status"]["phase"] == phase));
 }
 
 #[test]

@@ -273,7 +273,7 @@ fn a_pod_never_goes_to_a_node_that_lacks_a_feature() {
 
     let upgraded = r#"{"status": {"declaredFeatures": ["GracefulFencing"]}}"#;
     client.kubectl(&["patch", "node", "old", "--subresource=status", "--type=merge", "-p", upgraded]).ok();
-    client.kubectl(&["wait", "--for=jsonpath={.spec.nodeName}=old", "--timeout=60s", "pod/waits"]).ok();
+    client.wait_for("pod", "waits", seconds(60), |pod| pod["spec"]["nodeName"] == "old");
 }
 
 #[test]

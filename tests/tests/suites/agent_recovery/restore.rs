@@ -90,11 +90,8 @@ fn an_agent_registers_a_node_that_the_backup_lacks() {
     site.back_up();
     let _agent = site.agent("n1", &[]);
     site.restore();
-    site.expect(
-        "node/n1",
-        ".status.declaredFeatures",
-        r#"["EphemeralContainers","GracefulFencing","PersistentVolumes"]"#,
-    );
+    let features = json!(["EphemeralContainers", "GracefulFencing", "PersistentVolumes"]);
+    site.client.wait_for("node", "n1", seconds(60), |node| node["status"]["declaredFeatures"] == features);
     site.release("later");
     site.create("later", json!({}));
     site.client.wait_for_pod("later", "Succeeded");

@@ -8,7 +8,6 @@ use tests::patience::seconds;
 use tests::process::{Ran, binary};
 
 use super::{fail, history, idle_job, results};
-use crate::job_semantics::wait_for_events;
 
 /// Runs `raftsman ARGS` as a ServiceAccount of the client's namespace.
 fn runner(admin: &Client, account: &str) -> impl Fn(&[&str]) -> Ran {
@@ -88,7 +87,7 @@ fn a_retry_of_a_deleted_job_is_the_callers_and_passes_todays_admission() {
     admin.kubectl(&["label", "namespace", &admin.namespace, "pod-security.kubernetes.io/enforce=restricted"]).ok();
     admin.raftsman(&["job", "retry", "host"]).ok();
     admin.raftsman(&["job", "resume", "host-r2"]).ok();
-    wait_for_events(&admin, "involvedObject.name=host-r2", seconds(120), "violates PodSecurity");
+    admin.wait_for_events("involvedObject.name=host-r2", seconds(120), "violates PodSecurity");
     admin.delete("job", "host-r2");
 }
 

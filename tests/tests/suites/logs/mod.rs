@@ -19,8 +19,6 @@ use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::{Ran, binary};
 
-use crate::job_semantics::wait_for_pods;
-
 /// A namespace, and a directory that its Pods see as `/mnt`.
 struct Site {
     client: Client,
@@ -60,7 +58,7 @@ impl Site {
     /// Waits for a Pod of the Job whose JSON contains `text`, and returns its name.
     fn pod(&self, job: &str, text: &str) -> String {
         let matches = |pod: &Value| pod.to_string().contains(text);
-        let pods = wait_for_pods(&self.client, job, seconds(120), |pods| pods.iter().any(matches));
+        let pods = self.client.wait_for_pods(job, seconds(120), |pods| pods.iter().any(matches));
         pods.into_iter().find(matches).unwrap()["metadata"]["name"].as_str().unwrap().to_owned()
     }
 
@@ -75,7 +73,7 @@ impl Site {
     }
 
     fn wait_for_no_pods(&self, job: &str) {
-        wait_for_pods(&self.client, job, seconds(120), <[_]>::is_empty);
+        self.client.wait_for_pods(job, seconds(120), <[_]>::is_empty);
     }
 
     fn kubectl_logs(&self, args: &[&str]) -> Ran {

@@ -9,7 +9,6 @@ use tests::process::{Ran, binary};
 use tests::team::Team;
 
 use super::{claim, create_all, output, pod, run, volume_of, wait_for_text};
-use crate::job_semantics::wait_for_events;
 
 fn snapshot(args: &[&str]) {
     Ran::run(Command::new(binary("raftsman")).arg("snapshot").args(args)).ok();
@@ -79,7 +78,7 @@ fn an_older_snapshot_neither_deletes_nor_exposes_data() {
     assert_eq!(fs::read_to_string(passed_on_data.join("file")).unwrap(), "heir\n");
 
     let orphan = format!("{} holds the data of claim default/later", later_data.parent().unwrap().display());
-    wait_for_events(&admin, "involvedObject.kind=Node,involvedObject.name=n1", seconds(90), &orphan);
+    admin.wait_for_events("involvedObject.kind=Node,involvedObject.name=n1", seconds(90), &orphan);
     create_all(&admin, [adoption(&later, "recovered"), claim("recovered", None, "ReadWriteOnce")]);
     assert_eq!(run(&admin, &pod("recovered", "recovered", "cat /srv/file")), "later\n");
 }

@@ -7,7 +7,6 @@ use tests::process::Ran;
 use tests::simulated;
 
 use super::{QUEUE, cluster_queue, flavor, has, job, kubectl, list, local_queue, place, pod, send, with};
-use crate::job_semantics::wait_for_pods;
 
 const RECORD: &str = "raftsman.io/queue";
 
@@ -86,7 +85,7 @@ fn an_admitted_job_stays_charged(admin: &Client) {
         has(&relabelled.fails(1), &format!("metadata.labels[{QUEUE}]: Forbidden"));
     }
 
-    let pods = wait_for_pods(admin, "first", seconds(120), |pods| !pods.is_empty());
+    let pods = admin.wait_for_pods("first", seconds(120), |pods| !pods.is_empty());
     let target = format!("pod {}", pods[0]["metadata"]["name"].as_str().unwrap());
     for detached in [json!({"ownerReferences": null}), json!({"labels": null}), json!({"finalizers": null})] {
         has(&patch(admin, &target, json!({"metadata": detached})).fails(1), "may not detach the Pod from Job first");

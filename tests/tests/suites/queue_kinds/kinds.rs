@@ -61,7 +61,8 @@ pub fn v1beta1_is_converted(client: &Client) {
 
     let resource = "clusterqueues.v1beta1.kueue.x-k8s.io";
     kubectl(client, &format!(r#"patch {resource} client-side --type=merge -p {{"spec":{{"cohort":"patched"}}}}"#)).ok();
-    let shown = client.get(resource, "client-side");
+    let shown = kubectl(client, &format!("get {resource} client-side -o json")).ok();
+    let shown: Value = serde_json::from_str(&shown).unwrap();
     assert_eq!((&shown["apiVersion"], &shown["spec"]["cohort"]), (&json!(V1BETA1), &json!("patched")));
     let watch =
         format!("/apis/{V1BETA1}/clusterqueues?watch=1&timeoutSeconds=1&fieldSelector=metadata.name=client-side");

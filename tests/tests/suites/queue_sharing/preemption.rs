@@ -3,7 +3,6 @@ use tests::cluster::Client;
 use tests::patience::seconds;
 
 use super::{create, create_queue, job, patch, wait_for, wait_reason, wait_running};
-use crate::job_semantics::wait_for_pods;
 
 pub fn only_a_class_preempts(client: &Client) {
     let class = json!({
@@ -41,7 +40,7 @@ pub fn draining_evicts_jobs_and_orphaned_pods(client: &Client) {
 
     patch(client, "clusterqueue", "drained", json!({"stopPolicy": "HoldAndDrain"}));
     wait_reason(client, "kept", "Evicted", "ClusterQueueStopped");
-    wait_for_pods(client, "orphaning", seconds(120), <[_]>::is_empty);
+    client.wait_for_pods("orphaning", seconds(120), <[_]>::is_empty);
     wait_for(client, "clusterqueue", "drained", "/status/admittedWorkloads", 0);
     for kind in ["clusterqueue", "localqueue"] {
         patch(client, kind, "drained", json!({"stopPolicy": "None"}));

@@ -6,7 +6,6 @@ use tests::patience::seconds;
 use tests::simulated;
 
 use super::{create, has, namespace, object, quota, server, wait_for_usage};
-use crate::job_semantics::wait_for_events;
 
 #[test]
 fn jobs_run_within_their_limits() {
@@ -72,7 +71,7 @@ fn a_full_job_quota_does_not_stop_pruning(client: &Client) {
     let spec = json!({"schedule": "@every 2s", "successfulJobsHistoryLimit": 5, "jobTemplate": template});
     let cron_job = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "tick"}, "spec": spec});
     create(client, &[quota("q", json!({"count/jobs.batch": "2"})), cron_job]).ok();
-    wait_for_events(client, "reason=FailedCreate", seconds(120), "exceeded quota: q");
+    client.wait_for_events("reason=FailedCreate", seconds(120), "exceeded quota: q");
     let started = |cron_job: &Value| cron_job["status"]["counts"]["started"].as_i64();
     assert_eq!(started(&client.get("cronjob", "tick")), Some(2));
     client.patch("cronjob", "tick", &json!({"spec": {"successfulJobsHistoryLimit": 1}}));

@@ -42,7 +42,7 @@ fn a_claim_needs_no_set_up_and_goes_with_its_namespace() {
 fn dev_maps_every_class_to_local_and_says_so() {
     let client = Cluster::shared("fallback");
     let warnings =
-        client.create(&claim("c", &json!({"storageClassName": "longhorn", "accessModes": ["ReadWriteMany"]})));
+        create(&client, &claim("c", &json!({"storageClassName": "longhorn", "accessModes": ["ReadWriteMany"]})));
     assert_has(&warnings, "storage class longhorn is mapped to the fallback class local");
     assert_has(&warnings, "all Pods that use this claim run on one node");
     client.create(&pod("p", "c", "echo mapped > /srv/f; cat /srv/f", &json!({})));

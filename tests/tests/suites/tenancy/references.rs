@@ -7,7 +7,6 @@ use tests::patience::seconds;
 
 use super::Tenant;
 use super::victim::{NAME, SECRET, Victim};
-use crate::job_semantics::wait_for_events;
 
 /// The name of the tenant's objects. It must not appear in the other namespace.
 const INTRUDER: &str = "intruder";
@@ -135,7 +134,7 @@ fn an_event_names_no_pod_of_another_namespace() {
     let mut intruder = with_port(INTRUDER);
     intruder["spec"]["nodeName"] = other.wait_for_pod(SECRET, "Running")["spec"]["nodeName"].clone();
     tenant.create(&intruder);
-    let events = wait_for_events(&tenant.admin, "", seconds(120), "WaitingForPort");
+    let events = tenant.admin.wait_for_events("", seconds(120), "WaitingForPort");
     assert!(events.contains("which a Pod in another namespace uses") && !events.contains(SECRET), "{events}");
     tenant.kubectl(&["delete", "pod", INTRUDER, "--now", "--wait=false"], "").ok();
     other.kubectl(&["delete", "pod", SECRET, "--now", "--wait=false"]).ok();

@@ -8,7 +8,6 @@ use tests::patience::seconds;
 
 use super::stage::{Stage, job_spec};
 use super::{cron_job, ends, names};
-use crate::job_semantics::wait_for_events;
 
 const YEARLY: &str = "0 2 1 1 *";
 
@@ -176,8 +175,7 @@ fn every_scheduled_time_is_started_or_missed() {
     let counts = || stage.list::<CronJob>().remove(0).status.and_then(|status| status.counts).unwrap_or_default();
     stage.cli.wait_for("cronjob", "tick", seconds(60), |tick| tick["status"]["counts"]["started"] == 2);
     assert_eq!(counts().missed, 3 * 1_440 - 2);
-    wait_for_events(
-        &stage.cli,
+    stage.cli.wait_for_events(
         "type=Warning",
         seconds(60),
         "tick-29017439 already exists and is not owned by this CronJob",

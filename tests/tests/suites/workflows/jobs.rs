@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::cluster::{Client, Cluster, job};
 use tests::patience::{eventually, seconds};
 
-use super::super::job_semantics::{until_running, wait_for_events, wait_for_pods};
+use super::super::job_semantics::until_running;
 use super::stage::Stage;
 use super::{ends, names};
 
@@ -16,7 +16,7 @@ fn after(name: &str, script: &str, on: &str, condition: &str) -> String {
 
 #[track_caller]
 fn wait_for_warning(client: &Client, job: &str, words: &str) {
-    wait_for_events(client, &format!("type=Warning,involvedObject.name={job}"), seconds(60), words);
+    client.wait_for_events(&format!("type=Warning,involvedObject.name={job}"), seconds(60), words);
 }
 
 /// The Pod's exit follows its deletion so closely that the controller sees both at once.
@@ -40,7 +40,7 @@ fn an_evicted_program_that_exits_zero_does_not_start_its_dependents() {
     let client = Cluster::shared("evicted");
     client.create_from(&job("export", "trap 'exit 0' TERM; echo started; sleep 600 & wait", ONCE));
     client.create_from(&after("publish", "true", "export", "Complete"));
-    let pods = wait_for_pods(&client, "export", seconds(90), |pods| !pods.is_empty());
+    let pods = client.wait_for_pods("export", seconds(90), |pods| !pods.is_empty());
     let pod = pods[0]["metadata"]["name"].as_str().unwrap();
     eventually(seconds(90), || match client.logs(pod, None)? {
         logs if logs.contains("started") => Ok(()),
