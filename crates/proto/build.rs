@@ -1,6 +1,8 @@
 //! Compiles everything under `proto/`: Rust types and gRPC services by prost and tonic, the descriptor set for
 //! reflection, and (build/json.rs) the JSON code and the schema table of the kinds. No system protoc is needed.
 
+#[path = "build/codec.rs"]
+mod codec;
 #[path = "build/descriptor.rs"]
 mod descriptor;
 #[path = "build/json.rs"]
@@ -40,6 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .include_file("modules.rs")
         .compile_fds_with_config(set, config)?;
 
+    std::fs::write(out.join("codec.rs"), codec::generate(&pool, &out)?)?;
     std::fs::write(out.join("json.rs"), json::generate(&pool))?;
     std::fs::write(out.join("schema.rs"), schema::generate(&pool))?;
     Ok(())

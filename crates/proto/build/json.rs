@@ -1,6 +1,7 @@
 //! Emits the Kubernetes JSON code of each message of the kinds: an `impl Fields` that writes and reads its members,
 //! and the `Root`/`RootList` impls of what has apiVersion and kind. The rules come from `raftsman/options.proto`.
 
+use crate::codec::has_entry_points;
 use crate::descriptor::{rust_field, rust_path};
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use std::fmt::Write;
@@ -146,9 +147,10 @@ fn fields_impl(out: &mut String, message: &MessageDescriptor, root: &str) {
         Some((version, kind)) => format!("Some(({version:?}, {kind:?}))"),
         None => "None".into(),
     };
+    let entry_point = if has_entry_points(message) { "decode_document!();" } else { "" };
     writeln!(
         out,
-        "impl Fields for {path} {{ const ROOT: Option<(&'static str, &'static str)> = {root};\n\
+        "impl Fields for {path} {{ const ROOT: Option<(&'static str, &'static str)> = {root}; {entry_point}\n\
          fn encode_fields(&self, object: &mut Object<'_>) {{\n{encode}let _ = object; }}\n\
          fn check_fields(&mut self, check: &mut Check) {{\n{check}let _ = check; }}\n\
          fn decode_field<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A, at: &mut Cursor) -> Result<Option<&'static str>, A::Error> {{\n\

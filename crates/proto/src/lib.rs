@@ -1,5 +1,6 @@
 //! Everything generated from `proto/`: messages, services, descriptors and the Kubernetes JSON of the kinds.
 
+mod codec;
 pub mod json;
 pub mod quantity;
 pub mod schema;

@@ -21,6 +21,11 @@ pub trait Fields: Default + PartialEq {
         map: &mut A,
         at: &mut Cursor,
     ) -> Result<Option<&'static str>, A::Error>;
+    /// Implements [`decode`].
+    #[doc(hidden)]
+    fn decode_document(bytes: &[u8]) -> Result<Decoded<Self>, Error> {
+        document(bytes)
+    }
 }
 
 impl<T: Fields> Fields for Box<T> {
@@ -86,6 +91,10 @@ impl std::error::Error for Error {}
 
 /// Decodes one document.
 pub fn decode<T: Fields>(bytes: &[u8]) -> Result<Decoded<T>, Error> {
+    T::decode_document(bytes)
+}
+
+pub(super) fn document<T: Fields>(bytes: &[u8]) -> Result<Decoded<T>, Error> {
     let mut at = Cursor::default();
     let mut json = serde_json::Deserializer::from_slice(bytes);
     // Depth is bounded by the types; what no type knows is skipped without recursion.

@@ -3,7 +3,7 @@
 
 use super::check::Check;
 use super::cursor::Cursor;
-use super::decode::{Fields, Value, inline, member};
+use super::decode::{Decoded, Error, Fields, Value, document, inline, member};
 use super::encode::Object;
 use crate::{Root, RootList};
 use serde::de::MapAccess;
@@ -22,6 +22,16 @@ macro_rules! wrapper {
             fn is_unset(&self) -> bool {
                 self.items.is_empty()
             }
+        }
+    };
+}
+
+/// Overrides the generic default, so that the message's decoder is compiled in this crate and not by each caller.
+macro_rules! decode_document {
+    () => {
+        #[inline(never)]
+        fn decode_document(bytes: &[u8]) -> Result<Decoded<Self>, Error> {
+            document(bytes)
         }
     };
 }
