@@ -1,4 +1,7 @@
 //! The typed client: one method a verb, for every kind alike.
+//!
+//! The generic methods only encode and decode. The rest works on bytes and returns boxed futures, because the body of an
+//! `async fn` is compiled again in every crate that awaits it.
 
 use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
@@ -6,14 +9,16 @@ use std::time::Duration;
 
 use api::time::Instant;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::uri::PathAndQuery;
-use prost::Message;
+use prost::{DecodeError, Message};
 
 use proto::RootList;
 use proto::meta_v1::{DeleteOptions, ListMeta};
 use proto::raftsman_v1::{ApiServer, DeleteRequest, GetRequest, ListRequest, ServersRequest, ServersResponse};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
 
 use transport::{BytesCodec, Line};
 
@@ -162,108 +167,125 @@ impl Client {
     }
 
     /// A call that changes nothing: tried on every server.
-    pub(crate) async fn read<Q, A>(&self, path: PathAndQuery, request: Q) -> Result<A, Error>
-    where
-        Q: Message + Clone + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        self.call_while(path, request, Error::is_servers_fault).await.map(tonic::Response::into_inner)
-    }
-
-    /// A call that is sent once. Where it can't even be sent, the next server is tried.
-    pub(crate) async fn call<Q, A>(&self, path: PathAndQuery, request: Q) -> Result<A, Error>
-    where
-        Q: Message + Clone + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        self.call_while(path, request, Error::is_unsent).await.map(tonic::Response::into_inner)
-    }
-
-    /// Tries server after server, each once, while the failure is one that `again` says yes to.
-    pub(crate) async fn call_while<Q, A>(
+    pub(crate) async fn read<Q: Message, A: Message + Default>(
         &self,
         path: PathAndQuery,
         request: Q,
+    ) -> Result<A, Error> {
+        let mut response = A::default();
+        self.call_while(path, encode(request), &mut response, Error::is_servers_fault).await?;
+        Ok(response)
+    }
+
+    /// A call that is sent once. Where it can't even be sent, the next server is tried.
+    pub(crate) async fn call<Q: Message, A: Message + Default>(
+        &self,
+        path: PathAndQuery,
+        request: Q,
+    ) -> Result<A, Error> {
+        let mut response = A::default();
+        self.call_while(path, encode(request), &mut response, Error::is_unsent).await?;
+        Ok(response)
+    }
+
+    /// Tries server after server, each once, while the failure is one that `again` says yes to.
+    pub(crate) fn call_while<'a>(
+        &'a self,
+        path: PathAndQuery,
+        request: Bytes,
+        response: &'a mut dyn Response,
         again: fn(&Error) -> bool,
-    ) -> Result<tonic::Response<A>, Error>
-    where
-        Q: Message + Clone + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        let mut cause = None;
-        for _ in 1..self.servers.count() {
-            match self.exchange(&self.servers.current(), path.clone(), request.clone()).await {
-                Err(error) if again(&error) => cause = cause.or((!error.is_absence()).then_some(error)),
-                answer => return answer,
+    ) -> BoxFuture<'a, Result<MetadataMap, Error>> {
+        Box::pin(async move {
+            let mut cause = None;
+            for _ in 1..self.servers.count() {
+                match self.exchange(&self.servers.current(), path.clone(), request.clone(), response).await {
+                    Err(error) if again(&error) => cause = cause.or((!error.is_absence()).then_some(error)),
+                    answer => return answer,
+                }
             }
-        }
-        // That the last server is down says less than why an earlier one did not serve.
-        let last = self.exchange(&self.servers.current(), path, request).await;
-        last.map_err(|error| cause.filter(|_| error.is_absence()).unwrap_or(error))
+            // That the last server is down says less than why an earlier one did not serve.
+            let last = self.exchange(&self.servers.current(), path, request, response).await;
+            last.map_err(|error| cause.filter(|_| error.is_absence()).unwrap_or(error))
+        })
     }
 
     /// A call to one server, sent once.
-    pub(crate) async fn call_on<Q, A>(&self, server: &Server, path: PathAndQuery, request: Q) -> Result<A, Error>
-    where
-        Q: Message + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        self.exchange(server, path, request).await.map(tonic::Response::into_inner)
+    pub(crate) async fn call_on<Q: Message, A: Message + Default>(
+        &self,
+        server: &Server,
+        path: PathAndQuery,
+        request: Q,
+    ) -> Result<A, Error> {
+        let mut response = A::default();
+        self.exchange(server, path, encode(request), &mut response).await?;
+        Ok(response)
     }
 
     /// Like [`Client::call_on`], keeping the response's metadata.
-    async fn exchange<Q, A>(&self, server: &Server, path: PathAndQuery, request: Q) -> Result<tonic::Response<A>, Error>
-    where
-        Q: Message + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        let message = Bytes::from(request.encode_to_vec());
-        let mut throttled = Throttled::default();
-        let (asked, answer) = loop {
-            let mut request = tonic::Request::new(message.clone());
-            request.set_timeout(CALL_TIMEOUT);
-            server.authorize(&mut request);
-            let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
-            let asked = self.servers.clock.own();
-            match grpc.unary(request, path.clone(), BytesCodec).await {
-                Ok(answer) => break (asked, answer),
-                Err(status) => throttled.wait(self.failed(server, status)).await?,
+    fn exchange<'a>(
+        &'a self,
+        server: &'a Server,
+        path: PathAndQuery,
+        message: Bytes,
+        response: &'a mut dyn Response,
+    ) -> BoxFuture<'a, Result<MetadataMap, Error>> {
+        Box::pin(async move {
+            let mut throttled = Throttled::default();
+            let (asked, answer) = loop {
+                let mut request = tonic::Request::new(message.clone());
+                request.set_timeout(CALL_TIMEOUT);
+                server.authorize(&mut request);
+                let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
+                let asked = self.servers.clock.own();
+                match grpc.unary(request, path.clone(), BytesCodec).await {
+                    Ok(answer) => break (asked, answer),
+                    Err(status) => throttled.wait(self.failed(server, status)).await?,
+                }
+            };
+            if let Some(told) =
+                answer.metadata().get(proto::TIME_HEADER).and_then(|told| told.to_str().ok()?.parse().ok())
+            {
+                self.servers.clock.follow(told, asked);
             }
-        };
-        if let Some(told) = answer.metadata().get(proto::TIME_HEADER).and_then(|told| told.to_str().ok()?.parse().ok())
-        {
-            self.servers.clock.follow(told, asked);
-        }
-        self.discover().await;
-        let (metadata, message, extensions) = answer.into_parts();
-        Ok(tonic::Response::from_parts(metadata, self.decode(server, message)?, extensions))
+            self.discover().await;
+            let (metadata, message, _) = answer.into_parts();
+            response.decode_from(message).map_err(|error| self.undecodable(server, &error))?;
+            Ok(metadata)
+        })
     }
 
-    fn decode<A: Message + Default>(&self, server: &Server, message: Bytes) -> Result<A, Error> {
-        let undecodable = |error| tonic::Status::internal(format!("cannot decode the response: {error}"));
-        A::decode(message).map_err(|error| self.failed(server, undecodable(error)))
+    fn undecodable(&self, server: &Server, error: &DecodeError) -> Error {
+        self.failed(server, tonic::Status::internal(format!("cannot decode the response: {error}")))
     }
 
     /// Opens a stream of answers, on the server in use.
-    pub(crate) async fn stream<Q, A>(&self, path: PathAndQuery, request: Q) -> Result<Stream<A>, Error>
-    where
-        Q: Message + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        let server = &self.servers.current();
-        let message = Bytes::from(request.encode_to_vec());
-        let mut throttled = Throttled::default();
-        let answers = loop {
-            let mut request = tonic::Request::new(message.clone());
-            server.authorize(&mut request);
-            let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
-            match grpc.server_streaming(request, path.clone(), BytesCodec).await {
-                Ok(answer) => break answer.into_inner(),
-                Err(status) => throttled.wait(self.failed(server, status)).await?,
-            }
-        };
-        self.discover().await;
-        Ok(Stream { client: self.clone(), server: server.clone(), answers, read_as: PhantomData })
+    pub(crate) async fn stream<Q: Message, A>(&self, path: PathAndQuery, request: Q) -> Result<Stream<A>, Error> {
+        let server = self.servers.current();
+        let answers = self.open_stream(&server, path, encode(request)).await?;
+        Ok(Stream { client: self.clone(), server, answers, read_as: PhantomData })
+    }
+
+    fn open_stream<'a>(
+        &'a self,
+        server: &'a Server,
+        path: PathAndQuery,
+        message: Bytes,
+    ) -> BoxFuture<'a, Result<tonic::Streaming<Bytes>, Error>> {
+        Box::pin(async move {
+            let mut throttled = Throttled::default();
+            let answers = loop {
+                let mut request = tonic::Request::new(message.clone());
+                server.authorize(&mut request);
+                let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
+                match grpc.server_streaming(request, path.clone(), BytesCodec).await {
+                    Ok(answer) => break answer.into_inner(),
+                    Err(status) => throttled.wait(self.failed(server, status)).await?,
+                }
+            };
+            self.discover().await;
+            Ok(answers)
+        })
     }
 
     fn failed(&self, server: &Server, status: tonic::Status) -> Error {
@@ -279,6 +301,23 @@ impl Client {
             Some(certificate) => error.explained_by(&certificate),
             None => error,
         }
+    }
+}
+
+pub(crate) fn encode(request: impl Message) -> Bytes {
+    request.encode_to_vec().into()
+}
+
+/// A response message of any type. It is decoded within the call, so that an undecodable response causes a failover.
+pub(crate) trait Response: Send {
+    fn decode_from(&mut self, message: Bytes) -> Result<(), DecodeError>;
+}
+
+impl<M: Message + Default> Response for M {
+    fn decode_from(&mut self, message: Bytes) -> Result<(), DecodeError> {
+        *self = M::default();
+        // Unlike `decode`, this reuses the `&[u8]` decoders that `proto` has compiled for nested objects.
+        self.merge(&message[..])
     }
 }
 
@@ -336,6 +375,6 @@ impl<A: Message + Default> Stream<A> {
     }
 
     pub(crate) fn read(&self, message: Bytes) -> Result<A, Error> {
-        self.client.decode(&self.server, message)
+        A::decode(message).map_err(|error| self.client.undecodable(&self.server, &error))
     }
 }

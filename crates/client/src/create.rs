@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode;
 use tonic::metadata::MetadataMap;
 
-use crate::client::Client;
+use crate::client::{Client, encode};
 use crate::error::Error;
 use crate::resource::Resource;
 
@@ -22,9 +22,9 @@ impl Client {
         let request =
             CreateRequest { object: Some(object), dry_run: dry_run.then(|| "All".to_owned()).into_iter().collect() };
         let retry = if dry_run { Error::is_servers_fault } else { Error::is_unsent };
-        let response: tonic::Response<K> = self.call_while(K::path("Create"), request, retry).await?;
-        let warnings = warnings(response.metadata());
-        Ok((response.into_inner(), warnings))
+        let mut created = K::default();
+        let metadata = self.call_while(K::path("Create"), encode(request), &mut created, retry).await?;
+        Ok((created, warnings(&metadata)))
     }
 }
 

@@ -14,13 +14,14 @@ use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use proto::raftsman_v1::{ProgressRequest, ProgressResponse};
+use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 use crate::resource::object_key;
 use crate::watch::{DELETED, Event, Metadata, Unread, Watch, WatchOptions, Watched};
 
 use super::store::Delta;
-use super::{Shared, Transform, Turn};
+use super::{Progress, Shared, Transform, Turn};
 
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
@@ -61,46 +62,98 @@ impl<V> Change<V> {
     }
 }
 
-pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
+/// The part of an informer that depends on its types. The watch loop uses only this trait, so it is compiled once.
+pub(super) trait Sink: Send {
+    /// The revision at which a watch can resume. `None` until a list is complete.
+    fn revision(&self) -> Option<i64>;
+    /// Starts a new list.
+    fn relist(&mut self);
+    /// Decodes one batch and applies it.
+    fn consume(&mut self, watch: &Watch<Metadata>, unread: Unread) -> Result<(), Error>;
+}
+
+struct TypedSink<K, V> {
     shared: Arc<Shared<V>>,
+    transform: Box<Transform<K, V>>,
+    state: State<V>,
+}
+
+pub(super) fn sink<K: Watched, V: Send + Sync + 'static>(
+    shared: Arc<Shared<V>>,
+    transform: Box<Transform<K, V>>,
+) -> Box<dyn Sink> {
+    Box::new(TypedSink { shared, transform, state: State::Listing(HashMap::new()) })
+}
+
+impl<K: Watched, V: Send + Sync + 'static> Sink for TypedSink<K, V> {
+    fn revision(&self) -> Option<i64> {
+        match self.state {
+            State::Listing(_) => None,
+            State::Following(revision) => Some(revision),
+        }
+    }
+
+    fn relist(&mut self) {
+        self.state = State::Listing(HashMap::new());
+    }
+
+    fn consume(&mut self, watch: &Watch<Metadata>, unread: Unread) -> Result<(), Error> {
+        take(&self.shared, read(watch, unread, &self.transform)?, &mut self.state);
+        Ok(())
+    }
+}
+
+/// Feeds `sink` from a task of its own, until `shutdown`.
+pub(super) fn spawn(
+    sink: Box<dyn Sink>,
+    progress: Arc<Progress>,
+    kind: (PathAndQuery, u32),
+    options: WatchOptions,
+    turn: Option<Turn>,
+    shutdown: CancellationToken,
+) {
+    tokio::spawn(async move { shutdown.run_until_cancelled(run(sink, &progress, kind, options, turn)).await });
+}
+
+async fn run(
+    mut sink: Box<dyn Sink>,
+    progress: &Progress,
     (path, since): (PathAndQuery, u32),
     options: WatchOptions,
-    transform: Box<Transform<K, V>>,
     turn: Option<Turn>,
 ) {
-    let mut state = State::Listing(HashMap::new());
     let mut delay = RETRY_MIN;
     loop {
-        let resource_version = match &mut state {
+        let resource_version = match sink.revision() {
             // What has come of a list that broke off is of no use: the next list may be of another revision.
-            State::Listing(buffer) => {
-                buffer.clear();
+            None => {
+                sink.relist();
                 String::new()
             }
-            State::Following(revision) => revision.to_string(),
+            Some(revision) => revision.to_string(),
         };
-        let before = shared.progress.revision();
+        let before = progress.revision();
         let options = WatchOptions { resource_version, ..options.clone() };
-        let error = match shared.progress.client().open_watch::<K>(path.clone(), options).await {
+        let error = match progress.client().open_watch(path.clone(), options).await {
             Ok(watch) => {
                 let server = watch.server().clone();
                 tokio::select! {
-                    error = follow(&shared, watch, &mut state, &transform, turn.as_ref()) => error,
+                    error = follow(&mut *sink, progress, watch, turn.as_ref()) => error,
                     // Progress requests on the old connection would fail once its certificate has expired.
                     () = server.superseded() => None,
                 }
             }
             Err(error) => Some(error),
         };
-        if shared.progress.revision() > before {
+        if progress.revision() > before {
             delay = RETRY_MIN;
         }
         match error {
             Some(error) if error.is_expired() => {
                 tracing::info!(%path, "the watch expired; relisting");
-                state = State::Listing(HashMap::new());
+                sink.relist();
             }
-            Some(_) if since > 1 && skip_unsupported(&shared, since).await => delay = RETRY_MIN,
+            Some(_) if since > 1 && skip_unsupported(progress, since).await => delay = RETRY_MIN,
             Some(error) => tracing::warn!(%path, %error, "watch failed; retrying"),
             None => {}
         }
@@ -112,31 +165,28 @@ pub(super) async fn run<K: Watched, V: Send + Sync + 'static>(
 
 /// During an upgrade, an older server does not know a kind that needs cluster version `since`. No such object can exist below that
 /// version, so the informer is up to date without a watch. Returns whether that is the case.
-async fn skip_unsupported<V>(shared: &Shared<V>, since: u32) -> bool {
+async fn skip_unsupported(progress: &Progress, since: u32) -> bool {
     let path = PathAndQuery::from_static("/raftsman.v1.WatchService/Progress");
-    let progress: Result<ProgressResponse, Error> =
-        shared.progress.client().read(path, ProgressRequest::default()).await;
-    let below = progress.ok().filter(|progress| progress.cluster_version < since);
-    below.map(|progress| shared.progress.moved(progress.revision)).is_some()
+    let response: Result<ProgressResponse, Error> = progress.client().read(path, ProgressRequest::default()).await;
+    let below = response.ok().filter(|response| response.cluster_version < since);
+    below.map(|response| progress.moved(response.revision)).is_some()
 }
 
-async fn follow<K: Watched, V: Send + Sync + 'static>(
-    shared: &Shared<V>,
-    mut watch: Watch<K>,
-    state: &mut State<V>,
-    transform: &Transform<K, V>,
+async fn follow(
+    sink: &mut dyn Sink,
+    progress: &Progress,
+    mut watch: Watch<Metadata>,
     turn: Option<&Turn>,
 ) -> Option<Error> {
-    shared.progress.served_by(watch.server());
+    progress.served_by(watch.server());
     loop {
         // Nobody can decide anything without the first list, so that does not wait.
-        let turn = turn.filter(|_| matches!(state, State::Following(_)));
+        let turn = turn.filter(|_| sink.revision().is_some());
         let (unread, end) = gather(&mut watch, turn).await;
         // Also when the watch has ended: the last answer may say why.
         for next in unread {
-            match read(&watch, next, transform) {
-                Ok(batch) => take(shared, batch, state),
-                Err(error) => return Some(error),
+            if let Err(error) = sink.consume(&watch, next) {
+                return Some(error);
             }
             tokio::task::yield_now().await;
         }
@@ -147,7 +197,7 @@ async fn follow<K: Watched, V: Send + Sync + 'static>(
 }
 
 /// What comes until it is the informer's turn, at least one answer; and how the watch ended, if it did.
-async fn gather<K: Watched>(watch: &mut Watch<K>, turn: Option<&Turn>) -> (Vec<Unread>, Option<Result<(), Error>>) {
+async fn gather(watch: &mut Watch<Metadata>, turn: Option<&Turn>) -> (Vec<Unread>, Option<Result<(), Error>>) {
     let (mut unread, mut bytes) = (Vec::new(), 0);
     let mut its_turn = None;
     while bytes < UNREAD_BYTES_MAX {
@@ -175,7 +225,11 @@ async fn gather<K: Watched>(watch: &mut Watch<K>, turn: Option<&Turn>) -> (Vec<U
 }
 
 /// Transforms each object before it decodes the next. Their many small allocations are then reused while they are in the CPU's cache.
-fn read<K: Watched, V>(watch: &Watch<K>, unread: Unread, transform: &Transform<K, V>) -> Result<Batch<V>, Error> {
+fn read<K: Watched, V>(
+    watch: &Watch<Metadata>,
+    unread: Unread,
+    transform: &Transform<K, V>,
+) -> Result<Batch<V>, Error> {
     let response = watch.read(unread)?;
     let mut changes = Vec::with_capacity(response.events.len());
     for event in response.events {

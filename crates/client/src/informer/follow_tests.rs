@@ -162,7 +162,7 @@ async fn a_kind_that_an_older_server_lacks_is_empty_only_below_its_version() {
         }));
         let config = Config { servers: vec!["http://here".into()], line: Some(line), ..Default::default() };
         let shared = Shared::<String>::new(&Client::connect(&config).unwrap(), Vec::new());
-        assert_eq!(skip_unsupported(&shared, 2).await, is_skipped);
+        assert_eq!(skip_unsupported(&shared.progress, 2).await, is_skipped);
         assert_eq!(shared.progress.revision(), if is_skipped { 9 } else { 0 });
     }
 }

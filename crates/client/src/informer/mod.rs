@@ -48,7 +48,7 @@ impl<V> Clone for Informer<V> {
 }
 
 struct Shared<V> {
-    progress: Progress,
+    progress: Arc<Progress>,
     store: RwLock<Store<V>>,
     // The writer holds this from before it applies a batch until every handler has seen it. So a handler that joins late sees
     // each object exactly once. Who needs both locks takes this one first.
@@ -57,7 +57,7 @@ struct Shared<V> {
 
 impl<V> Shared<V> {
     fn new(client: &Client, indices: Vec<(&'static str, IndexFn<V>)>) -> Arc<Self> {
-        let progress = Progress::new(client);
+        let progress = Arc::new(Progress::new(client));
         Arc::new(Shared { progress, store: RwLock::new(Store::new(indices)), handlers: Mutex::new(Vec::new()) })
     }
 }
@@ -125,8 +125,8 @@ impl<K: Watched, V: Send + Sync + 'static> Builder<K, V> {
     /// Starts following, until `shutdown`. Must be called within a tokio runtime.
     pub fn start(self, client: &Client, shutdown: CancellationToken) -> Informer<V> {
         let shared = Shared::new(client, self.indices);
-        let follow = follow::run(shared.clone(), (self.path, self.since), self.watch, self.transform, self.turn);
-        tokio::spawn(async move { shutdown.run_until_cancelled(follow).await });
+        let sink = follow::sink(shared.clone(), self.transform);
+        follow::spawn(sink, shared.progress.clone(), (self.path, self.since), self.watch, self.turn, shutdown);
         Informer { shared }
     }
 }
