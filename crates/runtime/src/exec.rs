@@ -4,6 +4,7 @@
 //!   agent                       this program                      the command, in the container
 //!   stdin, stdout, stderr ────▶ the same, or a terminal ────────▶ 0, 1, 2
 //!   line ─────────────────────▶ "COLUMNS ROWS": the terminal's size
+//!   line ─────────────────────▶ "end-input" ────────────────────▶ EOF on 0
 //!   closes the line, or dies ─▶ kills the command
 //! ```
 //!
@@ -12,6 +13,7 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::path::{Path, PathBuf};
 
@@ -32,27 +34,64 @@ use crate::{filter, user};
 /// The exit code of what never began, as container engines have it.
 const CANNOT_RUN: u8 = 126;
 
+/// What a command's standard streams are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Streams {
+    /// Pipes, and stdin is empty.
+    Pipes,
+    /// Pipes, and stdin ends only when the agent says so.
+    Input,
+    Terminal,
+}
+
+impl Streams {
+    pub fn named(name: &str) -> Option<Streams> {
+        match name {
+            "pipes" => Some(Streams::Pipes),
+            "input" => Some(Streams::Input),
+            "terminal" => Some(Streams::Terminal),
+            _ => None,
+        }
+    }
+}
+
 /// Runs a command in the container of `dir`. Gives its exit code, or 128 and the signal that ended it. What could not be run is told
 /// on stderr.
-pub fn exec(dir: &Path, line: RawFd, with_terminal: bool, args: &[&str]) -> u8 {
+pub fn exec(dir: &Path, line: RawFd, streams: Streams, args: &[&str]) -> u8 {
     // SAFETY: the agent opened it for this program alone.
     let line = unsafe { File::from_raw_fd(line) };
-    join(dir, with_terminal, args).and_then(|(pid, terminal)| wait(pid, terminal, line)).unwrap_or_else(|error| {
+    let run = || {
+        let input = (streams == Streams::Input).then(hold_stdin).transpose()?;
+        let (pid, terminal) = join(dir, streams == Streams::Terminal, args)?;
+        wait(pid, terminal, input, line)
+    };
+    run().unwrap_or_else(|error| {
         eprintln!("exec failed: {error}");
         CANNOT_RUN
     })
 }
 
+/// Opens a second write end of stdin. An agent that cancels the command or dies closes its own end before we can kill the
+/// command, which would take that for the end of its input and might commit a partial result.
+fn hold_stdin() -> Result<File, String> {
+    File::options().write(true).open("/proc/self/fd/0").map_err(|error| format!("cannot hold stdin open: {error}"))
+}
+
 /// Waits for the command's end. From here on this program may have threads.
-fn wait(pid: i32, terminal: Option<Terminal>, line: File) -> Result<u8, String> {
+fn wait(pid: i32, terminal: Option<Terminal>, mut input: Option<File>, line: File) -> Result<u8, String> {
     let shown = terminal.as_ref().map(Terminal::show);
     std::thread::spawn(move || {
         match terminal {
             Some(terminal) => terminal.follow(line),
-            None => drop(std::io::copy(&mut &line, &mut std::io::sink())),
+            None => {
+                for order in BufReader::new(line).lines().map_while(Result::ok) {
+                    input.take_if(|_| order == "end-input");
+                }
+            }
         }
         // SAFETY: no pointers; the command leads a group of its own.
         unsafe { libc::kill(-pid, libc::SIGKILL) };
+        drop(input);
     });
     let ended =
         waitpid(Pid::from_raw(pid), None).map_err(|error| format!("cannot wait for the process: {}", error.desc()))?;

@@ -25,7 +25,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 const USAGE: &str = "usage: raftsman-runtime create DIRECTORY GATE TOLD (run by raftsman-shim)
-       raftsman-runtime exec DIRECTORY LINE pipes|terminal COMMAND... (run by the agent)
+       raftsman-runtime exec DIRECTORY LINE pipes|input|terminal COMMAND... (run by the agent)
        raftsman-runtime poststop DIRECTORY (run by the agent)
        raftsman-runtime check [DIRECTORY] (run by the agent)
        raftsman-runtime filter < PROFILE (run by the agent)
@@ -56,10 +56,10 @@ fn main() -> ExitCode {
             println!("{digest}");
             0
         }),
-        ["exec", dir, line, streams @ ("pipes" | "terminal"), ref command @ ..] if !command.is_empty() => {
-            match line.parse() {
-                Ok(line) => sealed().map(|()| exec::exec(Path::new(dir), line, streams == "terminal", command)),
-                Err(_) => Err(USAGE.to_owned()),
+        ["exec", dir, line, streams, ref command @ ..] if !command.is_empty() => {
+            match (line.parse(), exec::Streams::named(streams)) {
+                (Ok(line), Some(streams)) => sealed().map(|()| exec::exec(Path::new(dir), line, streams, command)),
+                _ => Err(USAGE.to_owned()),
             }
         }
         _ => Err(USAGE.to_owned()),

@@ -37,19 +37,17 @@ pub async fn exec(request: ExecRequest, runtime: &dyn Runtime, outlet: &Outlet, 
 }
 
 async fn carry(process: Process, outlet: &Outlet, mut inlet: Inlet) -> std::io::Result<i32> {
-    let Process { mut stdin, stdout, stderr, mut handle } = process;
+    let Process { stdin, stdout, stderr, mut handle } = process;
     let exited = CancellationToken::new();
     let mut sizes = inlet.sizes.clone();
     let input = async {
-        while let Some(piece) = inlet.next().await {
-            // What a command does not take any more is lost.
-            if let Some(open) = &mut stdin
-                && open.write_all(&piece).await.is_err()
-            {
-                stdin = None;
+        // A command that has ended needs no input, and its exit code is still reported.
+        if let Some(mut stdin) = stdin {
+            while let Some(piece) = inlet.next().await {
+                stdin.write(&piece).await.ok();
             }
+            stdin.end().await.ok();
         }
-        stdin = None;
         std::future::pending().await
     };
     let ended = async {
@@ -90,6 +88,8 @@ async fn copy(
             tokio::time::sleep(DRAIN).await;
         };
         let read = tokio::select! {
+            // Both are ready if this process was stalled, and the output must win.
+            biased;
             read = from.read_buf(&mut bytes) => read,
             () = late => return,
         };
@@ -122,20 +122,10 @@ pub async fn attach(
     stdout.and(stderr).map_err(failed)
 }
 
-/// Ends a container's stdin when it is dropped.
-struct LastInput<'a>(&'a Path);
-
-impl Drop for LastInput<'_> {
-    fn drop(&mut self) {
-        if let Err(error) = shim::control::send_end_of_input(self.0) {
-            tracing::warn!(dir = %self.0.display(), %error, "cannot close the stdin of a container");
-        }
-    }
-}
-
 /// Writes the input to the container, if it takes any, and tells the sizes of the client's terminal. Never returns.
+///
+/// A cancelled session leaves stdin open even with `ends_input`, because the container would take its input for complete.
 async fn type_in<T>(dir: &Path, stdin: bool, ends_input: bool, mut inlet: Inlet) -> T {
-    let last = ends_input.then(|| LastInput(dir));
     // Whoever runs without a stdin or a terminal has no such FIFO.
     let open = |name| pipe::OpenOptions::new().open_sender(dir.join(name)).ok();
     let (mut keys, screen) = (open("stdin").filter(|_| stdin), open("size"));
@@ -153,7 +143,10 @@ async fn type_in<T>(dir: &Path, stdin: bool, ends_input: bool, mut inlet: Inlet)
                 keys.write_all(&piece).await.ok();
             }
         }
-        drop((keys, last));
+        drop(keys);
+        if ends_input && let Err(error) = shim::control::send_end_of_input(dir) {
+            tracing::warn!(dir = %dir.display(), %error, "cannot close the stdin of a container");
+        }
     };
     tokio::join!(resize, write);
     std::future::pending().await

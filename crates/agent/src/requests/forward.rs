@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use proto::meta_v1::Status;
 use proto::raftsman_v1::ForwardRequest;
@@ -30,7 +31,10 @@ pub async fn answer(
         None => connect_on_host(port, runtime.processes(&request.pod_uid)).await,
     };
     let failed = |error| internal(format!("failed to connect to localhost:{port} inside the Pod: {error}"));
-    let (mut read, mut write) = stream.map_err(failed)?.into_split();
+    let mut stream = stream.map_err(failed)?;
+    reset_on_close(&stream, true).map_err(failed)?;
+    // Not `into_split`, whose write half sends a FIN when it is dropped.
+    let (mut read, mut write) = stream.split();
     inlet.begin().await;
     let from_pod = async {
         loop {
@@ -48,6 +52,7 @@ pub async fn answer(
             // Who takes nothing more may still have something to say.
             write.write_all(&piece).await.ok();
         }
+        reset_on_close(write.as_ref(), false).ok();
         write.shutdown().await.ok();
         std::future::pending().await
     };
@@ -55,6 +60,12 @@ pub async fn answer(
         ended = from_pod => ended,
         never = to_pod => never,
     }
+}
+
+/// A session that ends before its input does must reset the connection. The Pod would take a FIN for the end of the data.
+#[expect(deprecated, reason = "only a linger time above zero blocks the thread")]
+fn reset_on_close(stream: &TcpStream, reset: bool) -> io::Result<()> {
+    stream.set_linger(reset.then_some(Duration::ZERO))
 }
 
 async fn connect_on_host(port: u16, members: Vec<i32>) -> io::Result<TcpStream> {

@@ -80,13 +80,14 @@ impl Inlet {
         self.outlet.tell(Answer::Credit(Credit { pieces: WINDOW })).await;
     }
 
-    /// The next piece; `None`: no more will come. Call it when the previous piece has been passed on: at the end all credit is
+    /// The next piece; `None`: the input is complete. Call it when the previous piece has been passed on: at the end all credit is
     /// returned, which tells the server that cancelling the session loses no input.
     pub async fn next(&mut self) -> Option<Vec<u8>> {
         if self.taken >= CREDIT_EACH {
             self.credit().await;
         }
-        let piece = self.pieces.recv().await?;
+        // The session is being cancelled, which must not look like the end of its input.
+        let Some(piece) = self.pieces.recv().await else { return std::future::pending().await };
         self.taken += 1;
         if piece.is_empty() {
             self.credit().await;
@@ -129,6 +130,16 @@ mod tests {
         room.add_permits(5);
         assert_eq!(next().await, Some(Answer::Output(vec![3])));
         assert_eq!(next().await, None);
+    }
+
+    #[tokio::test]
+    async fn the_input_of_a_cancelled_session_has_no_end() {
+        let (outlet, _sent) = outlet(1);
+        let (feed, mut inlet) = input(outlet);
+        assert!(feed.piece(vec![1]));
+        drop(feed);
+        assert_eq!(inlet.next().await, Some(vec![1]));
+        assert_eq!(futures::FutureExt::now_or_never(inlet.next()), None);
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 //! ```text
 //!  agent ── stdin ──▶ raftsman-runtime ── the same descriptors, or a terminal ──▶ the command
 //!        ◀─ stdout, stderr ─┘    ▲
-//!        ── line ────────────────┘   sizes of the terminal; when it closes, the command is killed
+//!        ── line ────────────────┘   sizes of the terminal, the end of stdin; when it closes, the command is killed
 //! ```
 //!
 //! So nothing that was begun here outlives who asked for it, even if this agent is killed.
@@ -12,9 +12,10 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout};
 
@@ -36,17 +37,24 @@ pub struct Command {
 /// A command that runs; dropped, it ends.
 #[derive(Debug)]
 pub struct Process {
-    pub stdin: Option<ChildStdin>,
+    pub stdin: Option<Stdin>,
     pub stdout: ChildStdout,
     pub stderr: ChildStderr,
     pub handle: Handle,
+}
+
+/// Its input. Dropping this is not an EOF: only [`Stdin::end`] is.
+#[derive(Debug)]
+pub struct Stdin {
+    pipe: ChildStdin,
+    line: Arc<pipe::Sender>,
 }
 
 /// Its end, and its terminal.
 #[derive(Debug)]
 pub struct Handle {
     child: Child,
-    line: pipe::Sender,
+    line: Arc<pipe::Sender>,
 }
 
 impl Process {
@@ -56,7 +64,12 @@ impl Process {
         let other_end = other_end.into_blocking_fd()?;
         let number = other_end.as_raw_fd();
         let mut exec = tokio::process::Command::new(program);
-        exec.arg("exec").arg(dir).arg(number.to_string()).arg(if command.terminal { "terminal" } else { "pipes" });
+        let streams = match command {
+            Command { terminal: true, .. } => "terminal",
+            Command { stdin: true, .. } => "input",
+            _ => "pipes",
+        };
+        exec.arg("exec").arg(dir).arg(number.to_string()).arg(streams);
         exec.args(&command.args).env_clear().current_dir("/");
         // Never the node's `/dev/null`: root in a container could change its mode.
         exec.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -69,8 +82,9 @@ impl Process {
         }
         let mut child = exec.spawn()?;
         drop(other_end);
+        let line = Arc::new(line);
         Ok(Process {
-            stdin: child.stdin.take().filter(|_| command.stdin),
+            stdin: child.stdin.take().filter(|_| command.stdin).map(|pipe| Stdin { pipe, line: line.clone() }),
             stdout: child.stdout.take().expect("it is piped"),
             stderr: child.stderr.take().expect("it is piped"),
             handle: Handle { child, line },
@@ -101,6 +115,25 @@ impl Process {
         output.append(&mut errors);
         output.truncate(OUTPUT_BYTES_MAX);
         Ok((code, output))
+    }
+}
+
+impl Stdin {
+    /// Fails only when the command has ended.
+    pub async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.pipe.write_all(bytes).await
+    }
+
+    /// Says that the input is complete. Fails only when the command has ended.
+    pub async fn end(self) -> io::Result<()> {
+        loop {
+            self.line.writable().await?;
+            // A write of less than PIPE_BUF is atomic.
+            match self.line.try_write(b"end-input\n") {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                written => return written.map(drop),
+            }
+        }
     }
 }
 
