@@ -269,6 +269,32 @@ fn nothing_is_left_of_a_client_that_is_killed() {
 }
 
 #[test]
+fn a_session_fails_when_its_server_shuts_down() {
+    let setup = Setup { count: 1, nodes: vec!["n1".to_owned()], ..Setup::of(Program::Server) };
+    let mut members = Members::start_with(setup);
+    let _agent = members.agent("n1");
+    let client = members.admin(0, "default");
+    run(&client, "sleep 600");
+    let sessions = ["true", "false"].map(|websockets| {
+        let mut exec = client.kubectl_command(&["exec", "p", "--", "sh", "-c", "echo begun; sleep 600"]);
+        exec.env("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", websockets);
+        let mut exec = exec.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(exec.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        assert_eq!(line, "begun\n");
+        exec
+    });
+    members.stop(0);
+    let ended = sessions.map(|exec| exec.wait_with_output().unwrap());
+    members.restart(0);
+    eventually(seconds(30), || {
+        let ran = client.kubectl(&["delete", "pod", "p"]);
+        if ran.code == Some(0) { Ok(()) } else { Err(ran.to_string()) }
+    });
+    assert!(ended.iter().all(|output| !output.status.success()), "{ended:?}");
+}
+
+#[test]
 fn a_session_ends_with_its_agent_and_says_so() {
     let setup = Setup { count: 1, nodes: vec!["n1".to_owned()], ..Setup::of(Program::Server) };
     let members = Members::start_with(setup);

@@ -61,7 +61,8 @@ impl Registry {
         self.agents.begin(node(&pod)?, Message::Exec(request)).await
     }
 
-    /// `pods/attach`: goes along with what a container of the Pod writes, and reads where `stdin` is asked for.
+    /// `pods/attach`: goes along with what a container of the Pod writes, and reads where `stdin` is asked for. Also
+    /// returns whether the end of the session's input closes the container's stdin.
     ///
     /// # Errors
     /// As [`Registry::exec`].
@@ -70,7 +71,7 @@ impl Registry {
         ctx: &RequestContext,
         permit: Permit<'_>,
         request: AttachRequest,
-    ) -> Result<Session, StatusError> {
+    ) -> Result<(Session, bool), StatusError> {
         let pod = self.pod(ctx, permit).await?;
         let container = container(&pod, &request.container)?;
         let is_once = |known: &Container| known.name == container && known.stdin_once;
@@ -80,7 +81,7 @@ impl Registry {
         let ends_input = request.stdin && has_stdin_once;
         let pod_uid = uid(&pod).to_string();
         let request = AttachRequest { pod_uid, container, window: WINDOW, ends_input, ..request };
-        self.agents.begin(node(&pod)?, Message::Attach(request)).await
+        Ok((self.agents.begin(node(&pod)?, Message::Attach(request)).await?, ends_input))
     }
 
     /// `pods/portforward`: leave to connect to the Pod's ports.

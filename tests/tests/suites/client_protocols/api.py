@@ -91,6 +91,11 @@ class Pod:
     def wait_for_file(self, name):
         return eventually(lambda: self.run(f"cat {name}"))
 
+    def warning(self, reason):
+        """Waits for an event, and returns its message."""
+        selector = urllib.parse.quote(f"reason={reason},involvedObject.name={self.name}")
+        return eventually(lambda: request("GET", f"{CORE}/events?fieldSelector={selector}")[1]["items"])[0]["message"]
+
     def log(self):
         return request("GET", f"{self.path}/log")[1].decode()
 

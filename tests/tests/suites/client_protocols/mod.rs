@@ -32,6 +32,11 @@ fn stdin_arrives_whole_after_a_close() {
 }
 
 #[test]
+fn an_interrupted_stream_does_not_look_complete() {
+    run("interrupted_streams");
+}
+
+#[test]
 fn an_abandoned_command_is_killed_with_an_event() {
     run("abandoned_commands");
 }

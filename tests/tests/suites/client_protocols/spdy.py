@@ -6,7 +6,8 @@ import zlib
 
 import api
 
-SYN_STREAM, GOAWAY = 1, 7
+SYN_STREAM, RST_STREAM, GOAWAY = 1, 3, 7
+CANCEL = 5
 
 
 class Session:
@@ -31,6 +32,9 @@ class Session:
 
     def send(self, stream, data):
         self.socket.sendall(struct.pack(">II", stream, len(data)) + data)
+
+    def reset(self, stream):
+        self._control(RST_STREAM, struct.pack(">II", stream, CANCEL))
 
     def leave(self):
         self._control(GOAWAY, bytes(8))

@@ -1,8 +1,10 @@
 """What a client has sent before it disconnects reaches the container, however late that reads it."""
 
+import fcntl
 import hashlib
 import random
 import socket
+import termios
 import unittest
 
 import api
@@ -24,8 +26,13 @@ def upload(connection, pieces=PIECES):
 
 
 def close(connection):
-    """Sends a Close frame without waiting for the reply."""
+    """Sends a Close frame without waiting for the reply.
+
+    It does wait until the server's kernel has acknowledged everything. A closed socket discards what it has not sent as soon as the
+    server writes to it, and no server can recover that: `interrupted_streams.py` has that case.
+    """
     connection.send_close()
+    api.eventually(lambda: fcntl.ioctl(connection.sock, termios.TIOCOUTQ, bytes(4)) == bytes(4))
     connection.shutdown()
 
 
@@ -60,9 +67,10 @@ class StdinAfterClose(unittest.TestCase):
         close(connection)
         self.check("ended")
 
-    def test_no_close_frame(self):
-        connection = api.connect(self.late_reader("lost"), api.V4)
+    def test_end_of_stdin_and_no_close_frame(self):
+        connection = api.connect(self.late_reader("lost"), api.V5)
         upload(connection)
+        connection.send_binary(b"\xff\0")
         connection.ping()
         connection.recv_frame()
         connection.shutdown()

@@ -2,6 +2,10 @@
 //!
 //! Before protocol v5 a WebSocket client can end stdin only by closing the connection, so a disconnect does not mean that the
 //! command is unwanted. Kubernetes lets such a command run forever. Here it runs within limits, and a kill is recorded.
+//!
+//! Only a client that ends stdin, or closes with a Close frame or GOAWAY, has sent all of its input. Any other may have been
+//! killed halfway, or TCP has discarded the rest: a closed socket answers our next write with a reset, and drops what it has not
+//! sent. So its command never gets an EOF.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +26,7 @@ pub const GRACE: Duration = Duration::from_secs(5);
 /// How many bytes of output are discarded after a disconnect. It is more than the input that can be buffered, so `tee` finishes.
 pub const DISCARD_MAX: usize = 64 << 20;
 
-/// Whether a command may run to its end, or only for [`GRACE`].
+/// Whether a command whose input was not cut short may run to its end, or only for [`GRACE`].
 pub fn may_finish(has_stdin: bool, has_terminal: bool, end: End) -> bool {
     // A terminal has no end of input, so its shell would wait forever. Without stdin, a lost connection is most often Ctrl-C.
     !has_terminal && (has_stdin || end == End::Closed)
@@ -35,9 +39,11 @@ pub enum Killed {
     Time(Duration),
     #[error("it wrote more than {} MiB of output after its client disconnected", DISCARD_MAX >> 20)]
     Output,
+    #[error("its client disconnected before the end of stdin")]
+    Input,
 }
 
-/// Records kills as Warning events of a Pod.
+/// Records kills and incomplete input as Warning events of a Pod.
 pub struct Recorder {
     registry: Arc<Registry>,
     pod: ObjectReference,
@@ -60,12 +66,25 @@ impl Recorder {
     pub async fn record(self, killed: Killed) {
         let (namespace, pod, user) = (&self.pod.namespace, &self.pod.name, &self.user);
         tracing::warn!(namespace, pod, user, reason = %killed, "killed an exec command");
-        if let Err(error) = self.create_event(killed).await {
-            tracing::warn!(namespace, pod, %error, "cannot record an event");
+        self.warn("ExecKilled", format!("Killed an exec command of user {user}: {killed}")).await;
+    }
+
+    /// For a container with `stdinOnce`, which now waits for the rest of its input.
+    pub async fn record_open_stdin(self) {
+        let message = format!(
+            "The attach session of user {} disconnected before the end of stdin, which stays open; attach again or delete the Pod",
+            self.user
+        );
+        self.warn("StdinInterrupted", message).await;
+    }
+
+    async fn warn(&self, reason: &str, message: String) {
+        if let Err(error) = self.create_event(reason, message).await {
+            tracing::warn!(namespace = self.pod.namespace, pod = self.pod.name, %error, "cannot record an event");
         }
     }
 
-    async fn create_event(&self, killed: Killed) -> Result<(), StatusError> {
+    async fn create_event(&self, reason: &str, message: String) -> Result<(), StatusError> {
         let ctx = RequestContext::new(Arc::new(Identity::internal()), self.registry.now());
         let namespace = self.pod.namespace.as_str();
         let metadata =
@@ -74,8 +93,8 @@ impl Recorder {
             metadata: Some(metadata),
             involved_object: Some(self.pod.clone()),
             r#type: "Warning".to_owned(),
-            reason: "ExecKilled".to_owned(),
-            message: format!("Killed an exec command of user {}: {killed}", self.user),
+            reason: reason.to_owned(),
+            message,
             source: Some(EventSource { component: "apiserver".to_owned(), ..EventSource::default() }),
             first_timestamp: Some(to_time(ctx.now)),
             last_timestamp: Some(to_time(ctx.now)),

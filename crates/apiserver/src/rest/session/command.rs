@@ -5,12 +5,13 @@
 //!  client ◀──────────── send_output ◀─────────── agent      output is discarded then, see `abandoned.rs`
 //! ```
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::status::{self, StatusError};
 use axum::response::Response;
 use futures::StreamExt;
-use futures::future::maybe_done;
+use futures::future::{BoxFuture, maybe_done};
 use proto::raftsman_v1::{AttachRequest, ExecRequest};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -20,11 +21,11 @@ use tokio_util::sync::CancellationToken;
 use super::super::Call;
 use super::super::query::Query;
 use super::abandoned::{self, DISCARD_MAX, GRACE, Killed, RUN_MAX, Recorder};
-use super::streams::{self, Reader, SIZE, STATUS, STDERR, STDIN, STDOUT, Sent, Writer};
+use super::streams::{self, Reader, SIZE, STATUS, STDERR, STDIN, STDOUT, Sent, StreamEnd, Writer};
 use super::upgrade::{MESSAGE_MAX, NO_PROTOCOL, Protocols, Upgrade};
 use super::wire::{End, Wire};
 use crate::agents::{Answer, Input, Session};
-use crate::auth::{Permissions, Permit};
+use crate::auth::Permit;
 
 /// Since v4 the exit status is a Status. Since v5 a WebSocket client can end stdin.
 const WITH_STATUS: [&str; 3] = ["v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"];
@@ -67,8 +68,9 @@ pub async fn attach(mut call: Call, permit: Permit<'_>) -> Result<Response, Stat
     let container = call.query.get("container").to_string();
     let request = AttachRequest { container, stdin: wanted.stdin, ..Default::default() };
     let upgrade = Upgrade::session(&mut call, PROTOCOLS)?;
-    let session = call.registry().attach(&call.ctx, permit, request).await?;
-    Ok(serve(upgrade, wanted, session, Mode::Attach))
+    let (session, ends_stdin) = call.registry().attach(&call.ctx, permit, request).await?;
+    let recorder = ends_stdin.then(|| Recorder::new(call.face.registry.clone(), &call.ctx, permit.target()));
+    Ok(serve(upgrade, wanted, session, recorder.map_or(Mode::Attach, |recorder| Mode::AttachOnce(Box::new(recorder)))))
 }
 
 enum Mode {
@@ -76,6 +78,8 @@ enum Mode {
     Exec(Box<Recorder>),
     /// The container runs on without the session.
     Attach,
+    /// The same, but the end of the input closes the container's stdin (`stdinOnce`).
+    AttachOnce(Box<Recorder>),
 }
 
 /// The streams that the client asks for.
@@ -110,7 +114,7 @@ impl Wanted {
 fn serve(mut upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> Response {
     let (is_spdy, has_status) = (upgrade.is_bare(), WITH_STATUS.contains(&upgrade.protocol()));
     let framing = upgrade.channel_framing();
-    let permissions = upgrade.enforced_by_caller();
+    let interrupted = upgrade.interruption();
     upgrade.accept(framing, move |mut wire| async move {
         let streams = if is_spdy {
             streams::opened(&wanted.streams(), &mut wire.incoming, &wire.out).await
@@ -118,10 +122,11 @@ fn serve(mut upgrade: Upgrade, wanted: Wanted, session: Session, mode: Mode) -> 
             Some((Reader::Channels, Writer::Channels { has_status }))
         };
         let Some((reader, writer)) = streams else { return wire.close().await };
-        let streams =
-            Streams { wanted, is_attach: matches!(mode, Mode::Attach), writer, input: session.input, permissions };
-        if let (Some(killed), Mode::Exec(recorder)) = (streams.run(wire, reader, session.answer).await, mode) {
-            recorder.record(killed).await;
+        let streams = Streams { wanted, mode, writer, input: session.input, is_complete: AtomicBool::new(false) };
+        match (streams.run(wire, reader, session.answer, interrupted).await, streams.mode) {
+            (Some(killed), Mode::Exec(recorder)) => recorder.record(killed).await,
+            (Some(Killed::Input), Mode::AttachOnce(recorder)) => recorder.record_open_stdin().await,
+            _ => {}
         }
     })
 }
@@ -132,15 +137,22 @@ fn malformed() -> StatusError {
 
 struct Streams {
     wanted: Wanted,
-    is_attach: bool,
+    mode: Mode,
     writer: Writer,
     input: Input,
-    permissions: Permissions,
+    /// Whether the client has ended stdin itself. It is set before the buffer is closed.
+    is_complete: AtomicBool,
 }
 
 impl Streams {
     /// Runs the session to its end, which may come after the client's. Dropping `output` ends it on the agent.
-    async fn run(&self, mut wire: Wire, reader: Reader, output: Answer) -> Option<Killed> {
+    async fn run(
+        &self,
+        mut wire: Wire,
+        reader: Reader,
+        output: Answer,
+        interrupted: BoxFuture<'_, StatusError>,
+    ) -> Option<Killed> {
         let (stdin, buffered) = tokio::io::duplex(READ_AHEAD);
         let (client_ends, client_ended) = oneshot::channel();
         let (out, disconnected) = (wire.out.clone(), wire.disconnected());
@@ -149,15 +161,20 @@ impl Streams {
                 disconnected.cancelled().await;
                 tokio::time::sleep(RUN_MAX).await;
             };
-            tokio::select! {
-                killed = self.send_output(output, out, &disconnected) => killed,
+            let killed = tokio::select! {
+                killed = self.send_output(output, &out, &disconnected) => killed,
                 killed = self.deliver(buffered, client_ended) => killed,
                 () = overdue => Some(Killed::Time(RUN_MAX)),
+            };
+            if killed == Some(Killed::Input) {
+                // A client that has only reset stdin is still there.
+                self.send_exit(Err(status::bad_request("stdin was reset before its end")), &out, &disconnected).await;
             }
+            killed
         }));
         let end = tokio::select! {
             biased;
-            error = self.permissions.clone().removed() => Err(error),
+            error = interrupted => Err(error),
             () = &mut running => Ok(None),
             end = self.receive(reader, &mut wire, stdin) => match end {
                 End::Invalid => Err(malformed()),
@@ -190,7 +207,7 @@ impl Streams {
     async fn send_output(
         &self,
         mut output: Answer,
-        out: mpsc::Sender<Vec<u8>>,
+        out: &mpsc::Sender<Vec<u8>>,
         disconnected: &CancellationToken,
     ) -> Option<Killed> {
         let Wanted { stdout, stderr, terminal, .. } = self.wanted;
@@ -214,21 +231,33 @@ impl Streams {
                 disconnected.run_until_cancelled(out.send(frame)).await;
             }
         };
-        for frame in self.writer.exit(ended) {
-            disconnected.run_until_cancelled(out.send(frame)).await;
-        }
+        self.send_exit(ended, out, disconnected).await;
         None
     }
 
+    async fn send_exit(
+        &self,
+        ended: Result<(), StatusError>,
+        out: &mpsc::Sender<Vec<u8>>,
+        disconnected: &CancellationToken,
+    ) {
+        for frame in self.writer.exit(ended) {
+            disconnected.run_until_cancelled(out.send(frame)).await;
+        }
+    }
+
     /// Buffers what the client writes, until it writes nothing more.
-    async fn receive(&self, mut reader: Reader, wire: &mut Wire, mut stdin: DuplexStream) -> End {
-        while let Some(Sent { stream, data, is_last }) = reader.next(&mut wire.incoming, &wire.out).await {
+    async fn receive(&self, mut reader: Reader, wire: &mut Wire, stdin: DuplexStream) -> End {
+        let mut stdin = Some(stdin).filter(|_| self.wanted.stdin);
+        while let Some(Sent { stream, data, end }) = reader.next(&mut wire.incoming, &wire.out).await {
             match stream {
-                STDIN if self.wanted.stdin => {
-                    // Writes fail only after the end of stdin.
-                    stdin.write_all(&data).await.ok();
-                    if is_last {
-                        stdin.shutdown().await.ok();
+                STDIN => {
+                    let Some(open) = &mut stdin else { continue };
+                    // Writes fail only after the end of the session.
+                    open.write_all(&data).await.ok();
+                    if let Some(end) = end {
+                        self.is_complete.store(end == StreamEnd::Complete, Ordering::Relaxed);
+                        stdin = None;
                     }
                 }
                 SIZE => {
@@ -239,11 +268,16 @@ impl Streams {
                 _ => {}
             }
         }
-        wire.incoming.end()
+        let end = wire.incoming.end();
+        if stdin.is_some() {
+            self.is_complete.store(end == End::Closed, Ordering::Relaxed);
+        }
+        end
     }
 
     /// Delivers all of stdin. Returns when the client has disconnected and the session is not to wait for the program's end.
     async fn deliver(&self, mut buffered: DuplexStream, client_ended: oneshot::Receiver<End>) -> Option<Killed> {
+        let is_attach = !matches!(self.mode, Mode::Exec(_));
         if self.wanted.stdin {
             let receipt = self.input.receipt();
             let mut piece = vec![0; PIECE_BYTES];
@@ -251,13 +285,19 @@ impl Streams {
                 // Input that a program no longer takes is dropped. Its exit status is still sent.
                 self.input.send(&piece[..length]).await;
             }
+            let program_sees_eof = !self.wanted.terminal && !matches!(self.mode, Mode::Attach);
+            if program_sees_eof && !self.is_complete.load(Ordering::Relaxed) {
+                // A program that needs no EOF, such as `tar`, can still finish.
+                tokio::time::sleep(GRACE).await;
+                return Some(Killed::Input);
+            }
             self.input.end().await;
-            if self.is_attach {
+            if is_attach {
                 receipt.await;
             }
         }
         let end = client_ended.await.unwrap_or(End::Lost);
-        if self.is_attach {
+        if is_attach {
             return None;
         }
         if abandoned::may_finish(self.wanted.stdin, self.wanted.terminal, end) {

@@ -17,9 +17,10 @@ use tokio::task::JoinSet;
 
 use super::super::Call;
 use super::super::query::Query;
+use super::abandoned::GRACE;
 use super::spdy::{self, Decoder, Frame, Replies};
 use super::upgrade::{NO_PROTOCOL, Protocols, Upgrade};
-use super::wire::{Incoming, Wire};
+use super::wire::{End, Incoming, Wire};
 use crate::agents::{Answer, Input, Session};
 use crate::auth::Permit;
 use crate::registry::{Ports, Registry};
@@ -60,13 +61,19 @@ pub async fn forward(mut call: Call, permit: Permit<'_>) -> Result<Response, Sta
 
 async fn serve(pod: Arc<Pod>, channel_ports: Option<Vec<u16>>, mut wire: Wire) {
     let (mut connections, out) = (JoinSet::new(), wire.out.clone());
-    match channel_ports {
+    let open = match channel_ports {
         Some(ports) => channels(&pod, &ports, &mut wire.incoming, out, &mut connections).await,
         None => {
             let mut tunnel =
                 Tunnel { pod, out, replies: Replies::default(), waiting: HashMap::new(), open: HashMap::new() };
             tunnel.serve(&mut wire.incoming, &mut connections).await;
+            tunnel.open.into_values().collect()
         }
+    };
+    // Otherwise the data may be cut short, and the Pod's connections are reset.
+    let is_complete = wire.incoming.end() == End::Closed;
+    for connection in open.into_iter().filter(|_| is_complete) {
+        connections.spawn(async move { connection.send(Bytes::new()).await.unwrap_or_default() });
     }
     if !connections.is_empty() {
         // They only deliver what the client has sent.
@@ -131,7 +138,8 @@ impl Lane {
 struct Connection {
     port: u16,
     lane: Lane,
-    /// What the client sends; an empty piece is its end. When this is closed the client wants nothing more.
+    /// What the client sends; an empty piece is its end. When this is closed the client wants nothing more, and without
+    /// that piece its data is incomplete.
     data: mpsc::Receiver<Bytes>,
 }
 
@@ -163,9 +171,14 @@ async fn from_pod(mut answer: Answer, lane: Lane, out: &mpsc::Sender<Vec<u8>>) -
 /// Returns when the client wants nothing more and the agent has passed on all its data.
 async fn to_pod(input: Input, mut data: mpsc::Receiver<Bytes>) {
     let receipt = input.receipt();
-    while let Some(piece) = data.recv().await.filter(|piece| !piece.is_empty()) {
-        // Where the Pod takes nothing more, its answer still counts.
-        input.send(&piece).await;
+    loop {
+        match data.recv().await {
+            Some(piece) if piece.is_empty() => break,
+            // Where the Pod takes nothing more, its answer still counts.
+            Some(piece) => input.send(&piece).await,
+            // The agent confirms only complete input. It resets the connection when the session ends.
+            None => return tokio::time::sleep(GRACE).await,
+        };
     }
     input.end().await;
     while data.recv().await.is_some() {}
@@ -250,14 +263,14 @@ impl Tunnel {
     }
 }
 
-/// One connection to each port, over numbered channels. Each channel begins with its port.
+/// One connection to each port, over numbered channels. Each channel begins with its port. Returns the connections' inputs.
 async fn channels(
     pod: &Arc<Pod>,
     ports: &[u16],
     incoming: &mut Incoming,
     out: mpsc::Sender<Vec<u8>>,
     connections: &mut JoinSet<()>,
-) {
+) -> Vec<mpsc::Sender<Bytes>> {
     let mut open = Vec::new();
     for (number, port) in (0..).step_by(2).zip(ports.iter().copied()) {
         for channel in [number, number + 1] {
@@ -282,6 +295,7 @@ async fn channels(
         () = listen => {}
         () = async { while connections.join_next().await.is_some() {} } => {}
     }
+    open
 }
 
 #[cfg(test)]

@@ -37,7 +37,15 @@ const EARLY_MAX: usize = 32;
 pub struct Sent {
     pub stream: u8,
     pub data: Bytes,
-    pub is_last: bool,
+    pub end: Option<StreamEnd>,
+}
+
+/// How a client ends one of its streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamEnd {
+    Complete,
+    /// SPDY's RST_STREAM, which client-go sends when it is cancelled.
+    Reset,
 }
 
 /// The client's side of the streams.
@@ -99,9 +107,9 @@ impl Reader {
                     Some(frame) => frame,
                     None => decoder.read(incoming).await?,
                 };
-                let (stream, data, is_last) = match frame {
-                    Frame::Data { stream, data, is_last } => (stream, data, is_last),
-                    Frame::Reset { stream } => (stream, Bytes::new(), true),
+                let (stream, data, end) = match frame {
+                    Frame::Data { stream, data, is_last } => (stream, data, is_last.then_some(StreamEnd::Complete)),
+                    Frame::Reset { stream } => (stream, Bytes::new(), Some(StreamEnd::Reset)),
                     Frame::Ping { id } => {
                         // Waiting for a client that does not read would hold up its input.
                         out.try_send(spdy::ping(id)).ok();
@@ -114,7 +122,7 @@ impl Reader {
                     }
                 };
                 if let Some((stream, _)) = streams.iter().find(|(_, known)| *known == stream) {
-                    return Some(Sent { stream: *stream, data, is_last });
+                    return Some(Sent { stream: *stream, data, end });
                 }
             },
         }
@@ -126,8 +134,8 @@ fn message(mut message: Bytes) -> Option<Sent> {
     let stream = *message.first()?;
     let data = message.split_off(1);
     match (stream, data.first()) {
-        (END, Some(stream)) => Some(Sent { stream: *stream, data: Bytes::new(), is_last: true }),
-        _ => Some(Sent { stream, data, is_last: false }),
+        (END, Some(stream)) => Some(Sent { stream: *stream, data: Bytes::new(), end: Some(StreamEnd::Complete) }),
+        _ => Some(Sent { stream, data, end: None }),
     }
 }
 
@@ -164,11 +172,10 @@ mod tests {
 
     #[test]
     fn the_first_byte_names_the_stream() {
-        let sent =
-            |stream, data: &'static [u8], is_last| Some(Sent { stream, data: Bytes::from_static(data), is_last });
-        assert_eq!(message(Bytes::from_static(b"\x00hello")), sent(STDIN, b"hello", false));
-        assert_eq!(message(Bytes::from_static(b"\x00")), sent(STDIN, b"", false));
-        assert_eq!(message(Bytes::from_static(b"\xff\x00")), sent(STDIN, b"", true));
+        let sent = |stream, data: &'static [u8], end| Some(Sent { stream, data: Bytes::from_static(data), end });
+        assert_eq!(message(Bytes::from_static(b"\x00hello")), sent(STDIN, b"hello", None));
+        assert_eq!(message(Bytes::from_static(b"\x00")), sent(STDIN, b"", None));
+        assert_eq!(message(Bytes::from_static(b"\xff\x00")), sent(STDIN, b"", Some(StreamEnd::Complete)));
         assert_eq!(message(Bytes::new()), None);
         assert_eq!(Writer::Channels { has_status: true }.data(STDOUT, b"hi"), Some(b"\x01hi".to_vec()));
         let spdy = Writer::Spdy(vec![(STATUS, 1), (STDOUT, 3)]);

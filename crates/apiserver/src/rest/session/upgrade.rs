@@ -9,10 +9,11 @@ use axum::body::Body;
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use futures::future::BoxFuture;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use hyper::upgrade::OnUpgrade;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::super::Call;
@@ -50,6 +51,8 @@ pub struct Upgrade {
     place: OwnedSemaphorePermit,
     /// How long the connection outlives its permission.
     grace: Duration,
+    /// Tells the caller why the connection has to end.
+    interrupt: Option<oneshot::Sender<StatusError>>,
     /// The request's extensions. While they live, the session counts against its caller and is open in the audit log.
     held: http::Extensions,
 }
@@ -87,7 +90,17 @@ impl Upgrade {
         let place = places.try_acquire_owned().map_err(|_| status::too_many_requests(full, 1))?;
         let (standing, draining) = (call.extensions.remove::<Standing>(), call.registry().caches.draining.clone());
         let held = call.extensions.clone();
-        Ok(Upgrade { connection, handshake, message_max, standing, draining, place, grace: Duration::ZERO, held })
+        Ok(Upgrade {
+            connection,
+            handshake,
+            message_max,
+            standing,
+            draining,
+            place,
+            grace: Duration::ZERO,
+            interrupt: None,
+            held,
+        })
     }
 
     /// The request's permissions, for a caller that stops by itself when they are removed. It then has a few seconds to tell the
@@ -95,6 +108,19 @@ impl Upgrade {
     pub fn enforced_by_caller(&mut self) -> Permissions {
         self.grace = Duration::from_secs(5);
         Permissions::current()
+    }
+
+    /// Completes when the permission is removed, the credential ends or this server shuts down. The caller then has a few
+    /// seconds to send the error: kubectl takes a SPDY connection that ends without one for a success.
+    pub fn interruption(&mut self) -> BoxFuture<'static, StatusError> {
+        let (permissions, (interrupt, interrupted)) = (self.enforced_by_caller(), oneshot::channel());
+        self.interrupt = Some(interrupt);
+        Box::pin(async move {
+            tokio::select! {
+                error = permissions.removed() => error,
+                Ok(error) = interrupted => error,
+            }
+        })
     }
 
     /// What will be spoken.
@@ -123,13 +149,22 @@ impl Upgrade {
         F: Future<Output = ()> + Send,
     {
         let response = self.handshake.answer();
-        let Upgrade { connection, message_max, standing, draining, place, held, .. } = self;
+        let Upgrade { connection, message_max, standing, draining, place, interrupt, held, .. } = self;
         let (permissions, grace) = (Permissions::current(), self.grace);
         tokio::spawn(async move {
             let ended = async {
                 match standing {
                     Some(standing) => standing.ended().await,
                     None => std::future::pending().await,
+                }
+            };
+            let interrupted = async {
+                let error = tokio::select! {
+                    () = ended => status::failure(401, "Unauthorized", "the credential has expired or was revoked"),
+                    () = draining.cancelled() => status::service_unavailable("the API server is shutting down"),
+                };
+                if interrupt.is_some_and(|interrupt| interrupt.send(error).is_ok()) {
+                    tokio::time::sleep(grace).await;
                 }
             };
             let forbidden = async {
@@ -141,9 +176,8 @@ impl Upgrade {
             let wire = Wire::open(connection, framing, message_max).await;
             tokio::select! {
                 () = talk(wire) => {}
-                () = ended => {}
+                () = interrupted => {}
                 () = forbidden => {}
-                () = draining.cancelled() => {}
             }
             drop((place, held));
         });

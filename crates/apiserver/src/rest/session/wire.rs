@@ -29,9 +29,11 @@ const FRAMES: usize = 8;
 const BEAT: Duration = Duration::from_secs(10);
 /// Servers count in even numbers.
 const OWN_PING: u32 = 2;
-/// How long we keep reading after our last frame. Closing with unread data resets the connection, and the client loses what it
-/// has not read yet.
+/// How long we keep reading from a client that has disconnected.
 const LINGER: Duration = Duration::from_secs(2);
+/// How long a client has to read our last frames and close. If we closed first, its next ping would reset the connection and
+/// discard the output that is still in our socket.
+const CLOSE_MAX: Duration = Duration::from_secs(600);
 
 type Io = Socket<TokioIo<Upgraded>>;
 
@@ -112,9 +114,18 @@ impl Wire {
         };
         incoming.disconnected.run_until_cancelled(flush).await;
         // Reading also sends the reply to the client's Close frame.
-        let read_on = async { while incoming.source.next().await.is_ok() {} };
-        tokio::time::timeout(LINGER, read_on).await.ok();
+        let Incoming { source, disconnected, .. } = &mut incoming;
+        tokio::select! {
+            () = async { while source.next().await.is_ok() {} } => {}
+            () = linger(disconnected) => {}
+            () = tokio::time::sleep(CLOSE_MAX) => {}
+        }
     }
+}
+
+async fn linger(disconnected: &CancellationToken) {
+    disconnected.cancelled().await;
+    tokio::time::sleep(LINGER).await;
 }
 
 /// What comes from the client.
@@ -130,15 +141,11 @@ impl Incoming {
         if self.end.is_some() {
             return None;
         }
-        // After a write timeout the socket may never report an end.
-        let silent = async {
-            self.disconnected.cancelled().await;
-            tokio::time::sleep(LINGER).await;
-        };
         let read = tokio::select! {
             biased;
             read = self.source.next() => read,
-            () = silent => Err(End::Lost),
+            // After a write timeout the socket may never report an end.
+            () = linger(&self.disconnected) => Err(End::Lost),
         };
         read.map_err(|end| self.stop(end)).ok()
     }
