@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::harness::{Running, prefix_watch, puts, start};
@@ -18,6 +17,8 @@ type History = Arc<Mutex<BTreeMap<i64, Vec<(String, Option<String>)>>>>;
 const WRITERS: usize = 6;
 const WRITES: usize = 150;
 const KEYS: usize = 20;
+/// The key that is written last.
+const END: &str = "w/end";
 
 /// A writer with keys of its own, so that what was before each write is known.
 async fn write(store: &Running, history: &History, writer: usize) {
@@ -39,15 +40,15 @@ async fn write(store: &Running, history: &History, writer: usize) {
     }
 }
 
-/// Watches from `from` until `last`, and checks all that it sees against itself; answers it by revision.
-async fn follow(store: &Running, from: i64, last: &AtomicI64) -> BTreeMap<i64, Vec<(String, Option<String>)>> {
+/// Watches from `from` until [`END`], and checks all that it sees against itself; answers it by revision.
+async fn follow(store: &Running, from: i64) -> BTreeMap<i64, Vec<(String, Option<String>)>> {
     let mut watch = store.watch().await;
     let created = watch.create(prefix_watch("w/", from)).await;
     assert!(created.created && !created.canceled);
     let mut seen: BTreeMap<i64, Vec<(String, Option<String>)>> = BTreeMap::new();
     let mut values: BTreeMap<String, String> = BTreeMap::new();
     let mut newest = 0;
-    while newest == 0 || newest < last.load(Ordering::SeqCst) {
+    while !values.contains_key(END) {
         let response = watch.next().await;
         let first = response.events[0].kv.as_ref().unwrap().mod_revision;
         assert!(first > newest, "revision {first} was split or repeated after {newest}");
@@ -76,20 +77,16 @@ async fn follow(store: &Running, from: i64, last: &AtomicI64) -> BTreeMap<i64, V
 async fn watchers_see_all_of_history_from_where_they_start() {
     let dir = tempfile::tempdir().unwrap();
     let store = start(dir.path()).await;
-    let (history, last) = (History::default(), AtomicI64::new(i64::MAX));
-    let (store, history, last) = (&store, &history, &last);
+    let (store, history) = (&store, &History::default());
     let writing = async {
         futures::future::join_all((0..WRITERS).map(|writer| write(store, history, writer))).await;
-        last.store(*history.lock().keys().next_back().unwrap(), Ordering::SeqCst);
-        // Whoever waits for its next event learns of the end by one more.
-        let end = store.kv().txn(puts(&[("w/end", "1")])).await.unwrap().into_inner().header.unwrap().revision;
-        history.lock().insert(end, vec![("w/end".into(), Some("1".into()))]);
-        last.store(end, Ordering::SeqCst);
+        let end = store.kv().txn(puts(&[(END, "1")])).await.unwrap().into_inner().header.unwrap().revision;
+        history.lock().insert(end, vec![(END.into(), Some("1".into()))]);
     };
     let following = futures::future::join_all((0..12u64).map(|watcher| async move {
         tokio::time::sleep(Duration::from_millis(watcher * 40)).await;
         let from = if watcher % 3 == 0 { 2 } else { 1 + 37 * watcher as i64 };
-        (from, follow(store, from, last).await)
+        (from, follow(store, from).await)
     }));
     let ((), followed) = tokio::join!(writing, following);
     for (from, seen) in followed {
