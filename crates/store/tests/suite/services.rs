@@ -188,7 +188,6 @@ async fn leases_end_with_their_keys() {
     let store = start(dir.path()).await;
     let grant = store.lease().lease_grant(LeaseGrantRequest { ttl: 1, id: 0 }).await.unwrap().into_inner();
     assert_eq!(grant.ttl, 2, "the least that there is");
-    store.lease().lease_revoke(LeaseRevokeRequest { id: grant.id }).await.unwrap();
     // So long that a busy machine has looked at it before its end.
     let grant = store.lease().lease_grant(LeaseGrantRequest { ttl: 5, id: 0 }).await.unwrap().into_inner();
     for key in ["l/a", "l/b"] {
@@ -210,26 +209,29 @@ async fn leases_end_with_their_keys() {
     store.stop().await.unwrap();
 }
 
-/// A lease that is granted anew under an id has nothing to do with the one before: neither what that one had left,
-/// nor its end that may be on its way.
+/// A lease that is granted again under an ID does not inherit the deadline of the earlier one. An expiry that is still on its
+/// way is a case of the state machine's tests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_granted_anew_is_another_lease() {
+    const HOUR: i64 = 3600;
     let dir = tempfile::tempdir().unwrap();
     let store = start(dir.path()).await;
-    let mut lease = store.lease();
-    lease.lease_grant(LeaseGrantRequest { ttl: 2, id: 7 }).await.unwrap();
-    // The clock has seen it.
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    // On a busy machine it may have run out by now, which is as good.
-    if let Err(refused) = lease.lease_revoke(LeaseRevokeRequest { id: 7 }).await {
-        assert_eq!(refused.message(), "etcdserver: requested lease not found");
+    let left = async || {
+        let request = LeaseTimeToLiveRequest { id: 7, keys: false };
+        store.lease().lease_time_to_live(request).await.unwrap().into_inner()
+    };
+    for ttl in [HOUR, 2 * HOUR] {
+        store.lease().lease_grant(LeaseGrantRequest { ttl, id: 7 }).await.unwrap();
+        // The whole TTL is reported until the lease clock has set a deadline.
+        while left().await.ttl == ttl {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+        let counting = left().await;
+        assert_eq!(counting.granted_ttl, ttl);
+        assert!((ttl - HOUR / 2..ttl).contains(&counting.ttl), "{counting:?}");
+        store.lease().lease_revoke(LeaseRevokeRequest { id: 7 }).await.unwrap();
+        assert_eq!(left().await.ttl, -1);
     }
-    lease.lease_grant(LeaseGrantRequest { ttl: 60, id: 7 }).await.unwrap();
-    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-    let left = LeaseTimeToLiveRequest { id: 7, keys: false };
-    let left = lease.lease_time_to_live(left).await.unwrap().into_inner();
-    assert_eq!(left.granted_ttl, 60);
-    assert!(left.ttl > 50, "{}", left.ttl);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
