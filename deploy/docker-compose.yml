@@ -14,8 +14,8 @@ x-server: &server
 
 x-server-environment: &server-environment
   RAFTSMAN_LISTEN_METRICS: 0.0.0.0:9090
-  # Six daemons and their Pods share one machine. If a round trip exceeds the interval, the servers lose their leader.
-  RAFTSMAN_HEARTBEAT_INTERVAL: 500ms
+  # Passed on if it is set. Raise it, for example to 500ms, if the servers lose their leader on an overloaded machine.
+  RAFTSMAN_HEARTBEAT_INTERVAL:
 
 # After the first start, a server or agent uses the credentials in its data directory instead.
 x-join-environment: &join-environment

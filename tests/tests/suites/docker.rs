@@ -79,6 +79,8 @@ impl Composed {
         command.arg("--project-name").arg(&self.project);
         command.arg("--file").arg(top().join("deploy/docker-compose.yml")).args(args);
         command.env("RAFTSMAN_IMAGE", &self.project);
+        // Debug builds on a loaded machine need longer than the default for a round trip.
+        command.env("RAFTSMAN_HEARTBEAT_INTERVAL", "500ms");
         for (name, port) in ["RAFTSMAN_PORT_A", "RAFTSMAN_PORT_B", "RAFTSMAN_PORT_C"].iter().zip(self.ports) {
             command.env(name, port.to_string());
         }
