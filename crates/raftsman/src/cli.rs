@@ -222,6 +222,8 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
 
 /// Runs a command for people: one thread is enough, and it starts faster.
 fn person(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    // Boxed, so that `block_on` is compiled once for all commands.
+    let command = futures::FutureExt::boxed_local(command);
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?.block_on(command)
 }
 

@@ -68,7 +68,8 @@ impl Components {
         let (said, ready) = oneshot::channel();
         let stop = CancellationToken::new();
         let future = run(said, stop.clone().cancelled_owned());
-        let task = tokio::spawn(async move { future.await.map_err(|error| error.to_string()) });
+        // Boxed, so that tokio's task code is compiled once for all components.
+        let task = tokio::spawn(async move { future.await.map_err(|error| error.to_string()) }.boxed());
         self.running.push(Running { name, stop, task });
         self.until(async {
             match ready.await {
