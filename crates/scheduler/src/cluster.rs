@@ -193,7 +193,8 @@ impl Cluster {
 
     /// The registered nodes.
     pub fn offers(&self) -> impl Iterator<Item = (NodeIndex, &NodeState, &Offer)> {
-        self.nodes.iter().enumerate().filter_map(|(index, node)| Some((index, node, node.offer.as_ref()?)))
+        let nodes = self.nodes.iter().enumerate().inspect(|_| crate::steps::count());
+        nodes.filter_map(|(index, node)| Some((index, node, node.offer.as_ref()?)))
     }
 
     /// Includes nodes that Pods name but that are not registered.
@@ -202,6 +203,7 @@ impl Cluster {
     }
 
     pub fn node(&self, index: NodeIndex) -> &NodeState {
+        crate::steps::count();
         &self.nodes[index]
     }
 

@@ -16,6 +16,7 @@ pub struct Domains {
 
 impl Domains {
     pub fn of(&self, node: NodeIndex) -> Option<usize> {
+        crate::steps::count();
         self.of_node.get(node).copied().flatten()
     }
 }

@@ -48,6 +48,7 @@ mod service;
 pub mod settings;
 pub mod spread;
 pub mod stalls;
+mod steps;
 pub mod storage;
 pub mod surroundings;
 pub mod trial;

@@ -192,14 +192,15 @@ fn ten_thousand_pods_over_a_thousand_nodes_take_moments() {
     let nodes: Vec<Node> = (0..1_000).map(|index| node(&format!("n{index}"), ROOMY)).collect();
     let pods = (0..10_000).map(|index| pod(&format!("p{index}"), &[("cpu", "100m")])).collect();
     let mut scene = world(&nodes, pods);
-    let started = std::time::Instant::now();
     let mut placed = 0;
-    while !scene.pending.is_empty() {
-        placed += scene.pass(now()).placements.len();
-    }
+    let steps = crate::steps::of(|| {
+        while !scene.pending.is_empty() {
+            placed += scene.pass(now()).placements.len();
+        }
+    });
     assert_eq!(placed, 10_000);
-    // Generous: an unoptimised build on a busy machine. Each node x Pod comparison would take minutes.
-    assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
+    // Comparing each Pod with each node would take ten million.
+    assert!((10_000..300_000).contains(&steps), "{steps}");
     assert!(scene.cluster.offers().all(|(_, node, _)| node.pods.len() == 10));
 }
 

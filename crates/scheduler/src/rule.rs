@@ -63,6 +63,7 @@ impl Rule {
 
     /// Whether it is about a Pod with these marks. `of_namespace`: the labels of that Pod's namespace.
     pub fn means(&self, marks: &Marks, of_namespace: &Labels) -> bool {
+        crate::steps::count();
         let counts = !(marks.leaving && matches!(self.demand, Demand::Spread(_)));
         counts && self.selections.iter().all(|selection| selection.has(marks, of_namespace))
     }

@@ -236,12 +236,13 @@ fn a_thousand_pods_with_rules_take_moments() {
     let rules = format!("{}, {}", far.strip_suffix('}').unwrap(), even.strip_prefix('{').unwrap());
     let pods = (0..1_000).map(|index| app(&format!("p{index}"), "web", &rules)).collect();
     let mut scene = world(&nodes, pods);
-    let started = std::time::Instant::now();
-    while !scene.pending.is_empty() {
-        assert!(!scene.pass(now()).placements.is_empty());
-    }
-    // Generous: an unoptimised build on a busy machine.
-    assert!(started.elapsed().as_secs() < 30, "{:?}", started.elapsed());
+    let steps = crate::steps::of(|| {
+        while !scene.pending.is_empty() {
+            assert!(!scene.pass(now()).placements.is_empty());
+        }
+    });
+    // About 8 for each pair of a Pod and a node. Also visiting the placed Pods would take 500 for each.
+    assert!((1_000_000..16_000_000).contains(&steps), "{steps}");
     assert!(scene.cluster.offers().all(|(_, node, _)| node.pods.len() == 1));
 }
 
@@ -254,15 +255,16 @@ fn a_full_cluster_tells_thousands_of_rules_in_moments() {
         app(&name, &name, &spread(&name, "zone", "DoNotSchedule", ""))
     });
     let mut scene = world(&nodes, pods.collect());
-    let started = std::time::Instant::now();
     let mut told = 0;
-    while told < 2_000 {
-        let pass = scene.pass(now());
-        assert_eq!(pass.refusals[0].message.as_ref(), "0/1000 nodes are available: 1000 Too many pods.");
-        told += pass.refusals.len();
-    }
-    // Generous: an unoptimised build on a busy machine. To compare each Pod with each node would take minutes.
-    assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
+    let steps = crate::steps::of(|| {
+        while told < 2_000 {
+            let pass = scene.pass(now());
+            assert_eq!(pass.refusals[0].message.as_ref(), "0/1000 nodes are available: 1000 Too many pods.");
+            told += pass.refusals.len();
+        }
+    });
+    // Comparing each Pod with each node would take two million.
+    assert!((1_000..100_000).contains(&steps), "{steps}");
 }
 
 /// A manifest may have room for tens of thousands of terms.
