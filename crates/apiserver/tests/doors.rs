@@ -1,6 +1,6 @@
 //! Closed doors: who may not do a thing is told so before anything of it is read, and no request costs others much.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto::raftsman_v1 as pb;
 use proto::raftsman_v1::commit_service_client::CommitServiceClient;
@@ -121,13 +121,52 @@ async fn no_patch_takes_the_memory_or_the_time_of_others() {
     for bomb in [doubling, nesting] {
         assert_eq!(guarded.patch("admin", path, "json", &Value::Array(bomb)).await.code, 422);
     }
-    let names: Vec<String> = (0..330_000).map(|name| name.to_string()).collect();
-    let begun = Instant::now();
-    let slow = guarded.patch("admin", path, "strategic-merge", &json!({"metadata": {"finalizers": names}})).await;
-    // Quadratic work would take hours.
-    assert!(slow.code >= 400 && begun.elapsed() < Duration::from_secs(180), "{} {:?}", slow.code, begun.elapsed());
     let yaml = format!("{}{}", "[".repeat(1999), "]".repeat(1999));
     assert_eq!(guarded.send("admin", "POST", "/api/v1/namespaces", "application/yaml", yaml).await.code, 400);
+}
+
+/// The CPU time of this process's threads that have this name. Unlike wall time, it does not depend on the machine's load.
+fn cpu_time(thread_name: &str) -> Duration {
+    const TICK: Duration = Duration::from_millis(10);
+    let threads = std::fs::read_dir("/proc/self/task").expect("procfs").flatten();
+    let ticks = threads.filter_map(|thread| {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).ok()?;
+        let (_, fields) = stat.split_once(&format!("({thread_name}) "))?;
+        // utime and stime.
+        Some(fields.split(' ').skip(11).take(2).map(|ticks| ticks.parse::<u32>().expect("a number")).sum::<u32>())
+    });
+    TICK * ticks.sum::<u32>()
+}
+
+#[test]
+fn a_long_list_is_merged_and_validated_in_linear_time() {
+    const THREADS: &str = "long-list";
+    // A debug build needs about 8 seconds. Quadratic work would take hours.
+    const CPU_MAX: Duration = Duration::from_secs(60);
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().thread_name(THREADS).enable_all().build().expect("a runtime");
+    let patching = runtime.spawn(async {
+        let guarded = Guarded::start().await;
+        let patch = async |finalizers: Vec<String>| {
+            let patch = json!({"metadata": {"finalizers": finalizers}});
+            guarded.patch("admin", "/api/v1/namespaces/default", "strategic-merge", &patch).await
+        };
+        // An empty list would be replaced, not merged.
+        assert_eq!(patch(vec!["example.com/first".to_owned()]).await.code, 200);
+        let refused = patch((0..330_000).map(|name| name.to_string()).collect()).await;
+        assert_eq!(refused.code, 422, "{:.300}", refused.text());
+        assert_eq!(refused.json()["details"]["causes"][0]["field"], "metadata.finalizers[0]");
+        assert!(!cpu_time(THREADS).is_zero(), "the server's threads are the ones that are measured");
+    });
+    while !patching.is_finished() {
+        if cpu_time(THREADS) > CPU_MAX {
+            // Dropping the runtime would wait for the work.
+            runtime.shutdown_background();
+            panic!("the patch has taken more than {CPU_MAX:?} of CPU time");
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    runtime.block_on(patching).expect("its assertions hold");
 }
 
 #[tokio::test(flavor = "multi_thread")]
