@@ -28,8 +28,8 @@ def upload(connection, pieces=PIECES):
 def close(connection):
     """Sends a Close frame without waiting for the reply.
 
-    It does wait until the server's kernel has acknowledged everything. A closed socket discards what it has not sent as soon as the
-    server writes to it, and no server can recover that: `interrupted_streams.py` has that case.
+    It does wait until the server's kernel has acknowledged everything. A closed socket discards what it has not sent
+    as soon as the server writes to it, and no server can recover that: `interrupted_streams.py` has that case.
     """
     connection.send_close()
     api.eventually(lambda: fcntl.ioctl(connection.sock, termios.TIOCOUTQ, bytes(4)) == bytes(4))
