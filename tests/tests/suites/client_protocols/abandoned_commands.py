@@ -26,7 +26,7 @@ class AbandonedCommands(unittest.TestCase):
         pod = self.pod("limits")
         self.start(pod, "terminal", "sleep 600", "stdin", "tty").shutdown()
         self.start(pod, "interrupted", "sleep 600").shutdown()
-        self.start(pod, "endless", "cat; yes", "stdin").close(timeout=api.TIMEOUT)
+        api.send_fin(self.start(pod, "endless", "cat; yes", "stdin"))
         for name in ["terminal", "interrupted", "endless"]:
             self.wait_for_exit(pod, name)
 

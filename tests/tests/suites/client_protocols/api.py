@@ -4,6 +4,7 @@ import http.client
 import json
 import os
 import pathlib
+import socket
 import ssl
 import time
 import urllib.parse
@@ -67,6 +68,12 @@ def read_to_close(socket):
 
 def channel(messages, number):
     return b"".join(message[1:] for message in messages if message[0] == number)
+
+
+def send_fin(connection):
+    """Disconnects without a Close frame. A plain close would send a reset instead if a heartbeat were unread."""
+    connection.sock.shutdown(socket.SHUT_WR)
+    connection.shutdown()
 
 
 class Pod:

@@ -45,10 +45,9 @@ class InterruptedStreams(unittest.TestCase):
     def test_exec(self):
         pod = self.pod("exec")
         for name, subprotocols in {"v4": [api.V4], "v5": [api.V5], "none": []}.items():
-            for how, disconnect in {"reset": reset, "fin": lambda connection: connection.shutdown()}.items():
-                connection = api.connect(self.reader(pod, f"{name}-{how}"), *subprotocols)
-                send_part(connection)
-                disconnect(connection)
+            connection = api.connect(self.reader(pod, name), *subprotocols)
+            send_part(connection)
+            reset(connection)
         session = spdy.Session(self.reader(pod, "spdy"))
         for stream, kind in {1: b"error", 3: b"stdin", 5: b"stdout"}.items():
             session.open(stream, kind)

@@ -67,13 +67,12 @@ class StdinAfterClose(unittest.TestCase):
         close(connection)
         self.check("ended")
 
-    def test_end_of_stdin_and_no_close_frame(self):
-        connection = api.connect(self.late_reader("lost"), api.V5)
+    def test_no_close_frame(self):
+        connection = api.connect(self.late_reader("lost"), api.V4)
         upload(connection)
-        connection.send_binary(b"\xff\0")
         connection.ping()
         connection.recv_frame()
-        connection.shutdown()
+        api.send_fin(connection)
         self.check("lost")
 
     def test_spdy(self):

@@ -3,9 +3,8 @@
 //! Before protocol v5 a WebSocket client can end stdin only by closing the connection, so a disconnect does not mean that the
 //! command is unwanted. Kubernetes lets such a command run forever. Here it runs within limits, and a kill is recorded.
 //!
-//! Only a client that ends stdin, or closes with a Close frame or GOAWAY, has sent all of its input. Any other may have been
-//! killed halfway, or TCP has discarded the rest: a closed socket answers our next write with a reset, and drops what it has not
-//! sent. So its command never gets an EOF.
+//! A connection that is reset before the end of stdin may have lost input: a closed socket responds to our next write with a
+//! reset, and drops what it has not sent. So its command never gets an EOF.
 
 use std::sync::Arc;
 use std::time::Duration;

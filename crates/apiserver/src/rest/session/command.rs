@@ -270,7 +270,7 @@ impl Streams {
         }
         let end = wire.incoming.end();
         if stdin.is_some() {
-            self.is_complete.store(end == End::Closed, Ordering::Relaxed);
+            self.is_complete.store(end.is_orderly(), Ordering::Relaxed);
         }
         end
     }

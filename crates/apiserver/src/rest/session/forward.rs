@@ -20,7 +20,7 @@ use super::super::query::Query;
 use super::abandoned::GRACE;
 use super::spdy::{self, Decoder, Frame, Replies};
 use super::upgrade::{NO_PROTOCOL, Protocols, Upgrade};
-use super::wire::{End, Incoming, Wire};
+use super::wire::{Incoming, Wire};
 use crate::agents::{Answer, Input, Session};
 use crate::auth::Permit;
 use crate::registry::{Ports, Registry};
@@ -71,7 +71,7 @@ async fn serve(pod: Arc<Pod>, channel_ports: Option<Vec<u16>>, mut wire: Wire) {
         }
     };
     // Otherwise the data may be cut short, and the Pod's connections are reset.
-    let is_complete = wire.incoming.end() == End::Closed;
+    let is_complete = wire.incoming.end().is_orderly();
     for connection in open.into_iter().filter(|_| is_complete) {
         connections.spawn(async move { connection.send(Bytes::new()).await.unwrap_or_default() });
     }

@@ -55,10 +55,19 @@ pub enum Framing {
 pub enum End {
     /// It sent a WebSocket Close frame or SPDY's GOAWAY.
     Closed,
-    /// The connection ended without one.
+    /// It closed the socket without one, and everything that it wrote has arrived.
+    Fin,
+    /// The connection was reset or timed out.
     Lost,
     /// It sent a frame that is malformed or too large.
     Invalid,
+}
+
+impl End {
+    /// Whether all that the client has written was received.
+    pub fn is_orderly(self) -> bool {
+        matches!(self, End::Closed | End::Fin)
+    }
 }
 
 /// Both directions of a connection.
@@ -190,7 +199,8 @@ impl Source {
                 let mut bytes = Vec::with_capacity(READ_BYTES);
                 match read.read_buf(&mut bytes).await {
                     Ok(1..) => Ok(bytes.into()),
-                    _ => Err(End::Lost),
+                    Ok(0) => Err(End::Fin),
+                    Err(_) => Err(End::Lost),
                 }
             }
         }
@@ -199,7 +209,7 @@ impl Source {
 
 fn cause(error: &Error) -> End {
     match error {
-        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::Lost,
+        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::Fin,
         Error::Protocol(_) | Error::Capacity(_) | Error::Utf8(_) => End::Invalid,
         _ => End::Lost,
     }
