@@ -85,10 +85,7 @@ pub async fn readdress(context: &Arc<Context>) -> Result<(), Error> {
 
 /// Waits until a member that was added as a voter has its vote. Others have theirs, or do without.
 pub async fn voting(context: &Context) {
-    let own = context.node.id();
-    let waits =
-        || context.node.members().iter().any(|member| member.id == own && member.learner && member.joins_as_voter);
-    while waits() {
+    while context.node.awaits_promotion() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }

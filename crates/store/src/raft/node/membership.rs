@@ -104,6 +104,11 @@ impl Node {
             && metrics.membership_config.voter_ids().all(|voter| voter != self.id())
     }
 
+    /// Whether this member was added as a voter, and its promotion is not complete.
+    pub fn awaits_promotion(&self) -> bool {
+        awaits_promotion(&self.membership(), self.id())
+    }
+
     /// Whether voters are being exchanged: there are two sets of them.
     pub fn is_unsettled(&self) -> bool {
         let metrics = self.reach.raft.metrics();
@@ -178,6 +183,12 @@ fn list(membership: &Members) -> Vec<Membership> {
     membership.nodes().map(member).collect()
 }
 
+/// A joint configuration still needs a quorum of the old voters, so the new one cannot yet stand in for one of them.
+fn awaits_promotion(membership: &Members, id: u64) -> bool {
+    let is_old_voter = membership.get_joint_config().first().is_some_and(|voters| voters.contains(&id));
+    membership.get_node(&id).is_some_and(|peer| peer.joins_as_voter) && !is_old_voter
+}
+
 /// A change in openraft's words.
 fn request(now: &Members, change: &Reshape) -> ChangeMembers<u64, Peer> {
     match change {
@@ -203,5 +214,24 @@ fn refused(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Unans
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => Unanswered::NoLeader,
         RaftError::APIError(_) => Unanswered::Unknown,
         RaftError::Fatal(_) => Unanswered::Stopped,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promotion_is_complete_only_after_the_joint_configuration() {
+        let awaits = |joins_as_voter, configs: &[&[u64]]| {
+            let nodes: BTreeMap<_, _> = [1, 2, 3].map(|id| (id, Peer { joins_as_voter, ..Peer::default() })).into();
+            let configs = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
+            awaits_promotion(&Members::new(configs, nodes).expect("a valid membership"), 3)
+        };
+        assert!(awaits(true, &[&[1, 2]]));
+        assert!(awaits(true, &[&[1, 2], &[1, 2, 3]]));
+        assert!(!awaits(true, &[&[1, 2, 3]]));
+        assert!(!awaits(true, &[&[1, 2, 3], &[1, 3]]));
+        assert!(!awaits(false, &[&[1, 2]]), "a learner is promoted only on request");
     }
 }
