@@ -122,13 +122,27 @@ pub async fn attach(
     stdout.and(stderr).map_err(failed)
 }
 
+/// Ends a container's stdin when it is dropped.
+struct LastInput<'a>(&'a Path);
+
+impl Drop for LastInput<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = shim::control::send_end_of_input(self.0) {
+            tracing::warn!(dir = %self.0.display(), %error, "cannot close the stdin of a container");
+        }
+    }
+}
+
 /// Writes the input to the container, if it takes any, and tells the sizes of the client's terminal. Never returns.
 ///
 /// A cancelled session leaves stdin open even with `ends_input`, because the container would take its input for complete.
+/// A terminal's is closed all the same, so that its shell exits.
 async fn type_in<T>(dir: &Path, stdin: bool, ends_input: bool, mut inlet: Inlet) -> T {
     // Whoever runs without a stdin or a terminal has no such FIFO.
     let open = |name| pipe::OpenOptions::new().open_sender(dir.join(name)).ok();
     let (mut keys, screen) = (open("stdin").filter(|_| stdin), open("size"));
+    let last = || ends_input.then(|| LastInput(dir));
+    let on_cancel = screen.as_ref().and_then(|_| last());
     let mut sizes = inlet.sizes.clone();
     let resize = async {
         while let (Ok(()), Some(screen)) = (sizes.changed().await, &screen) {
@@ -143,10 +157,7 @@ async fn type_in<T>(dir: &Path, stdin: bool, ends_input: bool, mut inlet: Inlet)
                 keys.write_all(&piece).await.ok();
             }
         }
-        drop(keys);
-        if ends_input && let Err(error) = shim::control::send_end_of_input(dir) {
-            tracing::warn!(dir = %dir.display(), %error, "cannot close the stdin of a container");
-        }
+        drop((keys, on_cancel.or_else(last)));
     };
     tokio::join!(resize, write);
     std::future::pending().await

@@ -48,6 +48,10 @@ class InterruptedStreams(unittest.TestCase):
             connection = api.connect(self.reader(pod, name), *subprotocols)
             send_part(connection)
             reset(connection)
+        connection = api.connect(self.reader(pod, "half-frame"), api.V4)
+        send_part(connection)
+        connection.sock.sendall(b"\x82\xe4" + bytes(4) + b"\0less than 100 bytes")
+        api.send_fin(connection)
         session = spdy.Session(self.reader(pod, "spdy"))
         for stream, kind in {1: b"error", 3: b"stdin", 5: b"stdout"}.items():
             session.open(stream, kind)

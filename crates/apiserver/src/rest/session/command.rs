@@ -190,7 +190,8 @@ impl Streams {
                     wire.out.send(frame).await.ok();
                 }
                 wire.close().await;
-                return None;
+                let stays_open = matches!(self.mode, Mode::AttachOnce(_)) && !self.wanted.terminal;
+                return (stays_open && !self.is_complete.load(Ordering::Relaxed)).then_some(Killed::Input);
             }
         };
         if let Some(end) = end

@@ -5,6 +5,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -17,11 +19,13 @@ pub struct Socket<Io> {
     /// Why a write has failed.
     failure: Option<io::ErrorKind>,
     disconnected: CancellationToken,
+    /// Counts the reads that have returned data.
+    pub reads: Arc<AtomicU64>,
 }
 
 impl<Io: Unpin> Socket<Io> {
     pub fn new(io: Io, disconnected: CancellationToken) -> Self {
-        Socket { io, failure: None, disconnected }
+        Socket { io, failure: None, disconnected, reads: Arc::default() }
     }
 
     fn write<T>(
@@ -44,7 +48,10 @@ impl<Io: AsyncRead + Unpin> AsyncRead for Socket<Io> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         match ready!(Pin::new(&mut self.io).poll_read(cx, buffer)) {
-            Ok(()) if buffer.filled().len() > before => return Poll::Ready(Ok(())),
+            Ok(()) if buffer.filled().len() > before => {
+                self.reads.fetch_add(1, Ordering::Relaxed);
+                return Poll::Ready(Ok(()));
+            }
             // Few clients send TLS's close_notify.
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Poll::Ready(Err(error)),
             _ => {}

@@ -72,10 +72,14 @@ impl Decoder {
             let end = match self.next() {
                 Ok(Some(Frame::Leave)) => End::Closed,
                 Ok(Some(frame)) => return Some(frame),
-                Ok(None) => {
-                    self.feed(&incoming.next().await?);
-                    continue;
-                }
+                Ok(None) => match incoming.next().await {
+                    Some(bytes) => {
+                        self.feed(&bytes);
+                        continue;
+                    }
+                    None if incoming.end() == End::Fin && !self.bytes.is_empty() => End::Lost,
+                    None => return None,
+                },
                 Err(Malformed) => End::Invalid,
             };
             incoming.stop(end);

@@ -1,5 +1,7 @@
 //! An upgraded connection: WebSocket messages, or the bare bytes of SPDY.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
@@ -34,6 +36,8 @@ const LINGER: Duration = Duration::from_secs(2);
 /// How long a client has to read our last frames and close. If we closed first, its next ping would reset the connection and
 /// discard the output that is still in our socket.
 const CLOSE_MAX: Duration = Duration::from_secs(600);
+/// A client that sends nothing for so long sends no pings, so closing loses nothing.
+const SILENCE: Duration = Duration::from_secs(30);
 
 type Io = Socket<TokioIo<Upgraded>>;
 
@@ -57,7 +61,7 @@ pub enum End {
     Closed,
     /// It closed the socket without one, and everything that it wrote has arrived.
     Fin,
-    /// The connection was reset or timed out.
+    /// The connection was reset, timed out, or ended within a frame.
     Lost,
     /// It sent a frame that is malformed or too large.
     Invalid,
@@ -83,6 +87,7 @@ impl Wire {
     pub async fn open(connection: Upgraded, framing: Framing, message_max: usize) -> Wire {
         let disconnected = CancellationToken::new();
         let io = Socket::new(TokioIo::new(connection), disconnected.clone());
+        let reads = Reads { all: io.reads.clone(), at_last_frame: 0 };
         let (source, outgoing) = if framing == Framing::Bare {
             let (read, write) = tokio::io::split(io);
             (Source::Bytes(read), Outgoing::Bytes(write))
@@ -95,7 +100,7 @@ impl Wire {
         };
         let (out, frames) = mpsc::channel(FRAMES);
         let sending = AbortOnDropHandle::new(tokio::spawn(outgoing.send_all(frames)));
-        Wire { incoming: Incoming { source, end: None, disconnected }, out, sending }
+        Wire { incoming: Incoming { source, reads, end: None, disconnected }, out, sending }
     }
 
     /// Cancelled once the client receives nothing more. `incoming` may still have data then.
@@ -123,9 +128,11 @@ impl Wire {
         };
         incoming.disconnected.run_until_cancelled(flush).await;
         // Reading also sends the reply to the client's Close frame.
-        let Incoming { source, disconnected, .. } = &mut incoming;
+        let Incoming { source, reads, disconnected, .. } = &mut incoming;
+        let all = reads.all.clone();
         tokio::select! {
-            () = async { while source.next().await.is_ok() {} } => {}
+            () = async { while source.next(reads).await.is_ok() {} } => {}
+            () = silence(&all) => {}
             () = linger(disconnected) => {}
             () = tokio::time::sleep(CLOSE_MAX) => {}
         }
@@ -137,9 +144,27 @@ async fn linger(disconnected: &CancellationToken) {
     tokio::time::sleep(LINGER).await;
 }
 
+async fn silence(reads: &AtomicU64) {
+    loop {
+        let before = reads.load(Ordering::Relaxed);
+        tokio::time::sleep(SILENCE).await;
+        if reads.load(Ordering::Relaxed) == before {
+            return;
+        }
+    }
+}
+
+/// The socket's reads. The WebSocket library reads only when it has no whole frame, so a read after the last frame shows a
+/// partial one. It does not show one that came in the same read as the last frame.
+struct Reads {
+    all: Arc<AtomicU64>,
+    at_last_frame: u64,
+}
+
 /// What comes from the client.
 pub struct Incoming {
     source: Source,
+    reads: Reads,
     end: Option<End>,
     disconnected: CancellationToken,
 }
@@ -152,7 +177,7 @@ impl Incoming {
         }
         let read = tokio::select! {
             biased;
-            read = self.source.next() => read,
+            read = self.source.next(&mut self.reads) => read,
             // After a write timeout the socket may never report an end.
             () = linger(&self.disconnected) => Err(End::Lost),
         };
@@ -179,10 +204,13 @@ enum Source {
 }
 
 impl Source {
-    async fn next(&mut self) -> Result<Bytes, End> {
+    async fn next(&mut self, reads: &mut Reads) -> Result<Bytes, End> {
         match self {
             Source::Messages(stream, framing) => loop {
-                let message: Bytes = match stream.next().await.ok_or(End::Lost)?.map_err(|error| cause(&error))? {
+                let frame = stream.next().await.ok_or(End::Lost)?;
+                let all = reads.all.load(Ordering::Relaxed);
+                let has_read = std::mem::replace(&mut reads.at_last_frame, all) != all;
+                let message: Bytes = match frame.map_err(|error| cause(&error, has_read))? {
                     Message::Binary(message) => message,
                     // Python's client sends what is text as text.
                     Message::Text(message) => message.into(),
@@ -207,8 +235,9 @@ impl Source {
     }
 }
 
-fn cause(error: &Error) -> End {
+fn cause(error: &Error, within_frame: bool) -> End {
     match error {
+        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) if within_frame => End::Lost,
         Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::Fin,
         Error::Protocol(_) | Error::Capacity(_) | Error::Utf8(_) => End::Invalid,
         _ => End::Lost,
