@@ -9,4 +9,5 @@ if [ -f "$(cc -print-file-name=libjemalloc_pic.a)" ]; then
   export JEMALLOC_OVERRIDE="$(cc -print-file-name=libjemalloc_pic.a)"
 fi
 export RAFTSMAN_PEERS="${RAFTSMAN_PEERS:-$RAFTSMAN_CACHE/peers}"
+export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$RAFTSMAN_CACHE/target}"

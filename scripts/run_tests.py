@@ -24,11 +24,19 @@ ROOT = Path(__file__).resolve().parent.parent
 # Every build selects the whole workspace, so that all resolve the same features.
 BUILD = ["cargo", "build", "--locked", "--workspace", "--message-format=json-render-diagnostics"]
 TOOLS = [["needs.sh", "test"], ["python.sh"], ["promtool.sh"], ["console.sh", "install"], ["peers.sh"]]
-# What `quick` leaves out, by package and test target: tests with these prefixes, or with "" all.
-NOT_QUICK: dict[str, list[str]] = {}
+# What `quick` leaves out of each executable: the tests whose names contain these words, or with "" all.
+NOT_QUICK = {
+    "agent/containers": [""],
+    "agent/lib": ["it_is_mounted_while", "the_group_gets_every_file", "a_folder_in_memory_has_a_size"],
+    "images/lib": ["removal_stops_at_a_mount_point"],
+    "manifest/kubectl": [""],
+    "runtime/unpack": [""],
+    "shim/container": [""],
+    "store/suite": ["peer::", "a_disk_that_others_fill"],
+}
 SUITES = "tests/suites"
 # Shorter tests are not listed in tests/durations.txt.
-LONG_SECONDS = 15
+LONG_SECONDS = 30
 
 
 @dataclass(frozen=True)
@@ -103,13 +111,17 @@ class Report:
                 summary.update(event)
             elif event["type"] == "test" and event["event"] == "started":
                 running.add(event["name"])
+            elif event["type"] == "test" and event["event"] == "timeout" and binary.name != SUITES:
+                echo(f"still running: {binary.name} {event['name']}\n")
             elif event["type"] == "test" and event["event"] in ("ok", "failed"):
                 running.discard(event["name"])
                 self.tests[binary.name, event["name"]] = event["exec_time"]
                 if event["event"] == "failed":
                     self.failures.append((f"{binary.name} {event['name']}", event.get("stdout", "")))
+                    echo(event.get("stdout", ""))
                 if event["event"] == "failed" or binary.name == SUITES:
-                    echo(f"{event['event']} {binary.name} {event['name']}\n")
+                    left = f"; left: {' '.join(sorted(running))}" if 0 < len(running) <= 3 else ""
+                    echo(f"{event['event']} {binary.name} {event['name']}{left}\n")
 
         with tempfile.NamedTemporaryFile("r") as turns:
             # libtest prints times only with this variable. Nothing is compiled with it.
@@ -180,7 +192,7 @@ def run_units(report: Report, built: Build, skipped: dict[str, list[str]]) -> No
     binaries.sort(key=lambda binary: -binary.path.stat().st_size)
 
     def run(binary: Binary) -> None:
-        report.test(binary, 4, [f"--skip={prefix}" for prefix in skipped.get(binary.name, [])])
+        report.test(binary, 4, [f"--skip={words}" for words in skipped.get(binary.name, [])])
 
     with ThreadPoolExecutor(max(2, (os.cpu_count() or 1) // 2)) as pool:
         list(pool.map(run, binaries))
@@ -208,7 +220,7 @@ def run_all(report: Report) -> None:
 
 
 def run_quick(report: Report) -> None:
-    if built := report.build("build the unit tests", "--bins", "--tests"):
+    if built := report.build("build the unit tests", "--tests"):
         run_units(report, built, NOT_QUICK)
 
 
