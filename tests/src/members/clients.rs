@@ -4,6 +4,7 @@ use std::process::Command;
 
 use super::{LEADER_WITHIN, Members};
 use crate::cluster::Client;
+use crate::connection::Request;
 use crate::patience::eventually;
 use crate::peers::peer;
 use crate::process::{Ran, binary};
@@ -28,6 +29,14 @@ impl Members {
             let values: serde_json::Value = members.iter().map(|member| member[field].clone()).collect();
             if values == *expected { Ok(()) } else { Err(format!("{field} is {values}, not {expected}")) }
         });
+    }
+
+    /// A new cluster of several members raises its version only after all have started. Until then it rejects newer kinds.
+    pub(super) fn wait_for_cluster_version(&self, index: usize) {
+        let quota = serde_json::json!({"metadata": {"name": "probe"}});
+        let request = Request::write("POST", "/api/v1/namespaces/default/resourcequotas?dryRun=All", &quota);
+        let kubeconfig = self.admin(index, "default").kubeconfig();
+        eventually(LEADER_WITHIN, || Ok(request.clone().call(kubeconfig.as_ref())?));
     }
 
     /// Runs the pinned etcdctl against these members.

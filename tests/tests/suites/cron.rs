@@ -1,6 +1,7 @@
 //! CronJobs by the real clock, and what goes with the objects that they leave: history, cascades, namespaces.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+use client::api::time;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, job};
 use tests::objects::Selector;
@@ -85,6 +86,8 @@ fn forbid_waits_and_then_starts_the_missed_time_at_once() {
         "JobAlreadyActive: Not starting job because prior execution is running and concurrency policy is Forbid";
     until_told(&client, "f", expected, 80);
     assert_eq!(client.list("jobs", "").len(), 1, "the second time waits");
+    // No regular time is left that could stand in for the missed one.
+    client.patch("cronjob", "f", &json!({"spec": {"stopAfter": time::rfc3339(std::time::SystemTime::now().into())}}));
     std::fs::write(signals.path().join("release"), "").unwrap();
     let jobs = until_jobs(&client, 60, |jobs| jobs.len() == 2);
     assert!(has_condition(&jobs[0], "Complete"), "the second starts when the first has ended");

@@ -78,21 +78,11 @@ fn crown(members: &Members, index: usize) {
     });
 }
 
-/// The last entry of a member's log.
-fn last_index(members: &Members, index: usize) -> u64 {
-    let (url, identity) = members.stores()[index].clone();
-    let status = block_on(async move { StoreClient::new(&url, &identity).status().await });
-    status.expect("a healthy member answers").raft_index
-}
-
 /// Waits until the others' newest snapshots, behind which they purge, leave that entry far behind.
 fn wait_far(members: &Members, victim: usize, last: u64) {
     for other in (0..members.count()).filter(|other| *other != victim) {
-        let folder = members.data_dir(other).join("store/snapshots");
         eventually(seconds(90), || {
-            let names = std::fs::read_dir(&folder).map_err(|error| error.to_string())?;
-            let index = |entry: std::fs::DirEntry| entry.file_name().to_str()?.split_once('.')?.0.parse::<u64>().ok();
-            let newest = names.flatten().filter_map(index).max().unwrap_or(0);
+            let newest = members.snapshot_index(other);
             if newest > last + PURGE_BATCH + 2 * SNAPSHOT_COUNT {
                 Ok(())
             } else {
@@ -104,7 +94,7 @@ fn wait_far(members: &Members, victim: usize, last: u64) {
 
 /// Brings a member to a point and waits until it has died there.
 fn strike(members: &mut Members, victim: usize, (point, when, way): Point, lead: bool) {
-    let last = last_index(members, victim);
+    let last = members.last_index(victim);
     members.kill(victim);
     if way == Way::Absence {
         wait_far(members, victim, last);

@@ -29,16 +29,16 @@ fn a_job_with_forbidden_pods_says_so_and_runs_once_they_are_allowed() {
     let created = client.kubectl_with(&["create", "-f", "-"], &manifest.to_string());
     assert!(created.code == Some(0) && created.stderr.contains(&format!("would violate {violation}")), "{created}");
 
+    eventually(seconds(60), || match client.raftsman(&["job", "watch", "host", "--timeout", "1s"]).fails(124) {
+        said if said.contains("Job host cannot create Pods") && said.contains(violation) => Ok(()),
+        said => Err(said),
+    });
     // Attempts are counted in one event, and back off.
     let count = client.wait_for_all("events", Fields("reason=FailedCreate"), seconds(60), |events| match events {
         [event] if event["message"].as_str().unwrap().contains(violation) => Ok(event["count"].as_i64()),
         _ => Err(json!(events).to_string()),
     });
     assert!(count < Some(20), "{count:?}");
-    eventually(seconds(60), || match client.raftsman(&["job", "watch", "host", "--timeout", "1s"]).fails(124) {
-        said if said.contains("Job host cannot create Pods") && said.contains(violation) => Ok(()),
-        said => Err(said),
-    });
     assert_eq!(client.list("pods", "").len(), 0);
     enforce(&client, "privileged");
     client.wait_for_job("host", "Complete", seconds(120));

@@ -88,7 +88,8 @@ fn near(address: IpAddr) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{Shutdown, TcpListener, TcpStream};
+    use std::os::fd::OwnedFd;
 
     use super::*;
 
@@ -130,7 +131,8 @@ mod tests {
         let own = i32::try_from(std::process::id()).unwrap();
         assert_eq!(addresses(port, &[own]).unwrap(), [IpAddr::from([127, 0, 0, 2])]);
         assert!(addresses(port, &[]).unwrap().is_empty(), "it belongs to nobody who was named");
-        drop(listener);
+        // Closing is not enough: a child that another test has just forked holds the socket too.
+        TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both).unwrap();
         assert!(addresses(port, &[own]).unwrap().is_empty());
     }
 }

@@ -73,7 +73,9 @@ impl Site {
     #[track_caller]
     fn request(&self, path: &str, args: &[&str]) -> Reply {
         let report = ["--max-time", "120", "--write-out", "%{stderr}%{http_code} %{header_json}"];
-        let ran = Ran::run(self.curl(path).args(report).args(args));
+        // Over HTTP/2, curl 7 fails if the server responds before it has read the body, as it does to reject a caller.
+        let version = args.contains(&"--json").then_some("--http1.1");
+        let ran = Ran::run(self.curl(path).args(report).args(version).args(args));
         assert_eq!(ran.code, Some(0), "{path}: {ran}");
         let (status, headers) = ran.stderr.split_once(' ').unwrap();
         Reply { status: status.parse().unwrap(), headers: serde_json::from_str(headers).unwrap(), body: ran.stdout }
