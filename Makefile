@@ -180,16 +180,19 @@ docs: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
 
+# --all-targets leaves out the suites, even if they are named beside it.
 verify: rocksdb
 	@scripts/needs.sh verify
 	time scripts/lint.sh
 	time scripts/console.sh verify
 	time cargo fmt --all --check
-	time cargo clippy --locked --workspace --all-targets --test suites -- -D warnings
+	time cargo clippy --locked --workspace --all-targets -- -D warnings
+	time cargo clippy --locked --workspace --test suites -- -D warnings
 	time cargo test --locked --package tidy
 
 fix: rocksdb
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy --workspace --test suites --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 bench-queues: build

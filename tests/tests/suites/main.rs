@@ -1,7 +1,9 @@
 //! Raftsman from outside: real processes, asked by real clients. One program holds all suites, so that it is linked once
 //! and what waits in one suite runs beside the others; tests::turn keeps the machine from being asked too much.
 //!
-//! `cargo test -p tests --test suites failover partitions` runs two of them.
+//! `cargo test --workspace --test suites failover partitions` runs two of them.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod access;
 mod agent_recovery;

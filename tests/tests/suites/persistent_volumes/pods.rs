@@ -25,7 +25,7 @@ fn static_claim(client: &Client, name: &str, mut spec: Value) {
     spec["claimRef"] = json!({"namespace": client.namespace, "name": name});
     let metadata = json!({"name": format!("{}-{name}", client.namespace)});
     create_all(
-        &client,
+        client,
         [
             json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}),
             claim(name, Some(""), "ReadWriteOnce"),

@@ -70,7 +70,7 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
     for route in &routes {
         if route.is_namespaced {
             walk.other_namespace(route, addresses).await;
-            walk.from_own_namespace(route).await;
+            walk.send_in_own_namespace(route).await;
         }
         walk.cluster_scope(route).await;
     }
@@ -184,7 +184,7 @@ impl Walk<'_> {
     }
 
     /// Requests that are authorized in the tenant's namespace, and name the other one in their path, query or body.
-    async fn from_own_namespace(&self, route: &Route) {
+    async fn send_in_own_namespace(&self, route: &Route) {
         let other = &self.victim.client.namespace;
         let body = route.body(other, NAME);
         for (method, query) in REQUESTS {
