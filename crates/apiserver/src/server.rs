@@ -213,6 +213,11 @@ pub async fn run(
         error = encryption::run(registry.clone()) => Err(error.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
     };
+    if outcome.is_ok() {
+        // Sessions still have to send their error. kubectl takes a SPDY connection that just ends for a success.
+        registry.caches.upgraded.close();
+        tokio::time::timeout(DRAIN, registry.caches.upgraded.wait()).await.ok();
+    }
     audit.flush().await;
     outcome
 }

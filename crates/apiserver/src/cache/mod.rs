@@ -32,6 +32,7 @@ use api::status::StatusError;
 use pki::seal::ClusterKey;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 pub use feed::feed;
 pub use filter::Filter;
@@ -70,6 +71,8 @@ pub struct Caches {
     progress: Notify,
     /// Cancelled when the server stops: watches end, so that the connections can.
     pub(crate) draining: CancellationToken,
+    /// The tasks of upgraded connections, which the HTTP server no longer knows.
+    pub(crate) upgraded: TaskTracker,
     /// Where watches and changes are counted.
     pub(crate) metrics: Watches,
     /// Those who wait for the store's revision.
@@ -88,6 +91,7 @@ impl Caches {
             revision: watch::Sender::new(0),
             progress: Notify::new(),
             draining: CancellationToken::new(),
+            upgraded: TaskTracker::new(),
             metrics,
             asks,
         })

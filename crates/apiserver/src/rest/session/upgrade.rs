@@ -15,6 +15,7 @@ use http::{HeaderMap, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::super::Call;
 use super::wire::{Framing, Wire};
@@ -48,6 +49,7 @@ pub struct Upgrade {
     message_max: usize,
     standing: Option<Standing>,
     draining: CancellationToken,
+    tasks: TaskTracker,
     place: OwnedSemaphorePermit,
     /// How long the connection outlives its permission.
     grace: Duration,
@@ -96,6 +98,7 @@ impl Upgrade {
             message_max,
             standing,
             draining,
+            tasks: call.registry().caches.upgraded.clone(),
             place,
             grace: Duration::ZERO,
             interrupt: None,
@@ -149,9 +152,9 @@ impl Upgrade {
         F: Future<Output = ()> + Send,
     {
         let response = self.handshake.answer();
-        let Upgrade { connection, message_max, standing, draining, place, interrupt, held, .. } = self;
+        let Upgrade { connection, message_max, standing, draining, tasks, place, interrupt, held, .. } = self;
         let (permissions, grace) = (Permissions::current(), self.grace);
-        tokio::spawn(async move {
+        tasks.spawn(async move {
             let ended = async {
                 match standing {
                     Some(standing) => standing.ended().await,
