@@ -2,7 +2,7 @@
 //! of a release come from
 //!
 //! ```text
-//! RAFTSMAN_FAILOVERS=100 cargo test -p tests --test suites failover -- --nocapture
+//! RAFTSMAN_FAILOVERS=100 cargo test --workspace --test suites failover -- --nocapture
 //!
 //!  kill -9 of the leader --+--> first write that is acknowledged (asked of both others at once)
 //!                          '--> first Pod of a Job that was created afterwards, by the controllers' new leader

@@ -2,7 +2,7 @@
 //! linearizable, watches keep their promises, and afterwards all members hold the same.
 //!
 //! ```text
-//! RAFTSMAN_KILLS=200 cargo test -p tests --test suites store_kills -- --nocapture     every 2 to 5 s, at least 200 writes/s
+//! RAFTSMAN_KILLS=200 cargo test --workspace --test suites store_kills -- --nocapture     every 2 to 5 s, at least 200 writes/s
 //! ```
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]

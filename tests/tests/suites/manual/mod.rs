@@ -6,7 +6,7 @@
 //! | `text` | Output of the `sh` block above it: see [`output`] |
 //! | `console` | Cannot run in a test. Its `$ raftsman ...` lines are compared with `--help`: see [`commands`] |
 //!
-//! `RAFTSMAN_PAGE=logs cargo test -p tests --test suites manual::examples` runs the examples of one page.
+//! `RAFTSMAN_PAGE=logs cargo test --workspace --test suites manual::examples` runs the examples of one page.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
