@@ -166,7 +166,9 @@ impl Upgrade {
                     () = ended => status::failure(401, "Unauthorized", "the credential has expired or was revoked"),
                     () = draining.cancelled() => status::service_unavailable("the API server is shutting down"),
                 };
-                if interrupt.is_some_and(|interrupt| interrupt.send(error).is_ok()) {
+                if let Some(interrupt) = interrupt {
+                    // A session that no longer listens may still be sending its status, such as that the agent was lost.
+                    interrupt.send(error).ok();
                     tokio::time::sleep(grace).await;
                 }
             };
