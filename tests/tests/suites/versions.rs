@@ -192,15 +192,18 @@ fn old_and_new_members_elect_each_other_and_exchange_snapshots() {
         // The log is purged in batches of 1,024 entries.
         let purged = members.last_index(receiver) + 1024 + 300;
         members.kill(receiver);
-        eventually(seconds(120), || {
+        for batch in (0..).take_while(|_| members.snapshot_index(sender) <= purged) {
+            assert!(batch < 200, "the sender takes no snapshot");
+            // A batch may be cut short by an election.
             block_on(async {
                 let store = members.store(sender);
-                for key in 0..200 {
-                    store.put(&format!("key{key}"), "value").await.map_err(|status| status.to_string())?;
+                for key in 0..100 {
+                    store.put(&format!("key{key}"), "value").await.ok()?;
                 }
-                Some(members.snapshot_index(sender)).filter(|index| *index > purged).ok_or("no snapshot".to_owned())
-            })
-        });
+                Some(())
+            });
+            members.leader();
+        }
 
         // Only the sender has the whole log, and it needs the receiver's vote.
         members.kill(THIRD);
