@@ -223,10 +223,11 @@ async fn a_lease_granted_anew_is_another_lease() {
     for ttl in [HOUR, 2 * HOUR] {
         store.lease().lease_grant(LeaseGrantRequest { ttl, id: 7 }).await.unwrap();
         // The whole TTL is reported until the lease clock has set a deadline.
-        while left().await.ttl == ttl {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-        let counting = left().await;
+        let counting = crate::harness::eventually(async || match left().await {
+            whole if whole.ttl == ttl => Err(whole),
+            counting => Ok(counting),
+        })
+        .await;
         assert_eq!(counting.granted_ttl, ttl);
         assert!((ttl - HOUR / 2..ttl).contains(&counting.ttl), "{counting:?}");
         store.lease().lease_revoke(LeaseRevokeRequest { id: 7 }).await.unwrap();
