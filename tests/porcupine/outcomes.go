@@ -42,7 +42,7 @@ func settle(h *history, log *events, fail func(string, ...any)) []placed {
 			out.revision = op.Response.Revision
 			checkLogged(op, log, values, fail)
 		}
-		if group, there := log.at[out.revision]; there && writes(op, group) {
+		if group, there := log.at[out.revision]; there && writes(op, group, log.before[out.revision]) {
 			if other := claimed[out.revision]; other != nil && wrote(op, values) == out.revision {
 				fail("revision %d was answered to two writes: %+v and %+v", out.revision, other.Request, op.Request)
 			}
@@ -75,18 +75,20 @@ func settle(h *history, log *events, fail func(string, ...any)) []placed {
 	return all
 }
 
-// writes tells whether an operation is the one that made a revision's events.
-func writes(op *operation, group []event) bool {
-	if op.Request.Revoke != 0 {
-		return slices.ContainsFunc(group, func(e event) bool { return e.Delete })
+// writes tells whether an operation is the one that made a revision's events. A revocation or deletion that removed
+// nothing returns the current revision, which is another write's.
+func writes(op *operation, group []event, before map[string]kv) bool {
+	if lease := op.Request.Revoke; lease != 0 {
+		return !slices.ContainsFunc(group, func(e event) bool { return !e.Delete || before[e.KV.Key].Lease != lease })
 	}
-	for _, a := range op.Request.Success {
+	for i, a := range op.Request.Success {
 		if a.Kind == "put" && slices.ContainsFunc(group, func(e event) bool {
 			return !e.Delete && e.KV.Key == a.Key && e.KV.Value == a.Value
 		}) {
 			return true
 		}
 		if a.Kind == "delete" && op.Response != nil && op.Response.Succeeded &&
+			i < len(op.Response.Results) && op.Response.Results[i].Deleted > 0 &&
 			slices.ContainsFunc(group, func(e event) bool { return e.Delete && within(e.KV.Key, a.Key, a.End) }) {
 			return true
 		}

@@ -83,6 +83,42 @@ fn etcd_is_accepted_and_every_planted_violation_is_found() {
     panic!("no history has a place for every violation");
 }
 
+/// A revocation or deletion that removes nothing returns the current revision, which another write made.
+#[test]
+fn a_write_without_effect_is_not_credited_with_the_current_revision() {
+    let op = |call: u64, request: &Value, results: Value| {
+        let response = json!({"revision": 2, "succeeded": true, "results": results});
+        json!({"op": {"call": call, "return": call + 1, "request": request, "response": response}})
+    };
+    let checked = |lease: i64, events: &Value, ops: &[Value]| {
+        let key = json!({"key": "h/k1", "value": "old", "create": 1, "mod": 1, "version": 1, "lease": lease});
+        let start = json!({"start": {"revision": 1, "kvs": [key]}});
+        let responses = json!([{"revision": 2, "events": events}]);
+        let watch = json!({"watch": {"key": "\0", "end": "\0", "start": 2, "responses": responses}});
+        let file = tempfile::NamedTempFile::new().unwrap();
+        write(file.path(), &[&[start, watch], ops].concat());
+        check(file.path())
+    };
+    let deleted = json!({"delete": true, "kv": {"key": "h/k1", "mod": 2}});
+    let marked = json!({"kv": {"key": "h/m0", "value": "new", "create": 2, "mod": 2, "version": 1}});
+    let (by_expiry, by_transaction) = (json!([deleted]), json!([deleted, marked]));
+    let delete = json!({"kind": "delete", "key": "h/k1"});
+    let transaction = json!({"success": [{"kind": "put", "key": "h/m0", "value": "new"}, delete]});
+    let writer = op(10, &transaction, json!([{}, {"deleted": 1}]));
+
+    for (request, results) in [(json!({"revoke": 7}), json!([])), (json!({"success": [delete]}), json!([{}]))] {
+        let idle = op(20, &request, results);
+        for lease in [0, 7] {
+            checked(lease, &by_transaction, &[idle.clone(), writer.clone()]).unwrap();
+        }
+        checked(8, &by_expiry, std::slice::from_ref(&idle)).unwrap();
+        let found = checked(0, &by_expiry, &[idle]).unwrap_err();
+        assert!(found.contains("written by nobody"), "{found}");
+    }
+    let found = checked(0, &by_transaction, &[writer.clone(), writer]).unwrap_err();
+    assert!(found.contains("answered to two writes"), "{found}");
+}
+
 fn write(path: &Path, lines: &[Value]) {
     let text: Vec<String> = lines.iter().map(Value::to_string).collect();
     std::fs::write(path, text.join("\n")).unwrap();
