@@ -5,7 +5,7 @@ use std::process::Command;
 use super::{LEADER_WITHIN, Members};
 use crate::cluster::Client;
 use crate::connection::Request;
-use crate::patience::eventually;
+use crate::patience::{eventually, seconds};
 use crate::peers::peer;
 use crate::process::{Ran, binary};
 
@@ -32,11 +32,29 @@ impl Members {
     }
 
     /// A new cluster of several members raises its version only after all have started. Until then it rejects newer kinds.
-    pub(super) fn wait_for_cluster_version(&self, index: usize) {
+    pub fn wait_for_cluster_version(&self) {
         let quota = serde_json::json!({"metadata": {"name": "probe"}});
         let request = Request::write("POST", "/api/v1/namespaces/default/resourcequotas?dryRun=All", &quota);
-        let kubeconfig = self.admin(index, "default").kubeconfig();
-        eventually(LEADER_WITHIN, || Ok(request.clone().call(kubeconfig.as_ref())?));
+        for index in 0..self.count() {
+            let kubeconfig = self.admin(index, "default").kubeconfig();
+            eventually(LEADER_WITHIN, || Ok(request.clone().call(kubeconfig.as_ref())?));
+        }
+    }
+
+    /// Waits until the store's leader also holds these Leases, and returns it. The leader may change meanwhile.
+    #[track_caller]
+    pub fn leader_with(&self, leases: &[&str]) -> usize {
+        eventually(seconds(120), || {
+            let leader = self.leader_now()?;
+            let (admin, holder) = (self.admin(leader, "kube-system"), format!("{}-", self.name(leader)));
+            for name in leases {
+                let lease = admin.try_get("lease", name)?;
+                if !lease["spec"]["holderIdentity"].as_str().is_some_and(|identity| identity.starts_with(&holder)) {
+                    return Err(format!("{} leads, but: {lease}", self.name(leader)));
+                }
+            }
+            Ok(leader)
+        })
     }
 
     /// Runs the pinned etcdctl against these members.

@@ -119,7 +119,7 @@ impl Members {
         members.leader();
         let is_held = members.setup.flags.iter().any(|flag| flag.starts_with("--max-cluster-version"));
         if members.setup.program == Program::Server && members.count() > 1 && !is_held {
-            (0..members.count()).for_each(|index| members.wait_for_cluster_version(index));
+            members.wait_for_cluster_version();
         }
         members
     }
@@ -407,7 +407,7 @@ impl Members {
     }
 
     /// Whether a member answers and knows a leader.
-    fn follows(&self, index: usize) -> Result<(), String> {
+    pub fn follows(&self, index: usize) -> Result<(), String> {
         let (url, identity) = self.stores()[index].clone();
         let status = block_on(async move { StoreClient::new(&url, &identity).status().await })?;
         if status.leader != 0 { Ok(()) } else { Err(format!("member {} knows no leader", self.name(index))) }

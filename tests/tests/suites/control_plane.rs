@@ -11,6 +11,7 @@ use tests::patience::{eventually, seconds};
 use tests::runs::Runs;
 
 const NODES: [&str; 2] = ["n1", "n2"];
+const LEASES: [&str; 2] = ["controllers", "scheduler"];
 const PODS: usize = 24;
 
 /// A member whose process runs and that does not lead: who is asked by the test.
@@ -23,24 +24,13 @@ fn wait_succeeded(client: &Client, name: &str, count: u64) {
     client.wait_for("job", name, seconds(90), |job| job["status"]["succeeded"].as_u64() >= Some(count));
 }
 
-/// The claims are with the raft leader's own candidates, whoever had them before.
-fn wait_claims_at(client: &Client, members: &Members, leader: usize) {
-    let holder = format!("{}-", members.name(leader));
-    for claim in ["controllers", "scheduler"] {
-        Client::at(client.data(), "kube-system").wait_for("lease", claim, seconds(60), |lease| {
-            lease["spec"]["holderIdentity"].as_str().is_some_and(|identity| identity.starts_with(&holder))
-        });
-    }
-}
-
 #[test]
 fn a_job_goes_on_whatever_happens_to_the_leader() {
     let nodes = NODES.map(str::to_owned).to_vec();
     let mut members = Members::start_with(Setup { nodes, ..Setup::of(Program::Server) });
     let _agents = NODES.map(|node| members.agent(node));
-    let leader = members.leader();
+    let leader = members.leader_with(&LEASES);
     let client = witness(&members, leader);
-    wait_claims_at(&client, &members, leader);
     let runs = Runs::new(members.folder(), "survivor", PODS);
     client.create_from(&runs.manifest(4, 1));
 
@@ -62,7 +52,7 @@ fn a_job_goes_on_whatever_happens_to_the_leader() {
     assert_eq!(members.stop(last), Some(0), "{}", members.log(last));
     client.wait_for_job("survivor", "Complete", seconds(120));
     runs.expect_each_once(&client);
-    wait_claims_at(&client, &members, members.leader());
+    members.leader_with(&LEASES);
 }
 
 #[test]

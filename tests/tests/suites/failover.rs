@@ -110,26 +110,13 @@ async fn first_pod(config: Config, name: String) -> Duration {
     begun.elapsed()
 }
 
-/// The leader, once the claims of controllers and scheduler are with its own.
-fn settled(members: &Members) -> usize {
-    let leader = members.leader();
-    let admin = members.admin(leader, "kube-system");
-    let holder = format!("{}-", members.name(leader));
-    for claim in ["controllers", "scheduler"] {
-        admin.wait_for("lease", claim, seconds(60), |lease| {
-            lease["spec"]["holderIdentity"].as_str().is_some_and(|identity| identity.starts_with(&holder))
-        });
-    }
-    leader
-}
-
 #[test]
 fn after_the_leader_is_killed_writes_and_pods_go_on() {
     let mut members = Members::start(Program::Server);
     let mut writes = Times::new("kill -9 of the leader to the first acknowledged write", "p50 1500, p99 3000");
     let mut pods = Times::new("kill -9 of the leader to the first Pod of the new one", "p99 5000");
     for round in 0..rounds("RAFTSMAN_FAILOVERS", ROUNDS) {
-        let leader = settled(&members);
+        let leader = members.leader_with(&["controllers", "scheduler"]);
         let others: Vec<usize> = (0..members.count()).filter(|other| *other != leader).collect();
         let stores: Vec<_> = others.iter().map(|other| members.stores()[*other].clone()).collect();
         let mut config = Config::from_kubeconfig(members.admin(others[0], "default").kubeconfig()).unwrap();

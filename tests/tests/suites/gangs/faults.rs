@@ -36,8 +36,9 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
     let mut members = Members::prepare(Setup::of(Program::Server));
     (0..3).for_each(|index| members.launch_as(index, "new", &[], &[SLOW_REPLICATION]));
     (0..3).for_each(|index| members.wait_ready(index));
+    members.wait_for_cluster_version();
     // Only the binds matter here, so the nodes have no agents.
-    let client = members.admin(scheduling_leader(&members), "default");
+    let client = members.admin(members.leader_with(&["scheduler"]), "default");
     for name in ["n1", "n2"] {
         client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}));
         let status = json!({"status": {"allocatable": {"cpu": "64", "pods": "100000"}}});
@@ -55,19 +56,9 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
     panic!("the leader was never killed between two groups");
 }
 
-/// The member that leads both the store and the schedulers.
-fn scheduling_leader(members: &Members) -> usize {
-    eventually(seconds(120), || {
-        let leader = members.leader_now()?;
-        let lease = members.admin(leader, "kube-system").try_get("lease", "scheduler")?;
-        let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
-        if holder.starts_with(&format!("{}-", members.name(leader))) { Ok(leader) } else { Err(lease.to_string()) }
-    })
-}
-
 /// Returns the member that was killed, and whether another one had to bind some of the Pods.
 fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize, bool) {
-    let leader = scheduling_leader(members);
+    let leader = members.leader_with(&["scheduler"]);
     let (runtime, seen) = (Runtime::new().unwrap(), Arc::new(Mutex::new(HashMap::<String, Member>::new())));
     let (bound, first_bind) = mpsc::channel();
     let (listing, is_watching) = mpsc::channel();
