@@ -210,7 +210,7 @@ impl Driver {
     fn decide(self: &Arc<Self>, keys: Vec<String>, taken: Instant) -> Vec<(String, Plan)> {
         let mut decided = Vec::with_capacity(keys.len());
         // Before anything is looked at: what is seen is at least as new.
-        let known = self.informers.known();
+        let (known, confirmed) = (self.informers.known(), self.informers.cluster_version.confirmed());
         for key in keys {
             let begun = Instant::now();
             let rejected = self.rejections.lock().of(&key, taken);
@@ -219,10 +219,12 @@ impl Driver {
                 continue;
             };
             // After deciding: the key's object is at least as new as the one that was looked at.
-            let lacking = self.doubts.lacking(&key, self.controller.footing(&key), known);
+            let footing = self.controller.footing(&key);
+            let lacking = self.doubts.lacking(&key, footing, known);
             let relisted = Some(self.informers.listed_at()).filter(|listed_at| *listed_at > known);
-            if let Some(revision) = lacking.max(relisted) {
-                self.postpone(key, revision);
+            let unconfirmed = footing.map(Footing::revision).filter(|revision| *revision > confirmed);
+            if lacking.or(relisted).or(unconfirmed).is_some() {
+                self.postpone(key, lacking.max(relisted), unconfirmed);
                 continue;
             }
             tracing::trace!(controller = self.component, key, why = plan.why, writes = plan.writes.len(), "decided");
@@ -255,12 +257,18 @@ impl Driver {
         decided
     }
 
-    /// Looks at the key again when the informers have reached `revision`. Nobody can take it meanwhile.
-    fn postpone(self: &Arc<Self>, key: String, revision: i64) {
+    /// Reconciles the key again when the informers and the cluster version have reached these revisions. Nobody can take it
+    /// meanwhile.
+    fn postpone(self: &Arc<Self>, key: String, informers: Option<i64>, version: Option<i64>) {
         let driver = self.clone();
         tokio::spawn(async move {
-            tracing::debug!(controller = driver.component, key, revision, "waiting for informers to sync");
-            driver.informers.caught_up(revision).await;
+            if let Some(revision) = informers {
+                tracing::debug!(controller = driver.component, key, revision, "waiting for informers to sync");
+                driver.informers.caught_up(revision).await;
+            }
+            if let Some(revision) = version {
+                driver.informers.cluster_version.confirm(revision).await;
+            }
             driver.give_back(&key, Some(Duration::ZERO));
         });
     }

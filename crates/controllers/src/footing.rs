@@ -37,6 +37,10 @@ impl Footing {
     pub fn on_absence(resource_version: &str) -> Self {
         Footing { absence: true, ..Self::in_doubt(resource_version) }
     }
+
+    pub(crate) fn revision(self) -> i64 {
+        self.revision
+    }
 }
 
 /// The keys of which a Plan may have been committed without our knowing.

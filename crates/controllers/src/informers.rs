@@ -135,7 +135,7 @@ impl Informers {
 
     /// Waits until all know everything up to `revision`; 1: until all have their first list.
     pub async fn reached(&self, revision: i64) {
-        self.cluster_version.known().await;
+        self.cluster_version.confirm(revision).await;
         join_all(self.all.iter().map(|(_, informer)| informer.progress().reached(revision))).await;
     }
 

@@ -5,6 +5,7 @@
 mod containers;
 mod faults;
 mod scheduling;
+mod upgrade;
 
 use serde_json::{Value, json};
 use tests::cluster::Client;
