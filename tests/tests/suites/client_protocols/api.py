@@ -14,6 +14,8 @@ import websocket
 DATA = pathlib.Path(os.environ["DATA"])
 NAMESPACE = os.environ["NAMESPACE"]
 ADDRESS = urllib.parse.urlparse(os.environ["API"])
+# Free, and outside the range from which outgoing connections take their ports.
+PORT = int(os.environ["PORT"])
 TOKEN = (DATA / "admin.token").read_text().strip()
 TLS = ssl.create_default_context(cafile=DATA / "pki/ca.crt")
 CORE = f"/api/v1/namespaces/{NAMESPACE}"

@@ -87,11 +87,9 @@ class InterruptedStreams(unittest.TestCase):
         self.assertEqual(pod.run("cat part"), f"{PART.decode()}the rest\nEOF\n")
 
     def test_port_forward(self):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
         server = f"""
 import socket
-listener = socket.create_server(("127.0.0.1", {port}))
+listener = socket.create_server(("127.0.0.1", {api.PORT}))
 print("listening", flush=True)
 connection = listener.accept()[0]
 try:
@@ -103,7 +101,7 @@ except ConnectionResetError:
 """
         pod = self.pod("forward", f"/usr/bin/python3 -c '{server}'")
         api.eventually(pod.log)
-        connection = api.connect(f"{pod.path}/portforward?ports={port}", api.V4)
+        connection = api.connect(f"{pod.path}/portforward?ports={api.PORT}", api.V4)
         send_part(connection)
         reset(connection)
         self.assertEqual(api.eventually(lambda: pod.log().removeprefix("listening\n")), "reset\n")

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use tests::cluster::{Client, Cluster};
 use tests::peers::python;
-use tests::process::{Ran, top};
+use tests::process::{Ran, free_port, top};
 
 /// Runs the `unittest` cases of a module in a namespace of their own.
 fn run(module: &str) {
@@ -21,6 +21,7 @@ fn run_with(client: &Client, module: &str) {
     let mut command = Command::new(python());
     command.args(["-B", "-m", "unittest", module]).current_dir(top().join("tests/tests/suites/client_protocols"));
     command.env("API", client.api()).env("NAMESPACE", &client.namespace).env("DATA", client.data());
+    command.env("PORT", free_port().to_string());
     let ran = Ran::run(&mut command);
     assert!(!ran.stderr.contains("Ran 0 tests"), "{ran}");
     ran.ok();

@@ -3,7 +3,6 @@
 import fcntl
 import hashlib
 import random
-import socket
 import termios
 import unittest
 
@@ -106,17 +105,15 @@ class StdinAfterClose(unittest.TestCase):
                 self.check("sum", pod)
 
     def test_port_forward(self):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
         server = f"""
 import hashlib, socket
-listener = socket.create_server(("127.0.0.1", {port}))
+listener = socket.create_server(("127.0.0.1", {api.PORT}))
 print("listening", flush=True)
 print(hashlib.sha256(listener.accept()[0].makefile("rb").read()).hexdigest(), " -")
 """
         pod = api.Pod("forward", f"/usr/bin/python3 -c '{server}'")
         api.eventually(pod.log)
-        connection = api.connect(f"{pod.path}/portforward?ports={port}", api.V4)
+        connection = api.connect(f"{pod.path}/portforward?ports={api.PORT}", api.V4)
         upload(connection)
         connection.close(timeout=api.TIMEOUT)
         self.assertEqual(api.eventually(lambda: pod.log().removeprefix("listening\n")), DIGEST)

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import socket
 import unittest
 
 import api
@@ -35,11 +34,9 @@ class Channels:
 class Subprotocols(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            cls.port = free.getsockname()[1]
         server = f"""
 import socket
-listener = socket.create_server(("127.0.0.1", {cls.port}))
+listener = socket.create_server(("127.0.0.1", {api.PORT}))
 print("listening", flush=True)
 while True:
     with listener.accept()[0] as connection:
@@ -78,10 +75,10 @@ while True:
         self.assertEqual(api.channel(channels.read_to_close(), 1), b"heard hello\n")
 
     def test_port_forward(self):
-        port = self.port.to_bytes(2, "little")
+        port = api.PORT.to_bytes(2, "little")
         for subprotocol in [None, api.V4, V4_BASE64]:
             with self.subTest(subprotocol):
-                channels = Channels(f"{self.pod.path}/portforward?ports={self.port}", subprotocol)
+                channels = Channels(f"{self.pod.path}/portforward?ports={api.PORT}", subprotocol)
                 channels.send(b"hello")
                 self.assertEqual(channels.read_to_close(), [b"\0" + port, b"\1" + port, b"\0HELLO"])
 
