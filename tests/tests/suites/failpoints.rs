@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::{CompactionRequest, MoveLeaderRequest};
+use proto::etcdserverpb::MoveLeaderRequest;
 use tests::dice::{Dice, rounds};
 use tests::history::expect_kept;
 use tests::members::{Members, Program, Setup};
@@ -55,16 +55,6 @@ const POINTS: [Point; 11] = [
     ("snapshot-after-install", "return", Way::Absence),
 ];
 
-fn compact(members: &Members, index: usize) {
-    let (url, identity) = members.stores()[index].clone();
-    // Another compaction may have gone further, or the member may just have died: either is fine.
-    let _refused = block_on(async move {
-        let store = StoreClient::new(&url, &identity);
-        let revision = store.get("h/k0").await.ok()?.header?.revision - 20;
-        store.kv().compact(CompactionRequest { revision, physical: false }).await.ok()
-    });
-}
-
 /// Makes a member the leader, if it can be.
 fn crown(members: &Members, index: usize) {
     let Ok(leader) = members.leader_now() else { return };
@@ -92,29 +82,28 @@ fn wait_far(members: &Members, victim: usize, last: u64) {
     }
 }
 
+/// Kills the leader and returns it, unless an election has already happened while the victim started.
+fn cause_election(members: &mut Members, victim: usize) -> Option<usize> {
+    eventually(DEATH_WITHIN, || if members.runs(victim) { members.follows(victim) } else { Ok(()) });
+    let leader = members.leader();
+    if leader == victim || !members.runs(victim) {
+        return None;
+    }
+    members.kill(leader);
+    Some(leader)
+}
+
 /// Brings a member to a point and waits until it has died there.
 fn strike(members: &mut Members, victim: usize, (point, when, way): Point, lead: bool) {
-    let last = members.last_index(victim);
     members.kill(victim);
     if way == Way::Absence {
-        wait_far(members, victim, last);
+        // The victim's log grew until it died, but not beyond the leader's.
+        wait_far(members, victim, members.last_index(members.leader()));
     }
     let logged = members.log(victim).len();
     members.launch_as(victim, "new", &[], &[("FAILPOINTS", &format!("{point}={when}"))]);
-    let mut killed = None;
-    if way == Way::Vote {
-        members.wait_ready(victim);
-        let leader = members.leader();
-        if leader != victim {
-            members.kill(leader);
-            killed = Some(leader);
-        }
-    }
-    let other = (victim + 1) % members.count();
+    let killed = if way == Way::Vote { cause_election(members, victim) } else { None };
     eventually(DEATH_WITHIN, || {
-        if point.starts_with("compact") {
-            compact(members, other);
-        }
         if lead && members.runs(victim) {
             crown(members, victim);
         }
