@@ -4,7 +4,7 @@ use store::Join;
 use tonic::Code;
 
 use crate::harness::eventually;
-use crate::harness::group::{Group, Member, address, plan};
+use crate::harness::group::{Group, Member, address, is_held, plan};
 
 /// A refusal's code and words.
 fn said<T>(answer: Result<T, tonic::Status>) -> (Code, String) {
@@ -127,9 +127,12 @@ async fn a_group_founded_without_a_peer_port_can_grow_later() {
     b.start(&plan(&[&a, &b]), Join::Existing).await;
     assert_eq!(b.get("k").await.unwrap().as_deref(), Some("1"));
     a.stop().await;
-    let alone = a.launch_alone().await;
-    assert!(alone.await.is_err());
-    let reason = a.refusal().await;
+    let reason = eventually(async || {
+        assert!(a.launch_alone().await.await.is_err());
+        let reason = a.refusal().await;
+        if is_held(&reason) { Err(reason) } else { Ok(reason) }
+    })
+    .await;
     assert!(reason.contains("has other members") && reason.contains(&b.url()), "{reason}");
     b.stop().await;
 }

@@ -43,7 +43,7 @@ pub struct Member {
 }
 
 /// Whether a member could not start because tasks of the one before hold its directory for a moment more.
-fn is_held(reason: &str) -> bool {
+pub fn is_held(reason: &str) -> bool {
     reason.contains("in use by another process")
 }
 
@@ -275,16 +275,7 @@ impl Group {
     /// Starts all of them and waits until all serve.
     pub async fn start(&mut self) {
         let plan = self.plan();
-        let mut launched = Vec::new();
-        for member in self.iter_mut() {
-            launched.push(member.launch(&plan, Join::New).await);
-        }
-        for (member, ready) in self.iter_mut().zip(launched) {
-            if tokio::time::timeout(PATIENCE, ready).await.expect("ready in time").is_err() {
-                let reason = member.refusal().await;
-                panic!("{} ended: {reason}", member.name);
-            }
-        }
+        futures::future::join_all(self.iter_mut().map(|member| member.start(&plan, Join::New))).await;
     }
 
     /// Starts one again.
