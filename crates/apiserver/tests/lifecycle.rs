@@ -303,16 +303,14 @@ async fn a_job_costs_the_same_however_many_stand_beside_it() {
         let answer = commits.commit(request).await.expect("answered").into_inner();
         assert!(answer.groups.iter().all(|group| group.error.is_none()), "{:?}", answer.groups[0]);
     }
-    let mut cost = Vec::new();
-    for room in [&mut alone, &mut crowded] {
-        let mut times = Vec::new();
-        for i in 0..15 {
+    // Load only adds time, so the fastest create is the cost. The namespaces alternate to see the same load.
+    let mut cost = [std::time::Duration::MAX; 2];
+    for i in 0..30 {
+        for (room, cost) in [&mut alone, &mut crowded].into_iter().zip(&mut cost) {
             let begun = std::time::Instant::now();
             room.create_job(&format!("b{i}"), &["a", "a0"]).await.expect("made");
-            times.push(begun.elapsed());
+            *cost = begun.elapsed().min(*cost);
         }
-        times.sort();
-        cost.push(times[7]);
     }
     println!("a create takes {:?} alone, and {:?} beside {MANY} Jobs", cost[0], cost[1]);
     assert!(cost[1] < cost[0] * 4, "{cost:?}");
