@@ -174,14 +174,18 @@ fn a_namespace_is_furnished_and_emptied() {
     client.create(&cron_job("c", "* * * * *", "sleep 600", json!({})));
     client.create_from(&job("j", "sleep 600", ""));
     client.kubectl(&["create", "configmap", "m", "--from-literal=a=b"]).ok();
-    until_pods(&client, 60, |pods| !pods.is_empty());
+    client.wait_for_event_of("Job", "j", "SuccessfulCreate");
+    let event_ids = || client.list("events", "").into_iter().map(|event| event["metadata"]["uid"].clone());
+    let old_events: Vec<Value> = event_ids().collect();
     client.kubectl_anywhere(&["delete", "namespace", &client.namespace, "--timeout=60s"]).ok();
     let gone = client.kubectl_anywhere(&["get", "namespace", &client.namespace]).fails(1);
     assert!(gone.contains("NotFound"), "{gone}");
     client.create_namespace();
-    for kind in ["pods", "jobs", "cronjobs", "events"] {
+    for kind in ["pods", "jobs", "cronjobs"] {
         assert!(client.list(kind, "").is_empty(), "a new namespace of that name holds old {kind}");
     }
+    // Events are written in batches, so one about a deleted object may still arrive.
+    assert!(!event_ids().any(|id| old_events.contains(&id)), "a new namespace of that name holds old events");
     let maps: Vec<String> = client.list("configmaps", "").iter().map(|map| name(map).to_owned()).collect();
     assert_eq!(maps, ["kube-root-ca.crt"]);
 }

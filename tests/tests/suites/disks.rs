@@ -39,8 +39,12 @@ fn one_members_full_disk_affects_that_member_only() {
     let disk = SmallDisk::mount(&members.data_dir(2), DISK);
     (0..3).for_each(|index| members.launch(index));
     (0..3).for_each(|index| members.wait_ready(index));
+    members.wait_for_cluster_version();
     let (healthy, affected) = (members.admin(0, "default"), members.admin(2, "default"));
-    members.member(&[0], &["transfer", "c"]).ok();
+    eventually(seconds(60), || match members.member(&[0], &["transfer", "c"]) {
+        ran if ran.code == Some(0) => Ok(()),
+        ran => Err(ran.to_string()),
+    });
 
     // Nearly full: the member says so and gives up leadership. Writes go on, even through it.
     disk.fill(4);
@@ -105,7 +109,9 @@ fn alarms_cost_no_running_pod_and_clear_by_themselves() {
     let restarted = std::time::Instant::now();
     client.kubectl(&["delete", "job", "unwanted", "--cascade=foreground", "--timeout=60s"]).ok();
     std::thread::sleep(seconds(32).saturating_sub(restarted.elapsed()));
-    client.kubectl(&["exec", "job/survivor", "--", "touch", "/dev/shm/end"]).ok();
+    client.kubectl(&["exec", "job/survivor", "--", "true"]).ok();
+    // The container may end, and kill this command, before it exits.
+    client.kubectl(&["exec", "job/survivor", "--", "touch", "/dev/shm/end"]);
     client.wait_for_job("survivor", "Complete", seconds(60));
     members.wait_listed(0, "alarms", &json!([["NOSPACE"]]));
 

@@ -360,6 +360,7 @@ fn lock_and_elect(members: &Members) {
         if standing.contains("two") { Ok(()) } else { Err(standing) }
     });
     assert!(two.said().is_empty());
+    assert_eq!(listener.lines(2)[1], "one");
     one.interrupt();
     assert_eq!(two.lines(2)[1], "two");
     eventually(seconds(60), || match listener.said() {

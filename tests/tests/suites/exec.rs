@@ -145,7 +145,7 @@ fn attach_goes_along_to_the_end() {
     let mut attach = attach.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(attach.stdout.take().unwrap()).lines();
     assert!(lines.next().unwrap().unwrap().starts_with("line "));
-    client.kubectl(&["exec", "p", "--", "touch", &end]).ok();
+    std::fs::write(&end, "").unwrap();
     assert!(lines.all(|line| line.unwrap().starts_with("line ")));
     let mut errors = String::new();
     attach.stderr.take().unwrap().read_to_string(&mut errors).unwrap();

@@ -32,14 +32,18 @@ fn until(client: &Client, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
 fn a_pod_is_ready_when_its_port_answers() {
     let client = Cluster::shared("readiness");
     let port = free_port();
+    let folder = tempfile::tempdir().unwrap();
+    let open = folder.path().join("open").display().to_string();
     let serve = format!(
-        "import socket, time; time.sleep(2); s = socket.create_server(('', {port})); print('open', flush=True); time.sleep(600)"
+        "import os, socket, time\nwhile not os.path.exists('{open}'): time.sleep(0.1)\n\
+         s = socket.create_server(('', {port})); time.sleep(600)"
     );
     let probe = json!({"tcpSocket": {"port": "web"}, "periodSeconds": 1});
     let more = json!({"command": ["python3", "-c", serve], "readinessProbe": probe, "ports": [{"name": "web", "containerPort": port}]});
     client.create(&pod("p", "Never", "", more));
     until(&client, "p", |status| status["started"] == true && status["ready"] == false);
     client.wait_for_event("p", "Readiness probe failed: dial tcp ");
+    std::fs::write(&open, "").unwrap();
     until(&client, "p", |status| status["ready"] == true);
     client.wait_for_condition("pod", "p", "Ready", seconds(10));
 }

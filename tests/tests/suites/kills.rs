@@ -16,9 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 use tests::cluster::Client;
+use tests::connection::Error;
 use tests::dice::{Dice, rounds};
 use tests::members::{Members, Program, Setup};
-use tests::patience::seconds;
+use tests::patience::{eventually, seconds};
 
 const RUNS: u32 = 4;
 /// Of each process, in each run: twenty in all.
@@ -76,10 +77,18 @@ fn expect_all_ran_once(client: &Client, name: &str, files: &Path) {
         assert_eq!(text, "ran\n", "{pod_name} ran once");
         let ended = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
         assert_eq!((&ended["exitCode"], &ended["reason"]), (&0.into(), &"Completed".into()), "{pod}");
-        let output = client.logs(pod_name, None).unwrap();
+        let output = log_of(client, pod_name);
         let expected: String = (1..=3).map(|i| format!("{pod_name} line {i}\n")).collect();
         assert_eq!(output, expected);
     }
+}
+
+/// A restarted agent is ready before it serves logs.
+fn log_of(client: &Client, pod: &str) -> String {
+    eventually(seconds(60), || match client.logs(pod, None) {
+        Err(error @ Error::Status { code: 503, .. }) => Err(error.to_string()),
+        log => Ok(log.unwrap()),
+    })
 }
 
 #[test]
@@ -172,7 +181,7 @@ fn an_agent_that_is_killed_loses_no_pod_and_no_last_word() {
             let name = pod["metadata"]["name"].as_str().unwrap();
             let code: usize = name.rsplit_once('-').unwrap().1.parse::<usize>().unwrap() % 4;
             assert_eq!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"], code, "{pod}");
-            assert_eq!(client.logs(name, None).unwrap(), format!("{name} ends with {code}\n"));
+            assert_eq!(log_of(&client, name), format!("{name} ends with {code}\n"));
             assert_eq!(std::fs::read_to_string(files.join(name)).unwrap(), "ran\n", "{name} ran once");
         }
         wave += 1;

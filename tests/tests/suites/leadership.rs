@@ -8,8 +8,9 @@ use client::api::proto::meta_v1::ObjectMeta;
 use client::election::{self, Candidacy};
 use client::informer::Builder;
 use client::{Client, Config, Fence, Group, GroupResult, ListOptions, Write};
-use tests::cluster::Cluster;
+use tests::cluster::{Cluster, Daemon};
 use tests::patience::seconds;
+use tests::process::free_port;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -155,7 +156,14 @@ spec:
 #[test]
 fn an_informer_shows_whole_commits_also_over_a_restart() {
     let mut cluster = Cluster::start(&[]);
-    let api = cluster.daemon.ready.field("api");
+    // An ephemeral port could be taken while the server is down.
+    let (address, data) = (format!("127.0.0.1:{}", free_port()), cluster.data().display().to_string());
+    let flags = ["dev", "--data-dir", &data, "--listen-client", "127.0.0.1:0", "--listen-api", &address];
+    let restart = |cluster: &mut Cluster| {
+        cluster.daemon.kill();
+        cluster.daemon = Daemon::start(cluster.folder.path(), "again", &flags);
+    };
+    restart(&mut cluster);
     block_on(async {
         let client = connect(&cluster.client().kubeconfig());
         let stop = CancellationToken::new();
@@ -166,11 +174,7 @@ fn an_informer_shows_whole_commits_also_over_a_restart() {
         maps.reached(revision).await;
         assert!(maps.get("default", "a").is_some() && maps.get("default", "b").is_some());
 
-        cluster.daemon.kill();
-        let address = api.strip_prefix("https://").expect("a URL");
-        let data = cluster.data().display().to_string();
-        let flags = ["dev", "--data-dir", &data, "--listen-client", "127.0.0.1:0", "--listen-api", address];
-        cluster.daemon = tests::cluster::Daemon::start(cluster.folder.path(), "again", &flags);
+        restart(&mut cluster);
         let commit = client.commit(vec![group("default", &["c"], None)]).await.expect("within the limits");
         let GroupResult::Committed { revision: later } = commit[0] else { panic!("{:?}", commit[0]) };
         assert!(later > revision, "a store never goes back");

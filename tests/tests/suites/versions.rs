@@ -123,8 +123,10 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     members.wait_ready(0);
     upgrade(&mut members, 0);
     upgrade(&mut members, 1);
-    fill_for_a_while(&members, &disks[0], "upgraded");
     fill_for_a_while(&members, &disks[1], "old");
+    // A restart discards the peer's last report, which may still say that its disk is low.
+    upgrade(&mut members, 1);
+    fill_for_a_while(&members, &disks[0], "upgraded");
     let (new, (old, old_version)) = (env!("CARGO_PKG_VERSION"), old_release());
     members.wait_listed(0, "release", &json!([new, new, old]));
     members.wait_listed(0, "clusterVersion", &json!(vec![old_version; 3]));

@@ -76,14 +76,17 @@ fn a_running_pod_sees_a_changed_config_map() {
     assert_eq!(client.output("p"), "oldnew");
 }
 
+fn waiting(pod: &Value) -> &Value {
+    &pod["status"]["containerStatuses"][0]["state"]["waiting"]
+}
+
 #[test]
 fn a_pod_waits_for_what_its_volumes_are_made_of() {
     let client = Cluster::shared("missing");
     let volumes = json!([{"name": "x", "configMap": {"name": "y"}}]);
     client.create(&pod("p", "cat /srv/a", volumes, json!([{"name": "x", "mountPath": "/srv"}])));
     client.wait_for_event("p", r#"MountVolume.SetUp failed for volume "x" : configmap "y" not found"#);
-    let waiting = client.get("pod", "p")["status"]["containerStatuses"][0]["state"]["waiting"].clone();
-    assert_eq!(waiting, json!({"reason": "ContainerCreating"}));
+    client.wait_for("pod", "p", seconds(60), |pod| *waiting(pod) == json!({"reason": "ContainerCreating"}));
     client.kubectl(&["create", "configmap", "y", "--from-literal=a=1"]).ok();
     assert_eq!(client.output("p"), "1");
     let volumes = json!([{"name": "x", "hostPath": {"path": "/etc/passwd", "type": "Directory"}}]);
@@ -135,8 +138,7 @@ fn no_link_in_a_volume_leads_to_the_node() {
     }]);
     client.create(&pod);
     client.wait_for_event("p", "failed to prepare subPath");
-    let waiting = client.get("pod", "p")["status"]["containerStatuses"][0]["state"]["waiting"].clone();
-    assert_eq!(waiting["reason"], "CreateContainerConfigError");
+    client.wait_for("pod", "p", seconds(60), |pod| waiting(pod)["reason"] == "CreateContainerConfigError");
 }
 
 #[test]

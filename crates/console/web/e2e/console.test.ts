@@ -94,7 +94,11 @@ test('a deleted Job keeps its page, its logs and their download', async () => {
   await activate(page, link(NEEDLE));
   await text(/exit 3/).waitFor();
   await activate(page, link('Logs'));
-  await page.getByRole('log').getByText('connection refused').waitFor();
+  // The archive may still be fetching the log from the node.
+  await eventually('the archived log', async () => {
+    if (await button('Try again').first().isVisible()) await button('Try again').first().click();
+    return page.getByRole('log').getByText('connection refused').isVisible();
+  });
   const [download] = await Promise.all([page.waitForEvent('download'), activate(page, button('Download'))]);
   assert.match(await readFile(await download.path(), 'utf8'), /^connection refused$/m);
 });

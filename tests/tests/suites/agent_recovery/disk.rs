@@ -35,8 +35,9 @@ fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&SmallDisk)) {
     site.client.wait_for_pod("next", "Succeeded");
     site.release("quiet");
     site.client.wait_for_pod("quiet", "Succeeded");
+    site.client.wait_for_event_of("Node", "n1", "LogsReclaimed");
     let events = site.client.kubectl(&["get", "events", "-o", "jsonpath={..reason}"]).ok();
-    assert!(events.contains("LogsReclaimed") && !events.contains("NodeHasDiskPressure"), "{events}");
+    assert!(!events.contains("NodeHasDiskPressure"), "{events}");
 }
 
 #[test]

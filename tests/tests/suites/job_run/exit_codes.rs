@@ -75,6 +75,8 @@ fn ctrl_c_leaves_the_job_and_a_cancelled_job_is_no_success() {
     let start = |name: &str| Attached::start(script(&client, &format!("job run --name {name} --gpus 99"), "true"));
     let (mut interrupted, mut cancelled) = (start("interrupted"), start("cancelled"));
     interrupted.wait_for("nvidia.com/gpu");
+    // That may be the server's warning, which is printed before the command attaches.
+    interrupted.wait_for("waits for a node");
     interrupted.daemon.signal(libc::SIGINT);
     let (code, stderr) = interrupted.finish();
     assert!(code == Some(130) && stderr.contains("raftsman job cancel interrupted -n run-signal"), "{code:?} {stderr}");

@@ -9,7 +9,12 @@ use super::{Site, assert_has};
 #[test]
 fn a_long_line_is_not_mixed_with_the_other_stream() {
     let site = Site::new(Cluster::shared("logs-mixed"));
-    site.submit("mixed", "printf %020000d 0; sleep 1; echo note >&2; sleep 0.3; echo", "");
+    site.submit("mixed", "printf %020000d 0; sleep 1; echo note >&2; gate end; echo", "");
+    eventually(seconds(120), || match site.kubectl_logs(&["job/mixed"]) {
+        ran if ran.stdout.contains("note") => Ok(()),
+        ran => Err(ran.to_string()),
+    });
+    site.open("end");
     site.wait("mixed", "Complete");
     let long = "0".repeat(20_000) + "\n";
     for ran in [site.kubectl_logs(&["job/mixed"]), site.job_logs(&["-f", "mixed"])] {

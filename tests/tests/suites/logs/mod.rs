@@ -40,6 +40,10 @@ impl Site {
         let pod = &mut job["spec"]["template"]["spec"];
         pod["volumes"] = json!([{"name": "site", "hostPath": {"path": self.dir.path()}}]);
         pod["containers"][0]["volumeMounts"] = json!([{"name": "site", "mountPath": "/mnt"}]);
+        // A script that handles SIGTERM ends by itself, and must not race with SIGKILL.
+        if script.contains("' TERM;") {
+            pod["terminationGracePeriodSeconds"] = json!(600);
+        }
         job
     }
 

@@ -30,7 +30,10 @@ fn a_claim_needs_no_set_up_and_goes_with_its_namespace() {
     assert_has(&resize("2Gi").fails(1), "field can not be less than status.capacity");
 
     client.kubectl(&["delete", "pvc", "c", "--wait=false"]).ok();
-    client.create(&pod("late", "c", "true", &json!({})));
+    // No node matches, so a scheduler that has not yet seen the deletion cannot bind it.
+    let mut late = pod("late", "c", "true", &json!({}));
+    late["spec"]["nodeSelector"] = json!({"exists": "nowhere"});
+    client.create(&late);
     client.wait_for_event("late", "persistentvolumeclaim \"c\" is being deleted");
     wait_for(&client, "get pvc c", "c Terminating");
     client.kubectl(&["delete", "namespace", &client.namespace, "--wait=false"]).ok();
