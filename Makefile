@@ -53,19 +53,24 @@ LAST_RELEASE := 5b3836f
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-quick durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb
+.PHONY: help console screenshots test-console demo build dist test test-quick durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
 
-rocksdb:
+# Checkouts share the default target directory, and Cargo compares only modification times. It would run another's build.
+invalidate:
+	@if [ "$(TARGET)" = "$(RAFTSMAN_CACHE)/target" ] && ! grep -qsxF "$(CURDIR)" "$(TARGET).checkout"; then \
+	  find crates tests -name '*.rs' -exec touch {} +; mkdir -p "$(RAFTSMAN_CACHE)"; echo "$(CURDIR)" >"$(TARGET).checkout"; fi
+
+rocksdb: invalidate
 	@scripts/needs.sh build
 	@scripts/rocksdb.sh --prebuilt
 
 python:
 	@scripts/needs.sh python
 
-build:
+build: invalidate
 	@scripts/needs.sh build
 	@$(RELEASE) scripts/rocksdb.sh
 	$(RELEASE) cargo build --release --locked --package raftsman
