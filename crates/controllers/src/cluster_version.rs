@@ -51,7 +51,8 @@ impl ClusterVersion {
             loop {
                 let revision = *requests.borrow_and_update();
                 let Some(version) = read().await else {
-                    tokio::time::sleep(every).await;
+                    // Reconciles and a new leader may be waiting.
+                    tokio::time::sleep(every / 10).await;
                     continue;
                 };
                 raise(&set_version, version);
