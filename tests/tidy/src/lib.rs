@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use source::{Source, functions};
 
-mod agent_layers;
+mod imports;
+mod layers;
 mod reference;
 mod source;
 

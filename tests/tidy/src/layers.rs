@@ -1,0 +1,138 @@
+//! The layers inside crates, as the pages in docs/internals list them: a module imports only from lower rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::imports::{Graph, Module, shown};
+use crate::{report, sources};
+
+/// Rows of modules, from the bottom.
+type Layers = &'static [&'static [&'static str]];
+
+/// The layers of a crate (`"agent"`) or of a directory in one (`"agent/volumes"`). Each table lists all child modules.
+///
+/// `lib.rs` is above all rows, and what it defines or re-exports counts as its own. So is a directory's `mod.rs`, unless a
+/// row lists it as `"mod"`.
+const TABLES: &[(&str, Layers)] = &[
+    // docs/internals/agent.md
+    ("agent", AGENT),
+];
+
+const AGENT: Layers = &[
+    &["types", "complaint", "directory", "folders", "memory", "netlink"],
+    &["launch", "metrics", "cdi", "silence", "conntrack"],
+    &["runtime", "sources"],
+    &["cluster_view"],
+    &["firewall", "dns", "network", "volumes"],
+    &["sandbox"],
+    &["containers", "events", "report", "node", "log_spool"],
+    &["shared"],
+    &["health"],
+    &["worker"],
+    &["pods", "requests", "monitor"],
+    &["duties"],
+];
+
+fn graph_of(name: &str) -> Graph {
+    let prefix = format!("crates/{name}/src/");
+    let own = |(path, text): (String, String)| Some((path.strip_prefix(&prefix)?.to_owned(), text));
+    let graph = Graph::new(&sources().into_iter().filter_map(own).collect());
+    assert!(graph.imports().next().is_some(), "the imports of {name} were not found");
+    graph
+}
+
+/// Where the children of the module `parent` and `layers` disagree.
+fn violations(graph: &Graph, parent: &[String], layers: Layers) -> Vec<String> {
+    let own = if parent.is_empty() { "lib" } else { "mod" };
+    let child = |module: &Module| Some(module.strip_prefix(parent)?.first().map_or(own, String::as_str).to_owned());
+    let children: BTreeSet<String> = graph.modules().filter_map(child).collect();
+    let (mut rows, mut wrong) = (BTreeMap::new(), Vec::new());
+    for (row, names) in layers.iter().enumerate() {
+        for &name in *names {
+            if name == "lib" {
+                wrong.push("lib is always the top: remove it from the table".to_owned());
+            } else if !children.contains(name) {
+                wrong.push(format!("{name} is listed but does not exist"));
+            } else if rows.insert(name, row).is_some() {
+                wrong.push(format!("{name} is listed twice"));
+            }
+        }
+    }
+    rows.entry(own).or_insert(layers.len());
+    let unlisted = children.iter().filter(|name| !rows.contains_key(name.as_str()));
+    wrong.extend(unlisted.map(|name| format!("{name} is in no row")));
+    for (from, to) in graph.imports() {
+        if let (Some(importer), Some(imported)) = (child(from), child(to))
+            && let (Some(upper), Some(lower)) = (rows.get(importer.as_str()), rows.get(imported.as_str()))
+            && importer != imported
+            && lower >= upper
+        {
+            wrong.push(shown(from, to));
+        }
+    }
+    wrong
+}
+
+#[test]
+fn imports_point_to_lower_layers() {
+    let mut wrong = Vec::new();
+    for (path, layers) in TABLES {
+        let path: Vec<String> = path.split('/').map(str::to_owned).collect();
+        let found = violations(&graph_of(&path[0]), &path[1..], layers);
+        wrong.extend(found.iter().map(|violation| format!("{}: {violation}", path.join("/"))));
+    }
+    report("modules that break the layers in tests/tidy/src/layers.rs and docs/internals", &wrong);
+}
+
+#[test]
+fn the_agents_files_do_not_import_each_other_in_a_cycle() {
+    report("imports of the agent that are part of a cycle", &graph_of("agent").cyclic());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::imports::tests::graph;
+
+    /// A crate whose file `low/b.rs` contains `code`.
+    fn sample(code: &str) -> Graph {
+        graph(&[
+            ("lib.rs", "mod low; mod peer; mod high; pub use low::a::A; #[cfg(test)] mod fixtures;"),
+            ("low/mod.rs", "pub mod a; mod b; pub struct Shared;"),
+            ("low/a.rs", "use super::b;"),
+            ("low/b.rs", code),
+            ("peer.rs", ""),
+            ("high.rs", "use crate::{low::a, peer};"),
+        ])
+    }
+
+    #[test]
+    fn an_added_import_fails_unless_it_points_downward() {
+        let check = |code| violations(&sample(code), &[], &[&["low", "peer"], &["high"]]);
+        assert!(check("use super::a;").is_empty());
+        assert_eq!(check("use crate::high::H;"), ["low::b -> high"]);
+        assert_eq!(check("use crate::peer::P;"), ["low::b -> peer"]);
+        assert_eq!(check("use crate::A;"), ["low::b -> lib"]);
+    }
+
+    #[test]
+    fn a_directory_has_layers_of_its_own() {
+        let check = |code, layers| violations(&sample(code), &["low".to_owned()], layers);
+        assert!(check("use crate::high;", &[&["b"], &["a"]]).is_empty());
+        assert_eq!(check("use crate::low::a;", &[&["b"], &["a"]]), ["low::b -> low::a"]);
+        assert_eq!(check("use super::Shared;", &[&["b"], &["a"]]), ["low::b -> low"]);
+        assert!(check("use super::Shared;", &[&["mod"], &["b"], &["a"]]).is_empty());
+    }
+
+    #[test]
+    fn a_table_lists_each_module_once() {
+        assert_eq!(
+            violations(&sample(""), &[], &[&["lib", "low", "gone"], &["high", "high"]]),
+            [
+                "lib is always the top: remove it from the table",
+                "gone is listed but does not exist",
+                "high is listed twice",
+                "peer is in no row"
+            ]
+        );
+    }
+}
