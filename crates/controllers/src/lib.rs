@@ -10,40 +10,20 @@
 //! controllers only the one that has the claim `controllers` decides. The others follow all objects, up to two seconds late,
 //! and read the rest when they take over.
 
-pub mod cluster_version;
-pub mod cronjob;
-pub mod directives;
-pub mod driver;
-pub mod endpoints;
-pub mod footing;
-pub mod garbage;
-pub mod informers;
-pub mod job;
-mod job_indices;
-pub mod job_view;
+mod cache;
+mod cronjob;
+mod directives;
+mod endpoints;
+mod garbage;
+mod job;
 mod metrics;
-pub mod namespace;
+mod namespace;
 pub mod node;
-pub mod object_view;
-mod pacer;
-pub mod packed;
-pub mod plan;
-pub mod pod_address;
-pub mod pod_claims;
-pub mod pod_queue;
-pub mod pod_view;
-pub mod policies;
 mod queue;
-pub mod queue_informers;
-pub mod quota_reservations;
-pub mod quota_waiters;
-pub mod rejected;
-pub mod rush;
-mod standby;
+mod runtime;
 mod state_metrics;
 mod storage;
-mod storage_informers;
-pub mod ttl;
+mod ttl;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,11 +34,11 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::cache::informers::Informers;
 use crate::directives::Directives;
-use crate::driver::{Controller, Driver};
-use crate::informers::Informers;
 use crate::metrics::Metrics;
-use crate::rush::Rush;
+use crate::runtime::driver::{Controller, Driver};
+use crate::runtime::rush::Rush;
 
 /// The claim that the active controllers hold.
 pub const CLAIM: &str = "controllers";
@@ -129,7 +109,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
             rejections: Default::default(),
             pacer: Default::default(),
         };
-        drivers.spawn(driver::run(driver, stop.clone()));
+        drivers.spawn(runtime::driver::run(driver, stop.clone()));
     };
     let directives = &Directives::new(fence.clone());
     let queues =

@@ -18,8 +18,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use tokio::sync::watch;
 
-use crate::informers::Informers;
-use crate::pod_view::Phase;
+use crate::cache::informers::Informers;
+use crate::cache::pod_view::Phase;
 
 type Label = (&'static str, &'static str);
 

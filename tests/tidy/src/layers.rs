@@ -15,6 +15,8 @@ type Layers = &'static [&'static [&'static str]];
 const TABLES: &[(&str, Layers)] = &[
     // docs/internals/agent.md
     ("agent", AGENT),
+    // docs/internals/controllers.md
+    ("controllers", CONTROLLERS),
 ];
 
 const AGENT: Layers = &[
@@ -30,6 +32,14 @@ const AGENT: Layers = &[
     &["worker"],
     &["pods", "requests", "monitor"],
     &["duties"],
+];
+
+const CONTROLLERS: Layers = &[
+    &["cache"],
+    &["directives", "state_metrics"],
+    &["metrics"],
+    &["runtime"],
+    &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace"],
 ];
 
 fn graph_of(name: &str) -> Graph {

@@ -15,8 +15,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::due::{self, Due};
 use super::{history, slots};
-use crate::plan::{EventDraft, Plan, Write};
-use crate::rejected::Rejected;
+use crate::runtime::plan::{EventDraft, Plan, Write};
+use crate::runtime::rejected::Rejected;
 
 /// Jobs that go in one group; what is left goes in the next.
 const DELETES_MAX: usize = 60;

@@ -13,8 +13,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 use proptest::prelude::*;
 
 use super::Snapshot;
-use crate::plan::Plan;
-use crate::rejected::Target;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Target;
 
 /// 2027-01-15 08:00:00 UTC and so many seconds.
 fn at(seconds: i64) -> DateTime<Utc> {

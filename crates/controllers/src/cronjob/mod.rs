@@ -28,12 +28,12 @@ use api::proto::meta_v1::Status;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
-use crate::driver::Controller;
-use crate::footing::Footing;
-use crate::informers::{AWAITING, Informers, OWNER};
-use crate::job_view::JobView;
-use crate::plan::{EventDraft, Plan};
-use crate::rejected::Rejected;
+use crate::cache::informers::{AWAITING, Informers, OWNER};
+use crate::cache::job_view::JobView;
+use crate::runtime::driver::Controller;
+use crate::runtime::footing::Footing;
+use crate::runtime::plan::{EventDraft, Plan};
+use crate::runtime::rejected::Rejected;
 
 pub use decide::{Snapshot, decide};
 

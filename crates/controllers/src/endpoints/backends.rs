@@ -9,8 +9,8 @@ use api::meta::Object;
 use api::proto::core_v1::{self, EndpointAddress, EndpointSubset, Endpoints, Service, ServicePort, ServiceSpec};
 use api::proto::discovery_v1::{Endpoint, EndpointConditions, EndpointPort};
 
-use crate::pod_address::PodAddress;
-use crate::pod_view::PodView;
+use crate::cache::pod_address::PodAddress;
+use crate::cache::pod_view::PodView;
 
 /// Addresses in an Endpoints object, and in the mirror of one of its subsets.
 pub(super) const ADDRESSES_MAX: usize = 1000;

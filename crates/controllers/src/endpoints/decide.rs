@@ -17,9 +17,9 @@ use client::commit::GROUP_OPS_ETCD;
 
 use super::backends::{self, Groups};
 use super::slices::{self, Content};
-use crate::plan::{EventDraft, Plan, Write};
-use crate::pod_view::PodView;
-use crate::rejected::Rejected;
+use crate::cache::pod_view::PodView;
+use crate::runtime::plan::{EventDraft, Plan, Write};
+use crate::runtime::rejected::Rejected;
 
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";

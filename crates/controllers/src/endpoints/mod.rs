@@ -17,11 +17,11 @@ use api::proto::core_v1::Endpoints;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
-use crate::driver::Controller;
-use crate::informers::{ADDRESSED, Informers, NAMESPACE, SERVICE};
-use crate::plan::Plan;
-use crate::pod_view::PodView;
-use crate::rejected::Rejected;
+use crate::cache::informers::{ADDRESSED, Informers, NAMESPACE, SERVICE};
+use crate::cache::pod_view::PodView;
+use crate::runtime::driver::Controller;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 use decide::Observed;
 
 /// The cluster version from which both kinds can be stored.

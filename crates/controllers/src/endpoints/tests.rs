@@ -18,8 +18,8 @@ use rand::{RngExt, SeedableRng};
 use super::backends::selects;
 use super::decide::{Observed, decide};
 use super::slices::SLICE_SIZE;
-use crate::pod_view::PodView;
-use crate::rejected::Rejected;
+use crate::cache::pod_view::PodView;
+use crate::runtime::rejected::Rejected;
 
 fn metadata(name: &str) -> Option<ObjectMeta> {
     let labels = [("app".to_owned(), "web".to_owned())].into();

@@ -9,9 +9,9 @@ use api::proto::meta_v1::{DeleteOptions, ObjectMeta, OwnerReference, Preconditio
 use super::graph::{
     Graph, Owner, is_blocking, is_orphaning, is_waiting, owner_namespace, references, resolve, waiting_for,
 };
-use crate::object_view::ObjectView;
-use crate::plan::{EventDraft, Plan, Precondition, Write};
-use crate::rejected::Rejected;
+use crate::cache::object_view::ObjectView;
+use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
+use crate::runtime::rejected::Rejected;
 
 /// The dependents that one Plan orphans, and the absent owners that it checks. A group has a limited size.
 pub const BATCH_MAX: usize = 80;

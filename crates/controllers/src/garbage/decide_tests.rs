@@ -8,9 +8,9 @@ use api::proto::meta_v1::{ObjectMeta, OwnerReference};
 use api::proto::raftsman_v1::write::Op;
 
 use super::world_tests::{FOREIGN, World, object, reference};
-use crate::object_view::ObjectView;
-use crate::plan::{Plan, Precondition, Write};
-use crate::rejected::Target;
+use crate::cache::object_view::ObjectView;
+use crate::runtime::plan::{Plan, Precondition, Write};
+use crate::runtime::rejected::Target;
 
 fn job(name: &str) -> ObjectView {
     object(Job::INFO, "n", name)

@@ -6,7 +6,7 @@ use api::kind::KindInfo;
 use api::meta::{FINALIZER_FOREGROUND, FINALIZER_ORPHAN};
 use api::proto::meta_v1::OwnerReference;
 
-use crate::object_view::ObjectView;
+use crate::cache::object_view::ObjectView;
 
 /// Read access to all objects.
 pub trait Graph {

@@ -26,12 +26,12 @@ use chrono::{DateTime, Utc};
 use client::WorkQueue;
 use parking_lot::Mutex;
 
-use crate::driver::Controller;
-use crate::footing::Footing;
-use crate::informers::{Informers, OWNER};
-use crate::object_view::ObjectView;
-use crate::plan::Plan;
-use crate::rejected::Rejected;
+use crate::cache::informers::{Informers, OWNER};
+use crate::cache::object_view::ObjectView;
+use crate::runtime::driver::Controller;
+use crate::runtime::footing::Footing;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 use graph::Graph;
 
 pub struct Garbage {

@@ -13,8 +13,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::decide::BATCH_MAX;
 use super::world_tests::{FOREIGN, World, object, reference};
-use crate::object_view::ObjectView;
-use crate::plan::Write;
+use crate::cache::object_view::ObjectView;
+use crate::runtime::plan::Write;
 
 type Objects = BTreeMap<String, ObjectView>;
 

@@ -11,9 +11,9 @@ use client::commit::GROUP_OPS_ETCD;
 
 use super::decide::decide;
 use super::graph::{Graph, affected, by_key, key};
-use crate::object_view::ObjectView;
-use crate::plan::{Plan, Write};
-use crate::rejected::Rejected;
+use crate::cache::object_view::ObjectView;
+use crate::runtime::plan::{Plan, Write};
+use crate::runtime::rejected::Rejected;
 
 /// A finalizer that only a test removes.
 pub const FOREIGN: &str = "example.com/hold";

@@ -8,6 +8,8 @@ pub mod decide;
 mod nodes;
 mod observe;
 mod outputs;
+mod quota_reservations;
+mod quota_waiters;
 mod template;
 mod waiters;
 
@@ -25,13 +27,13 @@ use client::{EventDraft, WorkQueue};
 
 pub use decide::{Snapshot, decide};
 
+use crate::cache::informers::Informers;
 use crate::directives::Directives;
-use crate::driver::Controller;
-use crate::footing::Footing;
-use crate::informers::Informers;
-use crate::plan::Plan;
-use crate::quota_reservations::QuotaReservations;
-use crate::rejected::Rejected;
+use crate::job::quota_reservations::QuotaReservations;
+use crate::runtime::driver::Controller;
+use crate::runtime::footing::Footing;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 
 /// Runs Jobs to their end.
 pub struct JobController {

@@ -11,8 +11,8 @@ use client::{Informer, WorkQueue};
 use parking_lot::Mutex;
 
 use super::decide::NodeProblems;
-use crate::informers::{Informers, NODE};
-use crate::pod_view::PodView;
+use crate::cache::informers::{Informers, NODE};
+use crate::cache::pod_view::PodView;
 
 pub(super) struct Nodes {
     informer: Informer<Node>,

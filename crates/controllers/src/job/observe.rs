@@ -16,15 +16,15 @@ use client::informer::Delta;
 use client::{Informer, WorkQueue};
 
 use super::decide::dependencies::awaits;
-use crate::informers::Informers;
-use crate::job_indices::{
+use crate::cache::informers::Informers;
+use crate::cache::job_indices::{
     FAILED_BY_JOB, JOBS_BY_CRON_JOB, JOBS_BY_PARENT, NEEDING_SLOT, PODS_BY_JOB, RETRIES, SELECTING_JOBS, UNOWNED,
     dependencies, jobs_by_parent, known_key, needs_record, pods_by_job, selects_itself, unowned,
 };
-use crate::job_view::JobView;
-use crate::packed::PackedCronJob;
-use crate::plan::{Plan, Write};
-use crate::pod_view::{JOB_TRACKING, PodView};
+use crate::cache::job_view::JobView;
+use crate::cache::packed::PackedCronJob;
+use crate::cache::pod_view::{JOB_TRACKING, PodView};
+use crate::runtime::plan::{Plan, Write};
 
 /// What happens to Pods is looked at no more often than this, in batches; Kubernetes gathers for a second.
 const POD_PACE: Duration = Duration::from_millis(30);

@@ -7,7 +7,7 @@ use api::proto::meta_v1::ObjectMeta;
 use api::{cron_run, indexes};
 use chrono::{DateTime, SecondsFormat};
 
-use crate::pod_view::{Failures, JOB_TRACKING};
+use crate::cache::pod_view::{Failures, JOB_TRACKING};
 
 /// The variable that tells a container of an Indexed Job its index.
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";

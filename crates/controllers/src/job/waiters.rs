@@ -15,8 +15,8 @@ use client::{Informer, WorkQueue};
 use parking_lot::Mutex;
 
 use super::decide::Needs;
-use crate::informers::Informers;
-use crate::quota_waiters::QuotaWaiters;
+use crate::cache::informers::Informers;
+use crate::job::quota_waiters::QuotaWaiters;
 
 pub(super) struct Waiters {
     quotas: QuotaWaiters,

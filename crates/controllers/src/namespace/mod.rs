@@ -16,12 +16,12 @@ use api::proto::networking_v1::NetworkPolicy;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
-use crate::driver::Controller;
-use crate::footing::Footing;
-use crate::informers::{Informers, NAMESPACE};
-use crate::object_view::ObjectView;
-use crate::plan::{Plan, Write};
-use crate::rejected::Rejected;
+use crate::cache::informers::{Informers, NAMESPACE};
+use crate::cache::object_view::ObjectView;
+use crate::runtime::driver::Controller;
+use crate::runtime::footing::Footing;
+use crate::runtime::plan::{Plan, Write};
+use crate::runtime::rejected::Rejected;
 
 const SERVICE_ACCOUNT: &str = "default";
 const ROOT_CA: &str = "kube-root-ca.crt";
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn rejected_deletes_block_the_namespace_but_not_its_other_objects() {
         let content: Vec<ObjectView> = (0..100).map(|index| object(&index.to_string(), false)).collect();
-        let target = |object: &ObjectView| crate::rejected::Target::object(object.kind, "n", &object.name);
+        let target = |object: &ObjectView| crate::runtime::rejected::Target::object(object.kind, "n", &object.name);
         let rejected: Rejected = content[..90].iter().map(target).collect();
         assert_eq!(empty(&Namespace::default(), &content, &rejected).writes.len(), 10);
         assert!(empty(&Namespace::default(), &content[..90], &rejected).writes.is_empty());

@@ -16,8 +16,8 @@ use api::time;
 use chrono::{DateTime, Utc};
 
 use super::eviction;
-use crate::plan::{EventDraft, Plan, Write};
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
+use crate::runtime::plan::{EventDraft, Plan, Write};
 
 pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 

@@ -14,8 +14,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::decide::most_are_silent;
 use super::{Snapshot, decide, is_sign_of_life};
-use crate::plan::{Plan, Precondition};
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
+use crate::runtime::plan::{Plan, Precondition};
 
 fn at(seconds: i64) -> DateTime<Utc> {
     DateTime::from_timestamp(1_800_000_000, 0).unwrap() + TimeDelta::seconds(seconds)
@@ -229,7 +229,7 @@ fn a_pod_that_was_being_deleted_there_fails_too_so_that_its_job_can_count_it() {
 #[test]
 fn a_deletion_that_the_agent_did_not_finish_is_finished() {
     let mut ended = pod("ended", None);
-    (ended.phase, ended.in_grace, ended.object.deletion) = (crate::pod_view::Phase::Failed, true, Some(at(20)));
+    (ended.phase, ended.in_grace, ended.object.deletion) = (crate::cache::pod_view::Phase::Failed, true, Some(at(20)));
     assert_eq!(written(&decide(&lost(60, vec![ended.clone()]))), ["delete ended"]);
     assert_eq!(written(&decide(&snapshot(None, 0, vec![ended.clone()]))), ["delete ended"]);
     let healthy = |now| Snapshot { now: at(now), ..snapshot(Some(node("True", &[])), 10, vec![ended.clone()]) };
@@ -263,7 +263,7 @@ fn pods_of_an_absent_node_fail_and_go() {
     assert_eq!(written(&decide(&snapshot(None, 10, vec![pod("p", Some(300))]))), ["again in 350 s"]);
     assert_eq!(written(&decide(&snapshot(None, 361, vec![pod("p", Some(300))]))), ["p Failed NodeLost"]);
     let mut failed = pod("p", Some(300));
-    failed.phase = crate::pod_view::Phase::Failed;
+    failed.phase = crate::cache::pod_view::Phase::Failed;
     assert_eq!(written(&decide(&snapshot(None, 362, vec![failed]))), ["delete p"]);
 }
 

@@ -16,8 +16,8 @@ use client::commit::Disruption;
 
 use super::NODE_LEASES;
 use super::decide::Snapshot;
-use crate::plan::{EventDraft, Plan, Precondition, Write};
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
+use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
 /// An annotation of simulated nodes, for tests: a positive integer that divides the toleration and the safety margin.
 const TIME_SCALE: &str = "raftsman.io/simulate-time-scale";

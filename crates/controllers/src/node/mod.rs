@@ -29,10 +29,10 @@ use chrono::{DateTime, Utc};
 use client::WorkQueue;
 use parking_lot::Mutex;
 
-use crate::driver::Controller;
-use crate::informers::{Informers, NODE, NODE_LEASES, UNFINISHED_DELETIONS};
-use crate::plan::Plan;
-use crate::rejected::Rejected;
+use crate::cache::informers::{Informers, NODE, NODE_LEASES, UNFINISHED_DELETIONS};
+use crate::runtime::driver::Controller;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 
 use clocks::{Clocks, Moment};
 pub use decide::{Snapshot, decide};

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use queueing::Id;
 use tokio::sync::Notify;
 
-use crate::informers::Informers;
-use crate::job_view::JobView;
-use crate::pod_view::PodView;
+use crate::cache::informers::Informers;
+use crate::cache::job_view::JobView;
+use crate::cache::pod_view::PodView;
 
 /// An object that configures queues, by its key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

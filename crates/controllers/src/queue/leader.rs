@@ -20,10 +20,10 @@ use super::keys::Key;
 use super::ledger::{Ledger, Subject, Update};
 use super::metrics::Metrics;
 use super::reports::Reports;
+use crate::cache::informers::{Informers, NAMESPACE};
+use crate::cache::job_view::JobView;
+use crate::cache::pod_queue::PodQueue;
 use crate::directives::Directives;
-use crate::informers::{Informers, NAMESPACE};
-use crate::job_view::JobView;
-use crate::pod_queue::PodQueue;
 
 /// How often the reports of busy queues are renewed.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);

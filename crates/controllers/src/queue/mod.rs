@@ -29,11 +29,11 @@ use self::keys::Key;
 use self::leader::Context;
 use self::metrics::Metrics;
 use self::reports::Reports;
+use crate::cache::informers::Informers;
 use crate::directives::Directives;
-use crate::driver::Controller;
-use crate::informers::Informers;
-use crate::plan::Plan;
-use crate::rejected::Rejected;
+use crate::runtime::driver::Controller;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 
 /// What the queue controller needs besides the informers.
 pub struct Config<'a> {

@@ -7,10 +7,10 @@ use api::proto::meta_v1::DeleteOptions;
 use api::queue;
 use client::{EventDraft, Write};
 
+use crate::cache::pod_queue::PodQueue;
+use crate::cache::pod_view::PodView;
 use crate::directives::Directive;
-use crate::plan::Plan;
-use crate::pod_queue::PodQueue;
-use crate::pod_view::PodView;
+use crate::runtime::plan::Plan;
 
 /// `None` if there is nothing to do.
 pub fn decide(pod: &PodView, directive: &Directive) -> Option<Plan> {

@@ -13,7 +13,7 @@ use api::time::Instant;
 use client::Write;
 use queueing::{QueueReport, Usage};
 
-use crate::plan::Plan;
+use crate::runtime::plan::Plan;
 
 /// `None` if the status is current.
 pub fn of_cluster_queue(queue: &ClusterQueue, report: &QueueReport, now: Instant) -> Option<Plan> {

@@ -8,7 +8,7 @@ use api::schedule::{self, Schedule};
 
 use super::family::{Family, Sample, label, time, value};
 use super::quota::{self, Class, Selection};
-use crate::packed::PackedCronJob;
+use crate::cache::packed::PackedCronJob;
 
 const CLASS_MAX: usize = 1000;
 

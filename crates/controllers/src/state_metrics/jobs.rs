@@ -11,7 +11,7 @@ use api::time::Instant;
 
 use super::family::{Family, Sample, label, time, value};
 use super::quota::{self, Class, Selection};
-use crate::job_view::JobView;
+use crate::cache::job_view::JobView;
 
 const CLASS_MAX: usize = 1000;
 const OTHER_COMPLETE_MAX: usize = 500;

@@ -16,7 +16,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::informers::Informers;
+use crate::cache::informers::Informers;
 
 /// Reads the informers at each scrape, and does not keep them alive.
 #[derive(Debug)]

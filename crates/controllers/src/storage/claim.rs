@@ -15,7 +15,7 @@ use api::taint;
 use api::volumes::{self, BIND_COMPLETED, Binding, CLAIM_PROTECTION, Obstacle, Provisioner};
 
 use super::observe::{World, can_serve};
-use crate::plan::{EventDraft, Plan, Precondition, Write};
+use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
 /// Events expire, so the reason why a claim waits is recorded again at this interval.
 const REMIND_EVERY: Duration = Duration::from_secs(540);

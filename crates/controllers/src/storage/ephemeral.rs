@@ -8,8 +8,8 @@ use api::proto::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, 
 use api::proto::meta_v1::{ObjectMeta, OwnerReference};
 
 use super::observe::World;
-use crate::plan::{EventDraft, Plan, Precondition, Write};
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
+use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
 /// Claims that one Plan creates. A group has a limited size.
 const CREATES_MAX: usize = 16;

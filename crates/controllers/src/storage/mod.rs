@@ -24,13 +24,13 @@ use chrono::{DateTime, Utc};
 use client::informer::Delta;
 use client::{EventDraft, WorkQueue};
 
-use crate::driver::Controller;
-use crate::footing::Footing;
-use crate::informers::Informers;
-use crate::plan::Plan;
-use crate::pod_view::PodView;
-use crate::rejected::Rejected;
-use crate::storage_informers::{CLAIM, PHASE, VOLUME, claim_keys};
+use crate::cache::informers::Informers;
+use crate::cache::pod_view::PodView;
+use crate::cache::storage_informers::{CLAIM, PHASE, VOLUME, claim_keys};
+use crate::runtime::driver::Controller;
+use crate::runtime::footing::Footing;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 use observe::{Informed, World};
 
 pub struct Claims(Informed);

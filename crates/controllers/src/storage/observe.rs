@@ -8,9 +8,9 @@ use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::proto::storage_v1::StorageClass;
 use api::volumes;
 
-use crate::informers::Informers;
-use crate::pod_view::PodView;
-use crate::storage_informers::{CLAIM, FREE, STATIC};
+use crate::cache::informers::Informers;
+use crate::cache::pod_view::PodView;
+use crate::cache::storage_informers::{CLAIM, FREE, STATIC};
 
 pub trait World {
     fn claim(&self, key: &str) -> Option<Arc<PersistentVolumeClaim>>;

@@ -15,9 +15,9 @@ use api::volumes;
 
 use super::observe::World;
 use super::{claim, ephemeral, volume};
-use crate::plan::{Plan, Precondition};
-use crate::pod_view::PodView;
-use crate::storage_informers::claim_keys;
+use crate::cache::pod_view::PodView;
+use crate::cache::storage_informers::claim_keys;
+use crate::runtime::plan::{Plan, Precondition};
 
 type Table<K> = BTreeMap<String, Arc<K>>;
 

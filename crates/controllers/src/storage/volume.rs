@@ -21,8 +21,8 @@ use api::volumes::{self, Backend, DELETE, IN_USE_BY, RECYCLE, VOLUME_PROTECTION}
 use chrono::TimeDelta;
 
 use super::observe::{World, can_serve, is_user};
-use crate::plan::{EventDraft, Plan, Precondition, Write};
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
+use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
 /// How long a node may fail to delete a shared volume before the next node gets the order.
 const NEXT_NODE_AFTER: TimeDelta = TimeDelta::seconds(30);

@@ -10,10 +10,10 @@ use api::{cron_records, job_state, job_summary};
 use chrono::{DateTime, TimeDelta, Utc};
 use client::WorkQueue;
 
-use crate::driver::Controller;
-use crate::informers::{Informers, OWNER};
-use crate::plan::{Plan, Write};
-use crate::rejected::Rejected;
+use crate::cache::informers::{Informers, OWNER};
+use crate::runtime::driver::Controller;
+use crate::runtime::plan::{Plan, Write};
+use crate::runtime::rejected::Rejected;
 
 pub struct Ttl {
     informers: Arc<Informers>,

@@ -9,8 +9,8 @@ use api::proto::core_v1::Pod;
 use api::selector::LabelSelector;
 
 use super::turn::Turn;
-use crate::plan::Write;
-use crate::pod_view::{JOB_TRACKING, PodView};
+use crate::cache::pod_view::{JOB_TRACKING, PodView};
+use crate::runtime::plan::Write;
 
 /// Adopts and lets go. `true`: somebody came or went, so nothing else is decided until that is known.
 pub(super) fn settle(turn: &mut Turn<'_>) -> bool {

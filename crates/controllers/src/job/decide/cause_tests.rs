@@ -11,7 +11,7 @@ use api::why::pod::{Failure, Wait};
 use chrono::TimeDelta;
 
 use super::world::World;
-use crate::pod_view::Phase;
+use crate::cache::pod_view::Phase;
 
 /// A Job whose Pods have been created.
 fn started(pods: i32, spec: JobSpec) -> World {

@@ -6,7 +6,7 @@ use api::time::{Instant, to_time};
 use api::why::{self, reason};
 
 use super::fate::Ended;
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
 
 /// The cluster version from which Jobs store `status.waiting`, `status.failures` and `status.usage`.
 pub(super) const SINCE: u32 = 2;

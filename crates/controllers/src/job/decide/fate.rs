@@ -16,7 +16,7 @@ use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
 
 use super::policy;
-use crate::pod_view::{Phase, PodView};
+use crate::cache::pod_view::{Phase, PodView};
 
 /// The Pods of a Job, each in exactly one of the lists.
 #[derive(Default)]

@@ -17,7 +17,7 @@ use super::room::{self, Obstacle};
 use super::slots::Slots;
 use super::turn::Turn;
 use super::waiting;
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
 
 /// Whether a member that has not been told to stop has a node.
 pub(super) fn is_placed(pods: &Pods<'_>) -> bool {

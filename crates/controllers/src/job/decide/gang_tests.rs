@@ -4,7 +4,7 @@ use api::job_state::JobState;
 use serde_json::{Value, json};
 
 use super::world::World;
-use crate::pod_view::Phase;
+use crate::cache::pod_view::Phase;
 
 fn gang(mut spec: Value) -> World {
     spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});

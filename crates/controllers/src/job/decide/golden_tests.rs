@@ -21,9 +21,9 @@ use api::{dependency, indexes};
 use chrono::{DateTime, TimeDelta};
 
 use super::world::World;
-use crate::plan::Plan;
-use crate::pod_view::{Failures, Phase, PodView};
-use crate::rejected::Target;
+use crate::cache::pod_view::{Failures, Phase, PodView};
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Target;
 
 #[test]
 fn scenarios_end_as_written() {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use api::indexes::Indexes;
 use api::proto::batch_v1::{JobIndexFailures, JobStatus};
 
-use crate::pod_view::{Failures, PodView};
+use crate::cache::pod_view::{Failures, PodView};
 
 /// The cluster version from which they are stored.
 pub(super) const SINCE: u32 = 2;

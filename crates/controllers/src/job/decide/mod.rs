@@ -78,10 +78,10 @@ use api::quota::Shortage;
 use api::time::{self, Instant};
 use api::{dependency, job_gang};
 
+use crate::cache::pod_view::PodView;
 use crate::directives::Directive;
-use crate::plan::{EventDraft, Plan};
-use crate::pod_view::PodView;
-use crate::rejected::Rejected;
+use crate::runtime::plan::{EventDraft, Plan};
+use crate::runtime::rejected::Rejected;
 
 use fate::Pods;
 use gate::Gate;

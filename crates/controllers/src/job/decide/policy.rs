@@ -6,7 +6,7 @@ use api::proto::batch_v1::{
 };
 
 use super::fate::Failure;
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
 
 /// What the first rule that matches says of this failed Pod. Without one, the failure counts and no more follows.
 pub(super) fn failure(spec: &JobSpec, pod: &PodView) -> Failure {

@@ -8,8 +8,8 @@ use api::proto::raftsman_v1::write::Op;
 use proptest::prelude::*;
 
 use super::world::World;
-use crate::plan::Plan;
-use crate::pod_view::Phase;
+use crate::cache::pod_view::Phase;
+use crate::runtime::plan::Plan;
 
 #[derive(Clone, Debug)]
 enum Step {

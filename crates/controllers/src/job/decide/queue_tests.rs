@@ -12,8 +12,8 @@ use queueing::Notice;
 use serde_json::{Value, json};
 
 use super::world::World;
+use crate::cache::pod_view::Phase;
 use crate::directives::Directive;
-use crate::pod_view::Phase;
 
 fn queued(spec: &Value) -> World {
     let mut world = World::of(spec);

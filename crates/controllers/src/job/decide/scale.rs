@@ -12,9 +12,9 @@ use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
 use super::{backoff, placement, room, waiting};
+use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{outputs, template};
-use crate::plan::Write;
-use crate::pod_view::{Failures, PodView};
+use crate::runtime::plan::Write;
 
 /// Bytes of new Pods in one group: with the rest of it they stay below a Commit's limit.
 const CREATED_BYTES_MAX: usize = 800 << 10;

@@ -10,7 +10,7 @@ use api::proto::batch_v1::JobSpec;
 
 use super::fate::{Pods, only_replace_failed};
 use super::ledger::Ledger;
-use crate::pod_view::{Phase, PodView};
+use crate::cache::pod_view::{Phase, PodView};
 
 #[derive(Default)]
 pub(super) struct Slots<'a> {

@@ -16,9 +16,9 @@ use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
 use super::{Decision, Needs, Snapshot, failures};
+use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
-use crate::plan::{EventDraft, Plan, Write};
-use crate::pod_view::{JOB_TRACKING, Phase, PodView};
+use crate::runtime::plan::{EventDraft, Plan, Write};
 
 pub(super) struct Turn<'a> {
     pub snapshot: &'a Snapshot,

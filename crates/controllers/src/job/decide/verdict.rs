@@ -12,7 +12,7 @@ use super::fate::Pods;
 use super::gate::Gate;
 use super::ledger::Ledger;
 use super::policy;
-use crate::pod_view::sum;
+use crate::cache::pod_view::sum;
 
 /// All that the rules look at.
 pub(super) struct Facts<'a> {

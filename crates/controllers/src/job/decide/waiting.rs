@@ -15,7 +15,7 @@ use api::why::reason;
 use chrono::TimeDelta;
 
 use super::turn::Turn;
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
 
 /// What is wrong with the nodes of a Job's Pods.
 #[derive(Clone, Debug, Default)]

@@ -16,12 +16,12 @@ use chrono::DateTime;
 use client::commit::GROUP_OPS_ETCD;
 use serde_json::{Value, json};
 
+use crate::cache::job_indices::{failed_by_job, pods_by_job};
+use crate::cache::pod_view::{Phase, PodView};
 use crate::directives::Directive;
 use crate::job::decide::{Limits, NodeProblems, Snapshot, decide};
-use crate::job_indices::{failed_by_job, pods_by_job};
-use crate::plan::Plan;
-use crate::pod_view::{Phase, PodView};
-use crate::rejected::Rejected;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::Rejected;
 
 #[derive(Clone)]
 pub(super) struct World {

@@ -9,8 +9,8 @@ use std::collections::HashSet;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
-use crate::driver::{self, Controller};
-use crate::rejected::Rejected;
+use crate::runtime::driver::{self, Controller};
+use crate::runtime::rejected::Rejected;
 
 /// Fewer keys than this are just remembered.
 const KEYS_MIN: usize = 10_000;
@@ -65,7 +65,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::plan::Plan;
+    use crate::runtime::plan::Plan;
 
     /// Wants to look again at keys that begin with `later`, and nothing else.
     struct Later;

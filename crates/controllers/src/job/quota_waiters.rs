@@ -17,8 +17,8 @@ use client::WorkQueue;
 use client::informer::Informer;
 use parking_lot::Mutex;
 
-use crate::informers::{Informers, NAMESPACE};
-use crate::job_view::JobView;
+use crate::cache::informers::{Informers, NAMESPACE};
+use crate::cache::job_view::JobView;
 
 /// How often room is offered again, because a Job that was woken may not have taken it.
 const RECHECK: Duration = Duration::from_millis(500);

@@ -19,15 +19,15 @@ use client::watch::{Metadata, Watched};
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster_version::ClusterVersion;
-use crate::job_indices;
-use crate::job_view::JobView;
-use crate::object_view::{ObjectView, View};
-use crate::packed::PackedCronJob;
-use crate::pod_view::PodView;
-use crate::policies::{self, Policies};
-use crate::queue_informers::QueueInformers;
-use crate::storage_informers;
+use crate::cache::cluster_version::ClusterVersion;
+use crate::cache::job_indices;
+use crate::cache::job_view::JobView;
+use crate::cache::object_view::{ObjectView, View};
+use crate::cache::packed::PackedCronJob;
+use crate::cache::pod_view::PodView;
+use crate::cache::policies::{self, Policies};
+use crate::cache::queue_informers::QueueInformers;
+use crate::cache::storage_informers;
 
 /// Index: the objects that name this uid as an owner.
 pub const OWNER: &str = "owner";
@@ -168,12 +168,8 @@ impl Informers {
         informer.view(namespace, name)
     }
 
-    /// Up to `max` objects of any kind that the index [`OWNER`] or [`NAMESPACE`] has under `value`.
-    pub fn views_by(&self, index: &str, value: &str, max: usize) -> Vec<ObjectView> {
-        self.views_where(index, value, max, |_| true)
-    }
-
-    /// The same for objects that are `wanted`, which runs under an informer's lock and must not read informers.
+    /// Up to `max` objects of any kind that the index [`OWNER`] or [`NAMESPACE`] has under `value` and that are `wanted`,
+    /// which runs under an informer's lock and must not read informers.
     pub fn views_where(
         &self,
         index: &str,

@@ -9,7 +9,7 @@
 //!        rejected write: looked at again at once, without that write (see `rejected`)
 //! ```
 //!
-//! Sometimes that is not enough, and all informers must have reached the revision of the key's object: see [`crate::footing`]. If
+//! Sometimes that is not enough, and all informers must have reached the revision of the key's object: see [`crate::runtime::footing`]. If
 //! deciding panics, the fault is logged, and the other keys go on.
 //!
 //! Only the process that has the claim decides. When it has won the claim, it first waits until its informers know everything
@@ -30,14 +30,14 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::footing::{Doubts, Footing};
-use crate::informers::Informers;
+use crate::cache::informers::Informers;
 use crate::metrics::Metrics;
-use crate::pacer::Pacer;
-use crate::plan::Plan;
-use crate::rejected::{Rejected, Rejections, Target, Verdict};
-use crate::rush::Rush;
-use crate::standby::Standby;
+use crate::runtime::footing::{Doubts, Footing};
+use crate::runtime::pacer::Pacer;
+use crate::runtime::plan::Plan;
+use crate::runtime::rejected::{Rejected, Rejections, Target, Verdict};
+use crate::runtime::rush::Rush;
+use crate::runtime::standby::Standby;
 
 /// Keys that are decided together; as many groups as a Commit takes.
 const BATCH_KEYS_MAX: usize = client::commit::COMMIT_GROUPS_MAX;
@@ -212,6 +212,7 @@ impl Driver {
         // Before anything is looked at: what is seen is at least as new.
         let (known, confirmed) = (self.informers.known(), self.informers.cluster_version.confirmed());
         for key in keys {
+            let _span = tracing::debug_span!("reconcile", controller = self.component, key).entered();
             let begun = Instant::now();
             let rejected = self.rejections.lock().of(&key, taken);
             let Some(mut plan) = decide_on(self.controller.as_ref(), &key, self.client.now(), &rejected) else {

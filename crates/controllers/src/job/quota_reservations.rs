@@ -14,7 +14,7 @@ use api::quota::Usage;
 use api::resources::{Amounts, add_amounts, parse_amounts};
 use parking_lot::Mutex;
 
-use crate::plan::Plan;
+use crate::runtime::plan::Plan;
 
 /// The status does not change if the Pods were never created, or if as many have ended.
 const LIFETIME: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ impl QuotaReservations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Write;
+    use crate::runtime::plan::Write;
 
     #[test]
     fn planned_pods_count_for_other_jobs_until_the_next_status() {

@@ -7,8 +7,8 @@ use api::proto::core_v1::Pod;
 use api::{cron_slot, dependency, retry};
 use client::informer::Builder;
 
-use crate::job_view::JobView;
-use crate::pod_view::{Phase, PodView};
+use crate::cache::job_view::JobView;
+use crate::cache::pod_view::{Phase, PodView};
 
 /// The index of Pods by the key of the Job that manages them. A Pod that has ended and is counted leaves it: so a look at a Job
 /// costs as much as the Job runs at a time, whatever it has run before.

@@ -16,7 +16,7 @@ use api::time::Instant;
 use api::{dependency, queue, retry};
 use prost::Message;
 
-use crate::object_view::{ObjectView, View};
+use crate::cache::object_view::{ObjectView, View};
 
 pub struct JobView {
     object: ObjectView,

@@ -19,7 +19,7 @@ use api::meta::key_of;
 use client::{GroupResult, Write};
 use tokio::time::Instant;
 
-use crate::object_view::ObjectView;
+use crate::cache::object_view::ObjectView;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);

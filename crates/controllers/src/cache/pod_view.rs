@@ -17,10 +17,10 @@ use api::why::pod::{Failure, Wait};
 use api::{condition, indexes, job_gang, meta, placement, why};
 use parking_lot::Mutex;
 
-use crate::object_view::{ObjectView, View};
-use crate::pod_address::PodAddress;
-use crate::pod_claims::{self, PodClaim};
-use crate::pod_queue::PodQueue;
+use crate::cache::object_view::{ObjectView, View};
+use crate::cache::pod_address::PodAddress;
+use crate::cache::pod_claims::{self, PodClaim};
+use crate::cache::pod_queue::PodQueue;
 
 pub use api::job_state::JOB_TRACKING;
 

@@ -5,7 +5,7 @@ use api::proto::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use api::volumes;
 use client::informer::Builder;
 
-use crate::pod_view::PodView;
+use crate::cache::pod_view::PodView;
 
 /// Index: the unfinished Pods that name the claim with this key, and the volumes whose `claimRef` does.
 pub const CLAIM: &str = "claim";

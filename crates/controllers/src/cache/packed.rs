@@ -11,7 +11,7 @@ use prost::bytes::{Buf, BufMut};
 use prost::encoding::{self, DecodeContext, WireType};
 use prost::{DecodeError, Message};
 
-use crate::object_view::{ObjectView, View};
+use crate::cache::object_view::{ObjectView, View};
 
 /// An object of any kind. Of its message only the metadata is read, which is the first field. The others are kept as they came.
 #[derive(Clone, Debug, Default, PartialEq)]
