@@ -3,6 +3,7 @@
 //! Everything here but [`clock`] and [`schedule::tzdb`] is pure and synchronous; time and randomness come in as arguments. The API server, the controllers, the
 //! scheduler and the agent all decide with these functions, so a rule is written once.
 
+pub mod browser;
 pub mod clock;
 pub mod cluster_dns;
 pub mod columns;

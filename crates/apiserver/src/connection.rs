@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use api::browser;
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
@@ -36,6 +37,7 @@ use tokio_util::task::TaskTracker;
 use transport::Line;
 use transport::tls::ServerTls;
 
+use crate::audit;
 use crate::auth::{Authenticator, Certificate, Credential, session};
 use crate::context::Identity;
 use crate::fairness::{Activity, Fairness};
@@ -43,7 +45,6 @@ use crate::grpc::progress::Connection;
 use crate::intake::refusal;
 use crate::lasting::{self, Standing};
 use crate::request_info::is_rpc;
-use crate::{audit, browser};
 
 /// A client has this long for the TLS handshake, and for the head of each request.
 const HEAD: Duration = Duration::from_secs(10);

@@ -11,7 +11,6 @@ mod api_servers;
 pub mod audit;
 pub mod auth;
 mod bootstrap;
-pub mod browser;
 pub mod cache;
 pub mod certificates;
 pub mod commit;

@@ -10,6 +10,7 @@
 
 mod authority;
 mod info;
+pub mod join_token;
 mod keyring;
 mod lineage;
 mod request;

@@ -280,6 +280,14 @@ fn create(path: &Path, contents: &[u8]) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
+/// No stored value is sealed for this purpose, so a snapshot contains nothing that passes as a proof.
+pub const PROOF: &str = "recovery key proof";
+
+/// Proves possession of a key without revealing it.
+pub fn proof(key: &ClusterKey) -> Vec<u8> {
+    key.seal(PROOF, &[])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use api::browser::COOKIE_PREFIX;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, Utc};
@@ -20,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::Certificate;
-use crate::browser::COOKIE_PREFIX;
 use crate::cache::Caches;
 use crate::context::Identity;
 

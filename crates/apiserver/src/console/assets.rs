@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::sync::{Arc, OnceLock};
 
+use api::browser::is_console_file;
 use api::status;
 use axum::Router;
 use axum::extract::State;
@@ -13,7 +14,6 @@ use flate2::read::GzDecoder;
 use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderName, StatusCode, Uri};
 
-use crate::browser::is_console_file;
 use crate::rest::error_response;
 
 const INDEX: &str = "index.html";

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use api::browser::{CODE_PATH, SESSION_PATH};
 use api::status::{self, StatusError};
 use axum::body::Body;
 use axum::extract::State;
@@ -23,7 +24,6 @@ use serde_json::{Value, json};
 use super::quota;
 use crate::auth::session::{self, Kind, Origin, Secret, Stored};
 use crate::auth::{AUTHENTICATED, Credential};
-use crate::browser::{CODE_PATH, SESSION_PATH};
 use crate::context::Identity;
 use crate::records::Transaction;
 use crate::registry::{Registry, is_component};

@@ -31,7 +31,7 @@ use tokio::sync::Notify;
 pub use keyring::KeyError;
 pub(crate) use keyring::Keyring;
 pub use record::{DATA_KEYS, DataKeys, PREFIX};
-pub use recovery::{RECOVERY_KEY, proof};
+pub use recovery::RECOVERY_KEY;
 pub(crate) use rewrite::PROGRESS;
 pub(crate) use servers::{announcement, shared_cluster_key};
 pub(crate) use task::{initialize, run};

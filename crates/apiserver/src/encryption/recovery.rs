@@ -1,7 +1,7 @@
 //! The record that a copy of the cluster key exists outside the servers.
 
 use api::status::{self, StatusError};
-use pki::seal::{ClusterKey, OpenError};
+use pki::seal::{OpenError, PROOF};
 use proto::meta_v1::Time;
 use proto::raftsman_v1::RecoveryKeyState;
 use serde::{Deserialize, Serialize};
@@ -12,8 +12,6 @@ use crate::registry::Registry;
 
 /// The store key of the confirmation.
 pub const RECOVERY_KEY: &str = "/registry/raftsman.io/recovery-key";
-/// No stored value is sealed for this purpose, so a snapshot contains nothing that passes as a proof.
-const PROOF: &str = "recovery key proof";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,12 +24,7 @@ pub(crate) struct Confirmation {
     user: String,
 }
 
-/// Proves possession of a key without revealing it.
-pub fn proof(key: &ClusterKey) -> Vec<u8> {
-    key.seal(PROOF, &[])
-}
-
-/// Checks a [`proof`] and records it.
+/// Checks a [`pki::seal::proof`] and records it.
 pub(crate) async fn confirm(registry: &Registry, user: &str, proof: &[u8]) -> Result<RecoveryKeyState, StatusError> {
     let key = registry.caches.encryption.cluster_key.as_ref();
     let key = key.ok_or_else(|| refused("this server has no cluster.key, so there is no recovery key to confirm"))?;

@@ -12,7 +12,6 @@ mod nodes;
 pub mod record;
 mod servers;
 mod taint;
-pub mod token;
 mod tokens;
 
 use std::sync::Arc;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use api::field::quote;
 use api::names;
 use api::status::{self, StatusError};
+use pki::join_token::Kind;
 use proto::core_v1::Node;
 use proto::raftsman_v1::{CheckNodeRequest, JoinNodeRequest, JoinNodeResponse};
 
 use super::record::{JoinToken, Reservation};
-use super::token::Kind;
 use super::{Joins, failpoint, taint, taken};
 use crate::context::{Identity, RequestContext};
 use crate::object::AnyObject;

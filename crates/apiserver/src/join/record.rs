@@ -5,9 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use pki::join_token::Kind;
 use serde::{Deserialize, Serialize};
-
-use super::token::Kind;
 
 /// The store key of a token is this and its ID.
 pub const PREFIX: &str = "/registry/raftsman.io/join-tokens/";

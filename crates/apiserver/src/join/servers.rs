@@ -6,11 +6,11 @@ use std::time::Duration;
 use api::field::quote;
 use api::status::{self, StatusError};
 use http::Uri;
+use pki::join_token::Kind;
 use proto::etcdserverpb::Member;
 use proto::raftsman_v1::{JoinServerRequest, JoinServerResponse};
 
 use super::record::Reservation;
-use super::token::Kind;
 use super::{Joins, conflict, failpoint, members, taken, tokens, unmanaged};
 use crate::storage::{self, unavailable};
 

@@ -4,13 +4,13 @@ use api::field::quote;
 use api::names;
 use api::status::{self, StatusError};
 use chrono::DateTime;
+use pki::join_token::{Kind, Token};
 use pki::seal::random;
 use proto::core_v1::Taint;
 use proto::raftsman_v1::{self as wire, CreateJoinTokenRequest, CreateJoinTokenResponse};
 use sha2::{Digest, Sha256};
 
 use super::record::{FORMAT, JoinToken, PREFIX, Reservation};
-use super::token::{Kind, Token};
 use super::{Joins, conflict, nodes, taint};
 use crate::auth::{Attributes, Deed};
 use crate::context::RequestContext;

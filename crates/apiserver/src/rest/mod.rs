@@ -45,6 +45,7 @@ mod yaml;
 
 use std::sync::Arc;
 
+use api::browser;
 use api::kind::KindInfo;
 use api::selector::FieldSelector;
 use api::status::{self, StatusError};
@@ -57,12 +58,12 @@ use tokio::sync::Semaphore;
 
 use crate::auth::{Attributes, Deed, OWN_GROUP, Permit};
 use crate::context::RequestContext;
+use crate::door;
 use crate::metrics::{self, Requests, SharedRegistry};
 use crate::registry::FieldValidation;
 use crate::registry::{Part, Registry, Target, WriteOptions};
 use crate::request_info::RequestInfo;
 use crate::served::Served;
-use crate::{browser, door};
 use answer::Wanted;
 use path::{ResourcePath, Route};
 use query::Query;

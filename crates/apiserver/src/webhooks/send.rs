@@ -110,7 +110,7 @@ impl Sender {
 }
 
 fn is_loopback(url: &Url) -> bool {
-    url.host_str().is_some_and(crate::browser::is_loopback)
+    url.host_str().is_some_and(api::browser::is_loopback)
 }
 
 fn classify(status: StatusCode, retry_after: Option<&str>, now: SystemTime) -> Result<(), Failure> {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use apiserver::join::token::{Kind, Token};
 use chrono::DateTime;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
+use pki::join_token::{Kind, Token};
 use proto::raftsman_v1::{CreateJoinTokenRequest, JoinToken};
 use serde_json::{Value, json};
 

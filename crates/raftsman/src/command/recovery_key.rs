@@ -128,7 +128,7 @@ async fn confirm(args: ConfirmArgs) -> Result<(), Failure> {
             args.file.display()
         )));
     }
-    let state = args.cluster.client()?.confirm_recovery_key(apiserver::encryption::proof(&key)).await?;
+    let state = args.cluster.client()?.confirm_recovery_key(seal::proof(&key)).await?;
     println!("recovery key {} confirmed", state.fingerprint);
     Ok(())
 }

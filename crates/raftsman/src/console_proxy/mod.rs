@@ -12,9 +12,8 @@ mod upstream;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::browser::{COOKIE_PREFIX, add_security_headers, reject_foreign};
 use api::status::{self, StatusError};
-use apiserver::browser::{COOKIE_PREFIX, add_security_headers, reject_foreign};
-use apiserver::rest::error_response;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
@@ -22,7 +21,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::serve::ListenerExt;
 use http::header::{self, HeaderName};
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::net::TcpListener;
 
 pub use upstream::Upstream;
@@ -121,6 +120,12 @@ async fn handle(
     let mut response = route(&shared, peer, request, body).await.unwrap_or_else(|error| error_response(&error));
     add_security_headers(response.headers_mut());
     response
+}
+
+/// A `Status` in JSON, as the API server reports errors.
+fn error_response(error: &StatusError) -> Response {
+    let code = StatusCode::from_u16(error.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    (code, [(header::CONTENT_TYPE, "application/json")], proto::json::to_vec(error.status())).into_response()
 }
 
 async fn route(shared: &Shared, peer: SocketAddr, request: Parts, body: Body) -> Result<Response, StatusError> {

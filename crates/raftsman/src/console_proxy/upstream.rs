@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use apiserver::browser::{BUILD_HEADER, CODE_PATH};
+use api::browser::{BUILD_HEADER, CODE_PATH};
 use axum::body::Body;
 use bytes::Bytes;
 use client::servers::Server;

@@ -8,10 +8,10 @@ use agent::node::capacity::Capacity;
 use agent::node::shortage::Threshold;
 use agent::runtime::Settings;
 use apiserver::Inside;
-use apiserver::join::token::Kind;
 use clap::{Args, ValueEnum};
 use futures::TryFutureExt;
 use nix::sys::stat::{Mode, umask};
+use pki::join_token::Kind;
 use rand::seq::SliceRandom;
 use tokio::sync::Notify;
 

@@ -6,9 +6,9 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use apiserver::join::token::{Kind, ParseError, Token};
 use clap::Args;
 use http::Uri;
+use pki::join_token::{Kind, ParseError, Token};
 
 use crate::command::duration;
 use crate::failure::Failure;

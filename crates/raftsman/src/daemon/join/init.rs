@@ -4,9 +4,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use apiserver::join::token::{Kind, Token};
 use clap::Args;
 use client::Client;
+use pki::join_token::{Kind, Token};
 use pki::seal::ClusterKey;
 use proto::raftsman_v1::{CreateJoinTokenRequest, JoinToken};
 

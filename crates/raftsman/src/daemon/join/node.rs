@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use apiserver::join::token::{Kind, Token};
 use chrono::Utc;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use pki::join_token::{Kind, Token};
 use proto::raftsman_v1::{CheckNodeRequest, JoinNodeRequest};
 use tokio::sync::Notify;
 

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use apiserver::Inside;
-use apiserver::join::token::{Kind, Token};
 use chrono::Utc;
 use clap::Args;
 use pki::Keyring;
+use pki::join_token::{Kind, Token};
 use pki::seal::ClusterKey;
 use proto::raftsman_v1::{JoinServerRequest, JoinServerResponse};
 

@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
-use api::field::quote;
-use api::status::{self, StatusError};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+
+use crate::field::quote;
+use crate::status::{self, StatusError};
 
 /// Returns a one-time sign-in code.
 pub const CODE_PATH: &str = "/ui/auth/code";
@@ -29,7 +30,7 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
 ];
 
 /// Whether `path` names a page or file of the console, as opposed to one of its endpoints.
-pub(crate) fn is_console_file(path: &str) -> bool {
+pub fn is_console_file(path: &str) -> bool {
     let directory = |rest: &str| matches!(rest.split('/').next(), Some("api" | "auth" | "rows"));
     path == "/ui" || path.strip_prefix("/ui/").is_some_and(|rest| !directory(rest))
 }
@@ -68,7 +69,8 @@ fn without_port(host: &str) -> &str {
     host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name })
 }
 
-pub(crate) fn is_loopback(name: &str) -> bool {
+/// Whether `name`, a host without a port, is this machine.
+pub fn is_loopback(name: &str) -> bool {
     name == "localhost" || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
