@@ -30,6 +30,7 @@ pub mod priority;
 pub mod quantity;
 pub mod queue;
 pub mod quota;
+pub mod release;
 pub mod resources;
 pub mod restore;
 pub mod schedule;

@@ -9,9 +9,8 @@ use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
+use exit_code::Failure;
 use pentacle::SealOptions;
-
-use crate::failure::Failure;
 
 #[derive(Debug, thiserror::Error)]
 #[error(

@@ -1,15 +1,7 @@
 //! Logs: to stderr, in one of two forms, filtered by `RUST_LOG`.
 
+use server::LogFormat;
 use tracing_subscriber::EnvFilter;
-
-/// What a log line looks like.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum LogFormat {
-    /// Human-readable text
-    Text,
-    /// One JSON object per line, for log collectors
-    Json,
-}
 
 /// What is logged when `RUST_LOG` says nothing: our own news, and other crates' warnings. openraft warns of every single
 /// call to a member that is away; the store says once who is.

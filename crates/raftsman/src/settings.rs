@@ -19,9 +19,9 @@ use std::path::{Path, PathBuf};
 use clap::builder::StyledStr;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
+use exit_code::Failure;
 
-use crate::cli::{self, Cli};
-use crate::failure::Failure;
+use crate::commands::{self, Cli};
 use file::{Error, File, Setting};
 
 mod file;
@@ -33,7 +33,7 @@ mod tests;
 /// Parses the command line over the environment, the file of `--config` and the defaults.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let mut command = path::expand_in(hide_environment(cli::command()));
+    let mut command = path::expand_in(hide_environment(commands::command()));
     let args = leading::move_behind_verb(&command, &args).map_err(|error| Failure::Usage(error.to_string()))?;
     let mut warnings = Vec::new();
     // This parse only looks for the file. The real one reports the errors. Clients skip it, because the copy takes milliseconds.

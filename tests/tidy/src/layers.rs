@@ -17,6 +17,15 @@ const TABLES: &[(&str, Layers)] = &[
     ("agent", AGENT),
     // docs/internals/controllers.md
     ("controllers", CONTROLLERS),
+    // docs/internals/commands.md
+    ("raftsman", RAFTSMAN),
+    ("cli", CLI),
+    ("admin", ADMIN),
+    ("bench", BENCH),
+    ("data_dir", DATA_DIR),
+    ("console_proxy", CONSOLE_PROXY),
+    ("server", SERVER),
+    ("server/daemon", DAEMON),
 ];
 
 const AGENT: Layers = &[
@@ -40,6 +49,75 @@ const CONTROLLERS: Layers = &[
     &["metrics"],
     &["runtime"],
     &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace"],
+];
+
+const RAFTSMAN: Layers =
+    &[&["embedded", "glibc", "logs", "memory", "shutdown"], &["daemon"], &["commands"], &["settings"]];
+
+const CLI: Layers = &[
+    &["connection", "dispatch", "failures", "name", "order", "print"],
+    &["select"],
+    &["listing", "report"],
+    &["restored", "workload"],
+    &["job", "recovery_key"],
+    &[
+        "completion",
+        "cron",
+        "encryption",
+        "generate",
+        "join_token",
+        "node",
+        "queue",
+        "storage_class",
+        "token",
+        "ui",
+        "user",
+        "version",
+        "webhook",
+    ],
+];
+
+const ADMIN: Layers = &[
+    &["runtime_binary", "store"],
+    &["certificate", "doctor", "image", "member", "node", "snapshot", "status"],
+    &["pki"],
+];
+
+const BENCH: Layers = &[
+    &["flood", "memory", "objects"],
+    &["rival", "simulation"],
+    &["tool"],
+    &["growth", "sync"],
+    &["authorization", "cron", "fairness", "history", "jobs", "queue", "reservations", "store"],
+];
+
+const DATA_DIR: Layers = &[
+    &["duration", "error", "groups", "join_token", "location", "recovery_key", "sec1"],
+    &["files", "kubeconfig"],
+    &["credentials", "server_record", "token"],
+    &["member", "renew"],
+    &["inventory", "managed"],
+    &["cluster"],
+];
+
+const CONSOLE_PROXY: Layers = &[&["upstream"], &["launch"]];
+
+const SERVER: Layers = &[&["backup"], &["daemon"]];
+
+const DAEMON: Layers = &[
+    &["components", "flags", "host_name", "needs", "process", "ready", "restart", "sizes"],
+    &["dns", "history", "network", "pod_defaults", "registries", "scheduler_flags", "version"],
+    &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
+    &["metrics", "requests"],
+    &["bound_store", "remote"],
+    &["controllers", "group", "log_archive", "renewal", "scheduler"],
+    &["apiserver", "store"],
+    &["member"],
+    &["join"],
+    &["agent", "server"],
+    &["dev"],
+    &["config"],
+    &["lifecycle"],
 ];
 
 fn graph_of(name: &str) -> Graph {

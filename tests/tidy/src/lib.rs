@@ -33,25 +33,49 @@ const EDGES: &[(&str, &[&str])] = &[
     ("shim", &[]),
     ("images", &[]),
     ("runtime", &[]),
+    ("exit_code", &["api", "client"]),
+    ("data_dir", &["proto", "api", "pki", "client", "exit_code"]),
+    ("console_proxy", &["proto", "api", "client", "exit_code"]),
     (
-        "raftsman",
+        "server",
         &[
             "proto",
             "api",
             "transport",
+            "pki",
             "store",
             "apiserver",
             "client",
             "controllers",
             "scheduler",
             "agent",
-            "shim",
             "images",
-            "manifest",
             "console",
-            "pki",
+            "exit_code",
+            "data_dir",
+            "console_proxy",
         ],
     ),
+    ("cli", &["proto", "api", "manifest", "pki", "client", "exit_code", "data_dir", "console_proxy"]),
+    (
+        "admin",
+        &[
+            "proto",
+            "api",
+            "pki",
+            "store",
+            "apiserver",
+            "client",
+            "agent",
+            "images",
+            "exit_code",
+            "data_dir",
+            "server",
+            "cli",
+        ],
+    ),
+    ("bench", &["proto", "api", "apiserver", "client", "exit_code", "data_dir", "cli"]),
+    ("raftsman", &["agent", "exit_code", "server", "cli", "admin", "bench"]),
     (
         "tests",
         &[
@@ -138,6 +162,24 @@ fn crates_depend_only_downwards() {
     let listed = fs::read_dir(root().join("crates")).unwrap().count() + 1;
     assert_eq!(listed, EDGES.len(), "a crate is missing in this table");
     report("crates that may not depend on each other do", &wrong);
+}
+
+/// `crates_depend_only_downwards` checks the manifests against `EDGES`, so this follows the table.
+#[test]
+fn the_cli_links_no_server_crate() {
+    const SERVER_CRATES: [&str; 6] = ["store", "apiserver", "controllers", "scheduler", "agent", "server"];
+    let (mut paths, mut wrong) = (vec![vec!["cli"]], Vec::new());
+    while let Some(path) = paths.pop() {
+        let (name, dependencies) = EDGES.iter().find(|(name, _)| path.last() == Some(name)).unwrap();
+        if SERVER_CRATES.contains(name) {
+            wrong.push(path.join(" -> "));
+        } else {
+            paths.extend(
+                dependencies.iter().filter(|next| !path.contains(next)).map(|next| [&path[..], &[next]].concat()),
+            );
+        }
+    }
+    report("paths from cli to a server crate; a command that needs one belongs in admin", &wrong);
 }
 
 #[test]

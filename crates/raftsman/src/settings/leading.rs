@@ -6,8 +6,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Command;
-
-use crate::command::connection::Connection;
+use cli::connection::Connection;
 
 struct Flag {
     long: &'static str,
@@ -102,7 +101,7 @@ mod tests {
 
     fn moved(line: &str) -> String {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let moved = move_behind_verb(&crate::cli::command(), &args);
+        let moved = move_behind_verb(&crate::commands::command(), &args);
         moved.map_or_else(|error| error.to_string(), |args| args.join(" ".as_ref()).display().to_string())
     }
 

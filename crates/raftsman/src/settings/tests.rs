@@ -4,7 +4,7 @@ use super::*;
 fn layered(text: impl AsRef<[u8]>, args: &[&str]) -> Result<(ArgMatches, Vec<String>), String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
-    let command = path::expand_in(cli::command());
+    let command = path::expand_in(commands::command());
     let line = [&["raftsman"], args].concat();
     let given = command.clone().ignore_errors(true).get_matches_from(&line);
     let (command, warnings) = with_file(command, args[0], given.subcommand().unwrap().1, file.path())
@@ -68,5 +68,27 @@ fn errors_name_the_line() {
 
 #[test]
 fn the_real_command_line_is_sound() {
-    path::expand_in(cli::command()).debug_assert();
+    path::expand_in(commands::command()).debug_assert();
+}
+
+#[test]
+fn the_installed_files_name_the_daemons_and_their_settings() {
+    let directory = tempfile::tempdir().unwrap();
+    let parse = |line| super::parse(line)?.needs();
+    let found = || admin::installed_daemons(directory.path(), directory.path(), &parse).unwrap();
+    let server = "name = 'a'\ndata-dir = '/s'\ninitial-cluster = ['a=https://10.0.0.1:2390']";
+    std::fs::write(directory.path().join("server.toml"), server).unwrap();
+    std::fs::write(directory.path().join("agent.toml"), "data-dir = '/a'\nkubeconfig = '/k'").unwrap();
+    assert!(found().is_empty(), "no unit is enabled");
+    for unit in ["raftsman-server.service", "raftsman-agent.service"] {
+        std::fs::write(directory.path().join(unit), "").unwrap();
+    }
+    let [server, agent] = &found()[..] else { panic!("two files") };
+    let addresses: Vec<&str> = server.needs.listeners.iter().map(|listener| listener.address.as_str()).collect();
+    assert_eq!(addresses, ["0.0.0.0:6443", "0.0.0.0:2379", "0.0.0.0:2390"]);
+    assert_eq!((server.needs.store_quota, &server.needs.node), (Some(0), &None));
+    assert_eq!((agent.needs.data_dir.as_path(), agent.needs.store_quota), (std::path::Path::new("/a"), None));
+    for target in [server, agent] {
+        assert_eq!(admin::infer_daemon(target.config.as_deref(), &[], &parse).unwrap().role, target.role);
+    }
 }

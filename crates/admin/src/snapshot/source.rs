@@ -1,0 +1,87 @@
+//! Finds the snapshot that an argument of `verify` or `restore` means, and downloads it if necessary.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use data_dir::files;
+use exit_code::Failure;
+use server::backup::location::Location;
+use server::backup::name::Name;
+use server::backup::s3::{Bucket, S3Flags};
+use server::backup::{self, Entry, Error};
+use store::backup::BackupError;
+
+/// A snapshot that can be read on this machine.
+pub struct Source {
+    path: PathBuf,
+    /// The temporary file behind `path`, and its URL.
+    download: Option<(File, String)>,
+}
+
+impl Source {
+    /// A download goes to an unnamed file in `scratch`.
+    pub async fn fetch(argument: &Path, s3: &S3Flags, scratch: &Path) -> Result<Source, Failure> {
+        let url = match resolve(Location::parse(argument)?, s3).await? {
+            Location::Path(path) => return Ok(Source { path, download: None }),
+            Location::S3(url) => url,
+        };
+        let bucket = Bucket::open(&url, s3)?;
+        files::make_private_folder(scratch)?;
+        let failed = Error::file("write to", scratch);
+        let mut file = tempfile::tempfile_in(scratch).map_err(&failed)?;
+        bucket.download(&url, |chunk| file.write_all(chunk).map_err(&failed)).await?;
+        Ok(Source { path: backup::path_of(&file), download: Some((file, url.to_string())) })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Names a download by its URL.
+    pub fn explain(&self, error: &BackupError) -> Failure {
+        match &self.download {
+            Some((_, url)) => Failure::Failed(error.to_string().replace(&self.path.display().to_string(), url)),
+            None => Failure::failed(error),
+        }
+    }
+}
+
+/// Replaces a directory or prefix by its newest snapshot.
+async fn resolve(location: Location, s3: &S3Flags) -> Result<Location, Failure> {
+    let entries = match &location {
+        Location::Path(path) if !path.is_dir() => return Ok(location),
+        // Reading a scheduled snapshot by its name needs no permission to list.
+        Location::S3(url) if url.file_name().and_then(Name::parse).is_some() => return Ok(location),
+        _ => location.list(s3).await?,
+    };
+    if entries.is_empty() && matches!(&location, Location::S3(url) if url.file_name().is_some()) {
+        return Ok(location);
+    }
+    match newest_of_each_cluster(&entries)[..] {
+        [] => Err(Failure::Failed(format!("{location} contains no scheduled snapshot; specify a snapshot file"))),
+        [name] => {
+            let newest = location.join(name);
+            eprintln!("Using the newest of {} snapshot(s): {newest}", entries.len());
+            Ok(newest)
+        }
+        ref names => {
+            let candidates: Vec<String> = names.iter().map(|name| location.join(*name).to_string()).collect();
+            Err(Failure::Failed(format!(
+                "{location} contains snapshots of {} clusters (each restore starts a new one); specify a snapshot; the \
+                 newest of each are: {}",
+                names.len(),
+                candidates.join(", ")
+            )))
+        }
+    }
+}
+
+/// `entries` are oldest first, and the result is newest first.
+fn newest_of_each_cluster(entries: &[Entry]) -> Vec<Name> {
+    let newest: BTreeMap<u64, Name> = entries.iter().map(|entry| (entry.name.cluster, entry.name)).collect();
+    let mut names: Vec<Name> = newest.into_values().collect();
+    names.sort_by(|a, b| b.cmp(a));
+    names
+}

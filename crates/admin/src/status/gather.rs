@@ -1,0 +1,207 @@
+//! Collects what `raftsman status` shows. A source that fails is noted, and the others are still read.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use client::Client;
+use data_dir::member::MemberFiles;
+use exit_code::Failure;
+use proto::raftsman_v1::ClusterStatus;
+use server::known_members::{self, KnownMember};
+
+use super::StatusArgs;
+use super::report::{Certificate, Facts};
+
+const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
+/// For the requests that follow a response, which the server answers from its cache.
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The facts, and why there is no [`Facts::cluster`] if there is none.
+///
+/// # Errors
+/// If there is nothing at all to look at.
+pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failure> {
+    // The default kubeconfig may belong to another cluster than a named store.
+    let names_store = args.pki_dir.is_some() || !args.store_endpoints.is_empty();
+    let connection = args.cluster.connection();
+    // The data directory of a `pki create` server has no kubeconfig.
+    let lacks_kubeconfig = args.cluster.data_dir.as_ref().is_some_and(|dir| !dir.join("admin.kubeconfig").exists());
+    let config = (!names_store || (connection.is_named() && !lacks_kubeconfig)).then(|| connection.config());
+    if let Some(url) =
+        args.store_endpoints.iter().find(|url| !url.starts_with("https://") && !url.starts_with("http://"))
+    {
+        return Err(Failure::Usage(format!("--store-endpoints {url:?}: expected https://HOST:PORT")));
+    }
+    let data_dir = args.cluster.data_dir.clone().or_else(|| data_dir_of(config.as_ref()?.as_ref().ok()?));
+    let pki_dir = args.pki_dir.clone().or_else(|| Some(data_dir.as_ref()?.join("pki")).filter(|pki| pki.is_dir()));
+    let mut facts = Facts { local_snapshot: data_dir.as_deref().and_then(newest_snapshot), ..Facts::default() };
+    if let Some(directory) = &pki_dir {
+        facts.certificates = local_certificates(directory)?;
+    } else if !args.store_endpoints.is_empty() && args.store_endpoints.iter().all(|url| url.starts_with("https:")) {
+        return Err(Failure::Usage("--store-endpoints needs a server's --pki-dir or --data-dir".to_owned()));
+    }
+
+    let mut failure = None;
+    if let Some(config) = config {
+        let asked = match config.and_then(|config| Ok((config, connection.open()?.client))) {
+            Ok((config, client)) => {
+                facts.certificates.extend(client_certificate(&config));
+                from_api(&client, &mut facts).await
+            }
+            Err(failure) if pki_dir.is_none() && !names_store => return Err(failure),
+            Err(failure) => Err(failure),
+        };
+        let Err(error) = asked else { return Ok((facts, None)) };
+        facts.api_error = Some(error.to_string());
+        failure = Some(error);
+    } else {
+        facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
+    }
+
+    let members = store_members(args, data_dir.as_deref());
+    if !members.is_empty() {
+        failure = match (from_store(members, pki_dir.as_deref(), &mut facts).await, failure) {
+            (Ok(()), _) => None,
+            (Err(_), Some(denied @ Failure::Denied(_))) => Some(denied),
+            (Err(unreachable), _) => Some(unreachable),
+        };
+    }
+    Ok((facts, failure))
+}
+
+/// Asks all members at once, and believes one that has a quorum if there is one.
+async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &mut Facts) -> Result<(), Failure> {
+    let files = pki_dir.map(MemberFiles::at);
+    let ask = async |member: &KnownMember| {
+        let endpoint = server::endpoint(files.as_ref(), vec![member.client_url.clone()]);
+        apiserver::status::from_store(&endpoint).await.map_err(|status| status.message().to_owned())
+    };
+    let responses = futures::future::join_all(members.iter().map(ask)).await;
+    if let Some(status) = responses.iter().flatten().max_by_key(|status| status.quorum) {
+        (facts.cluster, facts.source) = (Some(status.clone()), Some("store".to_owned()));
+        return Ok(());
+    }
+    for (member, error) in members.into_iter().zip(responses.into_iter().filter_map(Result::err)) {
+        // A member opens its port at once, but serves it only when it has a leader.
+        let error = match error.contains("handshake timeout") || error.contains("timed out") {
+            true => format!("{} does not respond; if it runs, it is probably waiting for a quorum", member.client_url),
+            false => Failure::unreachable(&error, "server").to_string(),
+        };
+        facts.silent_members.push((member, error));
+    }
+    Err(Failure::Unreachable("no server responds".to_owned()))
+}
+
+async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
+    let status = best_status(client).await?;
+    facts.source = Some(client.server().url.to_string());
+    let (certificates, tenancy, servers) =
+        tokio::join!(detail(client.list_certificates()), detail(client.tenancy_warnings("")), detail(client.servers()));
+    // `raftsman dev` advertises no URL.
+    facts.is_dev = servers.is_ok_and(|servers| servers.is_empty())
+        && matches!(&status.members[..], [member] if member.name == "dev");
+    facts.cluster = Some(status);
+    facts.tenancy = noted(&mut facts.unavailable, "tenancy", tenancy).unwrap_or_default();
+    if let Some(list) = noted(&mut facts.unavailable, "certificates", certificates) {
+        let listed = list.certificates.into_iter().map(|certificate| Certificate {
+            kind: certificate.kind,
+            owner: certificate.owner,
+            name: certificate.name,
+            not_after: DateTime::from_timestamp(certificate.not_after, 0).unwrap_or_default(),
+            expiring: certificate.expiring,
+            renews: Some(certificate.renews),
+        });
+        // The list includes this server's.
+        facts.certificates.retain(|certificate| certificate.kind != "File");
+        facts.certificates.extend(listed);
+        facts.ca_rotation = list.rotation;
+    }
+    Ok(())
+}
+
+/// A server that is cut off reports no quorum although the others may have one, so they are asked, too.
+async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
+    let status = client.cluster_status().await?;
+    for _ in 1..client.each_server().len() {
+        if status.quorum {
+            break;
+        }
+        client.move_on(&client.server());
+        if let Ok(other) = client.cluster_status().await
+            && other.quorum
+        {
+            return Ok(other);
+        }
+    }
+    Ok(status)
+}
+
+async fn detail<T>(request: impl Future<Output = Result<T, client::Error>>) -> Result<T, String> {
+    match tokio::time::timeout(DETAIL_TIMEOUT, request).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err("the API server did not respond in time".to_owned()),
+    }
+}
+
+fn noted<T>(unavailable: &mut BTreeMap<String, String>, section: &str, result: Result<T, String>) -> Option<T> {
+    result.map_err(|error| unavailable.insert(section.to_owned(), error)).ok()
+}
+
+/// The server's data directory, if the kubeconfig is the one in it.
+fn data_dir_of(config: &client::Config) -> Option<PathBuf> {
+    let [kubeconfig] = &config.source.as_ref()?.paths[..] else { return None };
+    let directory = kubeconfig.parent()?;
+    (kubeconfig.ends_with("admin.kubeconfig") && directory.join("pki/api.crt").exists()).then(|| directory.to_owned())
+}
+
+/// The members to ask. Those from a flag or a default have only a URL.
+fn store_members(args: &StatusArgs, data_dir: Option<&Path>) -> Vec<KnownMember> {
+    let unnamed = |client_url: String| KnownMember { id: 0, name: String::new(), client_url };
+    if !args.store_endpoints.is_empty() {
+        return args.store_endpoints.iter().cloned().map(unnamed).collect();
+    }
+    let known = data_dir.map(known_members::read).unwrap_or_default();
+    if !known.is_empty() {
+        return known;
+    }
+    let own = data_dir.and_then(data_dir::server_record::store_url);
+    own.or_else(|| args.pki_dir.is_some().then(|| DEFAULT_STORE.to_owned())).into_iter().map(unnamed).collect()
+}
+
+fn local_certificates(directory: &Path) -> Result<Vec<Certificate>, Failure> {
+    let found = data_dir::inventory::member(&MemberFiles::at(directory));
+    if found.is_empty() {
+        return Err(Failure::Failed(format!(
+            "{} has no certificates that you can read; name a server's PKI directory, and run this as its user",
+            directory.display()
+        )));
+    }
+    let owner = directory.display().to_string();
+    Ok(found.into_iter().map(|(name, info)| certificate("File", &owner, name, &info)).collect())
+}
+
+fn client_certificate(config: &client::Config) -> Option<Certificate> {
+    let client::Identity::Certificate { certificate: pem, .. } = &config.identity else { return None };
+    let info = pki::Info::from_pem(str::from_utf8(pem).ok()?).ok()?;
+    Some(certificate("Kubeconfig", &info.common_name, "client", &info))
+}
+
+fn certificate(kind: &str, owner: &str, name: &str, info: &pki::Info) -> Certificate {
+    Certificate {
+        kind: kind.to_owned(),
+        owner: owner.to_owned(),
+        name: name.to_owned(),
+        not_after: info.not_after,
+        expiring: info.is_expiring(Utc::now()),
+        renews: None,
+    }
+}
+
+/// The newest file in the default snapshot directory, and when it was written.
+fn newest_snapshot(data_dir: &Path) -> Option<(DateTime<Utc>, PathBuf)> {
+    let paths = std::fs::read_dir(data_dir.join("snapshots")).ok()?.flatten().map(|entry| entry.path());
+    let snapshots = paths.filter(|path| path.extension().is_some_and(|extension| extension == "snap"));
+    snapshots.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?.into(), path))).max()
+}

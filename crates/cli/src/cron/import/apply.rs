@@ -1,0 +1,147 @@
+//! `cron import --apply`: creates new CronJobs, updates changed ones, and finds those whose line is gone.
+
+use std::io::Write;
+
+use api::meta::Object;
+use client::ListOptions;
+use exit_code::Failure;
+use proto::Root;
+use proto::batch_v1::CronJob;
+use serde_json::Value;
+
+use super::convert::SOURCE;
+use super::naming::digest;
+use crate::connection::Session;
+use crate::workload::delivery::{self, Draft, Format};
+
+/// The annotation with a hash of what was imported. While that stays the same, later edits of the CronJob are kept.
+const IMPORTED: &str = "raftsman.io/crontab-hash";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Create,
+    Update,
+    Keep,
+}
+
+impl Action {
+    fn verb(self) -> &'static str {
+        match self {
+            Action::Create => "created",
+            Action::Update => "configured",
+            Action::Keep => "unchanged",
+        }
+    }
+}
+
+pub struct Options<'a> {
+    pub source: &'a str,
+    /// Whether `source` means only this crontab.
+    pub is_identified: bool,
+    pub prune: bool,
+    pub dry_run: bool,
+    pub output: Option<Format>,
+}
+
+/// Checks all CronJobs against the cluster before it writes the first.
+pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Options<'_>) -> Result<(), Failure> {
+    let existing = session.client.list::<CronJob>(ListOptions::namespace(&session.namespace)).await?.items;
+    let mut steps = Vec::new();
+    for draft in drafts {
+        let wanted = stamped(draft, &session.namespace);
+        let planned = plan(session, &wanted, existing.iter().find(|it| it.name() == wanted.name())).await;
+        steps.push((planned.map_err(|failure| failure.and("nothing was changed"))?, wanted));
+    }
+    let earlier: Vec<&CronJob> = existing.iter().filter(|it| it.label(SOURCE) == Some(options.source)).collect();
+    let has_paused = earlier.iter().any(|it| is_suspended(it));
+    let mut applied = Vec::new();
+    for (action, wanted) in steps {
+        let progress = format!("applied {} of {} CronJobs; run the import again", applied.len(), drafts.len());
+        let stored = if options.dry_run { Ok(wanted.clone()) } else { write(session, action, &wanted).await };
+        applied.push(delivery::to_value(&stored.map_err(|error| Failure::from(error).and(&progress))?));
+        announce(options, wanted.name(), action.verb());
+        if action == Action::Create && has_paused && !is_suspended(&wanted) {
+            let name = wanted.name();
+            delivery::warn(&[format!("cronjob.batch/{name} is active, although others of this crontab are paused")]);
+        }
+    }
+    let is_imported = |cron_job: &CronJob| drafts.iter().any(|draft| draft.object.name() == cron_job.name());
+    for stale in earlier.into_iter().filter(|it| !is_imported(it)) {
+        if options.prune {
+            if !options.dry_run {
+                session.delete(stale, "Background").await?;
+            }
+            announce(options, stale.name(), "pruned");
+        } else {
+            let (name, source) = (stale.name(), options.source);
+            let text =
+                format!("cronjob.batch/{name} from an earlier import of {source} matches no line and still exists");
+            let advice = if options.is_identified {
+                "--prune deletes it"
+            } else {
+                "if its line was edited or removed, delete it with `raftsman cron delete`"
+            };
+            delivery::warn(&[format!("{text}; {advice}")]);
+        }
+    }
+    options.output.map_or(Ok(()), |format| delivery::print(&applied, format))
+}
+
+/// A closed stdout must not leave the import half done.
+fn announce(options: &Options<'_>, name: &str, verb: &str) {
+    let line = format!("cronjob.batch/{name} {verb}{}", if options.dry_run { " (dry run)" } else { "" });
+    if options.output.is_some() {
+        writeln!(std::io::stderr(), "{line}")
+    } else {
+        writeln!(std::io::stdout(), "{line}")
+    }
+    .ok();
+}
+
+fn stamped(draft: &Draft<CronJob>, namespace: &str) -> CronJob {
+    let mut spec = draft.manifest["spec"].clone();
+    spec["suspend"] = Value::Null;
+    let mut cron_job = draft.in_namespace(namespace);
+    cron_job.metadata_mut().annotations.insert(IMPORTED.to_owned(), digest(&spec.to_string()));
+    cron_job
+}
+
+fn is_suspended(cron_job: &CronJob) -> bool {
+    cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true))
+}
+
+async fn plan(session: &Session, wanted: &CronJob, existing: Option<&CronJob>) -> Result<Action, Failure> {
+    let Some(existing) = existing else {
+        let (_, warnings) = session.client.create_with_warnings(wanted.clone(), true).await?;
+        // The conversion has reported the others with their line.
+        let known = api::kind::Kind::warnings(wanted, None);
+        delivery::warn(&warnings.into_iter().filter(|warning| !known.contains(warning)).collect::<Vec<_>>());
+        return Ok(Action::Create);
+    };
+    // Two crontabs cannot share a CronJob: pruning one would silently stop the other's entry.
+    if existing.label(SOURCE) != wanted.label(SOURCE) {
+        let name = wanted.name();
+        let message = format!("cronjob.batch/{name} exists and was not imported from this crontab; use --prefix");
+        return Err(Failure::Failed(message));
+    }
+    let is_current = existing.annotation(IMPORTED) == wanted.annotation(IMPORTED);
+    Ok(if is_current && (is_suspended(existing) || !is_suspended(wanted)) { Action::Keep } else { Action::Update })
+}
+
+async fn write(session: &Session, action: Action, wanted: &CronJob) -> Result<CronJob, client::Error> {
+    let Session { client, namespace, .. } = session;
+    let update = |current: &mut CronJob| {
+        // A CronJob that somebody has paused stays paused.
+        let suspend = is_suspended(current) || is_suspended(wanted);
+        current.spec.clone_from(&wanted.spec);
+        current.spec.get_or_insert_default().suspend = Some(suspend);
+        current.metadata_mut().labels.extend(wanted.meta().labels.clone());
+        current.metadata_mut().annotations.extend(wanted.meta().annotations.clone());
+        true
+    };
+    match action {
+        Action::Create => client.create(wanted.clone()).await,
+        Action::Update => Ok(session.change(wanted.name(), false, update).await?.0),
+        Action::Keep => client.get(namespace, wanted.name()).await,
+    }
+}

@@ -1,0 +1,198 @@
+//! `raftsman cron list`
+
+use std::collections::HashMap;
+
+use api::job_state::JobState;
+use api::meta::Object;
+use api::time::{self, Instant};
+use api::{cron_run, duration, schedule};
+use chrono::Utc;
+use client::{Client, ListOptions};
+use exit_code::Failure;
+use proto::batch_v1::{CronJob, CronJobRun, Job};
+use proto::core_v1::Event;
+
+use super::pause::NOTE;
+use crate::failures::Failures;
+use crate::listing::ListArgs;
+use crate::print::Table;
+
+const NONE: &str = "<none>";
+
+pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
+    let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
+    let crons = args.filter.find(&session, &mut failures).await?;
+    let (mut runs, mut rejections) = (HashMap::new(), Rejections::new());
+    if args.is_table() && !crons.is_empty() {
+        let namespace = args.filter.namespace(&session);
+        runs = latest(session.client.list::<Job>(ListOptions::namespace(namespace)).await?.items);
+        rejections = latest_rejections(&session.client, namespace).await?;
+    }
+    args.print(crons, failures, |crons, wide| table(crons, &runs, &rejections, wide))
+}
+
+/// When and why the API server last rejected the Job of a run, by the uid of the CronJob.
+type Rejections = HashMap<String, (Instant, String)>;
+
+/// Only events record a rejection. A user who may not list them sees none.
+async fn latest_rejections(client: &Client, namespace: &str) -> Result<Rejections, Failure> {
+    let field_selector = "involvedObject.kind=CronJob,reason=FailedCreate".to_owned();
+    let mut events =
+        match client.list::<Event>(ListOptions { field_selector, ..ListOptions::namespace(namespace) }).await {
+            Ok(page) => page.items,
+            Err(error) if error.is_unauthorized() => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
+    events.sort_by_key(|event| time::opt(&event.last_timestamp));
+    let entry = |event: Event| Some((event.involved_object?.uid, (time::opt(&event.last_timestamp)?, event.message)));
+    Ok(events.into_iter().filter_map(entry).collect())
+}
+
+/// Whether no run was created, or has finished, since this time.
+fn has_no_run_since(cron: &CronJob, run: Option<&Run>, since: Instant) -> bool {
+    let finished = cron.status.iter().flat_map(|status| &status.runs).map(|run| time::opt(&run.finish_time));
+    finished.chain([run.and_then(|run| run.created)]).flatten().all(|at| at < since)
+}
+
+/// The latest run that is still there; if it was run again, its latest retry.
+struct Run {
+    scheduled: Instant,
+    created: Option<Instant>,
+    /// A retry or a manual run, whose start says nothing about the schedule.
+    is_by_user: bool,
+    state: JobState,
+    why: String,
+}
+
+/// By the uid of the CronJob.
+fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
+    let (mut latest, now) = (HashMap::<String, Run>::new(), Utc::now());
+    for job in jobs {
+        let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(&job), job.controller()) else { continue };
+        let created = job.created_at();
+        if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
+            let is_by_user = cron_run::is_by_user(&job);
+            let why = api::why::of(&job, now);
+            let run = Run { scheduled, created, is_by_user, state: why.state, why: why.line };
+            latest.insert(owner.uid.clone(), run);
+        }
+    }
+    latest
+}
+
+/// The latest run that the CronJob has recorded, with its scheduled time. It outlives a TTL and the history limits.
+fn last_recorded(cron: &CronJob) -> Option<(Instant, &CronJobRun)> {
+    let scheduled = |run: &CronJobRun| {
+        run.manual_time.as_ref().and_then(time::from_micro_time).or_else(|| cron_run::time_of(cron, &run.name))
+    };
+    let runs = cron.status.iter().flat_map(|status| &status.runs);
+    runs.filter_map(|run| Some((scheduled(run)?, run))).max_by_key(|(at, _)| *at)
+}
+
+/// The result of the latest run and why it waits or failed. `run` is the latest one whose Job exists.
+fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
+    match (run, last_recorded(cron)) {
+        (Some(run), recorded) if recorded.is_none_or(|(at, _)| at <= run.scheduled) => {
+            (run.state.word().to_owned(), run.why.clone())
+        }
+        (_, Some((_, recorded))) if recorded.result == JobState::Failed.word() => {
+            (recorded.result.clone(), format!("see `raftsman job why {} -n {}`", recorded.name, cron.namespace()))
+        }
+        (_, recorded) => (recorded.map_or(NONE, |(_, recorded)| &recorded.result).to_owned(), String::new()),
+    }
+}
+
+fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections, wide: bool) -> Table {
+    let now = Utc::now();
+    let mut header = vec![
+        "NAME",
+        "SCHEDULE",
+        "TIMEZONE",
+        "SUSPEND",
+        "ACTIVE",
+        "LAST SCHEDULE",
+        "LAST RESULT",
+        "LATE",
+        "NEXT",
+        "AGE",
+    ];
+    if wide {
+        header.extend(["CONCURRENCY", "LAST SUCCESS", "MISSED", "SKIPPED", "NOTE", "WHY"]);
+    }
+    let mut table = Table::new(&header);
+    for cron in crons {
+        let spec = cron.spec.clone().unwrap_or_default();
+        let status = cron.status.clone().unwrap_or_default();
+        let since = |at: Option<Instant>| at.map_or_else(|| NONE.to_owned(), |at| duration::human(now - at));
+        let run = runs.get(cron.uid());
+        let rejection = rejections.get(cron.uid()).filter(|(at, _)| has_no_run_since(cron, run, *at));
+        let (result, why) =
+            rejection.map_or_else(|| last_result(cron, run), |(_, why)| ("Rejected".into(), why.clone()));
+        let started = run.filter(|run| !run.is_by_user);
+        let late = started.and_then(|run| Some(run.created? - run.scheduled - schedule::jitter(cron)));
+        let next = status.next_schedule_times.first().and_then(time::from_time);
+        let mut row = vec![
+            cron.name().to_owned(),
+            spec.schedule,
+            spec.time_zone.unwrap_or_else(|| NONE.to_owned()),
+            if spec.suspend.unwrap_or(false) { "True" } else { "False" }.to_owned(),
+            status.active.len().to_string(),
+            since(time::opt(&status.last_schedule_time)),
+            result,
+            late.map_or_else(|| NONE.to_owned(), duration::human),
+            next.map_or_else(|| NONE.to_owned(), |next| format!("in {}", duration::human(next - now))),
+            since(cron.created_at()),
+        ];
+        if wide {
+            let counts = status.counts.unwrap_or_default();
+            let last_success = since(time::opt(&status.last_successful_time));
+            let note = cron.annotation(NOTE).unwrap_or_default().to_owned();
+            let counted = [counts.missed, counts.skipped].map(|count| count.to_string());
+            row.extend([spec.concurrency_policy, last_success].into_iter().chain(counted).chain([note, why]));
+        }
+        table.row(row);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use api::condition;
+    use proto::batch_v1::JobStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_run_that_was_run_again_has_the_result_of_its_retry() {
+        let cron_job = CronJob::default();
+        let run = |name: &str, retry_of: &str, created: i64, ended: &str| {
+            let mut job = cron_run::by_hand(&cron_job, name.to_owned());
+            let at = Instant::from_timestamp(created, 0).unwrap();
+            let meta = job.metadata.get_or_insert_default();
+            meta.annotations.insert(cron_run::SCHEDULED_TIMESTAMP.to_owned(), "1970-01-01T00:00:00Z".to_owned());
+            meta.creation_timestamp = Some(time::to_time(at));
+            let conditions = vec![condition::job(ended, true, "", "", at)];
+            job.status = Some(JobStatus { conditions, retry_of: retry_of.to_owned(), ..Default::default() });
+            job
+        };
+        let latest = latest(vec![run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
+        assert_eq!((latest[""].state, latest[""].is_by_user), (JobState::Complete, true));
+    }
+
+    #[test]
+    fn the_result_of_a_deleted_run_comes_from_the_status() {
+        let mut cron = CronJob::default();
+        assert_eq!(last_result(&cron, None).0, NONE);
+        cron.metadata.get_or_insert_default().name = "c".into();
+        let recorded =
+            |name: &str, result: &str| CronJobRun { name: name.into(), result: result.into(), ..Default::default() };
+        cron.status.get_or_insert_default().runs = vec![recorded("c-20", "Failed"), recorded("c-10", "Complete")];
+        let existing = |minute: i64| {
+            let scheduled = Instant::from_timestamp(minute * 60, 0).unwrap();
+            Run { scheduled, created: None, is_by_user: false, state: JobState::Running, why: String::new() }
+        };
+        assert_eq!(last_result(&cron, None).0, "Failed");
+        assert_eq!(last_result(&cron, Some(&existing(10))).0, "Failed");
+        assert_eq!(last_result(&cron, Some(&existing(20))).0, "Running", "its retry");
+    }
+}

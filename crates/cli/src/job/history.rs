@@ -1,0 +1,222 @@
+//! `raftsman job history`
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::meta::Object;
+use api::time::{self, Instant};
+use api::{job_record, job_state};
+use chrono::TimeDelta;
+use clap::Args;
+use data_dir::duration;
+use exit_code::Failure;
+use proto::batch_v1::{CronJob, Job, JobUsage};
+use proto::raftsman_v1::{HistoryListRequest, JobRecord};
+use serde_json::{Value, json};
+
+use crate::connection::{Connection, Session};
+use crate::name;
+use crate::print::{self, Format, Output, Table};
+
+#[derive(Debug, Args)]
+pub struct HistoryArgs {
+    /// Show only the Jobs of this name, and their retries
+    #[arg(value_name = "NAME", value_parser = name::parse::<Job>)]
+    name: Option<String>,
+    /// Show only the runs of this CronJob
+    #[arg(long, value_name = "NAME", value_parser = name::parse::<CronJob>)]
+    cron: Option<String>,
+    /// Show only the Jobs that failed, without those that were cancelled
+    #[arg(long)]
+    failed: bool,
+    /// Show only the Jobs that ended within this time, such as 90m or 2d
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    since: Option<Duration>,
+    /// Show all namespaces in which you may get Jobs
+    #[arg(short = 'A', long)]
+    all_namespaces: bool,
+    /// Show at most this many records, newest first; 0 shows all
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    limit: u32,
+    #[command(flatten)]
+    output: Output,
+    /// Omit the table's header
+    #[arg(long)]
+    no_headers: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
+    let session = args.connection.open()?;
+    let (records, remaining) = fetch(&session, &args).await.map_err(failure)?;
+    let now = session.client.now();
+    let rows = records.iter().filter_map(|record| Some(Row { record, job: record.job.as_ref()? }));
+    let rows: Vec<Row<'_>> = rows.collect();
+    match args.output.output {
+        format @ (Format::Json | Format::Yaml) => {
+            print::values(&rows.iter().map(|row| row.json(now)).collect::<Vec<_>>(), format)?;
+        }
+        Format::Name => rows.iter().for_each(|row| println!("{}", name::reference::<Job>(row.job.name()))),
+        _ if rows.is_empty() => eprintln!("No records found."),
+        _ => print!("{}", table(&rows, &args, now).render()),
+    }
+    if remaining > 0 {
+        let (shown, all) = (rows.len(), rows.len() as u64 + remaining);
+        eprintln!("Showing the newest {shown} of {all} records. Use --limit 0 to show all.");
+    }
+    Ok(())
+}
+
+/// The error of a call to the history service.
+pub fn failure(error: client::Error) -> Failure {
+    if error.is_unimplemented() {
+        return Failure::Failed("the server keeps no Job history; upgrade it".to_owned());
+    }
+    error.into()
+}
+
+/// The records up to the limit, and the number of further ones.
+async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>, u64), client::Error> {
+    let mut request = HistoryListRequest {
+        namespace: session.namespace.clone(),
+        all_namespaces: args.all_namespaces,
+        name: args.name.clone().unwrap_or_default(),
+        cron_job: args.cron.clone().unwrap_or_default(),
+        results: args.failed.then(|| job_record::FAILED.to_owned()).into_iter().collect(),
+        since_seconds: args.since.map(|since| since.as_secs_f64().ceil() as i64),
+        limit: if args.limit == 0 { u32::MAX } else { args.limit },
+        ..HistoryListRequest::default()
+    };
+    let mut records = Vec::new();
+    loop {
+        let page = session.client.job_history(request.clone()).await?;
+        request.limit = request.limit.saturating_sub(page.records.len() as u32);
+        request.r#continue = page.r#continue;
+        records.extend(page.records);
+        if request.limit == 0 || request.r#continue.is_empty() {
+            return Ok((records, page.remaining));
+        }
+    }
+}
+
+fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
+    let mut table = Table::new(&["NAME", "RESULT", "ENDED", "DURATION", "EXIT", "MEMORY", "CPU", "STARTED-BY"]);
+    let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+    for row in rows {
+        let codes: Vec<String> = row.exit_codes().iter().map(i32::to_string).collect();
+        let cells = [
+            Some(row.job.name().to_owned()),
+            Some(row.record.result.clone()),
+            row.end().map(time::rfc3339),
+            row.duration().map(api::duration::human),
+            Some(codes.join(",")),
+            row.usage().map(|usage| memory(usage.peak_memory_bytes)),
+            row.usage().map(|usage| cpu(usage.cpu_milliseconds)),
+            Some(row.record.started_by.clone()),
+        ];
+        table.row(cells.map(|cell| or_dash(cell.unwrap_or_default())));
+    }
+    if rows.iter().any(|row| !row.record.cut.is_empty()) {
+        table.append_column("CUT", rows.iter().map(|row| or_dash(row.record.cut.join(","))));
+    }
+    if args.output.output == Format::Wide {
+        table.append_column("COMPLETIONS", rows.iter().map(|row| job_state::completions(row.job).replace(" of ", "/")));
+        table.append_column("UID", rows.iter().map(|row| row.job.uid().to_owned()));
+        table.append_column("MESSAGE", rows.iter().map(|row| api::why::of(row.job, now).line));
+    }
+    if args.all_namespaces {
+        table.prepend_column("NAMESPACE", rows.iter().map(|row| row.job.namespace().to_owned()));
+    }
+    if args.no_headers {
+        table.remove_header();
+    }
+    table
+}
+
+struct Row<'a> {
+    record: &'a JobRecord,
+    job: &'a Job,
+}
+
+impl Row<'_> {
+    fn start(&self) -> Option<Instant> {
+        time::opt(&self.job.status.as_ref()?.start_time)
+    }
+
+    fn end(&self) -> Option<Instant> {
+        time::opt(&self.record.end_time)
+    }
+
+    /// The end time has whole seconds, and the start time may have a fraction.
+    fn duration(&self) -> Option<TimeDelta> {
+        TimeDelta::try_seconds((self.end()?.timestamp() - self.start()?.timestamp()).max(0))
+    }
+
+    fn usage(&self) -> Option<&JobUsage> {
+        self.job.status.as_ref()?.usage.as_ref()
+    }
+
+    /// The distinct exit codes of its Pods.
+    fn exit_codes(&self) -> BTreeSet<i32> {
+        let of_status = self.job.status.iter().flat_map(|status| {
+            let failed = status.failures.iter().filter_map(|failure| failure.exit_code);
+            failed.chain((status.succeeded > 0).then_some(0))
+        });
+        of_status.collect()
+    }
+
+    fn json(&self, now: Instant) -> Value {
+        let (record, why) = (self.record, api::why::of(self.job, now));
+        let mut job = print::to_value(self.job);
+        // A list has no templates, and the encoder would print an empty one.
+        job["spec"].as_object_mut().map(|spec| spec.remove("template"));
+        json!({
+            "namespace": self.job.namespace(),
+            "name": self.job.name(),
+            "uid": self.job.uid(),
+            "result": record.result,
+            "reason": why.reason,
+            "message": why.line,
+            "startTime": self.start().map(time::rfc3339),
+            "endTime": self.end().map(time::rfc3339),
+            "durationSeconds": self.duration().map(|duration| duration.num_seconds()),
+            "exitCodes": self.exit_codes(),
+            "peakMemoryBytes": self.usage().map(|usage| usage.peak_memory_bytes),
+            "cpuMilliseconds": self.usage().map(|usage| usage.cpu_milliseconds),
+            "startedBy": record.started_by,
+            "cronJob": record.cron_job,
+            "templateHash": record.template_hash,
+            "cut": record.cut,
+            "job": job,
+        })
+    }
+}
+
+fn memory(bytes: i64) -> String {
+    let mebibytes = bytes as f64 / f64::from(1 << 20);
+    match bytes {
+        ..0x10_0000 => format!("{}Ki", bytes / 1024),
+        0x10_0000..0x4000_0000 => format!("{mebibytes:.0}Mi"),
+        _ => format!("{:.1}Gi", mebibytes / 1024.0),
+    }
+}
+
+fn cpu(milliseconds: i64) -> String {
+    match milliseconds {
+        ..1000 => format!("{milliseconds}ms"),
+        1000..60_000 => format!("{:.1}s", milliseconds as f64 / 1000.0),
+        _ => api::duration::human(TimeDelta::milliseconds(milliseconds)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usage_is_shown_in_a_unit_that_fits() {
+        assert_eq!([300 << 10, 20 << 20, 3 << 29].map(memory), ["300Ki", "20Mi", "1.5Gi"]);
+        assert_eq!([12, 2500, 200_000].map(cpu), ["12ms", "2.5s", "3m20s"]);
+    }
+}

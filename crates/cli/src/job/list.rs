@@ -1,0 +1,56 @@
+//! `raftsman job list`
+
+use api::cron_run::SCHEDULED_TIMESTAMP;
+use api::duration;
+use api::meta::Object;
+use chrono::Utc;
+use exit_code::Failure;
+use proto::batch_v1::Job;
+
+use super::progress::{self, Progress};
+use super::tries;
+use crate::failures::Failures;
+use crate::listing::ListArgs;
+use crate::print::Table;
+
+pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
+    let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
+    let jobs = if args.is_table() {
+        args.filter.find_with(&session, &mut failures, async |name: &str| tries::all(&session, name).await).await?
+    } else {
+        args.filter.find(&session, &mut failures).await?
+    };
+    args.print(jobs, failures, table)
+}
+
+fn table(jobs: &[Job], wide: bool) -> Table {
+    let now = Utc::now();
+    let mut header = vec!["NAME", "STATUS", "COMPLETIONS", "DURATION", "AGE"];
+    let progress: Vec<Progress> = jobs.iter().map(Progress::of).collect();
+    let has_messages = wide || progress.iter().any(|progress| !progress.message.is_empty());
+    if wide {
+        header.extend(["RUNNING", "FAILED"]);
+    }
+    header.extend(has_messages.then_some("MESSAGE"));
+    let has_times = wide && jobs.iter().any(|job| job.annotation(SCHEDULED_TIMESTAMP).is_some());
+    header.extend(has_times.then_some("SCHEDULED"));
+    let mut table = Table::new(&header);
+    for (job, progress) in jobs.iter().zip(progress) {
+        let mut row = vec![
+            job.name().to_owned(),
+            progress.state.word().to_owned(),
+            progress.completions,
+            progress::duration(job, now).map_or_else(String::new, duration::human),
+            job.created_at().map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
+        ];
+        if wide {
+            row.extend([progress.running.to_string(), progress.failed.to_string()]);
+        }
+        if has_messages {
+            row.push(progress.warning.filter(|_| progress.message.is_empty()).unwrap_or(progress.message));
+        }
+        row.extend(job.annotation(SCHEDULED_TIMESTAMP).filter(|_| has_times).map(str::to_owned));
+        table.row(row);
+    }
+    table
+}

@@ -1,0 +1,135 @@
+//! `job logs --follow`: reads every run of every Pod that the Job has or gets, until the Job has ended.
+
+use std::convert::Infallible;
+use std::pin::pin;
+
+use api::job_state::JobState;
+use api::meta::Object;
+use client::watch::{Event, WatchOptions};
+use exit_code::Failure;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use proto::batch_v1::Job;
+use proto::core_v1::Pod;
+use tokio::sync::mpsc;
+
+use super::console::Console;
+use super::read::{Outage, RETRY_AFTER, read};
+use super::schedule::Schedule;
+use super::{Options, Tally, archive, list_pods, select};
+use crate::connection::Session;
+
+/// A Pod, and whether it has been deleted.
+type Change = (Pod, bool);
+
+pub async fn follow(session: &Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {
+    let at_once = job.spec.as_ref().and_then(|spec| spec.completions.or(spec.parallelism));
+    let has_several_pods = at_once > Some(1) && args.index.is_none();
+    let known = archive::inventory(session, &job, args.index).await?;
+    let mut tally = Tally::new(args, &known);
+    let (mut schedule, notes) = Schedule::new(args.filter(), !has_several_pods, known, args.tail());
+    notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
+    let (sender, mut changes) = mpsc::unbounded_channel();
+    let mut tracking = pin!(track(session, &job, sender));
+    let (mut reading, mut end) = (FuturesUnordered::new(), None);
+    let end = loop {
+        while let Ok((pod, is_deleted)) = changes.try_recv() {
+            schedule.update(pod, is_deleted);
+        }
+        let due = schedule.due();
+        due.notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
+        for (key, request, run) in due.reads {
+            let request = args.complete(request);
+            let writer = console.writer(args.prefix(has_several_pods, &request));
+            reading.push(async move { (key, read(&session.client, request, run, writer).await) });
+        }
+        if let Some(end) = end.take_if(|_| reading.is_empty()) {
+            break end;
+        }
+        tokio::select! {
+            ended = &mut tracking, if end.is_none() => end = Some(ended?),
+            Some((pod, is_deleted)) = changes.recv() => schedule.update(pod, is_deleted),
+            Some((key, outcome)) = reading.next() => {
+                schedule.finish(&key);
+                tally.add(outcome?);
+            }
+        }
+    };
+    tally.pods = schedule.pods_seen();
+    // A Job with a TTL may finish and be deleted between two polls.
+    let has_ttl = job.spec.as_ref().is_some_and(|spec| spec.ttl_seconds_after_finished.is_some());
+    match end {
+        End::Finished(finished) => tally.conclude(&finished),
+        End::Deleted if JobState::of(&job).is_finished() => tally.conclude(&job),
+        End::Deleted if has_ttl => {
+            eprintln!("raftsman: Job {} was deleted", job.name());
+            tally.conclude(&job)
+        }
+        End::Deleted => Err(Failure::Failed(format!("Job {} was deleted before it finished", job.name()))),
+    }
+}
+
+enum End {
+    Finished(Box<Job>),
+    Deleted,
+}
+
+/// Sends the changes of the Job's Pods until the Job has ended, and then their final state.
+async fn track(session: &Session, job: &Job, changes: mpsc::UnboundedSender<Change>) -> Result<End, client::Error> {
+    let (end, pods) = tokio::select! {
+        ended = wait_for_end(session, job) => ended?,
+        never = watch_pods(session, job, &changes) => match never {},
+    };
+    // The receiver outlives this function.
+    pods.into_iter().for_each(|pod| drop(changes.send((pod, false))));
+    Ok(end)
+}
+
+async fn wait_for_end(session: &Session, job: &Job) -> Result<(End, Vec<Pod>), client::Error> {
+    let poll = async || {
+        let end = match session.client.get::<Job>(&session.namespace, job.name()).await {
+            Ok(current) if current.uid() != job.uid() => End::Deleted,
+            Ok(current) if JobState::of(&current).is_finished() => End::Finished(Box::new(current)),
+            Ok(_) => return Ok(None),
+            Err(error) if error.is_not_found() => End::Deleted,
+            Err(error) => return Err(error),
+        };
+        // The order matters: a list that is made after the Job has ended misses no Pod.
+        Ok(Some((end, list_pods(session, job).await?)))
+    };
+    let mut outage = Outage::default();
+    loop {
+        match poll().await {
+            Ok(Some(ended)) => return Ok(ended),
+            Ok(None) => outage.end(),
+            Err(error) if outage.tolerates(&error) => {}
+            Err(error) => return Err(error),
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}
+
+/// A watch also shows a run that lives for only a moment. It never fails, because [`wait_for_end`] reports an outage.
+async fn watch_pods(session: &Session, job: &Job, changes: &mpsc::UnboundedSender<Change>) -> Infallible {
+    let send = |pod: Pod, is_deleted| {
+        if select::is_owned(&pod, job) {
+            drop(changes.send((pod, is_deleted)));
+        }
+    };
+    let (namespace, label_selector) = (session.namespace.clone(), select::selector(job));
+    let options = WatchOptions { namespace, label_selector, ..WatchOptions::default() };
+    loop {
+        if let Ok(mut watch) = session.client.watch::<Pod>(options.clone()).await {
+            while let Ok(Some(batch)) = watch.next().await {
+                for event in batch.events {
+                    match event {
+                        Event::Added(pod) | Event::Modified(pod) => send(*pod, false),
+                        Event::Deleted(pod) => send(*pod, true),
+                        Event::Bookmark { .. } => {}
+                    }
+                }
+            }
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}

@@ -1,0 +1,308 @@
+//! `raftsman job logs`: the logs of a Job's Pods, oldest Pod first, from their nodes or the log archive. Notes and warnings go to stderr.
+
+mod archive;
+mod console;
+mod follow;
+mod read;
+mod schedule;
+mod select;
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use api::job_state::JobState;
+use api::meta::Object;
+use api::time::{self, Instant};
+use clap::Args;
+use client::ListOptions;
+use data_dir::duration;
+use exit_code::Failure;
+use futures::StreamExt;
+use proto::batch_v1::Job;
+use proto::core_v1::Pod;
+use proto::raftsman_v1::OutputRequest;
+
+use super::tries;
+use crate::connection::Session;
+use crate::failures::Failures;
+use crate::select::Selection;
+use archive::Inventory;
+use console::Console;
+use read::{Outcome, read};
+use select::{Filter, Selected};
+
+/// Each followed Job needs a watch and a stream for each of its running containers.
+const FOLLOWED_JOBS_MAX: usize = 50;
+
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    #[command(flatten)]
+    selection: Selection<Job>,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Default, Args)]
+struct Options {
+    /// Stream the logs through restarts and replacement Pods until the Jobs finish; at most 50 Jobs at a time
+    #[arg(short, long)]
+    follow: bool,
+    /// Print only the logs of this container
+    #[arg(short, long, default_value = "", hide_default_value = true)]
+    container: String,
+    /// Include init containers and sidecars, and prefix each line with POD/CONTAINER
+    #[arg(long, conflicts_with = "container")]
+    all_containers: bool,
+    /// Print only the logs of the Pods with this completion index
+    #[arg(long)]
+    index: Option<u32>,
+    /// Print the logs from before the latest restart of each container
+    #[arg(short, long, conflicts_with = "follow")]
+    previous: bool,
+    /// Read the named Job itself instead of its latest retry
+    #[arg(long)]
+    exact: bool,
+    /// Read the Job with this UID, such as an earlier Job of the same name; `job history -o wide` shows UIDs
+    #[arg(long, value_name = "UID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    uid: Option<String>,
+    /// Print only this many recent lines of each container [default: all lines, also selected by -1]
+    #[arg(long, value_name = "LINES", allow_negative_numbers = true)]
+    #[arg(value_parser = clap::value_parser!(i64).range(-1..=i64::from(u32::MAX)))]
+    tail: Option<i64>,
+    /// Print only lines newer than this, such as 90s or 1h30m; 0 means all lines
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    since: Option<Duration>,
+    /// Print only lines written at or after this RFC 3339 time, such as 2026-12-01T08:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "since")]
+    since_time: Option<Instant>,
+    /// Prefix each line with its timestamp
+    #[arg(long)]
+    timestamps: bool,
+    /// Prefix each line with the name of its Pod [default: when there is more than one Pod or Job]
+    #[arg(long)]
+    prefix: bool,
+    #[arg(skip)]
+    shows_namespace: bool,
+}
+
+fn parse_time(text: &str) -> Result<Instant, &'static str> {
+    time::parse_rfc3339(text).ok_or("expected an RFC 3339 time, such as 2026-12-01T08:30:00Z")
+}
+
+impl Options {
+    fn filter(&self) -> Filter<'_> {
+        Filter { container: &self.container, all_containers: self.all_containers, index: self.index }
+    }
+
+    fn tail(&self) -> Option<u32> {
+        self.tail.and_then(|lines| u32::try_from(lines).ok())
+    }
+
+    /// Adds the options that are the same for all containers.
+    fn complete(&self, request: OutputRequest) -> OutputRequest {
+        OutputRequest { timestamps: self.timestamps, since_time: self.since_time.map(read::precise), ..request }
+    }
+
+    fn prefix(&self, has_several_pods: bool, request: &OutputRequest) -> String {
+        let OutputRequest { namespace, pod, container, .. } = request;
+        let namespace = if self.shows_namespace { format!("{namespace}/") } else { String::new() };
+        if self.all_containers {
+            format!("[{namespace}{pod}/{container}] ")
+        } else if self.prefix || has_several_pods {
+            format!("[{namespace}{pod}] ")
+        } else {
+            String::new()
+        }
+    }
+}
+
+pub async fn run(LogsArgs { selection, options: mut args }: LogsArgs) -> Result<(), Failure> {
+    if args.uid.is_some() && !selection.is_single_name() {
+        return Err(Failure::Usage("--uid requires exactly one Job name".to_owned()));
+    }
+    let (mut targets, mut failures) = (selection.required_targets().await?, Failures::default());
+    let session = targets[0].session.clone();
+    if !args.exact {
+        tries::drop_superseded(&mut targets);
+    }
+    let (mut jobs, mut seen) = (Vec::new(), HashSet::new());
+    for target in &targets {
+        let job = failures.check(archive::find_job(target, args.exact, args.uid.as_deref()).await)?;
+        jobs.extend(job.filter(|job| seen.insert(job.uid().to_owned())));
+    }
+    args.prefix |= !selection.is_single_name();
+    args.shows_namespace = selection.filter.spans_namespaces();
+    // A fixed time, by the server's clock, selects the same lines after a reconnect.
+    if let Some(age) = args.since.filter(|age| !age.is_zero()) {
+        args.since_time = Some(session.client.now() - age);
+    }
+    if args.follow && jobs.len() > FOLLOWED_JOBS_MAX {
+        eprintln!("raftsman: following {FOLLOWED_JOBS_MAX} of {} Jobs at a time", jobs.len());
+    }
+    let console = Console::default();
+    let prints =
+        futures::stream::iter(jobs).map(|job| print(session.in_namespace(job.namespace()), &args, job, &console));
+    let mut results = prints.buffer_unordered(if args.follow { FOLLOWED_JOBS_MAX } else { 1 });
+    while let Some(result) = results.next().await {
+        failures.check(result)?;
+    }
+    failures.finish()
+}
+
+/// Like `job logs --follow` for exactly this Job, which is in the session's namespace.
+pub async fn follow_job(session: &Session, job: &Job) -> Result<(), Failure> {
+    follow::follow(session, &Options { follow: true, ..Options::default() }, job.clone(), &Console::default()).await
+}
+
+async fn print(session: Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {
+    require_container(&job, &args.container)?;
+    if args.index.is_some() && !job.spec.as_ref().is_some_and(api::indexes::is_indexed) {
+        return Err(Failure::Failed(format!("--index requires an Indexed Job, but Job {} is not indexed", job.name())));
+    }
+    if args.follow {
+        follow::follow(&session, args, job, console).await
+    } else {
+        print_all(&session, args, &job, console).await
+    }
+}
+
+/// A name that no container has would print nothing, as a container does that is silent.
+fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
+    let pod = job.spec.iter().filter_map(|spec| spec.template.as_ref()?.spec.as_ref());
+    let names: Vec<&str> = pod.flat_map(select::containers).map(|container| container.name.as_str()).collect();
+    // A record may lack the template.
+    match name.is_empty() || names.is_empty() || names.contains(&name) {
+        true => Ok(()),
+        false => {
+            let job = job.name();
+            Err(Failure::Failed(format!("Job {job} has no container {name:?}; choose one of: {}", names.join(", "))))
+        }
+    }
+}
+
+async fn print_all(session: &Session, args: &Options, job: &Job, console: &Console) -> Result<(), Failure> {
+    let known = archive::inventory(session, job, args.index).await?;
+    let (mut tally, mut pods) = (Tally::new(args, &known), known.pods);
+    pods.retain(|pod| args.filter().admits(pod));
+    for pod in &pods {
+        for container in args.filter().containers(pod) {
+            let writer = console.writer(args.prefix(pods.len() > 1, &container.request()));
+            tally.add(print_container(session, args, container, writer).await?);
+        }
+    }
+    tally.conclude(job)
+}
+
+async fn print_container(
+    session: &Session,
+    args: &Options,
+    container: Selected<'_>,
+    writer: console::Writer<'_>,
+) -> Result<Outcome, Failure> {
+    let restarts = container.latest_run().unwrap_or(0);
+    container.note().iter().for_each(|note| eprintln!("raftsman: {note}"));
+    if restarts > 0 && !args.previous {
+        eprintln!("raftsman: {container} has restarted {restarts} time(s); --previous shows the previous run");
+    }
+    let number = container.latest_run().and_then(|latest| latest.checked_sub(args.previous.into()));
+    if number.is_none() && !container.pod_exists() {
+        eprintln!("raftsman: no {}run of {container} is archived", if args.previous { "previous " } else { "" });
+        return Ok(Outcome::NoRun);
+    }
+    let request = OutputRequest {
+        previous: args.previous,
+        run: number.filter(|_| args.previous),
+        tail_lines: args.tail().map(i64::from),
+        ..args.complete(container.request())
+    };
+    read(&session.client, request, number.and_then(|number| container.run(number)), writer).await
+}
+
+/// The Pods that this Job controls, oldest first. An earlier Job of the same name has another UID.
+async fn list_pods(session: &Session, job: &Job) -> Result<Vec<Pod>, client::Error> {
+    let options = ListOptions { label_selector: select::selector(job), ..ListOptions::namespace(&session.namespace) };
+    let mut pods = session.client.list::<Pod>(options).await?.items;
+    pods.retain(|pod| select::is_owned(pod, job));
+    pods.sort_by_cached_key(select::order);
+    Ok(pods)
+}
+
+/// What the command has read, which decides its exit code.
+struct Tally {
+    /// Pods of the Job that were seen, whether wanted or not.
+    pods: usize,
+    complete: usize,
+    incomplete: usize,
+    /// Deleted Pods were listed for one index only, so `pods` may be too low.
+    is_one_index: bool,
+    is_doubtful: bool,
+}
+
+impl Tally {
+    fn new(args: &Options, known: &Inventory) -> Tally {
+        let (is_one_index, is_doubtful) = (args.index.is_some(), known.is_doubtful);
+        Tally { pods: known.pods.len(), complete: 0, incomplete: 0, is_one_index, is_doubtful }
+    }
+
+    fn add(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Complete => self.complete += 1,
+            Outcome::Incomplete => self.incomplete += 1,
+            Outcome::NoRun => {}
+        }
+    }
+
+    fn conclude(&self, job: &Job) -> Result<(), Failure> {
+        let (name, missing) = (job.name(), api::log_run::counted_pods(job).saturating_sub(self.pods));
+        if missing > 0 && !self.is_one_index && !self.is_doubtful {
+            eprintln!(
+                "raftsman: no logs were found for at least {missing} deleted Pod(s) of Job {name}: they never started, or their \
+                 logs were not archived or have expired"
+            );
+        }
+        let problem = match self {
+            Tally { incomplete: count @ 1.., .. } => {
+                format!("the logs of {count} container(s) of Job {name} are incomplete")
+            }
+            Tally { is_doubtful: true, .. } => format!("some logs of Job {name} could not be listed; try again later"),
+            Tally { complete: 1.., .. } => return Ok(()),
+            Tally { pods: 0, is_one_index: false, .. } => {
+                format!("Job {name} has no Pods; its status is {}", JobState::of(job).word())
+            }
+            Tally { .. } if api::retry::known_as(job) != name => format!(
+                "Job {name} has no such logs; it is a retry, so try `raftsman job logs {} --exact` or another attempt",
+                api::retry::known_as(job)
+            ),
+            Tally { .. } => format!("Job {name} has no such logs"),
+        };
+        Err(Failure::Failed(problem))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::batch_v1::JobSpec;
+    use proto::core_v1::{Container, PodSpec, PodTemplateSpec};
+    use proto::meta_v1::ObjectMeta;
+
+    use super::*;
+
+    #[test]
+    fn who_misspells_a_container_hears_which_there_are() {
+        let named = |name: &str| Container { name: name.into(), ..Container::default() };
+        let pod = PodSpec {
+            init_containers: vec![named("fetch")],
+            containers: vec![named("main"), named("side")],
+            ..PodSpec::default()
+        };
+        let template = PodTemplateSpec { spec: Some(pod), ..PodTemplateSpec::default() };
+        let metadata = ObjectMeta { name: "pi".into(), ..ObjectMeta::default() };
+        let spec = JobSpec { template: Some(template), ..JobSpec::default() };
+        let job = Job { metadata: Some(metadata), spec: Some(spec), ..Job::default() };
+        for name in ["", "main", "fetch"] {
+            assert!(require_container(&job, name).is_ok(), "{name}");
+        }
+        let refused = require_container(&job, "mian").unwrap_err().to_string();
+        assert_eq!(refused, r#"Job pi has no container "mian"; choose one of: fetch, main, side"#);
+    }
+}

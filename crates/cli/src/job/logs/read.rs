@@ -1,0 +1,184 @@
+//! Reads the log of one container run, and continues at another server if its own fails.
+
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use client::Client;
+use client::output::Output;
+use exit_code::Failure;
+use proto::meta_v1::Time;
+use proto::raftsman_v1::{LogRun, OutputRequest};
+
+use super::console::Writer;
+use crate::job::log_cursor::Cursor;
+
+pub const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// How long `--follow` retries while no server responds, or none reaches the Pod's node.
+const OUTAGE_MAX: Duration = Duration::from_secs(20);
+
+/// Logs that are being opened at once. A server queues only 128 requests of one user.
+static OPENING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(64);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Outcome {
+    Complete,
+    Incomplete,
+    /// The container has not started, or has no previous run.
+    NoRun,
+}
+
+/// Since when requests have been failing in a way that another server, or a later attempt, may cure.
+#[derive(Default)]
+pub struct Outage(Option<Instant>);
+
+impl Outage {
+    pub fn tolerates(&mut self, error: &client::Error) -> bool {
+        is_transient(error) && self.0.get_or_insert_with(Instant::now).elapsed() < OUTAGE_MAX
+    }
+
+    pub fn end(&mut self) {
+        self.0 = None;
+    }
+}
+
+fn is_transient(error: &client::Error) -> bool {
+    error.is_unreachable() || error.is_servers_fault()
+}
+
+/// Keeps the fraction of the second, which API objects do not have.
+pub fn precise(at: DateTime<Utc>) -> Time {
+    Time { nanos: i32::try_from(at.timestamp_subsec_nanos()).ok(), ..api::time::to_time(at) }
+}
+
+struct Read<'a> {
+    request: OutputRequest,
+    writer: Writer<'a>,
+    /// Only while following.
+    cursor: Option<Cursor>,
+    /// The last position received. Empty: the server or the agent does not send any.
+    position: String,
+    has_printed: bool,
+    has_gap: bool,
+}
+
+/// Opens a log through its Pod, or as `run` if the Pod is gone.
+async fn open(client: &Client, request: OutputRequest, run: Option<&LogRun>) -> Result<Output, client::Error> {
+    let _turn = OPENING.acquire().await;
+    let Some(run) = run else { return client.read_output(request).await };
+    if !run.pod_exists {
+        return client.read_log_run(run.clone(), request).await;
+    }
+    match client.read_output(request.clone()).await {
+        Err(gone) if gone.is_not_found() => {
+            let opened = client.read_log_run(run.clone(), request).await;
+            opened.map_err(|error| if error.is_unimplemented() { gone } else { error })
+        }
+        opened => opened,
+    }
+}
+
+/// Prints a log, and on stderr what is missing of it.
+///
+/// # Errors
+/// Only what concerns all other logs too: no server, no permission, or no stdout.
+pub async fn read(
+    client: &Client,
+    mut request: OutputRequest,
+    run: Option<LogRun>,
+    writer: Writer<'_>,
+) -> Result<Outcome, Failure> {
+    let cursor = request.follow.then(|| Cursor::new(std::mem::replace(&mut request.timestamps, true)));
+    let mut read = Read { request, writer, cursor, position: String::new(), has_printed: false, has_gap: false };
+    let (mut outage, mut first_opened, mut attempts) = (Outage::default(), None, 0);
+    let error = loop {
+        let now = Utc::now();
+        let request = OutputRequest { resume: Some(read.position.clone()), ..read.request.clone() };
+        let error = match open(client, request, run.as_ref()).await {
+            Err(error) => Some(error),
+            Ok(output) => {
+                first_opened.get_or_insert(now);
+                outage.end();
+                read.print(output).await?
+            }
+        };
+        attempts += 1;
+        // Without --follow each server gets one attempt, until something has been printed.
+        let can_retry = attempts < client.each_server().len() && !read.has_printed;
+        match error {
+            Some(error) if read.request.follow && outage.tolerates(&error) => {
+                tokio::time::sleep(RETRY_AFTER).await;
+                first_opened.into_iter().for_each(|at| read.drop_tail(at));
+            }
+            Some(error) if !read.request.follow && can_retry && is_transient(&error) => {}
+            error => break error,
+        }
+    };
+    read.conclude(error)
+}
+
+impl Read<'_> {
+    /// Prints one response, and returns the error that ended it.
+    async fn print(&mut self, mut output: Output) -> Result<Option<client::Error>, Failure> {
+        let mut is_first = true;
+        loop {
+            let flush_at = self.writer.flush_at();
+            let next = tokio::select! {
+                next = output.next() => next,
+                () = tokio::time::sleep_until(flush_at.unwrap_or_else(Instant::now).into()), if flush_at.is_some() => {
+                    self.writer.flush()?;
+                    continue;
+                }
+            };
+            let mut chunk = match next {
+                Ok(Some(chunk)) => chunk,
+                end => return Ok(end.err()),
+            };
+            if let Some(cursor) = &mut self.cursor {
+                let is_resumed = !self.position.is_empty() && !chunk.position.is_empty();
+                if std::mem::take(&mut is_first) && !is_resumed {
+                    cursor.rewind();
+                }
+                chunk.data = cursor.feed(&chunk.data);
+            }
+            self.position = chunk.position;
+            self.has_printed |= !chunk.data.is_empty();
+            self.writer.write(&chunk.data)?;
+            if !chunk.warning.is_empty() {
+                self.has_gap = true;
+                eprintln!("raftsman: {}", chunk.warning);
+            }
+        }
+    }
+
+    /// After a reconnect, `--tail` would skip what was written during the outage.
+    fn drop_tail(&mut self, first_opened: DateTime<Utc>) {
+        if self.request.tail_lines.take() == Some(0) && !self.has_printed && self.position.is_empty() {
+            let requested = api::time::opt(&self.request.since_time);
+            if requested.is_none_or(|requested| requested < first_opened) {
+                self.request.since_time = Some(precise(first_opened));
+            }
+        }
+    }
+
+    fn conclude(mut self, error: Option<client::Error>) -> Result<Outcome, Failure> {
+        self.writer.end()?;
+        let log = format!("the log of container {} in pod {}", self.request.container, self.request.pod);
+        match error {
+            Some(error) if error.is_unreachable() || error.is_unauthorized() => Err(error.into()),
+            Some(error) if error.reason() == "BadRequest" && !self.has_printed && !self.request.follow => {
+                eprintln!("raftsman: {error}");
+                Ok(Outcome::NoRun)
+            }
+            Some(error) => {
+                eprintln!("raftsman: {log} is incomplete: {error}");
+                Ok(Outcome::Incomplete)
+            }
+            None if self.cursor.is_some_and(|cursor| cursor.has_gap()) => {
+                eprintln!("raftsman: {log} may be incomplete: it was rotated or restarted during a reconnect");
+                Ok(Outcome::Incomplete)
+            }
+            None if self.has_gap => Ok(Outcome::Incomplete),
+            None => Ok(Outcome::Complete),
+        }
+    }
+}

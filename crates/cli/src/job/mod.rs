@@ -1,0 +1,112 @@
+//! `raftsman job`: one file a verb.
+
+use clap::Subcommand;
+use exit_code::Failure;
+use proto::batch_v1::Job;
+
+use super::listing::ListArgs;
+use super::report::ActionArgs;
+use super::restored::ResumeArgs;
+
+mod cancel;
+pub mod graph;
+mod history;
+pub mod list;
+mod log_cursor;
+pub mod logs;
+pub mod manifest;
+pub mod progress;
+mod refusal;
+mod retry;
+mod run;
+pub mod steer;
+pub mod submit;
+mod tries;
+pub mod watch;
+mod why;
+
+#[derive(Debug, Subcommand)]
+pub enum JobCommand {
+    /// Run a command as a Job, stream its logs and exit with its exit code
+    Run(Box<run::RunArgs>),
+    /// Create the objects in manifest files or directories
+    #[command(after_help = "Examples:\n  raftsman job submit report.yaml\n  \
+        raftsman job submit --recursive manifests/ --dry-run")]
+    Submit(submit::SubmitArgs),
+    /// List Jobs and their progress
+    #[command(visible_alias = "ls")]
+    #[command(
+        after_help = "The table for a named Job includes its retries. JSON and YAML output is always a List.\n\n\
+        Examples:\n  raftsman job list\n  raftsman job list -A -l team=data -o wide"
+    )]
+    List(ListArgs<Job>),
+    /// Like `list`, but print a single named Job as an object instead of a List
+    #[command(after_help = "Example:\n  raftsman job get report -o yaml")]
+    Get(ListArgs<Job>),
+    /// Show the progress of Jobs until they finish
+    #[command(visible_alias = "wait")]
+    #[command(after_help = "Exits with 0 if all Jobs complete, 1 if any fails or is deleted, and otherwise 124 if \
+        --timeout expires. If the server becomes unreachable, the command retries for 60 seconds or until --timeout \
+        expires, whichever is first. A selector is evaluated once, at the start.\n\n\
+        Examples:\n  raftsman job watch report\n  raftsman job watch extract load --timeout 1h30m")]
+    Watch(watch::WatchArgs),
+    /// Explain what a Job waits for or why it failed, and what to do next
+    Why(why::WhyArgs),
+    /// Print the logs of the Pods of Jobs
+    #[command(after_help = "Examples:\n  raftsman job logs report --follow\n  \
+        raftsman job logs -l team=data --since 10m --tail 20")]
+    Logs(logs::LogsArgs),
+    /// Stop and delete Jobs, including their retries and Pods
+    #[command(visible_alias = "delete")]
+    #[command(after_help = "Jobs that depend on an unfinished Job treat its cancellation as a failure. -l and --all \
+        cancel dependents first.\n\n\
+        Examples:\n  raftsman job cancel report\n  raftsman job cancel -l team=data --dry-run")]
+    Cancel(ActionArgs<Job>),
+    /// Stop the Pods of Jobs until the Jobs are resumed
+    #[command(visible_alias = "pause")]
+    #[command(after_help = "-l and --all skip finished Jobs.\n\n\
+        Examples:\n  raftsman job suspend report\n  raftsman job suspend --all -n etl")]
+    Suspend(ActionArgs<Job>),
+    /// Resume suspended Jobs
+    #[command(after_help = "Examples:\n  raftsman job resume report\n  raftsman job resume --restored")]
+    Resume(ResumeArgs<Job>),
+    /// Retry failed Jobs, with their handlers and the dependents that failed because of them
+    #[command(
+        after_help = "A retry is a new Job, such as extract-r1, that runs only the work that has not succeeded. \
+        A deleted Job is retried from its record in `job history`. \
+        -l and --all skip Jobs that have not failed or have already been retried.\n\n\
+        Examples:\n  raftsman job retry extract\n  raftsman job retry --all --dry-run"
+    )]
+    Retry(retry::RetryArgs),
+    /// List the Jobs that have finished or were deleted, newest first
+    #[command(
+        after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
+        work on them too.\n\n\
+        Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide"
+    )]
+    History(history::HistoryArgs),
+    /// Show the dependency graph (DAG) of Jobs
+    #[command(
+        after_help = "With names or a selector, shows only the Jobs that are connected to the selected ones.\n\n\
+        Example:\n  raftsman job graph load -o dot | dot -Tsvg > load.svg"
+    )]
+    Graph(graph::GraphArgs),
+}
+
+pub async fn run(command: JobCommand) -> Result<(), Failure> {
+    match command {
+        JobCommand::Run(args) => run::run(*args).await,
+        JobCommand::Submit(args) => submit::run(args).await,
+        JobCommand::List(args) => list::run(args).await,
+        JobCommand::Get(args) => list::run(args.for_get()).await,
+        JobCommand::Watch(args) => watch::run(args).await,
+        JobCommand::Why(args) => why::run(args).await,
+        JobCommand::Logs(args) => logs::run(args).await,
+        JobCommand::Cancel(args) => cancel::run(args).await,
+        JobCommand::Suspend(args) => steer::suspend(args, true).await,
+        JobCommand::Resume(args) => steer::resume(args).await,
+        JobCommand::Retry(args) => retry::run(args).await,
+        JobCommand::History(args) => history::run(args).await,
+        JobCommand::Graph(args) => graph::run(args).await,
+    }
+}

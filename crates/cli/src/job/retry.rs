@@ -1,0 +1,125 @@
+//! `raftsman job retry`
+
+use std::collections::HashSet;
+
+use api::job_state::JobState;
+use api::kind::Kind;
+use api::meta::Object;
+use api::{cron_run, job_record, retry, time};
+use clap::Args;
+use exit_code::Failure;
+use proto::batch_v1::{CronJob, Job, JobSpec};
+
+use super::{history, tries};
+use crate::connection::Session;
+use crate::report::{ActionArgs, Report};
+use crate::select::{self, Target};
+
+#[derive(Debug, Args)]
+pub struct RetryArgs {
+    #[command(flatten)]
+    action: ActionArgs<Job>,
+    /// Of several Jobs that had this name, retry the one with this UID (see `job history -o wide`)
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    uid: Option<String>,
+}
+
+/// Creates the Jobs that continue where others have failed.
+pub async fn run(args: RetryArgs) -> Result<(), Failure> {
+    if args.uid.is_some() && !args.action.selection.is_single_name() {
+        return Err(Failure::Usage("--uid needs exactly one Job name".to_owned()));
+    }
+    let (mut targets, report) = args.action.start::<Job>().await?;
+    let selected = targets.len();
+    tries::drop_superseded(&mut targets);
+    targets.retain(|target| target.listed.as_ref().is_none_or(|job| JobState::of(job) == JobState::Failed));
+    if targets.is_empty() && selected > 0 {
+        eprintln!("None of the selected Jobs has failed.");
+    }
+    let mut report = report.always_list();
+    let end = retry_all(&targets, args.uid.as_deref().unwrap_or_default(), &mut report).await;
+    report.finish(end)
+}
+
+/// A retry includes the dependents that failed with a Job, and the server rejects those on their own. So a rejection is
+/// an error only if no other retry of this command has included the Job.
+async fn retry_all(targets: &[Target<Job>], uid: &str, report: &mut Report<Job>) -> Result<(), Failure> {
+    let (mut retried, mut rejected) = (HashSet::new(), Vec::new());
+    for Target { session, name, listed } in targets {
+        let found = match listed {
+            Some(job) => Ok(job.clone()),
+            None => find(session, name, uid).await,
+        };
+        let Some(failed) = report.failures.check(found)?.filter(|job| !retried.contains(&tries::identity(job))) else {
+            continue;
+        };
+        let result = session.client.retry_job_attempt(&session.namespace, failed.name(), uid, report.is_dry_run).await;
+        let created = match result {
+            Err(error) if error.is_conflict() => {
+                rejected.push((tries::identity(&failed), error));
+                continue;
+            }
+            result => report.failures.check(result)?.unwrap_or_default(),
+        };
+        for job in created {
+            if retried.insert(tries::identity(&job)) {
+                let warning = template_warning(session, &job).await;
+                report.done(job, "created");
+                warning.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+            }
+        }
+    }
+    for (_, error) in rejected.into_iter().filter(|(identity, _)| !retried.contains(identity)) {
+        report.failures.check(Err::<(), _>(error))?;
+    }
+    Ok(())
+}
+
+/// A live or recorded attempt of the named Job. The server finds the latest from any of them.
+async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> {
+    let live = match tries::all(session, name).await {
+        Ok(all) => all.into_iter().find(|job| uid.is_empty() || job.uid() == uid),
+        Err(error) if error.is_not_found() => None,
+        Err(error) => return Err(error.into()),
+    };
+    if let Some(job) = live {
+        return Ok(job);
+    }
+    let record = match session.client.job_record(&session.namespace, name, uid).await {
+        Err(error) if error.is_unimplemented() && uid.is_empty() => return Err(select::not_found::<Job>(name)),
+        Err(error) if error.is_not_found() && !uid.is_empty() => {
+            return Err(Failure::from(error).and(&format!("`raftsman job history {name} -o wide` lists its UIDs")));
+        }
+        record => record.map_err(history::failure)?,
+    };
+    if job_record::loses_progress(&record) && record.result != job_record::COMPLETE {
+        eprintln!("Warning: the record of Job {name} was cut, so its retry repeats some work that had succeeded");
+    }
+    Ok(record.job.unwrap_or_default())
+}
+
+/// A retry continues its Job, so it keeps that Job's spec when the CronJob has changed since.
+async fn template_warning(session: &Session, job: &Job) -> Option<String> {
+    let owner = job.controller().filter(|owner| owner.kind == "CronJob")?;
+    let cron_job: CronJob = session.client.get(&session.namespace, &owner.name).await.ok()?;
+    if comparable(cron_run::by_hand(&cron_job, String::new())) == comparable(job.clone()) {
+        return None;
+    }
+    let (name, first, cron) = (job.name(), retry::known_as(job), cron_job.name());
+    let start = match cron_run::time_of(&cron_job, first).and(cron_run::scheduled_time(job)).map(time::rfc3339) {
+        Some(at) => format!("raftsman cron backfill {cron} --from {at} --to {at}"),
+        None => format!("raftsman cron run {cron}"),
+    };
+    Some(format!(
+        "job.batch/{name} uses the template of its first attempt, but the template of CronJob {cron} has changed. To use \
+         the new one, run `raftsman job cancel {first}`, then `{start}`"
+    ))
+}
+
+/// The spec without what differs from run to run.
+fn comparable(mut job: Job) -> JobSpec {
+    job.set_defaults();
+    let mut spec = JobSpec { selector: None, suspend: None, depends_on: Vec::new(), ..job.spec.unwrap_or_default() };
+    spec.template.get_or_insert_default().metadata.get_or_insert_default().labels.clear();
+    spec
+}

@@ -1,0 +1,121 @@
+//! Stays with a Job until it has ended, its container turns out to be unable to start, or a signal arrives.
+
+use std::time::Duration;
+
+use api::job_state::JobState;
+use api::meta::Object;
+use exit_code::Failure;
+use proto::batch_v1::Job;
+use proto::core_v1::Pod;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::outcome::{self, Code};
+use super::waiting;
+use crate::connection::{Connection, Session};
+use crate::job::{cancel, logs};
+use crate::workload::delivery::report;
+
+/// What a shell reports for a program that SIGPIPE has killed.
+const BROKEN_PIPE: u8 = 141;
+/// How long the message after a signal may wait for a blocked stderr.
+const FAREWELL_MAX: Duration = Duration::from_secs(1);
+
+pub async fn attach(session: &Session, connection: &Connection, job: &Job, remove: bool) -> Result<(), Failure> {
+    let name = job.name();
+    let flag = connection.namespace_flag().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
+    let detached = format!(
+        "Job {name} was not stopped: follow it with `raftsman job logs -f {name}{flag}`, \
+         wait for its result with `raftsman job watch {name}{flag}`, or stop it with `raftsman job cancel {name}{flag}`"
+    );
+    exit_on_signal(detached.clone()).map_err(Failure::failed)?;
+    let logs = tokio::select! {
+        logs = logs::follow_job(session, job) => logs,
+        obstacle = waiting::explain(session, job) => return give_up(session, job, &obstacle).await,
+    };
+    conclude(session, job, logs, &detached, remove).await
+}
+
+/// Uses a thread of its own, because the main thread can be blocked in a write to stdout.
+fn exit_on_signal(detached: String) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (mut interrupt, mut terminate) = {
+        let _context = runtime.enter();
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
+    };
+    let wait = async move {
+        let (code, what) = tokio::select! {
+            _ = interrupt.recv() => (130, "interrupted"),
+            _ = terminate.recv() => (143, "terminated"),
+        };
+        let farewell = tokio::task::spawn_blocking(move || report("raftsman", &format!("{what}; {detached}")));
+        tokio::time::timeout(FAREWELL_MAX, farewell).await.ok();
+        code
+    };
+    std::thread::Builder::new().spawn(move || std::process::exit(runtime.block_on(wait))).map(drop)
+}
+
+/// The node would retry forever, and run the command at a time when nobody expects it.
+async fn give_up(session: &Session, job: &Job, obstacle: &str) -> Result<(), Failure> {
+    let failure = Code::CannotStart.failure(format!("Job {} cannot start: {obstacle}", job.name()));
+    // Jobs that depend on this one have marked it in the meantime.
+    let current = session.client.get::<Job>(&session.namespace, job.name()).await.ok();
+    let current = current.filter(|current| current.uid() == job.uid());
+    Err(match cancel::cancel(session, current.as_ref().unwrap_or(job)).await.or_else(already_gone) {
+        Ok(()) => failure.and("the Job was deleted"),
+        Err(error) => failure.and(&format!("the Job keeps trying, because it could not be deleted: {error}")),
+    })
+}
+
+/// `logs`: how following the logs has ended.
+async fn conclude(
+    session: &Session,
+    job: &Job,
+    logs: Result<(), Failure>,
+    detached: &str,
+    remove: bool,
+) -> Result<(), Failure> {
+    let name = job.name();
+    let unknown = |error| Failure::from(error).and(detached);
+    let current = match session.client.get::<Job>(&session.namespace, name).await {
+        Ok(current) if current.uid() == job.uid() && JobState::of(&current) != JobState::Terminating => current,
+        Err(error) if !error.is_not_found() => return Err(unknown(error)),
+        _ => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
+    };
+    // The log reader reports a closed stdout with an empty message.
+    let is_pipe_closed = matches!(&logs, Err(Failure::Failed(message)) if message.is_empty());
+    let result = match (JobState::of(&current), logs) {
+        (JobState::Failed, logs) => {
+            let pods = session.client.list::<Pod>(waiting::pods_of(job, "Failed")).await;
+            let pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;
+            let failure = outcome::of_failed(&current, &pods);
+            // Without a Pod there were no logs to lose.
+            if let Some(lost) = logs.err().filter(|_| !pods.is_empty() && !is_pipe_closed) {
+                report("Warning", &format!("not all logs were printed, so Job {name} is kept: {lost}"));
+                return Err(failure);
+            }
+            Err(failure)
+        }
+        (JobState::Complete, Ok(())) => Ok(()),
+        (JobState::Complete, Err(_)) if is_pipe_closed => Err(Failure::Exit(BROKEN_PIPE, String::new())),
+        // The Job is kept in spite of --rm, because its logs may still be readable.
+        (JobState::Complete, Err(lost)) => {
+            return Err(
+                Code::LogsLost.failure(format!("Job {name} succeeded, but not all of its logs were printed: {lost}"))
+            );
+        }
+        _ if is_pipe_closed => return Err(Failure::Exit(BROKEN_PIPE, format!("stdout was closed; {detached}"))),
+        (_, Err(Failure::Failed(lost))) => {
+            return Err(Code::LogsLost.failure(format!("cannot print the logs: {lost}; {detached}")));
+        }
+        (_, logs) => return Err(logs.err().unwrap_or_else(|| Failure::failed("the logs ended early")).and(detached)),
+    };
+    outcome::warn_of_missing_outputs(&current);
+    if remove && let Err(error) = session.delete(job, "Background").await {
+        eprintln!("Warning: Job {name} could not be deleted: {error}");
+    }
+    result
+}
+
+fn already_gone(error: client::Error) -> Result<(), client::Error> {
+    if error.is_not_found() { Ok(()) } else { Err(error) }
+}

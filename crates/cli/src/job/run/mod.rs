@@ -1,0 +1,88 @@
+//! `raftsman job run`: creates a Job from flags, streams its logs and exits with its command's exit code.
+
+mod attach;
+mod outcome;
+mod waiting;
+
+use exit_code::Failure;
+use proto::batch_v1::Job;
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun, Format};
+use crate::workload::template::without_unset;
+use crate::workload::{BareName, WorkloadArgs, slug};
+
+/// Leaves room for the random suffix and an array index in a hostname of 63 bytes.
+const NAME_STEM_MAX: usize = 40;
+
+const AFTER_HELP: &str = "\
+Exits with the command's exit code (128+N after signal N, 137 if out of memory), or with:
+  120  the Job failed for another reason   124  --timeout expired
+  121  logs could not be printed           125  the container could not start
+  122  it was cancelled or deleted         126  the command is not executable
+  123  a dependency failed                 127  the command was not found
+Ctrl-C detaches and leaves the Job running.
+
+Examples:
+  raftsman job run --image busybox -- echo hello
+  raftsman job run --image busybox --array 10 --parallel 2 -- sh -c 'echo $JOB_COMPLETION_INDEX'
+  raftsman job run --image busybox --name load --after extract --detach -- ./load.sh
+  raftsman job run --image busybox --queue nightly --array 4 --gang -- ./train.sh
+  raftsman job run --image busybox --memory 1Gi --dry-run -o yaml -- date";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct RunArgs {
+    /// The Job's name [default: the program's name with a random suffix]
+    #[arg(long, value_parser = crate::name::job)]
+    name: Option<String>,
+    #[command(flatten)]
+    workload: WorkloadArgs,
+    /// Print the Job's name and exit without waiting
+    #[arg(short, long)]
+    detach: bool,
+    /// Delete the Job when it has finished and its logs have been printed
+    #[arg(long, conflicts_with = "detach")]
+    rm: bool,
+    #[command(flatten)]
+    delivery: DeliveryArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub async fn run(args: RunArgs) -> Result<(), Failure> {
+    let RunArgs { workload, connection, delivery, .. } = &args;
+    // kubectl apply does not accept `generateName`, so the name is generated here.
+    let name = args.name.clone().unwrap_or_else(|| api::meta::generate_name(&name_stem(workload), rand::random()));
+    let manifest = json!({
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {"name": name, "labels": workload.template.job_labels()},
+        "spec": workload.job_spec(BareName::Job),
+    });
+    let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
+    if delivery.dry_run != DryRun::None {
+        return draft.dry_run(*delivery, connection).await;
+    }
+    if delivery.output.is_some() && !args.detach {
+        return Err(Failure::Usage("-o needs --detach or --dry-run, because the logs go to stdout".to_owned()));
+    }
+    let session = connection.open()?;
+    let job = draft.create(&session, false).await?;
+    if !args.detach {
+        return attach::attach(&session, connection, &job, args.rm).await;
+    }
+    workload.warn_of_missing_dependencies(&session, BareName::Job).await;
+    delivery::print(&[delivery::to_value(&job)], delivery.output.unwrap_or(Format::Name))
+}
+
+/// `echo-` for `/bin/echo`, or `busybox-` for the default command of `docker.io/busybox:1`.
+fn name_stem(workload: &WorkloadArgs) -> String {
+    let stem = |path: &String| {
+        slug(path.rsplit('/').next().and_then(|file| file.split([':', '@']).next()).unwrap_or(""), NAME_STEM_MAX)
+    };
+    let stem =
+        workload.command.first().into_iter().chain([&workload.template.image]).map(stem).find(|stem| !stem.is_empty());
+    format!("{}-", stem.as_deref().unwrap_or("job"))
+}

@@ -1,0 +1,136 @@
+//! The exit code and the message for a Job that did not succeed.
+
+use api::indexes::{INDEX, Indexes};
+use api::job_state::JobState;
+use api::meta::Object;
+use exit_code::Failure;
+use proto::batch_v1::Job;
+use proto::core_v1::{ContainerState, Pod};
+
+use crate::job::progress::Progress;
+use crate::workload::delivery::warn;
+
+/// The exit codes that are not the command's own. 124 to 127 mean the same as for timeout(1) and `docker run`.
+#[derive(Clone, Copy, Debug)]
+pub enum Code {
+    Other = 120,
+    LogsLost = 121,
+    Deleted = 122,
+    DependencyFailed = 123,
+    Timeout = 124,
+    CannotStart = 125,
+    NotExecutable = 126,
+    NotFound = 127,
+}
+
+impl Code {
+    pub fn failure(self, message: String) -> Failure {
+        Failure::Exit(self as u8, message)
+    }
+}
+
+/// `pods`: the Job's failed Pods. The last attempt decides; in an array, that of the lowest failed index.
+pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
+    let (name, spec, status) =
+        (job.name(), job.spec.clone().unwrap_or_default(), job.status.clone().unwrap_or_default());
+    let condition = JobState::Failed.condition(&status).cloned().unwrap_or_default();
+    match condition.reason.as_str() {
+        "Cancelled" => return Code::Deleted.failure(format!("Job {name} was cancelled")),
+        "DependencyFailed" => {
+            return Code::DependencyFailed.failure(format!("Job {name} failed: {}", condition.message));
+        }
+        "DeadlineExceeded" => {
+            let seconds = spec.active_deadline_seconds.unwrap_or_default();
+            let waited = status.waiting.map(|waiting| format!(" ({}: {})", waiting.reason, waiting.message));
+            let waited = waited.unwrap_or_default();
+            return Code::Timeout.failure(format!("Job {name} timed out after {seconds}s{waited}"));
+        }
+        _ => {}
+    }
+    let failed_indexes = status.failed_indexes.unwrap_or_default();
+    let indexes = Indexes::known(&failed_indexes, spec.completions.unwrap_or(1));
+    let index = indexes.iter().next().map(|index| index.to_string());
+    let attempts: Vec<&Pod> = pods.iter().filter(|pod| pod.annotation(INDEX) == index.as_deref()).collect();
+    let (code, cause) = match attempts.iter().max_by_key(|pod| pod.created_at()) {
+        Some(pod) => of_pod(pod),
+        // With IndexComplete, an index fails without a Pod when it has failed in the dependency.
+        None if !status.dependencies.is_empty() && status.failed == 0 => {
+            (Code::DependencyFailed as u8, "it failed in a dependency".to_owned())
+        }
+        None => {
+            let recorded = status.failures.iter().max_by_key(|failure| api::time::opt(&failure.last_time));
+            let recorded = recorded.map(|failure| format!(": {}", api::why::describe(failure))).unwrap_or_default();
+            (Code::Other as u8, format!("its Pod was deleted or evicted ({}){recorded}", condition.reason))
+        }
+    };
+    let scope = index.map(|index| format!("failed indexes: {failed_indexes}; index {index}: ")).unwrap_or_default();
+    let tries = if attempts.len() > 1 { format!(" ({} attempts)", attempts.len()) } else { String::new() };
+    Failure::Exit(code, format!("Job {name} failed: {scope}{cause}{tries}"))
+}
+
+pub fn warn_of_missing_outputs(job: &Job) {
+    warn(Progress::of(job).warning.as_slice());
+}
+
+/// The state of the Pod's only container.
+pub fn container_state(pod: &Pod) -> Option<&ContainerState> {
+    pod.status.as_ref()?.container_statuses.first()?.state.as_ref()
+}
+
+/// Why a Pod failed. The code is never 0.
+fn of_pod(pod: &Pod) -> (u8, String) {
+    let status = pod.status.clone().unwrap_or_default();
+    let ended = container_state(pod).and_then(|state| state.terminated.as_ref());
+    // The node has rejected or evicted the Pod, so an exit code is not the command's own result.
+    if !status.reason.is_empty() {
+        let code = if status.reason == "StartDeadlineExceeded" { Code::CannotStart } else { Code::Other };
+        return (code as u8, format!("{}: {}", status.reason, status.message));
+    }
+    let Some((ended, code @ 1..)) = ended.and_then(|ended| Some((ended, u8::try_from(ended.exit_code).ok()?))) else {
+        return (Code::Other as u8, format!("Pod {} was stopped before the command finished", pod.name()));
+    };
+    match ended.reason.as_str() {
+        "StartError" => (start_error(&ended.message) as u8, ended.message.clone()),
+        "OOMKilled" => (137, "the command ran out of memory (OOMKilled); raise --memory".to_owned()),
+        "Error" if (129..=192).contains(&code) => {
+            let name = api::why::signal_name(code.into()).map(|name| format!(" ({name})")).unwrap_or_default();
+            (code, format!("the command exited with code {code}, which usually means signal {}{name}", code - 128))
+        }
+        "Error" => (code, format!("the command exited with code {code}")),
+        reason => (Code::Other as u8, format!("{reason}: {}", ended.message)),
+    }
+}
+
+/// The runtime words these errors as runc does.
+fn start_error(message: &str) -> Code {
+    match message.split_once("exec") {
+        Some((_, why)) if why.contains("executable file not found") || why.contains("no such file") => Code::NotFound,
+        Some(_) => Code::NotExecutable,
+        None => Code::CannotStart,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_pod_never_yields_zero() {
+        for (pod_reason, reason, exit_code, expected) in [
+            ("", "Error", 3, 3),
+            ("", "OOMKilled", 1, 137),
+            ("", "Completed", 0, 120),
+            ("", "Error", 256, 120),
+            ("", "NodeShutdown", 143, 120),
+            ("", "StartError", 128, 125),
+            ("Evicted", "Error", 137, 120),
+        ] {
+            let container = json!({"state": {"terminated": {"reason": reason, "exitCode": exit_code}}});
+            let pod = json!({"status": {"reason": pod_reason, "containerStatuses": [container]}});
+            let pod = proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value;
+            assert_eq!(of_pod(&pod).0, expected, "{pod_reason} {reason} {exit_code}");
+        }
+    }
+}

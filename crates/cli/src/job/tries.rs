@@ -1,0 +1,91 @@
+//! A Job and its retries. Commands take the name of the first try to mean the latest, as dependencies do.
+
+use std::collections::{HashMap, HashSet};
+
+use api::job_state::JobState;
+use api::meta::Object;
+use api::retry;
+use client::ListOptions;
+use exit_code::Failure;
+use proto::batch_v1::Job;
+
+use crate::connection::Session;
+use crate::failures::Failures;
+use crate::select::Target;
+
+/// The Job of this name and its retries, the latest last. For the name of a retry, only that one.
+///
+/// # Errors
+/// NotFound if there is none.
+pub async fn all(session: &Session, name: &str) -> Result<Vec<Job>, client::Error> {
+    let first = session.client.get::<Job>(&session.namespace, name).await;
+    let first = match first {
+        Ok(job) if retry::known_as(&job) != name => return Ok(vec![job]),
+        Err(error) if !error.is_not_found() => return Err(error),
+        first => first,
+    };
+    // Retries from before the first try belong to an earlier Job of that name.
+    let created = first.as_ref().ok().and_then(Object::created_at);
+    let mut retries = retries(session, name).await?;
+    retries.retain(|job| job.created_at() >= created);
+    retries.sort_by_key(retry::order);
+    match first {
+        Err(not_found) if retries.is_empty() => Err(not_found),
+        first => Ok(first.into_iter().chain(retries).collect()),
+    }
+}
+
+/// The Job that this name means. Says so on stderr if that is a retry.
+pub async fn latest(session: &Session, name: &str) -> Result<Job, client::Error> {
+    let job = all(session, name).await?.pop().expect("there is at least one try");
+    if job.name() != name {
+        eprintln!("raftsman: using {}, the latest retry of Job {name}", job.name());
+    }
+    Ok(job)
+}
+
+/// The Job that a target means. A selector means exactly the Jobs that it matches.
+pub async fn latest_of(target: &Target<Job>) -> Result<Job, client::Error> {
+    match &target.listed {
+        Some(job) => Ok(job.clone()),
+        None => latest(&target.session, &target.name).await,
+    }
+}
+
+/// The Jobs that the targets mean, each once.
+pub async fn latest_of_each(mut targets: Vec<Target<Job>>, failures: &mut Failures) -> Result<Vec<Job>, Failure> {
+    drop_superseded(&mut targets);
+    let (mut jobs, mut seen) = (Vec::new(), HashSet::new());
+    for target in &targets {
+        jobs.extend(failures.check(latest_of(target).await)?.filter(|job| seen.insert(job.uid().to_owned())));
+    }
+    Ok(jobs)
+}
+
+/// Removes the listed Jobs that have finished and whose retry is listed too.
+pub fn drop_superseded(targets: &mut Vec<Target<Job>>) {
+    let mut latest = HashMap::new();
+    for job in targets.iter().filter_map(|target| target.listed.as_ref()) {
+        let order = latest.entry(identity(job)).or_insert(retry::order(job));
+        *order = retry::order(job).max(*order);
+    }
+    let is_superseded = |job: &Job| JobState::of(job).is_finished() && retry::order(job) < latest[&identity(job)];
+    targets.retain(|target| !target.listed.as_ref().is_some_and(is_superseded));
+}
+
+/// What a Job and its retries share: the namespace and the name of the first try.
+pub fn identity(job: &Job) -> (String, String) {
+    (job.namespace().to_owned(), retry::known_as(job).to_owned())
+}
+
+async fn retries(session: &Session, name: &str) -> Result<Vec<Job>, client::Error> {
+    let all = ListOptions::namespace(&session.namespace);
+    let selected = ListOptions { field_selector: format!("status.retryOf={name}"), ..all.clone() };
+    let mut jobs = match session.client.list::<Job>(selected).await {
+        // Release 0.1 cannot select by this field.
+        Err(error) if error.reason() == "BadRequest" => session.client.list::<Job>(all).await?.items,
+        listed => listed?.items,
+    };
+    jobs.retain(|job| job.name() != name && retry::known_as(job) == name);
+    Ok(jobs)
+}

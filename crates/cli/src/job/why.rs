@@ -1,0 +1,219 @@
+//! `raftsman job why`: what a Job waits for or why it failed, and what to do next.
+
+use api::job_state::JobState;
+use api::meta::Object;
+use api::text::printable;
+use api::why::{explanation, queue_text};
+use api::{retry, time};
+use chrono::Utc;
+use exit_code::Failure;
+use proto::batch_v1::{CronJob, Job, JobUsage};
+use proto::raftsman_v1::{FailureGroup, HistoryListRequest, JobExplanation, QueueEntry, QueuePlace};
+
+use super::tries;
+use crate::connection::{Connection, Session};
+use crate::print::{self, Format};
+
+const AFTER_HELP: &str = "\
+Also explains a Job that has been deleted, from its record. Log lines are shown only if you may read logs. For a Job in \
+a queue, it shows the position, what is ahead, and an expected start if deadlines or earlier runs allow one. Exits with 0 \
+if the Job could be explained, whatever its state.
+
+Examples:
+  raftsman job why report
+  raftsman job why report -o json | jq -r .nextStep";
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum WhyFormat {
+    Json,
+    Yaml,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct WhyArgs {
+    /// The Job's name, as NAME or job/NAME
+    #[arg(value_parser = crate::name::job)]
+    name: String,
+    /// Select one of the Jobs that have had this name [default: the existing Job, else the latest deleted one]
+    #[arg(long)]
+    uid: Option<String>,
+    /// Print the explanation in this format instead of as text
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    output: Option<WhyFormat>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub async fn run(args: WhyArgs) -> Result<(), Failure> {
+    if args.uid.as_deref() == Some("") {
+        return Err(Failure::Usage("--uid is empty; give a UID from `raftsman job history`, or omit it".to_owned()));
+    }
+    let (session, uid) = (args.connection.open()?, args.uid.unwrap_or_default());
+    let mut explained = match session.client.explain_job(&session.namespace, &args.name, &uid).await {
+        Err(error) if error.is_unimplemented() => from_job_alone(&session, &args.name, &uid).await?,
+        Err(error) if error.is_not_found() => return Err(not_found(&session, &args.name, &uid, error).await),
+        explained => explained?,
+    };
+    let retry = later_retry(&session, &explained).await;
+    if let Some(retry) = &retry {
+        let name = retry.name();
+        explained.next_step = match JobState::of(retry) {
+            JobState::Complete => format!("None: its retry {name} has succeeded."),
+            _ => format!("See its retry: `raftsman job why {name} -n {}`.", session.namespace),
+        };
+    }
+    match args.output {
+        Some(WhyFormat::Json) => print::value(&explanation::to_json(&explained), Format::Json),
+        Some(WhyFormat::Yaml) => print::value(&explanation::to_json(&explained), Format::Yaml),
+        None => {
+            print!("{}", text(&explained, retry.as_ref()));
+            Ok(())
+        }
+    }
+}
+
+/// For a server that has no ExplainService.
+async fn from_job_alone(session: &Session, name: &str, uid: &str) -> Result<JobExplanation, Failure> {
+    let job: Job = session.client.get(&session.namespace, name).await?;
+    if !uid.is_empty() && uid != job.uid() {
+        return Err(Failure::Failed(format!("Job {name} has another UID, and this server keeps no deleted Jobs")));
+    }
+    let log_notice = format!(
+        "this server is too old to report on Pods and logs; see `kubectl describe pods -l job-name={name} -n {}`",
+        session.namespace
+    );
+    Ok(JobExplanation { log_notice, ..explanation::of(&job, Utc::now(), explanation::evidence(&job)) })
+}
+
+async fn not_found(session: &Session, name: &str, uid: &str, error: client::Error) -> Failure {
+    let (failure, namespace) = (Failure::from(error), &session.namespace);
+    if !uid.is_empty() {
+        let lists = format!("`raftsman job history {name} -n {namespace} -o wide` lists the UIDs of finished ones");
+        failure.and(&format!("no Job of that name has the UID {uid}; {lists}"))
+    } else if session.client.get::<CronJob>(namespace, name).await.is_ok() {
+        failure.and(&format!("that is a CronJob; `raftsman job history --cron {name} -n {namespace}` lists its runs"))
+    } else {
+        failure
+    }
+}
+
+/// The latest retry, live or recorded, from before the Job's name was reused. This is only a hint, so errors are ignored.
+async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Job> {
+    if explained.condition_reason.is_empty() {
+        return None;
+    }
+    let JobExplanation { namespace, name, uid, .. } = explained;
+    let request = HistoryListRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
+    let records = session.client.job_history(request).await.unwrap_or_default().records;
+    let live = tries::all(session, name).await.unwrap_or_default();
+    let all = records.into_iter().filter_map(|record| record.job).chain(live);
+    let (namesakes, retries): (Vec<Job>, Vec<Job>) = all.partition(|job| job.name() == name);
+    let created = namesakes.iter().find(|job| job.uid() == uid)?.created_at();
+    let reused = namesakes.iter().map(|job| job.created_at()).filter(|at| *at > created).min();
+    let follows = |job: &Job| job.created_at() >= created && reused.is_none_or(|reused| job.created_at() < reused);
+    retries.into_iter().filter(follows).max_by_key(retry::order)
+}
+
+fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
+    let JobExplanation { namespace, name, state, condition_reason, .. } = explained;
+    let deleted = if explained.deleted { format!(" (deleted; UID {})", explained.uid) } else { String::new() };
+    let has_detail = !condition_reason.is_empty() && condition_reason != state;
+    let state = if has_detail { format!("{state} ({condition_reason})") } else { state.clone() };
+    let retry = retry.map(|job| format!("{} ({})", job.name(), api::why::state(job, Utc::now()).word()));
+    let fields = [
+        ("Job:", format!("{namespace}/{name}{deleted}")),
+        ("State:", state),
+        ("Reason:", explained.reason.clone()),
+        ("Why:", explained.message.clone()),
+        ("Next step:", explained.next_step.clone()),
+        ("Retried:", retry.unwrap_or_default()),
+        ("Used:", explained.usage.map(usage).unwrap_or_default()),
+        ("Note:", explained.log_notice.clone()),
+    ];
+    let fields = fields.iter().filter(|(_, value)| !value.is_empty());
+    let mut lines: Vec<String> = fields.map(|(label, value)| format!("{label:11}{value}")).collect();
+    lines.extend(explained.queue.iter().flat_map(|place| queue_lines(place, namespace)));
+    if !explained.failures.is_empty() {
+        lines.extend([String::new(), "Failed Pods:".to_owned()]);
+    }
+    for group in &explained.failures {
+        lines.extend(group_lines(group, &explained.next_step));
+    }
+    lines.iter().map(|line| format!("{}\n", printable(line).trim_end())).collect()
+}
+
+fn queue_lines(place: &QueuePlace, namespace: &str) -> Vec<String> {
+    let QueuePlace { local_queue, cluster_queue, position, waiting, .. } = place;
+    let is_distinct = !cluster_queue.is_empty() && cluster_queue != local_queue;
+    let behind = if is_distinct { format!(" (ClusterQueue {cluster_queue})") } else { String::new() };
+    let mut lines = vec![format!("{:11}{local_queue}{behind}", "Queue:")];
+    if *position == 0 {
+        return lines;
+    }
+    let start = place.expected_start.as_ref().map(|start| queue_text::estimate(start, Utc::now()));
+    let start = start.unwrap_or_else(|| format!("unknown: {}", place.no_estimate));
+    lines.push(format!("{:11}{position} of {waiting}, with {} ahead", "Position:", position - 1));
+    for (index, shortage) in place.shortages.iter().enumerate() {
+        lines.push(format!("{:11}{}", if index == 0 { "Missing:" } else { "" }, queue_text::shortage(shortage)));
+    }
+    lines.push(format!("{:11}expected start {start}", "Estimate:"));
+    lines.extend(entry_lines("Ahead in the queue", &place.ahead, position - 1, namespace));
+    lines.extend(entry_lines("Holding the quota", &place.holders, place.admitted, namespace));
+    lines
+}
+
+/// `total` includes the entries that the server has left out, or that the user may not see.
+fn entry_lines(title: &str, entries: &[QueueEntry], total: i32, namespace: &str) -> Vec<String> {
+    if total == 0 {
+        return Vec::new();
+    }
+    let mut lines = vec![String::new(), format!("{title} ({total}):")];
+    for entry in entries {
+        let position = if entry.position > 0 { format!("{}. ", entry.position) } else { String::new() };
+        let place = if entry.namespace == namespace { String::new() } else { format!("{}/", entry.namespace) };
+        let when = |verb, estimate| format!("{verb} {}", queue_text::when(estimate, Utc::now()));
+        let facts = [
+            Some(format!("{} Pod{}", entry.pods, if entry.pods == 1 { "" } else { "s" })),
+            (!entry.requests.is_empty()).then(|| queue_text::amounts(&entry.requests)),
+            (entry.priority != 0).then(|| format!("priority {}", entry.priority)),
+            entry.expected_start.as_ref().map(|start| when("starts", start)),
+            entry.expected_end.as_ref().map(|end| when("ends", end)),
+        ];
+        let facts: Vec<String> = facts.into_iter().flatten().collect();
+        lines.push(format!("  {position}{} {place}{}: {}", entry.kind, entry.name, facts.join(", ")));
+    }
+    match usize::try_from(total).unwrap_or(0).saturating_sub(entries.len()) {
+        0 => {}
+        more if entries.is_empty() => lines.push(format!("  {more} that you may not see")),
+        more => lines.push(format!("  and {more} more")),
+    }
+    lines
+}
+
+/// `overall`: the next step for the whole Job, which is not repeated.
+fn group_lines(group: &FailureGroup, overall: &str) -> Vec<String> {
+    let failure = group.failure.clone().unwrap_or_default();
+    let ignored = if failure.ignored { " (ignored by the podFailurePolicy)" } else { "" };
+    let part = |label: &str, value: &str| if value.is_empty() { String::new() } else { format!("{label}{value}") };
+    let at = time::opt(&failure.last_time).map(time::rfc3339).unwrap_or_default();
+    let place = [part(", container ", &failure.container), part(", on node ", &failure.last_node), part(", at ", &at)];
+    let mut lines = vec![
+        format!("  {}{ignored}", group.summary),
+        format!("    Latest: Pod {}{}", failure.last_pod, place.concat()),
+    ];
+    if !overall.contains(&group.next_step) && failure.reason != api::why::reason::DEADLINE_EXCEEDED {
+        lines.push(format!("    Next step: {}", group.next_step));
+    }
+    if !group.log_lines.is_empty() {
+        lines.push(format!("    Last log lines of {}:", group.log_pod));
+        lines.extend(group.log_lines.iter().map(|line| format!("    | {line}")));
+    }
+    lines
+}
+
+fn usage(usage: JobUsage) -> String {
+    let (mebibytes, seconds) =
+        (usage.peak_memory_bytes as f64 / f64::from(1 << 20), usage.cpu_milliseconds as f64 / 1e3);
+    format!("{seconds:.2}s of CPU time, {mebibytes:.1} MiB of RAM at the peak (without the page cache)")
+}

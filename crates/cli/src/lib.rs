@@ -1,0 +1,48 @@
+//! The client commands, one file for each verb, and what they share.
+//!
+//! This crate links no server code, so that it rebuilds quickly. A command that needs some belongs in `admin`.
+
+pub mod completion;
+pub mod connection;
+mod cron;
+pub mod dispatch;
+pub mod encryption;
+mod failures;
+pub mod generate;
+mod job;
+mod join_token;
+mod listing;
+mod name;
+mod node;
+mod order;
+pub mod print;
+mod queue;
+mod recovery_key;
+mod report;
+mod restored;
+mod select;
+mod storage_class;
+pub mod token;
+mod ui;
+mod user;
+mod version;
+mod webhook;
+mod workload;
+
+pub use job::progress::Progress;
+pub use recovery_key::AdminConnection;
+pub use ui::{HELP as UI_HELP, UiArgs};
+
+export_commands!(
+    cron::CronCommand,
+    encryption::EncryptionCommand,
+    job::JobCommand,
+    join_token::JoinTokenCommand,
+    node::NodeCommand,
+    queue::QueueCommand,
+    recovery_key::RecoveryKeyCommand,
+    storage_class::StorageClassCommand,
+    user::UserCommand,
+    version::VersionArgs,
+    webhook::WebhookCommand,
+);

@@ -1,0 +1,59 @@
+//! `raftsman node list`
+
+use api::duration;
+use api::time;
+use chrono::Utc;
+use exit_code::Failure;
+use proto::core_v1::Node;
+
+use crate::failures::Failures;
+use crate::listing::ListArgs;
+use crate::print::Table;
+
+pub async fn run(args: ListArgs<Node>) -> Result<(), Failure> {
+    let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
+    let nodes = args.filter.find(&session, &mut failures).await?;
+    args.print(nodes, failures, table)
+}
+
+fn name(node: &Node) -> &str {
+    node.metadata.as_ref().map_or("", |meta| meta.name.as_str())
+}
+
+/// As kubectl shows it, followed by the pressure conditions that hold: they keep Pods away from a Ready node.
+fn status_of(node: &Node) -> String {
+    let conditions = node.status.iter().flat_map(|status| &status.conditions);
+    let pressures = conditions.filter(|condition| condition.r#type.ends_with("Pressure") && condition.status == "True");
+    pressures.fold(api::node_readiness(node), |text, condition| format!("{text},{}", condition.r#type))
+}
+
+fn table(nodes: &[Node], wide: bool) -> Table {
+    let now = Utc::now();
+    let mut header = vec!["NAME", "STATUS", "AGE", "CPU", "MEMORY", "PODS"];
+    if wide {
+        header.extend(["VERSION", "OS-IMAGE", "RUNTIME"]);
+    }
+    let mut table = Table::new(&header);
+    for node in nodes {
+        let status = node.status.clone().unwrap_or_default();
+        let created = node.metadata.as_ref().and_then(|meta| time::opt(&meta.creation_timestamp));
+        let amount = |resource: &str| {
+            let quantity = status.allocatable.get(resource);
+            quantity.map_or_else(String::new, |quantity| quantity.string.clone())
+        };
+        let mut row = vec![
+            name(node).to_owned(),
+            status_of(node),
+            created.map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
+            amount("cpu"),
+            amount("memory"),
+            amount("pods"),
+        ];
+        if wide {
+            let info = status.node_info.unwrap_or_default();
+            row.extend([info.kubelet_version, info.os_image, info.container_runtime_version]);
+        }
+        table.row(row);
+    }
+    table
+}

@@ -1,0 +1,166 @@
+//! Plain HTTP requests to the cluster's API servers, with failover.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use api::browser::{BUILD_HEADER, CODE_PATH};
+use axum::body::Body;
+use bytes::Bytes;
+use client::servers::Server;
+use client::{Client, Config};
+use exit_code::Failure;
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use serde::Deserialize;
+use tonic::codegen::Service;
+
+const CODE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bytes of the response with a code.
+const CODE_RESPONSE_MAX: usize = 64 << 10;
+
+/// Why no server has responded.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot reach {server}: {cause}")]
+    Unreachable { server: Arc<str>, cause: String },
+    #[error("{0} has no web console; upgrade the servers")]
+    Outdated(Arc<str>),
+    #[error(transparent)]
+    Config(#[from] client::Error),
+}
+
+/// The API servers of a kubeconfig, and those that they tell of.
+pub struct Upstream {
+    /// Has the user's credentials. It follows the list of servers and changes of the kubeconfig, and requests codes.
+    client: Client,
+    server_name: Option<String>,
+    anonymous: Mutex<Anonymous>,
+}
+
+/// Connections without any credential.
+#[derive(Default)]
+struct Anonymous {
+    /// The CA that they trust.
+    authority: Vec<u8>,
+    servers: HashMap<Arc<str>, Server>,
+}
+
+/// A code, or the `Status` of an error.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CodeResponse {
+    /// A string, or the number of an HTTP status.
+    code: serde_json::Value,
+    message: String,
+}
+
+impl Upstream {
+    /// `server_name` is the kubeconfig's `tls-server-name`.
+    pub fn new(client: Client, server_name: Option<String>) -> Upstream {
+        Upstream { client, server_name, anonymous: Mutex::default() }
+    }
+
+    /// A one-time sign-in code for the kubeconfig's user; `None` if the cluster has no authentication.
+    pub async fn code(&self) -> Result<Option<String>, Failure> {
+        let timed_out = |_| Failure::Unreachable("the request for a sign-in code timed out".to_owned());
+        tokio::time::timeout(CODE_TIMEOUT, self.request_code()).await.map_err(timed_out)?
+    }
+
+    async fn request_code(&self) -> Result<Option<String>, Failure> {
+        // This finds a running server, learns of the others, and explains a bad credential as every command does.
+        match self.client.servers().await {
+            Err(error) if !error.is_unimplemented() => return Err(error.into()),
+            _ => {}
+        }
+        let request = Request::post(CODE_PATH).body(()).expect("the path is valid").into_parts().0;
+        let response = self.send(&request, Bytes::new(), true, |server| Ok(server.clone())).await;
+        let (head, body) = response.map_err(Failure::failed)?.into_parts();
+        let body = axum::body::to_bytes(body, CODE_RESPONSE_MAX).await.map_err(Failure::failed)?;
+        let CodeResponse { code, message } = serde_json::from_slice(&body).unwrap_or_default();
+        match head.status.as_u16() {
+            200 | 201 => Ok(code.as_str().map(str::to_owned)),
+            401 | 403 => Err(Failure::Denied(message)),
+            status => Err(Failure::Failed(format!("cannot get a sign-in code (HTTP {status}): {message}"))),
+        }
+    }
+
+    /// Sends a browser's request without the kubeconfig's credentials.
+    pub(super) async fn forward(&self, request: &Parts, body: Bytes) -> Result<Response<Body>, Error> {
+        let is_read = matches!(request.method, Method::GET | Method::HEAD);
+        self.send(request, body, is_read, |server| self.anonymous(&server.url)).await
+    }
+
+    /// Tries the servers in turn. A request that is not `repeatable` goes to another one only if it cannot have had an effect.
+    async fn send(
+        &self,
+        request: &Parts,
+        body: Bytes,
+        repeatable: bool,
+        connection: impl Fn(&Server) -> Result<Server, client::Error>,
+    ) -> Result<Response<Body>, Error> {
+        // A single server gets a second try, because it closes idle connections.
+        let mut tries = self.client.each_server().len().max(2);
+        let mut unavailable = None;
+        loop {
+            let server = self.client.server();
+            let (error, may_repeat) = match exchange(connection(&server)?, request, body.clone()).await {
+                Ok(response) if is_outdated(&response) => (Error::Outdated(server.url.clone()), true),
+                Ok(response) if matches!(response.status().as_u16(), 503 | 504) => {
+                    let cause = response.status().to_string();
+                    unavailable = Some(response);
+                    (Error::Unreachable { server: server.url.clone(), cause }, repeatable)
+                }
+                Ok(response) => return Ok(response),
+                Err(error) => {
+                    let causes = || std::iter::successors(Some(&*error as &dyn std::error::Error), |it| (*it).source());
+                    let cause = causes().last().map(ToString::to_string).unwrap_or_default();
+                    let is_unsent = causes().any(|cause| cause.is::<tonic::ConnectError>());
+                    (Error::Unreachable { server: server.url.clone(), cause }, repeatable || is_unsent)
+                }
+            };
+            self.client.move_on(&server);
+            tries -= 1;
+            if tries == 0 || !may_repeat {
+                // A server's own explanation says more than that another one is down.
+                return unavailable.ok_or(error);
+            }
+        }
+    }
+
+    fn anonymous(&self, url: &Arc<str>) -> Result<Server, client::Error> {
+        let authority = self.client.authority();
+        let mut anonymous = self.anonymous.lock().unwrap_or_else(PoisonError::into_inner);
+        if anonymous.authority != authority {
+            *anonymous = Anonymous { authority: authority.clone(), servers: HashMap::new() };
+        }
+        if let Some(server) = anonymous.servers.get(url) {
+            return Ok(server.clone());
+        }
+        let (servers, server_name) = (vec![url.to_string()], self.server_name.clone());
+        let server =
+            Client::connect(&Config { servers, ca: Some(authority), server_name, ..Config::default() })?.server();
+        anonymous.servers.insert(url.clone(), server.clone());
+        Ok(server)
+    }
+}
+
+async fn exchange(server: Server, head: &Parts, body: Bytes) -> Result<Response<Body>, axum::BoxError> {
+    let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+    let request = Request::builder().method(head.method.clone()).uri(path).version(Version::HTTP_2);
+    let mut request = request.body(tonic::body::Body::new(Body::from(body)))?;
+    *request.headers_mut() = head.headers.clone();
+    if let Some(token) = &server.authorization {
+        request.headers_mut().insert(http::header::AUTHORIZATION, HeaderValue::from_bytes(token.as_bytes())?);
+    }
+    let mut line = server.line;
+    std::future::poll_fn(|context| line.poll_ready(context)).await?;
+    Ok(line.call(request).await?.map(Body::new))
+}
+
+/// During a rolling upgrade, a server without a console rejects what the others accept.
+fn is_outdated(response: &Response<Body>) -> bool {
+    let is_rejected =
+        matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
+    is_rejected && !response.headers().contains_key(BUILD_HEADER)
+}

@@ -1,0 +1,149 @@
+//! Writing credentials so that a crash leaves either the whole file or none.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+
+use nix::fcntl::OFlag;
+use nix::unistd::geteuid;
+
+use super::error::Error;
+
+/// Bytes of a key file.
+const KEY_MAX: u64 = 8 << 10;
+
+/// Who may read a new file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// Mode 0644: certificates.
+    Public,
+    /// Mode 0600: keys, tokens and what contains them. An existing file loses the permissions of "others".
+    Owner,
+    /// Mode 0600, but an existing file may stay world-readable: the hashes of tokens.
+    Hashes,
+}
+
+/// Replaces `path` atomically. An existing file keeps its owner and mode, and a new one gets the owner of its directory, so
+/// that a server that runs as its own user can still read what root has written.
+pub fn write(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
+    let failed = |verb| move |source| Error::File { verb, path: path.display().to_string(), source };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let draft = path.with_file_name(format!(".{name}.new"));
+    // A draft of an earlier crash may have another mode: it goes first.
+    let _gone = fs::remove_file(&draft);
+    let mode = match access {
+        Access::Public if !path.exists() => 0o644,
+        _ => 0o600,
+    };
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft).map_err(failed("write"))?;
+    let owned = match fs::metadata(path) {
+        Ok(old) => {
+            let mode = if access == Access::Owner { old.mode() & !0o007 } else { old.mode() };
+            set_owner(&file, &old).and_then(|()| file.set_permissions(fs::Permissions::from_mode(mode)))
+        }
+        Err(_) => inherit_owner(&file, path),
+    };
+    let written = owned.map_err(failed("preserve the owner and mode of")).and_then(|()| {
+        let replaced = file.write_all(contents.as_bytes()).and_then(|()| file.sync_all());
+        replaced.and_then(|()| fs::rename(&draft, path)).map_err(failed("write"))
+    });
+    if written.is_err() {
+        let _gone = fs::remove_file(&draft);
+    }
+    written?;
+    // Otherwise a loss of power could bring a revoked token back.
+    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(failed("write"))
+}
+
+/// As [`write`], unless the file already has these contents.
+pub fn update(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
+    if fs::read(path).is_ok_and(|old| old == contents.as_bytes()) {
+        return Ok(());
+    }
+    write(path, contents, access)
+}
+
+/// Whether [`write`] can replace the existing file `path`. It cannot replace one that is mounted into a container.
+pub fn is_replaceable(path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else { return false };
+    let (Ok(file), Ok(directory)) = (fs::metadata(&path), fs::metadata(parent(&path))) else { return false };
+    let mounts = procfs::process::Process::myself().and_then(|process| process.mountinfo());
+    let is_mounted =
+        mounts.map_or(file.dev() != directory.dev(), |mounts| mounts.iter().any(|mount| mount.mount_point == path));
+    !is_mounted && is_writable(parent(&path)) && (geteuid().is_root() || file.uid() == geteuid().as_raw())
+}
+
+/// Whether this process can create files in `directory`.
+pub fn is_writable(directory: &Path) -> bool {
+    nix::unistd::access(directory, nix::unistd::AccessFlags::W_OK).is_ok()
+}
+
+/// Removes a file if it exists.
+pub fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(Error::File { verb: "remove", path: path.display().to_string(), source })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Creates a private directory within a PKI directory, with the owner of its parent.
+pub fn make_directory(path: &Path) -> Result<(), Error> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    make_private_folder(path)?;
+    // The parent's owner could have replaced it with a link by now.
+    let opened = File::options().read(true).custom_flags((OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits()).open(path);
+    let owned = opened.and_then(|directory| inherit_owner(&directory, path));
+    owned.map_err(|source| Error::File { verb: "create", path: path.display().to_string(), source })
+}
+
+/// Gives `file`, which is new at `path`, the owner of its directory. Only root can.
+fn inherit_owner(file: &File, path: &Path) -> io::Result<()> {
+    match geteuid().is_root() {
+        true => set_owner(file, &fs::metadata(parent(path))?),
+        false => Ok(()),
+    }
+}
+
+fn set_owner(file: &File, like: &fs::Metadata) -> io::Result<()> {
+    let own = file.metadata()?;
+    match (own.uid(), own.gid()) == (like.uid(), like.gid()) {
+        true => Ok(()),
+        false => fchown(file, Some(like.uid()), Some(like.gid())),
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Reads a text file; an absent one is told with what makes it.
+pub fn read(path: &Path) -> Result<String, Error> {
+    fs::read_to_string(path).map_err(|source| match source.kind() {
+        io::ErrorKind::NotFound => Error::Missing { path: path.display().to_string() },
+        _ => Error::File { verb: "read", path: path.display().to_string(), source },
+    })
+}
+
+/// Reads a private key that a user has named.
+pub fn read_key(path: &Path) -> Result<String, Error> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(KEY_MAX + 1).read_to_end(&mut bytes));
+    read.map_err(|source| Error::File { verb: "read", path: path.display().to_string(), source })?;
+    let text =
+        String::from_utf8(bytes).ok().filter(|text| text.len() as u64 <= KEY_MAX && text.contains("PRIVATE KEY"));
+    text.ok_or_else(|| Error::Certificate { path: path.display().to_string(), source: pki::Error::Key })
+}
+
+/// Makes a folder, with its parents, that only its owner enters.
+pub fn make_private_folder(path: &Path) -> Result<(), Error> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|source| Error::File {
+        verb: "create",
+        path: path.display().to_string(),
+        source,
+    })
+}

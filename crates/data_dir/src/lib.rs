@@ -1,0 +1,34 @@
+//! The files in a data directory that both the daemons and the commands use: certificates, keys, kubeconfigs, tokens and
+//! the join state.
+//!
+//! ```text
+//!   API authority (ca.crt, ca.key)              store authority (store-ca.crt)
+//!    |- api        server on 6443                |- store         server on 2379
+//!    |- admin      CN=admin, O=system:masters    |- peer          server and client on 2380
+//!    |- control plane  O=system:control-plane    `- store-client  the API server's way to 2379
+//!    `- nodes      CN=system:node:NAME
+//! ```
+//!
+//! Two authorities, because whoever reaches 2379 reaches every object without any authorization:
+//! nothing that a user or a node holds is signed by the store's authority.
+
+pub mod cluster;
+pub mod credentials;
+pub mod duration;
+mod error;
+pub mod files;
+pub mod groups;
+pub mod inventory;
+pub mod join_token;
+pub mod kubeconfig;
+mod location;
+pub mod managed;
+pub mod member;
+pub mod recovery_key;
+pub mod renew;
+mod sec1;
+pub mod server_record;
+pub mod token;
+
+pub use error::Error;
+pub use location::default_data_dir;

@@ -1,0 +1,224 @@
+//! The command line: nouns with verbs for client commands, and one word for each daemon.
+
+use std::ffi::OsString;
+
+use clap::{CommandFactory, Parser, Subcommand};
+use cli::connection::Connection;
+use exit_code::Failure;
+use server::Config;
+use server::needs::Needs;
+
+use crate::{daemon, embedded, shutdown};
+
+const GETTING_STARTED: &str = "\
+Examples:
+  # Check this machine, then start a local cluster
+  raftsman doctor
+  raftsman dev
+
+  # In another terminal, run a first Job
+  raftsman job run --image busybox -- echo hello
+
+Run `raftsman COMMAND --help` for the options and examples of a command.";
+
+/// Run Kubernetes Jobs and CronJobs without Kubernetes
+#[derive(Debug, Parser)]
+#[command(name = "raftsman", version, max_term_width = 100, after_help = GETTING_STARTED)]
+pub struct Cli {
+    #[command(subcommand)]
+    pub command: Command,
+    /// What a daemon logs about its configuration file.
+    #[arg(skip)]
+    pub warnings: Vec<String>,
+}
+
+// The order is that of `--help`: first steps, daily use, running a cluster, single components, the rest.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Start a complete local cluster: control plane and node in one process
+    #[command(after_help = "Examples:\n  raftsman dev\n  raftsman dev --data-dir ./cluster --image-root '*=/'")]
+    Dev(Box<server::DevArgs>),
+    /// Run, inspect and manage Jobs
+    #[command(subcommand, visible_alias = "jobs")]
+    Job(cli::JobCommand),
+    /// Manage CronJobs and preview their schedules
+    #[command(subcommand, visible_aliases = ["cronjob", "cronjobs", "cj"])]
+    Cron(cli::CronCommand),
+    /// Limit how many Jobs run at once, and share the cluster between teams
+    #[command(subcommand, visible_alias = "queues")]
+    Queue(cli::QueueCommand),
+    /// Open the web console in a browser, signed in
+    #[command(after_help = cli::UI_HELP)]
+    Ui(cli::UiArgs),
+    /// Check that this machine can run Raftsman, and explain how to fix problems
+    Doctor(Box<admin::DoctorArgs>),
+    /// List, cordon and drain nodes
+    #[command(subcommand, visible_alias = "nodes")]
+    Node(admin::NodeCommand),
+    /// List, pull, import and remove container images on this node
+    #[command(subcommand, alias = "images")]
+    Image(admin::ImageCommand),
+
+    /// Run a control plane server: store, API server, controllers and scheduler
+    #[command(
+        after_help = "Examples:\n  raftsman server --init\n  raftsman server --join https://10.0.0.1:6443 --token TOKEN\n  raftsman server --config /etc/raftsman/server.toml"
+    )]
+    Server(Box<server::ServerArgs>),
+    /// Run a node agent, which runs the Pods scheduled to this machine
+    #[command(
+        after_help = "Examples:\n  raftsman agent --join https://10.0.0.1:6443 --token TOKEN\n  raftsman agent --config /etc/raftsman/agent.toml"
+    )]
+    Agent(Box<server::AgentArgs>),
+    /// Show the health of members, nodes, certificates and backups
+    #[command(after_help = admin::STATUS_HELP)]
+    Status(admin::StatusArgs),
+    /// Give people access to the cluster, and revoke it
+    #[command(subcommand, visible_alias = "users")]
+    User(cli::UserCommand),
+    /// Send alerts about Jobs and CronJobs to Slack or any URL
+    #[command(subcommand, alias = "webhooks")]
+    Webhook(cli::WebhookCommand),
+    /// Map storage class names to local or shared directories
+    #[command(subcommand, alias = "storageclass")]
+    StorageClass(cli::StorageClassCommand),
+    /// Create, list and revoke the tokens with which machines join
+    #[command(subcommand, alias = "join-tokens")]
+    JoinToken(cli::JoinTokenCommand),
+    /// List and renew certificates, and rotate the CAs
+    #[command(subcommand, alias = "certificates")]
+    Certificate(admin::CertificateCommand),
+    /// Encrypt Secrets at rest, and rotate their key
+    #[command(subcommand)]
+    Encryption(cli::EncryptionCommand),
+    /// Export the key that a restore needs, and confirm your copy
+    #[command(subcommand)]
+    RecoveryKey(cli::RecoveryKeyCommand),
+    /// Create a cluster's certificates and kubeconfigs offline, or make such a cluster renew them
+    #[command(subcommand)]
+    Pki(admin::PkiCommand),
+    /// Create, list and revoke bearer tokens
+    #[command(subcommand)]
+    Token(cli::token::TokenCommand),
+    /// Manage the members of the store's Raft cluster
+    #[command(subcommand)]
+    Member(admin::MemberCommand),
+    /// Save, list, verify and restore backups of the store
+    #[command(subcommand)]
+    Snapshot(admin::SnapshotCommand),
+
+    /// Run only the etcd-compatible store
+    Store(Box<server::StoreArgs>),
+    /// Run only the API server, backed by the store or by etcd
+    Apiserver(Box<server::ApiserverArgs>),
+    /// Run only the controllers
+    Controllers(server::ControllersArgs),
+    /// Run only the scheduler
+    Scheduler(server::SchedulerArgs),
+
+    /// Run benchmarks
+    #[command(subcommand)]
+    Bench(bench::BenchCommand),
+    /// Print a shell completion script
+    #[command(after_help = cli::completion::HELP)]
+    Completion(cli::completion::CompletionArgs),
+    /// Print the client and server versions
+    #[command(after_help = "Examples:\n  raftsman version\n  raftsman version --client -o json")]
+    Version(cli::VersionArgs),
+    /// Generate the man pages and the CLI reference
+    #[command(subcommand, hide = true)]
+    Generate(cli::generate::GenerateCommand),
+}
+
+/// The definition of the command line.
+///
+/// The global options are declared before the verb only for help and completion: `settings` moves them behind it.
+pub fn command() -> clap::Command {
+    let globals = || Connection::flags().into_iter().map(|flag| flag.env(None));
+    let add = |noun: clap::Command| {
+        if noun.get_subcommands().any(Connection::is_used_by) { noun.args(globals()) } else { noun }
+    };
+    Cli::command().mut_subcommands(add).args(globals())
+}
+
+/// The same without hidden commands, which the generators would include.
+fn documented() -> clap::Command {
+    let all = command();
+    clap::Command::new("raftsman")
+        .version(env!("CARGO_PKG_VERSION"))
+        .about(all.get_about().cloned().unwrap_or_default())
+        .after_help(GETTING_STARTED)
+        .subcommand_required(true)
+        .args(all.get_arguments().cloned())
+        .subcommands(all.get_subcommands().filter(|noun| !noun.is_hide_set()).cloned())
+}
+
+impl Cli {
+    /// What the daemon of this command line needs from its machine, and the warnings about its configuration file.
+    pub fn needs(self) -> Result<(Needs, Vec<String>), Failure> {
+        let needs = match &self.command {
+            Command::Dev(args) => args.needs()?,
+            Command::Server(args) => args.needs()?,
+            Command::Agent(args) => args.needs()?,
+            _ => return Err(Failure::Usage("only dev, server and agent can be checked".to_owned())),
+        };
+        Ok((needs, self.warnings))
+    }
+}
+
+/// Runs one command line. `doctor` reads the daemons' settings with `parse`.
+pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result<(), Failure> {
+    // Every TLS connection of this process uses ring, whoever else brought another provider.
+    if rustls::crypto::ring::default_provider().install_default().is_err() {
+        return Err(Failure::failed("a TLS provider was installed twice"));
+    }
+    let daemon = |config| daemon::run(config, &cli.warnings);
+    let runtime = || Ok(embedded::runtime()?);
+    match cli.command {
+        Command::Dev(args) => daemon(Config::Dev(args)),
+        Command::Server(args) => daemon(Config::Server(args)),
+        Command::Agent(args) => daemon(Config::Agent(args)),
+        Command::Store(args) => daemon(Config::Store(args)),
+        Command::Apiserver(args) => daemon(Config::Apiserver(args)),
+        Command::Controllers(args) => daemon(Config::Controllers(args)),
+        Command::Scheduler(args) => daemon(Config::Scheduler(args)),
+        Command::Job(command) => command.run(),
+        Command::Cron(command) => command.run(),
+        Command::Queue(command) => command.run(),
+        Command::Node(command) => command.run(),
+        Command::Member(command) => command.run(),
+        Command::Snapshot(command) => command.run(),
+        Command::Bench(command) => command.run(),
+        Command::User(command) => command.run(),
+        Command::Webhook(command) => command.run(),
+        Command::StorageClass(command) => command.run(),
+        Command::JoinToken(command) => command.run(),
+        Command::Certificate(command) => command.run(),
+        Command::Encryption(command) => command.run(),
+        Command::RecoveryKey(command) => command.run(),
+        Command::Pki(command) => command.run(),
+        Command::Version(args) => args.run(),
+        Command::Status(args) => args.run(),
+        Command::Ui(args) => args.run(shutdown::on_signals),
+        Command::Image(command) => command.run(runtime),
+        Command::Doctor(args) => args.run(&|line| parse(line)?.needs(), runtime),
+        Command::Token(command) => cli::token::run(command),
+        Command::Completion(args) => cli::completion::run(&args, documented()),
+        Command::Generate(command) => cli::generate::run(command, documented()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_help_of_each_verb_has_an_example() {
+        for noun in Cli::command().get_subcommands() {
+            for verb in noun.get_subcommands() {
+                let words = format!("raftsman {} {} ", noun.get_name(), verb.get_name());
+                let help = verb.get_after_help().map(ToString::to_string).unwrap_or_default();
+                assert!(help.contains("Example") && format!("{help} ").contains(&words), "{words}: {help}");
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! A daemon's data directory: made on the first start, held by one process at a time.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use data_dir::files;
+use exit_code::Failure;
+
+use super::needs::DOCTOR;
+
+/// Makes the directory (mode 0700) where it is missing, and takes it for this process for as long as the file is open.
+/// Migrates a store that an older release left in it. A directory of a newer release is refused before anything is written.
+pub fn lock(directory: &Path) -> Result<File, Failure> {
+    let store = directory.join("store");
+    store::migrate::check(&store).map_err(Failure::failed)?;
+    let held = take(directory)?;
+    store::migrate::run(&store).map_err(Failure::failed)?;
+    Ok(held)
+}
+
+fn take(directory: &Path) -> Result<File, Failure> {
+    let shown = directory.display();
+    let unwritable =
+        |problem: String| Failure::Failed(format!("{problem}; choose a writable directory (--data-dir); {DOCTOR}"));
+    files::make_private_folder(directory).map_err(|error| unwritable(error.to_string()))?;
+    let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(directory.join("lock"));
+    let lock = lock.map_err(|error| unwritable(format!("cannot write to {shown}: {error}")))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(Failure::Failed(format!(
+            "{shown} is in use by another raftsman process; stop it or choose another directory (--data-dir)"
+        ))),
+        Err(TryLockError::Error(error)) => Err(Failure::Failed(format!("cannot lock {shown}: {error}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_taken_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path().join("data");
+        let held = lock(&directory).unwrap();
+        let Failure::Failed(message) = lock(&directory).unwrap_err() else { panic!() };
+        assert!(message.contains("in use by another raftsman"), "{message}");
+        drop(held);
+        lock(&directory).unwrap();
+    }
+
+    #[test]
+    fn a_file_in_the_way_is_told_in_one_line() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("file");
+        std::fs::write(&path, "").unwrap();
+        let Failure::Failed(message) = lock(&path.join("data")).unwrap_err() else { panic!() };
+        assert!(message.contains("--data-dir"), "{message}");
+    }
+}

@@ -1,0 +1,88 @@
+//! What a daemon with given settings needs from its machine. `raftsman doctor` checks it.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use agent::node::shortage::Threshold;
+use exit_code::Failure;
+use pki::join_token::{Kind, ParseError, Token};
+
+/// Ends the message of a daemon that cannot start because of its machine.
+pub(crate) const DOCTOR: &str = "run `raftsman doctor` to check this machine";
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Needs {
+    pub data_dir: PathBuf,
+    pub listeners: Vec<Listener>,
+    /// The value of `--quota-backend-bytes`. `None`: the daemon runs no store.
+    pub store_quota: Option<i64>,
+    /// `None`: the daemon runs no containers.
+    pub node: Option<NodeNeeds>,
+    /// `None`: the daemon does not join a cluster, or already has.
+    pub join: Option<JoinNeeds>,
+}
+
+/// An address that the daemon listens on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Listener {
+    /// The flag that sets it.
+    pub flag: &'static str,
+    pub address: String,
+}
+
+impl Listener {
+    /// The listeners of those flags that have an address.
+    pub fn all<const N: usize>(flags: [(&'static str, Option<String>); N]) -> Vec<Listener> {
+        flags.into_iter().filter_map(|(flag, address)| Some(Listener { flag, address: address? })).collect()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct NodeNeeds {
+    pub thresholds: Vec<Threshold>,
+    /// False with `--image-root '*=/'`.
+    pub mounts_overlays: bool,
+    /// False when `--image-root '*=DIR'` stands in for every image.
+    pub pulls_images: bool,
+    pub has_registry_ca: bool,
+    /// The cluster's settings as far as the flags give them. `None`: the Pod network is off.
+    pub pod_network: Option<api::network::Settings>,
+}
+
+/// How a machine would join.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JoinNeeds {
+    pub urls: Vec<String>,
+    pub token: Result<Token, TokenError>,
+}
+
+/// Why there is no usable token.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum TokenError {
+    #[error("no join token is set; pass --token or --token-file with a token from `{}`", create_command(*.0))]
+    Unset(Kind),
+    #[error("--token cannot be used with --token-file; remove one of them")]
+    Both,
+    #[error("cannot read the join token from {}: {reason} (--token-file)", path.display())]
+    Read { path: PathBuf, kind: ErrorKind, reason: String },
+    #[error("invalid join token in {place}: {problem}; copy the whole token again")]
+    Invalid { place: String, problem: ParseError },
+    #[error("join token {id} is for {found}s and cannot join {wanted}s; use a token from `{}`", create_command(*wanted))]
+    WrongKind { id: String, found: Kind, wanted: Kind },
+}
+
+impl From<TokenError> for Failure {
+    fn from(error: TokenError) -> Failure {
+        match error {
+            TokenError::Read { .. } => Failure::failed(error),
+            _ => Failure::Usage(error.to_string()),
+        }
+    }
+}
+
+fn create_command(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Agent => "raftsman join-token create",
+        Kind::Server => "raftsman join-token create --type server",
+    }
+}

@@ -1,0 +1,87 @@
+//! How a daemon of its own finds the API servers: agent, controllers, scheduler.
+
+use std::path::{Path, PathBuf};
+
+use apiserver::Inside;
+use clap::Args;
+use client::{Client, Config, Identity};
+use exit_code::Failure;
+
+use super::components::Components;
+use super::metrics::Metrics;
+use super::ready::Ready;
+
+/// Flags of controllers and of a scheduler that run alone.
+#[derive(Clone, Debug, Args)]
+pub struct RemoteFlags {
+    /// Comma-separated URLs of the API servers [default: from the kubeconfig]
+    #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_SERVER")]
+    server: Vec<String>,
+    /// Path to a member's control-plane.kubeconfig, from `raftsman pki create`
+    #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG")]
+    kubeconfig: Option<PathBuf>,
+    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
+    listen_metrics: Option<String>,
+}
+
+impl RemoteFlags {
+    /// How to reach the API servers.
+    pub fn config(&self) -> Result<Config, Failure> {
+        config(self.kubeconfig.as_deref(), self.server.clone())
+    }
+
+    /// The registry of this process's metrics, which are served from now on where the flags say so.
+    pub async fn metrics(&self, components: &mut Components) -> Result<Metrics, Failure> {
+        Metrics::listening(components, self.listen_metrics.as_deref()).await
+    }
+
+    pub fn ready(&self) -> Ready {
+        ready(self.kubeconfig.as_deref())
+    }
+}
+
+/// The line by which a daemon that has nothing but a kubeconfig says that it is ready.
+pub fn ready(kubeconfig: Option<&Path>) -> Ready {
+    match kubeconfig {
+        Some(path) => Ready::default().with("kubeconfig", path.display()),
+        None => Ready::default(),
+    }
+}
+
+/// The same caller on the server of this process.
+pub fn within(config: &Config, server: &Inside) -> Result<Config, Failure> {
+    let certificate = match &config.identity {
+        Identity::Certificate { certificate, .. } => Some(&certificate[..]),
+        _ => None,
+    };
+    let line = server.line(certificate);
+    let line = line.ok_or_else(|| Failure::Failed("cannot parse the client certificate in the kubeconfig".into()))?;
+    Ok(Config { line: Some(line), ..config.clone() })
+}
+
+pub fn connect(config: &Config) -> Result<Client, Failure> {
+    Client::connect(config).map_err(Failure::failed)
+}
+
+/// What a kubeconfig says, with other servers where some are given.
+pub fn config(kubeconfig: Option<&Path>, servers: Vec<String>) -> Result<Config, Failure> {
+    let Some(kubeconfig) = kubeconfig else {
+        // Plaintext servers know nobody, so nobody needs credentials.
+        return match !servers.is_empty() && servers.iter().all(|url| url.starts_with("http://")) {
+            true => Ok(Config { servers, ..Default::default() }),
+            false => Err(Failure::Usage(
+                "--kubeconfig is required; set it to a file from `raftsman pki create`, or use --server http://HOST:PORT for \
+                 a server started with --insecure. An agent can also join with --join URL --token TOKEN"
+                    .into(),
+            )),
+        };
+    };
+    let mut config = Config::from_kubeconfig(kubeconfig).map_err(|error| {
+        Failure::Failed(format!("{error}; use a kubeconfig from `raftsman pki create` (--kubeconfig)"))
+    })?;
+    if !servers.is_empty() {
+        config.servers = servers;
+    }
+    Ok(config)
+}
