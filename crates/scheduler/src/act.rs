@@ -194,7 +194,15 @@ async fn commit_steps(sink: &impl Sink, steps: impl Fn(usize) -> Vec<Step>) -> P
     while let Some(Step { writes, subjects, done }) = remaining.next() {
         let Some(result) = sink.commit(vec![writes]).await.pop() else { break };
         match &result {
-            GroupResult::Committed { .. } => progress.done = done,
+            GroupResult::Committed { .. } => {
+                progress.done = done;
+                // The store in the same process reads `FAILPOINTS`.
+                #[cfg(debug_assertions)]
+                fail::fail_point!("gang-between-groups", done > 0 && remaining.len() > 0, |_| {
+                    eprintln!("failpoint gang-between-groups: this process dies");
+                    std::process::abort()
+                });
+            }
             // The store is etcd. Only a sequence of a single group has a group this large, so nothing has been written.
             GroupResult::Refused { status, .. } if status.code == 413 && subjects.len() > GROUP_OPS_ETCD => {
                 remaining = steps(GROUP_OPS_ETCD).into_iter();

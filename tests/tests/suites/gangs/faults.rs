@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, mpsc};
 
 use client::api::meta::Object;
 use client::api::proto::core_v1::Pod;
-use client::api::{condition as conditions, time};
 use client::watch::Event;
 use serde_json::json;
 use tests::dice::rounds;
@@ -19,22 +18,21 @@ use tokio::runtime::Runtime;
 use super::{condition, create_class, gang, wait_until, whole_node_pod};
 use crate::hearing::{Heard, connect, hear};
 
-/// Each write then takes long enough for the test to kill the leader between two of them.
-const SLOW_REPLICATION: (&str, &str) = ("FAILPOINTS", "send-append=return(150)");
+/// The scheduler's process dies when it has bound a group of a gang and another group is left.
+const DIE_BETWEEN_GROUPS: (&str, &str) = ("FAILPOINTS", "gang-between-groups=return");
 
 /// What the watch has shown of a Pod.
 #[derive(Clone, Debug, Default)]
 struct Member {
     reserved: String,
     node: String,
-    bound_at: Option<time::Instant>,
 }
 
 #[test]
 fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
     let size = rounds("RAFTSMAN_GANG_SIZE", 16);
     let mut members = Members::prepare(Setup::of(Program::Server));
-    (0..3).for_each(|index| members.launch_as(index, "new", &[], &[SLOW_REPLICATION]));
+    (0..3).for_each(|index| members.launch_as(index, "new", &[], &[DIE_BETWEEN_GROUPS]));
     (0..3).for_each(|index| members.wait_ready(index));
     members.wait_for_cluster_version();
     // Only the binds matter here, so the nodes have no agents.
@@ -44,29 +42,13 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
         let status = json!({"status": {"allocatable": {"cpu": "64", "pods": "100000"}}});
         client.patch("node", &format!("{name}/status"), &status);
     }
-    // On a loaded machine, the kill can come too late.
-    for round in 0..8 {
-        let (leader, was_interrupted) = kill_while_binding(&mut members, &format!("large-{round}"), size);
-        if was_interrupted {
-            return;
-        }
-        members.launch_as(leader, "new", &[], &[SLOW_REPLICATION]);
-        members.wait_ready(leader);
-    }
-    panic!("the leader was never killed between two groups");
-}
-
-/// Returns the member that was killed, and whether another one had to bind some of the Pods.
-fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize, bool) {
-    let leader = members.leader_with(&["scheduler"]);
     let (runtime, seen) = (Runtime::new().unwrap(), Arc::new(Mutex::new(HashMap::<String, Member>::new())));
-    let (bound, first_bind) = mpsc::channel();
     let (listing, is_watching) = mpsc::channel();
-    let (shared, prefix) = (Arc::clone(&seen), name.to_owned());
-    runtime.spawn(hear(runtime.block_on(connect(members)), move |heard: Heard<Pod>| {
+    let shared = Arc::clone(&seen);
+    runtime.spawn(hear(runtime.block_on(connect(&members)), move |heard: Heard<Pod>| {
         let pod = match heard {
             Heard::Anew => return listing.send(()).unwrap_or_default(),
-            Heard::Change(Event::Added(pod) | Event::Modified(pod)) if pod.name().starts_with(&prefix) => pod,
+            Heard::Change(Event::Added(pod) | Event::Modified(pod)) => pod,
             Heard::Change(_) => return,
         };
         let (mut seen, status) = (shared.lock().unwrap(), pod.status.clone().unwrap_or_default());
@@ -74,32 +56,29 @@ fn kill_while_binding(members: &mut Members, name: &str, size: usize) -> (usize,
         member.node.clone_from(&pod.spec.as_ref().unwrap().node_name);
         if member.node.is_empty() {
             member.reserved = status.nominated_node_name;
-        } else {
-            member.bound_at =
-                conditions::find(&status.conditions, "PodScheduled").and_then(|it| time::opt(&it.last_transition_time));
-            bound.send(()).unwrap_or_default();
         }
     }));
-    let mut job = gang(name, size, 0, "run=1h");
+    let mut job = gang("large", size, 0, "run=1h");
     job["spec"]["template"]["metadata"]["annotations"]["padding"] = json!("x".repeat(1_500_000 / size));
     job["spec"]["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
     is_watching.recv_timeout(seconds(120)).unwrap();
-    let client = members.admin((leader + 1) % 3, "default");
-    client.create(&job);
-    first_bind.recv_timeout(seconds(300)).unwrap();
-    members.kill(leader);
-    let killed_at = time::Instant::from(std::time::SystemTime::now());
+    members.admin(members.follower(), "default").create(&job);
 
+    // Whichever member schedules dies, and comes back without the failpoint.
     let pods: Vec<Member> = eventually(seconds(300), || {
+        for index in 0..3 {
+            if !members.runs(index) {
+                members.launch(index);
+            }
+        }
         let seen = seen.lock().unwrap();
         let bound = seen.values().filter(|member| !member.node.is_empty()).count();
         if bound == size { Ok(seen.values().cloned().collect()) } else { Err(format!("{bound} Pods are bound")) }
     });
     assert_eq!(pods.len(), size, "no Pod is replaced");
     assert!(pods.iter().all(|pod| pod.node == pod.reserved), "{pods:?}");
-    let late = pods.iter().filter(|pod| pod.bound_at > Some(killed_at)).count();
-    println!("{} Pods were bound before the leader was killed, and {late} after", size - late);
-    (leader, late > 0)
+    let has_died = |index| members.log(index).contains("failpoint gang-between-groups");
+    assert!((0..3).any(has_died), "no leader died between two groups");
 }
 
 #[test]
