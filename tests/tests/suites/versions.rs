@@ -5,18 +5,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use proto::etcdserverpb::RangeRequest;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::small_disk::SmallDisk;
-use tests::store_client::block_on;
+use tests::store_client::{block_on, limited};
 
 const HELD: [&str; 2] = ["--max-cluster-version", "1"];
 const CLUSTER_VERSIONS: [(&str, u32); 2] = [("0.1.0", 1), ("0.2.0", 2)];
@@ -168,54 +169,105 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     }
 }
 
+/// Writes `count` new keys through a member, and records those that it acknowledges. An election may cut the batch short.
+fn write_keys(members: &Members, via: usize, count: usize, acknowledged: &mut Vec<String>) {
+    let (before, batch) = (acknowledged.len(), members.last_index(via));
+    eventually(seconds(60), || {
+        block_on(async {
+            let store = members.store(via);
+            for key in (0..count).map(|key| format!("key-{batch}-{key}")) {
+                if store.put(&key, "value").await.is_err() {
+                    break;
+                }
+                acknowledged.push(key);
+            }
+        });
+        if acknowledged.len() > before { Ok(()) } else { Err("no write is acknowledged".to_owned()) }
+    });
+}
+
+fn assert_has_keys(members: &Members, index: usize, keys: &[String]) {
+    let all = RangeRequest { key: "key-".into(), range_end: "key.".into(), ..Default::default() };
+    let stored = eventually(seconds(60), || {
+        block_on(async { limited(members.store(index).kv().range(all.clone())).await }).map_err(|it| it.to_string())
+    });
+    let stored: HashSet<&[u8]> = stored.kvs.iter().map(|pair| &pair.key[..]).collect();
+    let lost: Vec<_> = keys.iter().filter(|key| !stored.contains(key.as_bytes())).collect();
+    assert!(lost.is_empty(), "member {} has lost {lost:?}", members.name(index));
+}
+
+fn make_leader(members: &Members, to: usize) {
+    eventually(seconds(90), || {
+        let ran = members.member(&[members.leader()], &["transfer", members.name(to)]);
+        if members.leader() == to { Ok(()) } else { Err(ran.to_string()) }
+    });
+}
+
+/// With only these two members running, `to` needs the vote of `from`. If `from` refused it until its lease expired, `to` would
+/// campaign twice and skip a term. A busy machine can cause that too, so the transfer is repeated.
+fn assert_transfer_takes_one_term(members: &Members, from: usize, to: usize) {
+    let status = |index| block_on(async { members.store(index).status().await });
+    eventually(seconds(90), || {
+        make_leader(members, from);
+        let before = status(from)?.raft_term;
+        let ran = members.member(&[from], &["transfer", members.name(to)]);
+        let (leader, after) = (members.leader(), status(to)?.raft_term);
+        match (ran.code, leader, after) == (Some(0), to, before + 1) {
+            true => Ok(()),
+            false => Err(format!("{} leads in term {after}, after term {before}: {ran}", members.name(leader))),
+        }
+    });
+}
+
 #[test]
 fn old_and_new_members_elect_each_other_and_exchange_snapshots() {
     const OLD: usize = 0;
     const NEW: usize = 1;
     const THIRD: usize = 2;
-    let start = |members: &mut Members, index: usize, snapshot_count: &str| match index {
-        OLD => launch_old_with(members, index, "new", &["--snapshot-count", snapshot_count]),
-        _ => members.launch_as(index, "new", &["--snapshot-count", snapshot_count], &[]),
-    };
-    let hand_over = |members: &Members, to: usize| {
-        until_ok(|| members.member(&[0, 1, 2], &["transfer", members.name(to)]));
-        assert_eq!(members.leader(), to);
-    };
     for (sender, receiver) in [(OLD, NEW), (NEW, OLD)] {
-        let mut members = Members::prepare(Setup::of(Program::Store));
-        // The receiver takes no snapshot of its own.
-        let count = |index| if index == receiver { "1000000" } else { "100" };
-        (0..3).for_each(|index| start(&mut members, index, count(index)));
+        let start = |members: &mut Members, index: usize| {
+            // The receiver takes no snapshot of its own.
+            let flags = ["--snapshot-count", if index == receiver { "1000000" } else { "100" }];
+            match index {
+                OLD => launch_old_with(members, index, "new", &flags),
+                _ => members.launch_as(index, "new", &flags, &[]),
+            }
+        };
+        let (mut members, mut acknowledged) = (Members::prepare(Setup::of(Program::Store)), Vec::new());
+        (0..3).for_each(|index| start(&mut members, index));
         (0..3).for_each(|index| members.wait_ready(index));
-        hand_over(&members, sender);
-        hand_over(&members, receiver);
-        hand_over(&members, sender);
+
+        members.kill(THIRD);
+        write_keys(&members, receiver, 10, &mut acknowledged);
+        assert_transfer_takes_one_term(&members, sender, receiver);
+        write_keys(&members, sender, 10, &mut acknowledged);
+        start(&mut members, THIRD);
+        members.wait_ready(THIRD);
 
         // The log is purged in batches of 1,024 entries.
         let purged = members.last_index(receiver) + 1024 + 300;
         members.kill(receiver);
-        for batch in (0..).take_while(|_| members.snapshot_index(sender) <= purged) {
-            assert!(batch < 200, "the sender takes no snapshot");
-            // A batch may be cut short by an election.
-            block_on(async {
-                let store = members.store(sender);
-                for key in 0..100 {
-                    store.put(&format!("key{key}"), "value").await.ok()?;
-                }
-                Some(())
-            });
-            members.leader();
+        while members.snapshot_index(sender) <= purged {
+            assert!(acknowledged.len() < 20_000, "the sender takes no snapshot");
+            write_keys(&members, sender, 100, &mut acknowledged);
         }
 
-        // Only the sender has the whole log, and it needs the receiver's vote.
+        // The leader dies. Only the sender has the whole log, and it needs the receiver's vote.
+        make_leader(&members, THIRD);
         members.kill(THIRD);
-        members.kill(sender);
-        [sender, receiver].into_iter().for_each(|index| start(&mut members, index, count(index)));
-        [sender, receiver].into_iter().for_each(|index| members.wait_ready(index));
-        assert_eq!(members.leader(), sender);
-        members.restart(THIRD);
+        start(&mut members, receiver);
+        members.wait_ready(receiver);
+        eventually(seconds(60), || match members.snapshot_index(receiver) {
+            index if index > purged => Ok(()),
+            index => Err(format!("the receiver's snapshot ends at entry {index}")),
+        });
+        write_keys(&members, receiver, 10, &mut acknowledged);
+        assert_has_keys(&members, receiver, &acknowledged);
+
+        start(&mut members, THIRD);
+        members.wait_ready(THIRD);
         members.agree();
-        assert!(members.snapshot_index(receiver) > purged, "{}", members.log(receiver));
+        (0..3).for_each(|index| assert_has_keys(&members, index, &acknowledged));
     }
 }
 
