@@ -103,3 +103,24 @@ pub fn read_transfer_request(request: &pb::TransferLeaderRequest) -> Result<Tran
     let last = request.last.as_ref().map(codec::read_log_id);
     Ok(TransferLeaderRequest::new(read_vote(request.from.as_ref())?, request.to, last))
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+    use crate::raft::types::LogId;
+
+    /// Without the transfer flag in field 3, a member of release 0.2 refuses its vote until the leader's lease expires.
+    #[test]
+    fn vote_requests_are_encoded_as_in_release_0_2() {
+        let election = [0x0a, 4, 0x08, 5, 0x10, 7, 0x12, 4, 0x08, 4, 0x10, 9];
+        let transfer = [&election[..], &[0x18, 1]].concat();
+        for (leadership_transfer, bytes) in [(false, &election[..]), (true, &transfer)] {
+            let last_log_id = Some(LogId::new_term_index(4, 9));
+            let request = VoteRequest { vote: Vote::new(5, 7), last_log_id, leadership_transfer };
+            assert_eq!(vote_request(&request).encode_to_vec(), bytes);
+            assert_eq!(read_vote_request(&pb::VoteRequest::decode(bytes).unwrap()).unwrap(), request);
+        }
+    }
+}
