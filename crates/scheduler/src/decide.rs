@@ -3,12 +3,12 @@
 //! The pass takes turns between two sources in that order: the active queues, and a search for parked queues that fit on
 //! the nodes that have gained room. A full cluster ends the search at once.
 
-use crate::backfill::Applicant;
-use crate::cluster::NodeIndex;
-use crate::fit_index::Summary;
 use crate::pass::PASS_LIMIT;
-use crate::pending::QueueId;
-use crate::round::{Attempt, Round};
+use crate::pass::round::{Attempt, Round};
+use crate::placement::backfill::Applicant;
+use crate::state::cluster::NodeIndex;
+use crate::state::fit_index::Summary;
+use crate::state::pending::QueueId;
 use crate::{gang, preempt};
 
 /// Places Pods until none fits. Returns false if it has stopped at [`PASS_LIMIT`] instead.

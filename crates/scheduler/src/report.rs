@@ -13,15 +13,15 @@ use std::sync::Arc;
 use api::placement::NEVER_FITS;
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::diagnosis;
+use crate::model::pod::{Uid, earliest};
 use crate::pace::Pace;
+use crate::pass::round::Round;
 use crate::pass::{PASS_LIMIT, Refusal};
-use crate::pending::{Pending, QueueId, Rank, Reported, WaitingPod};
-use crate::pod::{Uid, earliest};
+use crate::placement::diagnosis;
+use crate::placement::volume_needs::VolumeNeeds;
 use crate::reservations::{self, Reservations};
-use crate::round::Round;
 use crate::settings::Settings;
-use crate::volume_needs::VolumeNeeds;
+use crate::state::pending::{Pending, QueueId, Rank, Reported, WaitingPod};
 
 /// A Pod's message changes at most this often.
 pub const REPORT_AGAIN_AFTER: TimeDelta = TimeDelta::seconds(10);
@@ -73,7 +73,7 @@ struct Batch<'a, 'r> {
     /// From this age, a Pod that no Job controls is told that it never fits.
     never_fits_after: TimeDelta,
     by_queue: HashMap<QueueId, Option<Explanation>>,
-    /// For classes that have room on no node, by [`crate::class::Class::needs_id`].
+    /// For classes that have room on no node, by [`crate::model::class::Class::needs_id`].
     by_needs: HashMap<usize, Option<Explanation>>,
 }
 

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::act::Outcome;
-use crate::cluster::Cluster;
-use crate::gang_state::State;
-use crate::holds::{Hold, HoldKind};
+use crate::model::pod::{SeenPod, Stage, Uid};
 use crate::pace::Pace;
 use crate::pass::Pass;
-use crate::pending::{Pending, Rank, Reported, WaitingPod};
-use crate::pod::{SeenPod, Stage, Uid};
+use crate::pass::gang_state::State;
+use crate::pass::round::Round;
 use crate::report::Reporter;
 use crate::reservations::Reservations;
-use crate::round::Round;
 use crate::settings::Settings;
+use crate::state::cluster::Cluster;
+use crate::state::holds::{Hold, HoldKind};
+use crate::state::pending::{Pending, Rank, Reported, WaitingPod};
+use crate::writes::act::Outcome;
 use crate::{decide, gang};
 
 /// How long after a failed bind the Pod is tried again.

@@ -7,18 +7,35 @@ use api::proto::storage_v1::StorageClass;
 use chrono::Utc;
 use client::election::{self, Candidacy};
 use client::informer::{Builder, Delta, Informer};
-use client::{Client, Fence, Recorder};
+use client::{Client, Fence, Recorder, SharedRegistry};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use crate::act::{self, Outcome};
-use crate::marks::Labels;
 use crate::metrics::Metrics;
-use crate::pod::{Pools, SeenPod, UNFINISHED};
+use crate::model::marks::Labels;
+use crate::model::pod::{Pools, SeenPod, UNFINISHED};
 use crate::scheduler::Scheduler;
-use crate::{CLAIM, Config};
+use crate::settings::Settings;
+use crate::writes::act::{self, Outcome};
+
+/// The name of the leader lock.
+const CLAIM: &str = "scheduler";
+
+/// What a scheduler needs.
+pub struct Config {
+    pub client: Client,
+    /// Who we are, for people: `hostname` or a member's name.
+    pub holder: String,
+    /// While true, the claim is taken from whoever has it.
+    pub prefer: watch::Receiver<bool>,
+    pub settings: Settings,
+    /// Where metrics are kept.
+    pub metrics: SharedRegistry,
+    /// Told when this scheduler knows all Pods and Nodes, whether it leads or not.
+    pub ready: Option<oneshot::Sender<()>>,
+}
 
 /// Commits in flight at once: while one waits for the disk, the next is prepared.
 const IN_FLIGHT_MAX: usize = 6;

@@ -2,7 +2,15 @@
 
 use chrono::TimeDelta;
 
-use crate::score::Strategy;
+/// Which nodes are preferred by their allocation. The names are kube-scheduler's.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Strategy {
+    /// Spreads Pods.
+    #[default]
+    LeastAllocated,
+    /// Packs Pods, and keeps them off nodes with extended resources that they do not request.
+    MostAllocated,
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {

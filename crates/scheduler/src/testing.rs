@@ -9,7 +9,7 @@ use api::proto::meta_v1::ObjectMeta;
 use api::proto::resource::Quantity;
 use chrono::{DateTime, Utc};
 
-use crate::pod::{Pools, SeenPod};
+use crate::model::pod::{Pools, SeenPod};
 use crate::scheduler::Scheduler;
 use crate::settings::Settings;
 

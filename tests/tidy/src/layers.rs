@@ -26,6 +26,8 @@ const TABLES: &[(&str, Layers)] = &[
     ("console_proxy", CONSOLE_PROXY),
     ("server", SERVER),
     ("server/daemon", DAEMON),
+    // docs/internals/scheduler.md
+    ("scheduler", SCHEDULER),
 ];
 
 const AGENT: Layers = &[
@@ -118,6 +120,20 @@ const DAEMON: Layers = &[
     &["dev"],
     &["config"],
     &["lifecycle"],
+];
+
+const SCHEDULER: Layers = &[
+    &["settings", "pace", "steps"],
+    &["model"],
+    &["state"],
+    &["placement"],
+    &["pass"],
+    &["gang", "writes"],
+    &["preempt", "reservations"],
+    &["decide", "report"],
+    &["scheduler"],
+    &["metrics"],
+    &["service"],
 ];
 
 fn graph_of(name: &str) -> Graph {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::quorum::Quorum;
 use super::topology;
-use crate::cluster::NodeIndex;
-use crate::diagnosis;
-use crate::pending::WaitingPod;
-use crate::pod::Uid;
-use crate::trial::{Placement, Trial};
+use crate::model::pod::Uid;
+use crate::placement::diagnosis;
+use crate::placement::trial::{Placement, Trial};
+use crate::state::cluster::NodeIndex;
+use crate::state::pending::WaitingPod;
 
 /// Pods beyond the minimum are added to a gang's binds up to this total, which one group holds on any store.
 const BATCH: usize = 96;

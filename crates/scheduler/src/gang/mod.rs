@@ -18,12 +18,12 @@ use chrono::TimeDelta;
 
 use self::fit::Misfit;
 use self::quorum::{NotReady, Quorum};
-use crate::cluster::Cluster;
-use crate::gang_state::{PassCache, Shape};
-use crate::holds::HoldKind;
-use crate::pending::{Pending, QueueId};
-use crate::reserve::Demand;
-use crate::round::{Attempt, Round};
+use crate::pass::gang_state::{PassCache, Shape};
+use crate::pass::round::{Attempt, Round};
+use crate::placement::reserve::Demand;
+use crate::state::cluster::Cluster;
+use crate::state::holds::HoldKind;
+use crate::state::pending::{Pending, QueueId};
 
 /// The Pods of a large gang are created in several steps, so missing ones are reported only after this time.
 const MISSING_GRACE: TimeDelta = TimeDelta::seconds(3);

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 
-use crate::class::Class;
-use crate::cluster::{Cluster, NodeIndex};
-use crate::filter;
-use crate::gang_state::{Owner, State};
-use crate::holds::HoldKind;
-use crate::pending::{Pending, QueueId, WaitingPod};
-use crate::pod::Stage;
+use crate::model::class::Class;
+use crate::model::pod::Stage;
+use crate::pass::gang_state::{Owner, State};
+use crate::placement::filter;
+use crate::state::cluster::{Cluster, NodeIndex};
+use crate::state::holds::HoldKind;
+use crate::state::pending::{Pending, QueueId, WaitingPod};
 
 #[derive(Debug)]
 pub struct Quorum {

@@ -14,8 +14,8 @@ use client::commit::GROUP_OPS_MAX;
 use client::{EventDraft, GroupResult, Write};
 use futures::FutureExt;
 
-use crate::act::{Sink, write_pass};
 use crate::testing::{World, node, now, pod, world};
+use crate::writes::act::{Sink, write_pass};
 
 /// A node whose label `host` is its name, and whose label `rack` is the first letter of it.
 pub fn host(name: &str, cpus: usize) -> Node {

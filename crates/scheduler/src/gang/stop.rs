@@ -8,11 +8,11 @@ use chrono::TimeDelta;
 
 use super::fit;
 use super::quorum::Quorum;
-use crate::gang_state::{Incomplete, Owner};
-use crate::pending::QueueId;
-use crate::pod::{SeenPod, Uid};
-use crate::preempt_plan::{Cause, Preemption, Victim};
-use crate::round::Round;
+use crate::model::pod::{SeenPod, Uid};
+use crate::pass::gang_state::{Incomplete, Owner};
+use crate::pass::preempt_plan::{Cause, Preemption, Victim};
+use crate::pass::round::Round;
+use crate::state::pending::QueueId;
 
 /// How long a gang whose binding was interrupted may take to place the rest of its Pods.
 pub const START_TIMEOUT: TimeDelta = TimeDelta::minutes(1);

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use api::volumes::{self, Sharing};
 
 use super::quorum::Quorum;
-use crate::census;
-use crate::cluster::{Cluster, NodeIndex};
-use crate::filter;
-use crate::pending::WaitingPod;
-use crate::rule::Demand;
+use crate::model::rule::Demand;
+use crate::placement::filter;
+use crate::state::census;
+use crate::state::cluster::{Cluster, NodeIndex};
+use crate::state::pending::WaitingPod;
 
 /// `None` if the gang may use any nodes. The domain in which it holds room comes first, and then those with the fewest nodes
 /// that have room, so that large domains stay free for large gangs.

@@ -18,10 +18,10 @@ use self::plan::Plan;
 use self::victims::Search;
 use crate::gang::quorum::Quorum;
 use crate::gang::stop;
-use crate::holds::HoldKind;
-use crate::pending::QueueId;
-use crate::preempt_plan::{Cause, Preemption, Victim};
-use crate::round::Round;
+use crate::pass::preempt_plan::{Cause, Preemption, Victim};
+use crate::pass::round::Round;
+use crate::state::holds::HoldKind;
+use crate::state::pending::QueueId;
 
 /// This many equivalent Pods share one search.
 const BATCH: usize = 32;

@@ -9,12 +9,12 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use super::victims::{Cost, Eviction, Search, Unit};
-use crate::cluster::NodeIndex;
-use crate::filter;
 use crate::gang::quorum::Quorum;
 use crate::gang::{fit, topology};
-use crate::gang_state::Owner;
-use crate::pending::WaitingPod;
+use crate::pass::gang_state::Owner;
+use crate::placement::filter;
+use crate::state::cluster::NodeIndex;
+use crate::state::pending::WaitingPod;
 
 /// Each Pod chooses among this many nodes on which preemption helps, as it does at least in Kubernetes.
 const NODES_COMPARED: usize = 100;

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 
-use crate::cluster::{Cluster, NodeIndex, Placed};
 use crate::gang::quorum::Quorum;
-use crate::gang_state::{Candidates, Owner, State};
-use crate::pending::WaitingPod;
-use crate::round::Round;
-use crate::trial::Trial;
+use crate::pass::gang_state::{Candidates, Owner, State};
+use crate::pass::round::Round;
+use crate::placement::trial::Trial;
+use crate::state::cluster::{Cluster, NodeIndex, Placed};
+use crate::state::pending::WaitingPod;
 
 /// What it costs to preempt some Pods, in the order of Kubernetes' criteria for choosing a node. Less is better.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,0 +1,85 @@
+//! Why a Pod fits no node, in Kubernetes' words:
+//! `0/3 nodes are available: 1 Insufficient cpu, 2 node(s) had untolerated taint(s).`
+
+use std::collections::{BTreeMap, HashSet};
+
+use crate::model::class::Class;
+use crate::model::node::Offer;
+use crate::model::pod::SeenPod;
+use crate::model::resources::Resources;
+use crate::placement::{backfill, filter};
+use crate::state::cluster::{Cluster, NodeIndex};
+
+/// Counts each reason over all nodes. A node that is short of several resources counts for each of them. `objection`
+/// gives the reason for a node that has room. Returns `None` if some node fits.
+pub fn explain(
+    class: &Class,
+    cluster: &Cluster,
+    objection: impl Fn(NodeIndex) -> Option<filter::Reason>,
+) -> Option<String> {
+    let nodes = cluster.offers().count();
+    if nodes == 0 {
+        return Some("no nodes available to schedule pods".to_owned());
+    }
+    let mut counts: BTreeMap<filter::Reason, usize> = BTreeMap::new();
+    for (index, node, offer) in cluster.offers() {
+        let mut reasons = filter::reasons(class, node, offer);
+        if reasons.is_empty() {
+            reasons.push(objection(index)?);
+        }
+        for reason in reasons {
+            *counts.entry(reason).or_default() += 1;
+        }
+    }
+    let mut lines: Vec<String> = counts.into_iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    // Kubernetes sorts the finished texts, including their counts.
+    lines.sort();
+    Some(format!("0/{nodes} nodes are available: {}.", lines.join(", ")))
+}
+
+/// The message for a problem that is the same on all nodes.
+pub fn everywhere(problem: &str, cluster: &Cluster) -> String {
+    format!("0/{} nodes are available: {problem}.", cluster.offers().count())
+}
+
+/// Whether the sizes of all nodes are known, and there is at least one.
+pub fn is_known(cluster: &Cluster) -> bool {
+    cluster.offers().next().is_some() && cluster.offers().all(|(_, _, offer)| offer.has_reported)
+}
+
+/// Whether the Pod would fit no node even if all were empty and healthy.
+pub fn never_fits(class: &Class, cluster: &Cluster) -> bool {
+    cluster.offers().all(|(_, node, offer)| copies(class, &node.name, offer) == 0) && is_known(cluster)
+}
+
+/// An upper bound on how many Pods like this one the nodes would take if they were empty and healthy.
+pub fn capacity(pod: &SeenPod, nodes: &[NodeIndex], cluster: &Cluster) -> usize {
+    // Pods that are anti-affine to each other need a domain each.
+    let key = backfill::separating_keys(pod, pod, cluster.census()).next();
+    let mut domains = HashSet::new();
+    let mut total: usize = 0;
+    for node in nodes.iter().map(|index| cluster.node(*index)) {
+        let Some(offer) = &node.offer else { continue };
+        let copies = copies(&pod.class, &node.name, offer);
+        match key.and_then(|key| offer.labels.get(key)) {
+            Some(domain) if copies > 0 => drop(domains.insert(domain)),
+            _ => total = total.saturating_add(copies),
+        }
+    }
+    total.saturating_add(domains.len())
+}
+
+/// How many Pods of the class fit on the node when it is empty and healthy.
+fn copies(class: &Class, name: &str, offer: &Offer) -> usize {
+    if !class.requested.fits(&offer.allocatable, &Resources::default())
+        || !filter::admits_when_healthy(class, name, offer)
+    {
+        return 0;
+    }
+    if filter::ports_conflict(class, class, offer) {
+        return 1;
+    }
+    let amounts = class.requested.compared([&offer.allocatable]);
+    let copies = amounts.map(|(_, wanted, [allocatable])| allocatable / wanted).min();
+    copies.and_then(|copies| usize::try_from(copies).ok()).unwrap_or(usize::MAX)
+}

@@ -1,0 +1,194 @@
+//! What a Pod's claims require of its node, and the bindings that its placement makes.
+//!
+//! ```text
+//!  bound claim                     the node must reach the volume, and the access mode must admit another user there
+//!  unbound, WaitForFirstConsumer   the node must reach a matching volume, or one is provisioned for it
+//!  anything else                   the Pod is blocked on every node
+//! ```
+
+use std::borrow::Cow;
+
+use api::meta::Object;
+use api::proto::core_v1::{PersistentVolume, PersistentVolumeClaim};
+use api::volumes::{self, Backend, Binding, Provisioner, Sharing};
+
+use crate::model::class::ClaimUse;
+use crate::model::node::Offer;
+use crate::placement::filter::Reason;
+use crate::state::cluster::{Cluster, NodeIndex};
+use crate::state::storage::{Storage, Users};
+
+/// Keeps a group within etcd's limit. The volume controller binds any further claims once the Pod has its node.
+const BINDINGS_MAX: usize = 32;
+
+const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
+const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match PersistentVolume's node affinity");
+const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
+const ONE_NODE: Reason = Cow::Borrowed(
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOnce access mode already in-use on another node",
+);
+const ONE_POD: Reason = Cow::Borrowed(
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod",
+);
+
+/// Why no node can take the Pod.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Blocked {
+    /// A binding is about to become visible, so there is nothing to report.
+    Briefly,
+    Because(String),
+}
+
+pub struct VolumeNeeds<'a> {
+    /// The bound volumes that only some nodes can reach.
+    pinned: Vec<&'a PersistentVolume>,
+    /// The exclusive claims that are in use.
+    in_use: Vec<(Sharing, &'a Users)>,
+    unbound: Vec<Unbound<'a>>,
+}
+
+struct Unbound<'a> {
+    claim: &'a PersistentVolumeClaim,
+    matches: Vec<&'a PersistentVolume>,
+    provisioner: Option<Provisioner<'a>>,
+}
+
+enum Choice<'a> {
+    Existing(&'a PersistentVolume),
+    New(Provisioner<'a>),
+}
+
+impl<'a> VolumeNeeds<'a> {
+    /// # Errors
+    /// If one of the claims blocks the Pod.
+    pub fn of(claims: &[ClaimUse], cluster: &'a Cluster) -> Result<Self, Blocked> {
+        let storage = cluster.storage();
+        let mut needs = VolumeNeeds { pinned: Vec::new(), in_use: Vec::new(), unbound: Vec::new() };
+        for used in claims {
+            let claim = usable_claim(used, storage)?;
+            if volumes::volume_name(claim).is_empty() {
+                needs.unbound.push(unbound(claim, storage)?);
+            } else {
+                let volume = bound_volume(claim, cluster)?;
+                let has_affinity = volume.spec.as_ref().is_some_and(|spec| spec.node_affinity.is_some());
+                if has_affinity || matches!(volumes::backend(volume), Ok(Backend::Local { .. })) {
+                    needs.pinned.push(volume);
+                }
+            }
+            let sharing = volumes::sharing(claim);
+            let users = storage.users(&used.key).filter(|_| sharing != Sharing::ManyNodes);
+            needs.in_use.extend(users.map(|users| (sharing, users)));
+        }
+        Ok(needs)
+    }
+
+    /// Why this node cannot take the Pod.
+    pub fn objection(&self, index: NodeIndex, name: &str, offer: &Offer) -> Option<Reason> {
+        if !self.pinned.iter().all(|volume| volumes::admits_named(volume, name, &offer.labels)) {
+            return Some(AFFINITY);
+        }
+        for (sharing, users) in &self.in_use {
+            if *sharing == Sharing::OnePod {
+                return Some(ONE_POD);
+            }
+            if !users.contains_key(&index) {
+                return Some(ONE_NODE);
+            }
+        }
+        self.choose(name, offer).is_none().then_some(Cow::Borrowed(NO_VOLUME))
+    }
+
+    /// The bindings to commit together with the Pod's own, on a node to which there is no objection.
+    pub fn bindings(&self, name: &str, offer: &Offer) -> Vec<Binding> {
+        let choices = self.unbound.iter().zip(self.choose(name, offer).unwrap_or_default());
+        let bindings = choices.take(BINDINGS_MAX).map(|(unbound, choice)| match choice {
+            Choice::Existing(volume) => volumes::bind(unbound.claim, volume),
+            Choice::New(provisioner) => provisioner.provision(unbound.claim, name, &offer.labels),
+        });
+        bindings.collect()
+    }
+
+    /// One choice for each unbound claim, or `None` if the node cannot serve all of them.
+    fn choose(&self, name: &str, offer: &Offer) -> Option<Vec<Choice<'a>>> {
+        let mut choices: Vec<Choice<'a>> = Vec::new();
+        for unbound in &self.unbound {
+            let is_chosen = |volume: &PersistentVolume| {
+                choices
+                    .iter()
+                    .any(|choice| matches!(choice, Choice::Existing(chosen) if chosen.name() == volume.name()))
+            };
+            let reachable = unbound.matches.iter().copied();
+            let reachable =
+                reachable.filter(|volume| volumes::admits_named(volume, name, &offer.labels) && !is_chosen(volume));
+            let existing = volumes::best_match(unbound.claim, reachable).map(Choice::Existing);
+            let new = unbound.provisioner.filter(|provisioner| provisioner.allows(&offer.labels)).map(Choice::New);
+            choices.push(existing.or(new)?);
+        }
+        Some(choices)
+    }
+}
+
+fn usable_claim<'a>(used: &ClaimUse, storage: &'a Storage) -> Result<&'a PersistentVolumeClaim, Blocked> {
+    let name = api::meta::split_key(&used.key).1;
+    let problem = match (storage.claim(&used.key), &used.owner_uid) {
+        (None, None) => format!("persistentvolumeclaim \"{name}\" not found; create it in the Pod's namespace"),
+        (None, Some(_)) => {
+            format!("waiting for ephemeral volume controller to create the persistentvolumeclaim \"{name}\"")
+        }
+        (Some(claim), Some(uid)) if claim.controller().is_none_or(|owner| owner.uid != *uid) => format!(
+            "persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner); delete the claim, or rename \
+             the Pod or its ephemeral volume"
+        ),
+        (Some(claim), _) if claim.is_deleting() => {
+            format!("persistentvolumeclaim \"{name}\" is being deleted; create it again when it is gone")
+        }
+        (Some(claim), _) if storage.is_binding(claim.uid()) => return Err(Blocked::Briefly),
+        (Some(claim), _) => return Ok(claim),
+    };
+    Err(Blocked::Because(problem))
+}
+
+fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result<Unbound<'a>, Blocked> {
+    let matches: Vec<_> =
+        storage.unbound_volumes().filter(|volume| volumes::check_match(volume, claim).is_ok()).collect();
+    let policy = storage.policy(claim);
+    // The volume controller binds a reserved volume at once, whatever the binding mode.
+    let is_immediate = !policy.waits_for_consumer || !matches.iter().all(|volume| volumes::is_free(volume));
+    match policy.provisioner {
+        Err(obstacle) if matches.is_empty() => {
+            let summary = if is_immediate { UNBOUND } else { NO_VOLUME };
+            Err(Blocked::Because(format!("{summary}: persistentvolumeclaim \"{}\": {obstacle}", claim.name())))
+        }
+        _ if is_immediate => Err(unbound_immediate(claim)),
+        provisioner => Ok(Unbound { claim, matches, provisioner: provisioner.ok() }),
+    }
+}
+
+fn unbound_immediate(claim: &PersistentVolumeClaim) -> Blocked {
+    Blocked::Because(format!("{UNBOUND}: see `kubectl describe pvc -n {} {}`", claim.namespace(), claim.name()))
+}
+
+fn bound_volume<'a>(claim: &PersistentVolumeClaim, cluster: &'a Cluster) -> Result<&'a PersistentVolume, Blocked> {
+    let (name, volume_name) = (claim.name(), volumes::volume_name(claim));
+    let Some(volume) = cluster.storage().volume(volume_name).filter(|volume| volumes::is_bound(claim, volume)) else {
+        return Err(match volumes::claim_phase(claim) {
+            "Lost" => Blocked::Because(format!(
+                "persistentvolumeclaim \"{name}\" bound to non-existent persistentvolume \"{volume_name}\"; restore the \
+                 volume, or recreate the claim to start empty"
+            )),
+            // The informer of the volumes is behind that of the claims, or the claim is about to become Lost.
+            _ if claim.annotation(volumes::BIND_COMPLETED).is_some() => Blocked::Briefly,
+            _ => unbound_immediate(claim),
+        });
+    };
+    match volumes::backend(volume) {
+        Err(problem) => {
+            Err(Blocked::Because(format!("persistentvolume \"{volume_name}\" cannot be mounted: {problem}")))
+        }
+        Ok(Backend::Local { node, .. }) if !cluster.is_registered(node) => Err(Blocked::Because(format!(
+            "the data of persistentvolumeclaim \"{name}\" is on node {node}, which has been deleted; join that machine \
+             again with the same name and disk, or recreate the claim to start empty"
+        ))),
+        Ok(_) => Ok(volume),
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of whole scheduling passes.
+
+mod passes;
+mod properties;
+mod reservations;
+mod rules;
+pub mod simulation;
+mod volumes;

@@ -1,0 +1,219 @@
+//! Scheduling of Pods with claims, and of ports on nodes with the Pod network.
+
+use std::sync::Arc;
+
+use api::kind::Kind;
+use api::meta::Object;
+use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::volumes::{self, Binding};
+use chrono::TimeDelta;
+
+use crate::pass::Pass;
+use crate::placement::trial::Trial;
+use crate::testing::{ROOMY, World, decide, node, now, world};
+
+/// Decodes JSON that is written with single quotes.
+fn parse<K: Kind>(json: &str) -> K {
+    let mut object = api::proto::json::decode::<K>(json.replace('\'', "\"").as_bytes()).unwrap().value;
+    object.set_defaults();
+    object
+}
+
+fn node_with(name: &str, feature: &str) -> Node {
+    let mut node = node(name, ROOMY);
+    node.status.as_mut().unwrap().declared_features = vec![feature.to_owned()];
+    node
+}
+
+fn pod_with(name: &str, spec: &str) -> Pod {
+    parse(&format!("{{'metadata':{{'namespace':'ns','name':'{name}','uid':'{name}'}},'spec':{{{spec}}}}}"))
+}
+
+fn user(name: &str, claims: &[&str]) -> Pod {
+    let volume = |claim| format!("{{'name':'{claim}','persistentVolumeClaim':{{'claimName':'{claim}'}}}}");
+    pod_with(name, &format!("'volumes':[{}]", claims.iter().map(volume).collect::<Vec<_>>().join(",")))
+}
+
+struct Scene {
+    world: World,
+    /// Passes are a second apart, so that each may look for outdated messages.
+    passes: i64,
+}
+
+impl Scene {
+    /// Nodes `n1` and `n2`, and a WaitForFirstConsumer class for each provisioner.
+    fn new(pods: Vec<Pod>) -> Scene {
+        let nodes = ["n1", "n2"].map(|name| node_with(name, api::node_features::PERSISTENT_VOLUMES));
+        let mut world = world(&nodes, pods);
+        let provisioners = [
+            ("local", volumes::LOCAL_PROVISIONER),
+            ("shared", volumes::SHARED_PROVISIONER),
+            ("manual", volumes::NO_PROVISIONER),
+        ];
+        for (name, provisioner) in provisioners {
+            let rest = "'parameters':{'path':'/mnt'},'volumeBindingMode':'WaitForFirstConsumer'";
+            let class = parse(&format!("{{'metadata':{{'name':'{name}'}},'provisioner':'{provisioner}',{rest}}}"));
+            world.cluster.storage_mut().class_changed(name, Some(Arc::new(class)));
+        }
+        Scene { world, passes: 0 }
+    }
+
+    fn claim(mut self, name: &str, class: &str, mode: &str) -> Scene {
+        let spec = format!(
+            "'storageClassName':'{class}','accessModes':['{mode}'],'resources':{{'requests':{{'storage':'1Gi'}}}}"
+        );
+        let claim: PersistentVolumeClaim =
+            parse(&format!("{{'metadata':{{'namespace':'ns','name':'{name}','uid':'{name}'}},'spec':{{{spec}}}}}"));
+        self.world.cluster.storage_mut().claim_changed(&claim.key(), Some(Arc::new(claim)));
+        self
+    }
+
+    fn static_volume(mut self, name: &str, node: &str) -> Scene {
+        let term = format!("{{'matchFields':[{{'key':'metadata.name','operator':'In','values':['{node}']}}]}}");
+        let spec = format!(
+            "'storageClassName':'manual','accessModes':['ReadWriteOnce'],'capacity':{{'storage':'1Gi'}},'local':{{'path':'/d'}},\
+             'nodeAffinity':{{'required':{{'nodeSelectorTerms':[{term}]}}}}"
+        );
+        let volume: PersistentVolume =
+            parse(&format!("{{'metadata':{{'name':'{name}','uid':'{name}'}},'spec':{{{spec}}}}}"));
+        self.world.cluster.storage_mut().volume_changed(name, Some(Arc::new(volume)));
+        self
+    }
+
+    fn pass(&mut self) -> Pass {
+        self.passes += 1;
+        self.world.pass(now() + TimeDelta::seconds(self.passes - 1))
+    }
+
+    /// Runs a pass, lets the informers report its bindings, and returns its decisions.
+    fn step(&mut self) -> Vec<String> {
+        let pass = self.pass();
+        let mut lines = Vec::new();
+        for placement in pass.placements {
+            let names: String = placement.bindings.iter().map(|it| format!(" +{}", it.volume.name())).collect();
+            lines.push(format!("{} -> {}{names}", placement.pod.uid, placement.node));
+            for Binding { claim, volume, .. } in placement.bindings {
+                let storage = self.world.cluster.storage_mut();
+                storage.claim_changed(&claim.key(), Some(Arc::new(claim)));
+                storage.volume_changed(&volume.key(), Some(Arc::new(volume)));
+            }
+        }
+        lines.extend(pass.refusals.iter().map(|refusal| format!("{}: {}", refusal.pod.uid, refusal.message)));
+        lines
+    }
+
+    #[track_caller]
+    fn assert_refuses(&mut self, reason: &str) {
+        let lines = self.step();
+        assert!(lines.len() == 1 && lines[0].contains(reason), "{lines:?}");
+    }
+}
+
+#[test]
+fn the_first_pod_binds_the_claim_and_the_access_mode_places_the_second() {
+    for (class, mode, second) in [
+        ("local", "ReadWriteOnce", "b -> n1"),
+        ("local", "ReadWriteMany", "b -> n1"),
+        ("shared", "ReadWriteOnce", "b -> n1"),
+        ("shared", "ReadWriteMany", "b -> n2"),
+    ] {
+        let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", class, mode);
+        assert_eq!(scene.step(), ["a -> n1 +pvc-c"], "{class} {mode}");
+        assert_eq!(scene.step(), [second], "{class} {mode}");
+    }
+}
+
+#[test]
+fn a_single_pod_claim_passes_on_when_its_pod_ends() {
+    let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "shared", "ReadWriteOncePod");
+    scene.step();
+    scene.assert_refuses("2 node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod");
+    scene.world.cluster.forget("a");
+    assert_eq!(scene.step(), ["b -> n1"]);
+}
+
+#[test]
+fn a_failed_binding_is_made_again_by_the_next_pod() {
+    let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
+    assert_eq!(scene.pass().placements.len(), 1);
+    assert!(scene.step().is_empty(), "the binding is in flight");
+    scene.world.cluster.forget("a");
+    assert_eq!(scene.step(), ["b -> n1 +pvc-c"]);
+}
+
+#[test]
+fn each_static_volume_serves_one_claim_on_a_node_that_reaches_it() {
+    let mut scene = Scene::new(vec![user("a", &["c", "d"]), user("b", &["e"]), user("z", &["f"])]);
+    for claim in ["c", "d", "e", "f"] {
+        scene = scene.claim(claim, "manual", "ReadWriteOnce");
+    }
+    let lines = scene.static_volume("v1", "n1").static_volume("v2", "n2").static_volume("v3", "n2").step();
+    assert!(["a -> n2 +v2 +v3", "a -> n2 +v3 +v2"].contains(&lines[0].as_str()), "{lines:?}");
+    assert_eq!(lines[1], "b -> n1 +v1");
+    assert!(lines[2].contains("didn't find available persistent volumes to bind"), "{lines:?}");
+}
+
+#[test]
+fn a_blocked_pod_is_told_what_to_do() {
+    Scene::new(vec![user("a", &["c"])])
+        .assert_refuses("0/2 nodes are available: persistentvolumeclaim \"c\" not found");
+    let mut scene = Scene::new(vec![user("a", &["c"])]).claim("c", "longhorn", "ReadWriteOnce");
+    scene.assert_refuses("raftsman storage-class create longhorn --local");
+    let ephemeral = pod_with("a", "'volumes':[{'name':'v','ephemeral':{'volumeClaimTemplate':{'spec':{}}}}]");
+    Scene::new(vec![ephemeral]).claim("a-v", "local", "ReadWriteOnce").assert_refuses("pod is not owner");
+
+    let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
+    scene.step();
+    scene.world.cluster.node_gone("n1");
+    scene.assert_refuses("is on node n1, which has been deleted");
+}
+
+#[test]
+fn a_missing_claim_is_not_reported_for_a_new_pod() {
+    let mut pod = user("a", &["c"]);
+    pod.metadata.as_mut().unwrap().creation_timestamp = Some(api::time::to_time(now()));
+    let mut scene = Scene::new(vec![pod]);
+    let (pass, due) = (scene.pass(), now() + TimeDelta::seconds(2));
+    assert!(pass.refusals.is_empty() && pass.wake_at.is_some_and(|at| at <= due));
+    assert_eq!(scene.world.pass(due).refusals.len(), 1);
+}
+
+#[test]
+fn a_trial_shows_its_bindings_to_later_pods_until_it_is_rolled_back() {
+    let mut scene = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
+    let [a, b] = ["a", "b"].map(|uid| scene.world.pending.get(uid).unwrap().clone());
+    let mut trial = Trial::new(&mut scene.world.cluster, now());
+    assert_eq!(trial.place(&a, 1).bindings.len(), 1);
+    assert_eq!(trial.fitting(&b, &[0, 1]), [1]);
+    assert!(trial.place(&b, 1).bindings.is_empty());
+    drop(trial);
+    assert_eq!(scene.step(), ["a -> n1 +pvc-c"]);
+}
+
+#[test]
+fn an_older_agent_gets_no_pod_with_a_persistent_volume() {
+    let pod = pod_with("a", "'volumes':[{'name':'v','nfs':{'server':'s','path':'/'}}]");
+    let expected = "a: 0/1 nodes are available: 1 node(s) need an agent upgrade to mount persistent volumes. \
+                    It would not fit even if the nodes were empty.";
+    assert_eq!(decide(&[node("old", ROOMY)], vec![pod]), [expected]);
+}
+
+#[test]
+fn with_the_pod_network_only_host_ports_conflict() {
+    let containers = "'containers':[{'name':'a','ports':[{'containerPort':80}]},{'name':'b'}]";
+    let host = format!("'hostNetwork':true,{containers}");
+    let pods = vec![pod_with("a", containers), pod_with("b", containers), pod_with("c", &host), pod_with("d", &host)];
+    let lines = decide(&[node_with("n1", api::network::POD_NETWORK)], pods);
+    assert_eq!(lines[..3], ["a -> n1", "b -> n1", "c -> n1"]);
+    assert!(lines[3].contains("didn't have free ports"), "{lines:?}");
+}
+
+#[test]
+fn a_host_network_pod_runs_where_the_pod_network_is_unavailable() {
+    let mut node = node("n1", ROOMY);
+    let taint =
+        format!("{{'spec':{{'taints':[{{'key':'{}','effect':'NoSchedule'}}]}}}}", api::network::UNAVAILABLE_TAINT);
+    node.spec = parse::<Node>(&taint).spec;
+    let lines = decide(&[node], vec![pod_with("a", ""), pod_with("b", "'hostNetwork':true")]);
+    assert_eq!(lines, ["b -> n1", "a: 0/1 nodes are available: 1 node(s) had untolerated taint(s)."]);
+}
