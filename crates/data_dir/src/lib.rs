@@ -9,8 +9,8 @@
 //!    `- nodes      CN=system:node:NAME
 //! ```
 //!
-//! Two authorities, because whoever reaches 2379 reaches every object without any authorization:
-//! nothing that a user or a node holds is signed by the store's authority.
+//! There are two CAs because the store does no authorization: any client that it accepts can read and write every object.
+//! The store's CA therefore signs no certificate of a user or a node.
 
 pub mod cluster;
 pub mod credentials;

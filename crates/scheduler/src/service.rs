@@ -28,7 +28,7 @@ pub struct Config {
     pub client: Client,
     /// Who we are, for people: `hostname` or a member's name.
     pub holder: String,
-    /// While true, the claim is taken from whoever has it.
+    /// While true, this scheduler takes the leader lock from its current holder.
     pub prefer: watch::Receiver<bool>,
     pub settings: Settings,
     /// Where metrics are kept.
