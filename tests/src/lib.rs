@@ -28,4 +28,4 @@ mod waiting;
 pub mod watching;
 
 // Only their features are needed; see Cargo.toml.
-use {either as _, hyper_rustls as _, jiff as _, strum as _};
+use {either as _, fail as _, hyper_rustls as _, strum as _};

@@ -7,10 +7,10 @@ mod restore;
 mod rewrite;
 mod source;
 
-use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{parent, sync_dir};
 use clap::{Args, Subcommand};
 use cli::print::{self, Format, Output, Table};
 use exit_code::Failure;
@@ -109,17 +109,13 @@ async fn save(args: &SaveArgs) -> Result<Info, Failure> {
 /// Secret.
 fn begin(path: &Path) -> std::io::Result<NamedTempFile> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    tempfile::Builder::new().prefix(&format!("{name}.")).suffix(".part").tempfile_in(folder(path))
+    tempfile::Builder::new().prefix(&format!("{name}.")).suffix(".part").tempfile_in(parent(path))
 }
 
 /// Gives the file its name, which nobody may have taken meanwhile.
 fn keep_as(file: NamedTempFile, path: &Path) -> std::io::Result<()> {
     file.persist_noclobber(path).map_err(|error| error.error)?;
-    File::open(folder(path))?.sync_all()
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    sync_dir(parent(path))
 }
 
 /// `details` are further fields for JSON and YAML.

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use api::kind::Kind;
 use client::{Client, Group, GroupResult, Write};
+use pacing::Backoff;
 use parking_lot::Mutex;
 use proto::core_v1::{Pod, PodStatus};
 use proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
@@ -23,8 +24,7 @@ const GROUP_PODS: usize = 8;
 const COMMIT_PODS: usize = GROUP_PODS * client::commit::COMMIT_GROUPS_MAX;
 /// A moment for more statuses to come together; far below what a person notices.
 const LINGER: Duration = Duration::from_millis(8);
-const RETRY_FIRST: Duration = Duration::from_millis(100);
-const RETRY_LONGEST: Duration = Duration::from_secs(3);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// After a server has refused the usage fields, which need cluster version 2, they are left out for this long.
 const OMIT_USAGE_FOR: Duration = Duration::from_secs(10);
 
@@ -96,7 +96,7 @@ impl Reporter {
 
     /// Sends until it is dropped.
     pub async fn run(self: Arc<Self>, client: Client) {
-        let mut delay = RETRY_FIRST;
+        let mut backoff = RETRY;
         loop {
             self.wake.notified().await;
             tokio::time::sleep(LINGER).await;
@@ -107,11 +107,10 @@ impl Reporter {
                 }
                 let unknown = self.send(&client, batch, GROUP_PODS).await;
                 if unknown == 0 {
-                    delay = RETRY_FIRST;
+                    backoff.reset();
                     continue;
                 }
-                tokio::time::sleep(delay).await;
-                delay = (delay * 2).min(RETRY_LONGEST);
+                tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
             }
         }
     }

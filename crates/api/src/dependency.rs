@@ -12,7 +12,7 @@
 //! each other would wait for ever. So a cycle is refused, and the error names it: `load -> extract -> load`.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use proto::batch_v1::{CronJob, Job, JobDependency, JobDependencyStatus, JobSpec};
 use proto::meta_v1::ObjectMeta;
@@ -318,6 +318,20 @@ pub fn judge(condition: &str, other: Option<&Job>) -> Verdict {
         _ => ended == JobState::Complete,
     };
     if holds { Verdict::Met } else { Verdict::Failed }
+}
+
+/// `roots`, and all names that `links` connect to one of them in either direction.
+pub fn connected<'a>(roots: &[&'a str], links: &[(&'a str, &'a str)]) -> BTreeSet<&'a str> {
+    let mut neighbours: HashMap<&str, Vec<&str>> = HashMap::new();
+    for &(from, to) in links {
+        neighbours.entry(from).or_default().push(to);
+        neighbours.entry(to).or_default().push(from);
+    }
+    let (mut connected, mut pending) = (BTreeSet::from_iter(roots.iter().copied()), roots.to_vec());
+    while let Some(name) = pending.pop() {
+        pending.extend(neighbours.get(name).into_iter().flatten().copied().filter(|&other| connected.insert(other)));
+    }
+    connected
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The box itself: builds the registry, opens the one port, runs until told to stop.
+//! Builds the layers, starts their background tasks, and serves the API port until shutdown.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -13,20 +13,29 @@ use tokio::task::{JoinError, JoinSet};
 use transport::sni::SniFiles;
 use transport::tls;
 
-use crate::agents::Agents;
-use crate::api_servers::{Advertisement, Advertiser};
-use crate::auth::{Authenticator, Authorizer, KeyError, ServiceAccountKeys, TokenFile, TokenFileError};
-use crate::cache::{self, Caches};
-use crate::certificates::{self, Certificates};
-use crate::commit::Committer;
-use crate::connection::{Inside, Port};
-use crate::fairness::{self, Fairness};
-use crate::metrics::{self, Gauges, Metrics, SharedRegistry};
+use crate::auth::{Authenticator, Authorizer, KeyError, ServiceAccountKeys, TokenFile, TokenFileError, audit};
+use crate::frontends::backends::Backends;
+use crate::frontends::connection::{self, Inside, Port};
+use crate::frontends::fairness::{self, Fairness};
+use crate::frontends::{console, grpc, rest};
+use crate::metrics::{self, Metrics, SharedRegistry};
+use crate::registry::agents::Agents;
+use crate::registry::subdomains::Subdomains;
 use crate::registry::{EventLease, Registry, WriteRate};
-use crate::storage::{ConnectError, Storage, StoreEndpoint, clock, discovery};
-use crate::subdomains::Subdomains;
-use crate::version::{Outdated, Registration};
-use crate::{audit, auth, bootstrap, compactor, connection, encryption, grpc, rest, token_controller, users};
+use crate::services::advertiser::{Advertisement, Advertiser};
+use crate::services::certificates::{self, Certificates};
+use crate::services::gauges::Gauges;
+use crate::services::log_archive::{self, LogArchive};
+use crate::services::network_view::NetworkViews;
+use crate::services::{
+    bootstrap, encryption, history, network, quota_status, role_aggregation, system_services, token_controller, users,
+    webhooks,
+};
+use crate::storage::cache::{self, Caches};
+use crate::storage::client::{ConnectError, Storage, StoreEndpoint, clock, discovery};
+use crate::storage::commit::Committer;
+use crate::storage::version::{Outdated, Registration};
+use crate::storage::{compactor, job_record};
 
 /// How an API server is set up.
 #[derive(Debug, Default)]
@@ -38,7 +47,7 @@ pub struct Config {
     /// Additional certificates of the API port, for names that browsers use.
     pub sni: Vec<SniFiles>,
     /// The web console's files.
-    pub console: crate::console::Assets,
+    pub console: console::Assets,
     /// The key of service accounts' tokens (PKCS#8 PEM, ECDSA P-256); without it tokens end with this process.
     pub sa_key: Option<PathBuf>,
     /// The CAs. On a managed server they include the key of service accounts' tokens, and `sa_key` is ignored.
@@ -48,13 +57,13 @@ pub struct Config {
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
     /// The network settings to store at the start.
-    pub network: crate::network::Requested,
+    pub network: network::Requested,
     /// Where the audit log goes.
     pub audit: audit::Config,
     /// The retention of Job records.
-    pub history: crate::job_record::Config,
+    pub history: job_record::Config,
     /// Where the logs of Jobs are archived.
-    pub log_archive: crate::log_archive::Config,
+    pub log_archive: log_archive::Config,
     /// Per-caller limits.
     pub fairness: fairness::Config,
     /// What clients learn of this server; `None` keeps it off the list.
@@ -145,7 +154,7 @@ pub enum Error {
     Version(#[from] Outdated),
     /// The network flags do not fit the cluster.
     #[error(transparent)]
-    Network(#[from] crate::network::Error),
+    Network(#[from] network::Error),
     /// A fault of ours.
     #[error("an API server task exited unexpectedly: {0}")]
     Task(JoinError),
@@ -172,30 +181,23 @@ pub async fn run(
     }
     let tls = config.tls.as_ref().map(|files| files.server(&config.sni)).transpose()?;
     let metrics = Metrics::register(&mut config.metrics.lock());
-    let registry = registry(&config, &metrics)?;
-    config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(&registry))));
-    let archive =
-        crate::log_archive::LogArchive::new(registry.clone(), config.log_archive.clone(), &mut config.metrics.lock());
-    registry.agents.fall_back_to(&archive);
-    let explainer = crate::explain::Explainer::new(registry.clone(), archive.clone());
+    let backends = backends(&config, &metrics)?;
+    let registry = &backends.registry;
+    config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(registry))));
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
-    let router = rest::router(registry.clone(), metrics.requests.clone(), config.metrics.clone());
-    let services = crate::log_archive::router(&archive).merge(grpc::explain::router(explainer.clone()));
-    let router = router.merge(grpc::router(&registry, services)?.layer(counted));
-    let console_api = crate::console::api::router(registry.clone(), archive.clone(), metrics.requests);
-    let router = router.merge(crate::console::router(&registry, config.console, tls.is_some(), console_api));
+    let console_api = console::api::router(&backends, metrics.requests.clone());
+    let router = rest::router(&backends, metrics.requests, config.metrics.clone())
+        .merge(grpc::router(&backends)?.layer(counted))
+        .merge(console::router(registry, backends.authenticator.clone(), config.console, tls.is_some(), console_api));
 
-    let mut tasks = spawn_tasks(&registry, config.store.discover);
-    tasks.spawn(crate::log_archive::run(archive));
-    let webhook_metrics = crate::webhooks::Metrics::register(&mut config.metrics.lock());
-    tasks.spawn(crate::webhooks::run(registry.clone(), webhook_metrics));
+    let mut tasks = spawn_tasks(&backends, &config);
     let audit = audit::Log::start(config.audit.clone(), &mut config.metrics.lock());
-    let fairness = Fairness::new(config.fairness, registry.clone(), &mut config.metrics.lock());
+    let fairness = Fairness::new(config.fairness, registry.authorizer.clone(), &mut config.metrics.lock());
     let port = Port::new(connection::Listen {
         listener,
         tls,
         router,
-        authenticator: registry.authenticator.clone(),
+        authenticator: backends.authenticator.clone(),
         everybody: config.insecure_admin,
         audit: audit.clone(),
         fairness,
@@ -209,7 +211,7 @@ pub async fn run(
     };
     let outcome = tokio::select! {
         () = connection::serve(port, stop, DRAIN) => Ok(()),
-        error = announce(registry.clone(), config, ready) => Err(error),
+        error = announce(&backends, config, ready) => Err(error),
         error = encryption::run(registry.clone()) => Err(error.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
     };
@@ -222,9 +224,9 @@ pub async fn run(
     outcome
 }
 
-fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> {
+fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
     if let Some(tls) = &config.tls {
-        config.certificates.set_ca_file(tls.authority()?);
+        config.certificates.trust.set_ca_file(tls.authority()?);
     }
     let keyring = config.certificates.keyring();
     let keys = Arc::new(match (&keyring, &config.sa_key) {
@@ -247,15 +249,14 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         storage: storage.clone(),
         tokens,
         keys: keys.clone(),
-        certificates: config.certificates.clone(),
+        trust: config.certificates.trust.clone(),
         allow_simulated_nodes: config.allow_simulated_nodes,
     });
-    let history_metrics = crate::job_record::Metrics::register(&mut config.metrics.lock());
-    Ok(Arc::new(Registry {
-        records: Arc::new(crate::job_record::Records::new(config.history, storage.clone(), history_metrics)),
+    let history_metrics = job_record::Metrics::register(&mut config.metrics.lock());
+    let registry = Arc::new(Registry {
+        history: Arc::new(job_record::Records::new(config.history, storage.clone(), history_metrics)),
         caches: caches.clone(),
         committer: Committer::new(storage, metrics.store.clone()),
-        authenticator,
         authorizer: Authorizer::new(caches.clone()),
         keys,
         event_lease: EventLease::default(),
@@ -264,32 +265,48 @@ fn registry(config: &Config, metrics: &Metrics) -> Result<Arc<Registry>, Error> 
         locks: Default::default(),
         queue_sequence: crate::registry::QueueSequence::default(),
         unreachable_toleration: config.unreachable_toleration,
+        trust: config.certificates.trust.clone(),
+        agents: Arc::new(Agents::default()),
+        subdomains: Subdomains::new(caches.clone()),
+    });
+    let log_archive = LogArchive::new(registry.clone(), config.log_archive.clone(), &mut config.metrics.lock());
+    registry.agents.fall_back_to(&log_archive);
+    Ok(Backends {
+        registry,
+        authenticator,
         certificates: config.certificates.clone(),
         api_servers: Arc::default(),
-        agents: Arc::new(Agents::default()),
-        network_views: crate::network_view::NetworkViews::new(caches.clone()),
-        subdomains: Subdomains::new(caches),
+        network_views: Arc::new(NetworkViews::new(caches)),
+        log_archive,
         version: config.version.clone(),
-    }))
+    })
 }
 
 /// The background tasks, which are aborted when the set is dropped.
-fn spawn_tasks(registry: &Arc<Registry>, discover_store: bool) -> JoinSet<()> {
+fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
+    let registry = &backends.registry;
     let storage = registry.committer.storage();
     let mut tasks = JoinSet::new();
-    tasks.spawn(discovery::run(storage.clone(), discover_store));
+    tasks.spawn(discovery::run(storage.clone(), config.store.discover));
     tasks.spawn(clock::run(storage.clone()));
     tasks.spawn(cache::feed(registry.caches.clone(), storage.clone()));
-    tasks.spawn(crate::job_record::feed(registry.records.clone()));
-    tasks.spawn(crate::history::prune(registry.clone()));
+    tasks.spawn(job_record::feed(registry.history.clone()));
+    tasks.spawn(history::prune(registry.clone()));
     tasks.spawn(compactor::relieve(storage.clone()));
     tasks.spawn(compactor::run(storage.clone(), compactor::INTERVAL));
-    tasks.spawn(auth::rbac::run(registry.clone()));
-    tasks.spawn(certificates::run(registry.clone()));
-    tasks.spawn(crate::network::run(registry.clone()));
-    tasks.spawn(crate::quota_status::run(registry.clone()));
+    let roles = registry.authorizer.index().clone();
+    tasks.spawn(async move { roles.follow().await });
+    tasks.spawn(role_aggregation::run(registry.clone()));
+    tasks.spawn(certificates::run(certificates::Manager {
+        registry: registry.clone(),
+        state: backends.certificates.clone(),
+    }));
+    tasks.spawn(network::run(registry.clone()));
+    tasks.spawn(quota_status::run(registry.clone()));
     tasks.spawn(token_controller::run(registry.clone()));
-    tasks.spawn(users::share_tokens_file(registry.clone(), registry.authenticator.clone()));
+    tasks.spawn(users::share_tokens_file(registry.clone(), backends.authenticator.clone()));
+    tasks.spawn(log_archive::run(backends.log_archive.clone()));
+    tasks.spawn(webhooks::run(registry.clone(), webhooks::Metrics::register(&mut config.metrics.lock())));
     tasks
 }
 
@@ -306,22 +323,21 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
 
 /// Publishes this server's version, makes the first objects, then tells that the server is ready. Returns only if the
 /// cluster is newer than this server, or its network flags are rejected.
-async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Error {
+async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
+    let registry = &backends.registry;
     let mut registration =
         Registration::new(registry.caches.clone(), registry.committer.clone(), config.max_cluster_version);
     if let Err(outdated) = registration.begin().await {
         return outdated.into();
     }
-    let advertiser = Advertiser::new(&registry, config.advertise, registration.id());
+    let advertiser =
+        Advertiser::new(registry, backends.api_servers.clone(), config.advertise, &config.version, registration.id());
     let start = async {
-        encryption::initialize(&registry, config.encrypt_new_cluster).await;
-        if let Err(error) = crate::network::initialize(&registry, config.network).await {
+        encryption::initialize(registry, config.encrypt_new_cluster).await;
+        if let Err(error) = network::initialize(registry, config.network).await {
             return error.into();
         }
-        bootstrap::run(registry.clone(), ready.address.port()).await;
-        // An existing cluster must be served even if it takes no writes now. `ensure` keeps trying.
-        crate::default_storage_class::create_once(&registry, config.fallback_storage_class).await.ok();
-        crate::system_priority_classes::create(&registry).await.ok();
+        bootstrap::initialize(registry, ready.address.port(), config.fallback_storage_class).await;
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
         advertiser.advertise().await.ok();
         let listener = ready.address;
@@ -329,14 +345,8 @@ async fn announce(registry: Arc<Registry>, config: Config, ready: Ready) -> Erro
             // Whoever asked may have gone away.
             told.send(ready).ok();
         }
-        let default_class = crate::default_storage_class::ensure(&registry, config.fallback_storage_class);
-        let priority_classes = crate::system_priority_classes::ensure(&registry);
-        tokio::join!(
-            advertiser.run(),
-            default_class,
-            priority_classes,
-            crate::system_services::run(&registry, listener)
-        );
+        let objects = bootstrap::complete(registry, config.fallback_storage_class);
+        tokio::join!(advertiser.run(), objects, system_services::run(registry, listener));
         std::future::pending().await
     };
     tokio::select! {

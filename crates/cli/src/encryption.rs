@@ -45,7 +45,7 @@ pub struct ChangeArgs {
     #[command(flatten)]
     cluster: AdminConnection,
     /// How long to wait for the servers to finish; they continue afterwards
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = data_dir::duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = pacing::duration::parse)]
     timeout: Duration,
 }
 

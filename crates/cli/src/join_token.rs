@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
-use data_dir::duration;
 use data_dir::join_token::{SERVER_TTL, seconds, time, validity};
 use exit_code::Failure;
+use pacing::duration;
 use pki::join_token::{Kind, Token};
 use proto::raftsman_v1::{CreateJoinTokenRequest, JoinToken};
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! `raftsman ui`: opens the web console, signed in as the kubeconfig's user.
 
-use std::net::IpAddr;
-
 use clap::Args;
 use console_proxy::{Proxy, Upstream};
 use exit_code::Failure;
@@ -105,9 +103,7 @@ fn origin(text: &str) -> Result<String, &'static str> {
     const EXPECTED: &str = "expected https://HOST[:PORT], or http:// with a loopback address";
     let uri: http::Uri = text.parse().map_err(|_| EXPECTED)?;
     let (scheme, authority) = uri.scheme_str().zip(uri.authority()).ok_or(EXPECTED)?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    let is_safe = scheme == "https" || (scheme == "http" && is_loopback);
+    let is_safe = scheme == "https" || (scheme == "http" && api::browser::is_loopback(authority.host()));
     let is_root = matches!(uri.path().trim_end_matches('/'), "" | "/ui");
     (is_safe && is_root).then(|| format!("{scheme}://{authority}")).ok_or(EXPECTED)
 }

@@ -3,6 +3,8 @@
 use std::io::{self, Read};
 use std::path::Path;
 
+use atomic_file::{Durability, TempFile};
+
 const BYTES_MAX: u64 = 64 << 10;
 
 /// A missing or unreadable file is an empty one, because the configured servers remain.
@@ -19,10 +21,6 @@ pub(crate) fn write(path: &Path, urls: &[String]) -> io::Result<()> {
     if read(path) == urls {
         return Ok(());
     }
-    let directory = path.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(directory)?;
-    let file = tempfile::NamedTempFile::new_in(directory)?;
-    std::fs::write(file.path(), urls.join("\n") + "\n")?;
-    file.as_file().sync_all()?;
-    file.persist(path).map(drop).map_err(|failed| failed.error)
+    std::fs::create_dir_all(atomic_file::parent(path))?;
+    TempFile::unique(path, 0o600)?.replace(path, (urls.join("\n") + "\n").as_bytes(), Durability::Synced)
 }

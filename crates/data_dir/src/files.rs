@@ -1,10 +1,11 @@
 //! Writing credentials so that a crash leaves either the whole file or none.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
+use atomic_file::{Durability, TempFile, parent};
 use nix::fcntl::OFlag;
 use nix::unistd::geteuid;
 
@@ -29,31 +30,21 @@ pub enum Access {
 pub fn write(path: &Path, contents: &str, access: Access) -> Result<(), Error> {
     let failed = |verb| move |source| Error::File { verb, path: path.display().to_string(), source };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let draft = path.with_file_name(format!(".{name}.new"));
-    // A draft of an earlier crash may have another mode: it goes first.
-    let _gone = fs::remove_file(&draft);
     let mode = match access {
         Access::Public if !path.exists() => 0o644,
         _ => 0o600,
     };
-    let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft).map_err(failed("write"))?;
+    let draft = TempFile::at(path.with_file_name(format!(".{name}.new")), mode).map_err(failed("write"))?;
     let owned = match fs::metadata(path) {
         Ok(old) => {
             let mode = if access == Access::Owner { old.mode() & !0o007 } else { old.mode() };
-            set_owner(&file, &old).and_then(|()| file.set_permissions(fs::Permissions::from_mode(mode)))
+            set_owner(&draft.file, &old).and_then(|()| draft.file.set_permissions(fs::Permissions::from_mode(mode)))
         }
-        Err(_) => inherit_owner(&file, path),
+        Err(_) => inherit_owner(&draft.file, path),
     };
-    let written = owned.map_err(failed("preserve the owner and mode of")).and_then(|()| {
-        let replaced = file.write_all(contents.as_bytes()).and_then(|()| file.sync_all());
-        replaced.and_then(|()| fs::rename(&draft, path)).map_err(failed("write"))
-    });
-    if written.is_err() {
-        let _gone = fs::remove_file(&draft);
-    }
-    written?;
-    // Otherwise a loss of power could bring a revoked token back.
-    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(failed("write"))
+    owned.map_err(failed("preserve the owner and mode of"))?;
+    // Synced, or a power loss could bring a revoked token back.
+    draft.replace(path, contents.as_bytes(), Durability::Synced).map_err(failed("write"))
 }
 
 /// As [`write`], unless the file already has these contents.
@@ -115,10 +106,6 @@ fn set_owner(file: &File, like: &fs::Metadata) -> io::Result<()> {
         true => Ok(()),
         false => fchown(file, Some(like.uid()), Some(like.gid())),
     }
-}
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Reads a text file; an absent one is told with what makes it.

@@ -14,7 +14,6 @@
 
 pub mod cluster;
 pub mod credentials;
-pub mod duration;
 mod error;
 pub mod files;
 pub mod groups;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use pacing::Backoff;
 use tokio::time::Instant;
 
-const FIRST: Duration = Duration::from_secs(10);
-const LONGEST: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// Who has not asked for so long has gone.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 
@@ -60,9 +60,8 @@ impl Attempts {
 
     pub fn failed(&mut self, question: &Question, problem: &str, now: Instant) {
         if let Some(attempt) = self.by_question.get_mut(question) {
+            attempt.again = now + BACKOFF.delay(attempt.failures);
             attempt.failures += 1;
-            // 10 s doubled five times is past the longest.
-            attempt.again = now + LONGEST.min(FIRST * (1 << (attempt.failures - 1).min(5)));
             problem.clone_into(&mut attempt.problem);
             (attempt.since, attempt.touched) = (None, now);
         }
@@ -96,7 +95,7 @@ mod tests {
         assert_eq!(waits, [10, 20, 40, 80, 160, 300, 300]);
         assert_eq!(attempts.ask(&("other".into(), "busybox".into()), now), May::Begin, "each Pod counts by itself");
         assert_eq!(attempts.ask(&question, now), May::Begin);
-        assert_eq!(attempts.succeeded(&question, now + FIRST), FIRST);
+        assert_eq!(attempts.succeeded(&question, now + BACKOFF.delay(0)), BACKOFF.delay(0));
         assert_eq!(attempts.ask(&question, now), May::Begin);
     }
 }

@@ -127,7 +127,7 @@ impl Images {
         match pulled {
             Ok((image, pulled)) => {
                 let waited = self.attempts.lock().succeeded(&question, Instant::now());
-                let (took, waited) = (shown(pulled.took), shown(waited));
+                let (took, waited) = (pacing::duration::format(pulled.took), pacing::duration::format(waited));
                 let message = format!(
                     "Successfully pulled image {text:?} in {took} ({waited} including waiting). Image size: {} bytes.",
                     pulled.bytes
@@ -156,43 +156,5 @@ impl Images {
             None => None,
         };
         loaded.ok_or_else(|| "the image was removed immediately after it was pulled".to_owned())
-    }
-}
-
-/// A duration as Kubernetes shows it, in whole milliseconds: `977ms`, `1.2s`, `2m3.5s`.
-fn shown(duration: Duration) -> String {
-    let ms = duration.as_millis();
-    if ms < 1000 {
-        return if ms == 0 { "0s".to_owned() } else { format!("{ms}ms") };
-    }
-    let (minutes, ms) = (ms / 60_000, ms % 60_000);
-    let seconds = format!("{}.{:03}", ms / 1000, ms % 1000);
-    let seconds = seconds.trim_end_matches('0').trim_end_matches('.');
-    match (minutes / 60, minutes % 60) {
-        (0, 0) => format!("{seconds}s"),
-        (0, minutes) => format!("{minutes}m{seconds}s"),
-        (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_are_shown_as_kubernetes_shows_them() {
-        let of = |ms| shown(Duration::from_millis(ms));
-        for (ms, text) in [
-            (0, "0s"),
-            (977, "977ms"),
-            (1000, "1s"),
-            (2028, "2.028s"),
-            (10_500, "10.5s"),
-            (60_000, "1m0s"),
-            (123_500, "2m3.5s"),
-            (3_600_000, "1h0m0s"),
-        ] {
-            assert_eq!(of(ms), text);
-        }
     }
 }

@@ -15,12 +15,13 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
+use atomic_file::{DEFAULT_MODE, Durability, TempFile, sync_dir};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
@@ -129,12 +130,7 @@ impl Store {
     /// Writes a file whole or not at all, also when the power fails.
     fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let draft = self.draft()?;
-        let written = draft.path().join("file");
-        let mut file = File::create_new(&written)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(written, path)?;
-        File::open(path.parent().unwrap_or(&self.root))?.sync_all()
+        TempFile::at(draft.path().join("file"), DEFAULT_MODE)?.replace(path, bytes, Durability::Synced)
     }
 
     /// An image is complete. `false`: one of its layers has been removed in the meantime. Blocks.
@@ -242,7 +238,7 @@ impl Store {
             // Another process was faster.
             Err(_) if target.is_dir() => Ok(()),
             Err(error) => Err(error),
-            Ok(()) => File::open(target.parent().unwrap_or(&self.root))?.sync_all(),
+            Ok(()) => sync_dir(atomic_file::parent(target)),
         }
     }
 

@@ -12,10 +12,11 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
+use atomic_file::TempFile;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -257,27 +258,13 @@ fn decode(bytes: &[u8]) -> String {
 
 /// Writes a temporary file and gives it its name, which must be free.
 fn create(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let temporary = directory.join(format!(".key-{}.new", hex(&random::<8>())));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let mut publish = || -> io::Result<()> {
-        if file.metadata()?.uid() == 0 {
-            let owner = fs::metadata(directory)?;
-            // Some file systems have no owners.
-            fchown(&file, Some(owner.uid()), Some(owner.gid())).ok();
-        }
-        file.write_all(contents)?;
-        file.sync_all()?;
-        match fs::hard_link(&temporary, path) {
-            // FAT, as on a USB drive, has no hard links.
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => fs::rename(&temporary, path),
-            result => result,
-        }
-    };
-    let published = publish();
-    fs::remove_file(&temporary).ok();
-    published?;
-    File::open(directory)?.sync_all()
+    let temporary = TempFile::unique(path, 0o600)?;
+    if temporary.file.metadata()?.uid() == 0 {
+        let owner = fs::metadata(atomic_file::parent(path))?;
+        // Some file systems have no owners.
+        fchown(&temporary.file, Some(owner.uid()), Some(owner.gid())).ok();
+    }
+    temporary.create_new(path, contents)
 }
 
 /// No stored value is sealed for this purpose, so a snapshot contains nothing that passes as a proof.

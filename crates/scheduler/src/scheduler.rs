@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
+use pacing::Backoff;
 
 use crate::model::pod::{SeenPod, Stage, Uid};
 use crate::pace::Pace;
@@ -19,10 +21,8 @@ use crate::state::pending::{Pending, Rank, Reported, WaitingPod};
 use crate::writes::act::Outcome;
 use crate::{decide, gang};
 
-/// How long after a failed bind the Pod is tried again.
-const RETRY_AFTER: TimeDelta = TimeDelta::seconds(1);
-/// The delay doubles with each rejection of a Pod's bind, up to this.
-const RETRY_AFTER_MAX: TimeDelta = TimeDelta::seconds(60);
+/// Before a failed bind is tried again. The delay grows only with rejections.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// How many parked gangs and preemptors are tried again in a second.
 const REVISITS_MAX: usize = 64;
 
@@ -155,7 +155,7 @@ impl Scheduler {
     pub fn settle(&mut self, outcome: Outcome, now: DateTime<Utc>) {
         self.state.settle(&outcome.survivors, now);
         for failed in outcome.failed {
-            self.retries.insert((now + RETRY_AFTER, Retry::Failed, Arc::clone(&failed.pod.uid)));
+            self.retries.insert((now + RETRY.delay(0), Retry::Failed, Arc::clone(&failed.pod.uid)));
         }
         for rejected in outcome.rejected {
             // Other Pods may use its room during the back-off.
@@ -163,7 +163,7 @@ impl Scheduler {
             self.cluster.forget(&pod.uid);
             self.activate_gang(&pod);
             let rejection = self.rejections.entry(Arc::clone(&pod.uid)).or_default();
-            let delay = RETRY_AFTER_MAX.min(RETRY_AFTER * (1 << rejection.count.min(16)));
+            let delay = RETRY.delay(rejection.count);
             self.retries.insert((now + delay, Retry::Rejected, Arc::clone(&pod.uid)));
             *rejection = Rejection { count: rejection.count.saturating_add(1), pod: Some(pod) };
         }
@@ -172,7 +172,7 @@ impl Scheduler {
 
     fn retry(&mut self, now: DateTime<Utc>) {
         // A time beyond the longest delay means that the clock has been set back.
-        while self.retries.first().is_some_and(|(at, ..)| *at <= now || *at > now + RETRY_AFTER_MAX)
+        while self.retries.first().is_some_and(|(at, ..)| *at <= now || *at > now + RETRY.delay(u32::MAX))
             && let Some((_, retry, uid)) = self.retries.pop_first()
         {
             let pod = match retry {

@@ -1,22 +1,18 @@
 //! Files that are written whole or not at all, and files that are read although a stranger may have made them.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 
 /// No file that is read whole is longer: neither a record nor the list of an image's users.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Writes a file so that a reader sees all of it or nothing, also after a power loss: the bytes are on disk before the name is,
-/// and the name is before this returns.
+/// Writes a record atomically, so that it survives a power loss.
 pub fn write_durably(dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    let unfinished = dir.join(format!("{name}.new"));
-    let mut file = File::create(&unfinished)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&unfinished, dir.join(name))?;
-    File::open(dir)?.sync_all()
+    write_atomic(&dir.join(name), text, DEFAULT_MODE, Durability::Synced)
 }
 
 /// Brings a file's bytes to the disk, if there are any. If a container blocks the file (`F_SETLEASE`), this fails at once.

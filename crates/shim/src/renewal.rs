@@ -7,10 +7,12 @@
 //!
 //! The numbers stand in it twice, so that a shim that reads a half-written line knows.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self, OpenOptions};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 
 use crate::disk::read_text;
 use crate::process::boot_id;
@@ -32,8 +34,8 @@ impl Renewal {
         match OpenOptions::new().write(true).open(lease) {
             Ok(file) if file.metadata()?.len() == line.len() as u64 => file.write_all_at(line.as_bytes(), 0),
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            // The first since the boot, or one of an agent of before.
-            _ => begin(lease, &line),
+            // The first since the boot, or one of an older agent. The fsync allocates its disk block.
+            _ => write_atomic(lease, &line, DEFAULT_MODE, Durability::Synced),
         }
     }
 
@@ -57,15 +59,6 @@ impl Renewal {
         let again = Renewal { sent_ns: sent_again.parse().ok()?, tenure: fields.next()?.parse().ok()? };
         (renewal == again).then_some(renewal)
     }
-}
-
-fn begin(lease: &Path, line: &str) -> io::Result<()> {
-    let unfinished = lease.with_extension("new");
-    let mut file = File::create(&unfinished)?;
-    file.write_all(line.as_bytes())?;
-    // Until then the disk may have no room set aside for it.
-    file.sync_all()?;
-    fs::rename(&unfinished, lease)
 }
 
 /// Removes a renewal of an earlier boot: its clock has nothing to do with this one's.

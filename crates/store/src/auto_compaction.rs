@@ -8,7 +8,6 @@ use proto::etcdserverpb::CompactionRequest;
 use proto::raftsman_store_v1::command::Action;
 use tokio::time::Instant;
 
-use crate::duration::parse_duration;
 use crate::services::Context;
 
 /// How often the length of the history is looked at; etcd's interval.
@@ -33,13 +32,14 @@ impl AutoCompaction {
     pub fn parse(mode: &str, retention: &str) -> Result<Option<Self>, String> {
         match mode {
             "periodic" => {
-                let hours = retention.parse().ok().and_then(|hours: u64| hours.checked_mul(3600));
-                let period = hours.map(Duration::from_secs).or_else(|| parse_duration(retention)).ok_or_else(|| {
-                    format!(
-                        "invalid retention {retention:?}: expected a number of hours or a duration such as 30m or \
+                let is_usable = |period: &Duration| period.is_zero() || period.as_millis() > 0;
+                let period =
+                    pacing::duration::parse_with_unit(retention, "h").ok().filter(is_usable).ok_or_else(|| {
+                        format!(
+                            "invalid retention {retention:?}: expected a number of hours or a duration such as 30m or \
                          1h30m"
-                    )
-                })?;
+                        )
+                    })?;
                 Ok((!period.is_zero()).then_some(Self::Periodic(period)))
             }
             "revision" => match retention.parse::<i64>() {
@@ -131,7 +131,8 @@ mod tests {
         assert_eq!(parse("revision", "0"), Ok(None));
         for (mode, retention) in [
             ("periodic", ""),
-            ("periodic", "1d"),
+            ("periodic", "1w"),
+            ("periodic", "1ns"),
             ("periodic", "h"),
             ("revision", "-1"),
             ("revision", "1h"),

@@ -7,6 +7,8 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use atomic_file::{parent, sync_dir};
+
 use crate::error::Error;
 use crate::keys::format_at;
 use crate::marker::{self, Marker};
@@ -188,7 +190,7 @@ pub struct Staged {
 impl Staged {
     /// Moves the store into its place.
     pub fn commit(self) -> Result<Restored, BackupError> {
-        let moved = fs::rename(&self.fresh.0, &self.dir).and_then(|()| raft::sync_dir(parent(&self.dir)));
+        let moved = fs::rename(&self.fresh.0, &self.dir).and_then(|()| sync_dir(parent(&self.dir)));
         moved.map_err(|error| BackupError::directory(&self.dir, error))?;
         Ok(self.restored)
     }
@@ -204,10 +206,6 @@ impl Drop for Scratch {
             tracing::warn!("cannot remove {}: {error}", self.0.display());
         }
     }
-}
-
-fn parent(dir: &Path) -> &Path {
-    dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// The revision that a restored cluster starts from; `None` if it would be too high.

@@ -5,7 +5,7 @@
 //! FAILPOINTS='send-append=return(75)'               waits 75 ms each time
 //! ```
 //!
-//! They exist in builds with debug assertions only. The points are the calls of the two macros in this crate.
+//! They exist only in debug builds of the whole workspace, in which `tests` enables their feature. The points are the calls of the two macros in this crate.
 
 /// Dies here if FAILPOINTS says so.
 macro_rules! failpoint {
@@ -43,17 +43,17 @@ pub(crate) fn setup() {
 }
 
 #[cfg(debug_assertions)]
-pub(crate) fn reach(name: &'static str) {
-    fail::fail_point!(name, |_| {
-        eprintln!("failpoint {name}: this process dies");
+pub(crate) fn reach(_name: &'static str) {
+    fail::fail_point!(_name, |_| {
+        eprintln!("failpoint {_name}: this process dies");
         std::process::abort()
     });
 }
 
 #[cfg(debug_assertions)]
-pub(crate) async fn wait(name: &'static str) {
+pub(crate) async fn wait(_name: &'static str) {
     let milliseconds = || -> Option<u64> {
-        fail::fail_point!(name, |argument: Option<String>| argument.and_then(|text| text.parse().ok()));
+        fail::fail_point!(_name, |argument: Option<String>| argument.and_then(|text| text.parse().ok()));
         None
     };
     if let Some(milliseconds) = milliseconds() {

@@ -6,7 +6,6 @@
 mod alarms;
 mod auto_compaction;
 pub mod backup;
-mod duration;
 mod error;
 mod failpoint;
 mod integrity;
@@ -30,7 +29,6 @@ mod tls;
 mod watch;
 
 pub use auto_compaction::AutoCompaction;
-pub use duration::parse_duration;
 pub use error::Error;
 pub use failpoint::external as failpoint;
 pub use metrics::SharedRegistry;

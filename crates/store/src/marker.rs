@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::error::{Error, UnknownFormat};
 use crate::keys::{FORMAT, FORMATS};
-use crate::raft::sync_dir;
 
 const FILE: &str = "member.json";
 const CHECKSUM: &str = "crc32c";
@@ -62,12 +62,7 @@ impl Marker {
         let mut fields: Map<_, _> = serde_json::from_value(serde_json::to_value(self)?)?;
         let checksum = checksum(&fields)?;
         fields.insert(CHECKSUM.to_owned(), checksum.into());
-        let fresh = dir.join("member.json.new");
-        let mut file = fs::File::create(&fresh)?;
-        file.write_all(&serde_json::to_vec_pretty(&fields)?)?;
-        file.sync_all()?;
-        fs::rename(&fresh, dir.join(FILE))?;
-        sync_dir(dir)
+        write_atomic(&dir.join(FILE), serde_json::to_vec_pretty(&fields)?, DEFAULT_MODE, Durability::Synced)
     }
 }
 

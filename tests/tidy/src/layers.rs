@@ -15,6 +15,11 @@ type Layers = &'static [&'static [&'static str]];
 const TABLES: &[(&str, Layers)] = &[
     // docs/internals/agent.md
     ("agent", AGENT),
+    // docs/internals/api-server.md
+    ("apiserver", APISERVER),
+    ("apiserver/storage", STORAGE),
+    ("apiserver/services", SERVICES),
+    ("apiserver/frontends", FRONTENDS),
     // docs/internals/controllers.md
     ("controllers", CONTROLLERS),
     // docs/internals/commands.md
@@ -43,6 +48,49 @@ const AGENT: Layers = &[
     &["worker"],
     &["pods", "requests", "monitor"],
     &["duties"],
+];
+
+const APISERVER: Layers =
+    &[&["model"], &["metrics"], &["storage"], &["auth"], &["registry"], &["services"], &["frontends"], &["server"]];
+
+const STORAGE: Layers = &[
+    &["client", "encryption"],
+    &["cache", "commit", "compactor"],
+    &["election", "job_record", "node_volumes", "records", "secrets", "webhook_event"],
+    &["api_servers", "network"],
+    &["cluster_keys"],
+    &["version"],
+];
+
+const SERVICES: Layers = &[
+    &["reconciler"],
+    &[
+        "advertiser",
+        "certificates",
+        "encryption",
+        "gauges",
+        "health",
+        "history",
+        "log_archive",
+        "network",
+        "queues",
+        "quota_status",
+        "role_aggregation",
+        "system_services",
+        "token_controller",
+        "users",
+        "webhooks",
+    ],
+    &["bootstrap", "explain", "join", "network_view", "status"],
+];
+
+const FRONTENDS: Layers = &[
+    &["backends", "grpc_status", "rest_status"],
+    &["grpc", "intake", "lasting"],
+    &["rest"],
+    &["console", "describe"],
+    &["fairness"],
+    &["connection"],
 ];
 
 const CONTROLLERS: Layers = &[
@@ -94,7 +142,7 @@ const BENCH: Layers = &[
 ];
 
 const DATA_DIR: Layers = &[
-    &["duration", "error", "groups", "join_token", "location", "recovery_key", "sec1"],
+    &["error", "groups", "join_token", "location", "recovery_key", "sec1"],
     &["files", "kubeconfig"],
     &["credentials", "server_record", "token"],
     &["member", "renew"],

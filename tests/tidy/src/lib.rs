@@ -14,8 +14,14 @@ mod layers;
 mod reference;
 mod source;
 
+/// Crates that any other may depend on.
+const UTILITIES: [&str; 3] = ["atomic_file", "pacing", "http_client"];
+
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
 const EDGES: &[(&str, &[&str])] = &[
+    ("atomic_file", &[]),
+    ("pacing", &[]),
+    ("http_client", &[]),
     ("proto", &[]),
     ("api", &["proto"]),
     ("transport", &[]),
@@ -150,7 +156,8 @@ fn crates_depend_only_downwards() {
             let Some(table) = manifest.get(section).and_then(toml::Value::as_table) else { continue };
             for dependency in table.keys().map(String::as_str) {
                 let tests_only = section == "dev-dependencies" && TESTS_ONLY.contains(&(name, dependency));
-                if members.contains(dependency) && !may.contains(&dependency) && !tests_only {
+                let is_utility = UTILITIES.contains(&dependency) && !UTILITIES.contains(&name);
+                if members.contains(dependency) && !may.contains(&dependency) && !tests_only && !is_utility {
                     wrong.push(format!("{name} -> {dependency}"));
                 }
                 if ["openraft", "rocksdb"].contains(&dependency) && name != "store" {
@@ -203,6 +210,19 @@ fn every_dependency_is_named() {
         }
     }
     report("dependencies that no source file names", &wrong);
+}
+
+/// `make build` and `cargo install` select only the package `raftsman`, so they do not get the features of `tests`.
+#[test]
+fn only_tests_enable_failpoints() {
+    let crates = fs::read_dir(root().join("crates")).unwrap().map(|entry| entry.unwrap().path());
+    let enables = |directory: &PathBuf| {
+        let manifest: toml::Table = fs::read_to_string(directory.join("Cargo.toml")).unwrap().parse().unwrap();
+        let manifest = manifest.get("workspace").and_then(toml::Value::as_table).unwrap_or(&manifest);
+        manifest.get("dependencies").and_then(|all| all.get("fail")?.get("features")).is_some()
+    };
+    let wrong: Vec<_> = crates.chain([root()]).filter(enables).map(|path| path.display().to_string()).collect();
+    report("manifests that put failpoints into release builds", &wrong);
 }
 
 #[test]

@@ -8,9 +8,10 @@ use chrono::Utc;
 use clap::Args;
 use cli::connection::connect;
 use data_dir::files::{self, Access};
+use data_dir::managed;
 use data_dir::member::MemberFiles;
-use data_dir::{duration, managed};
 use exit_code::Failure;
+use pacing::duration;
 use proto::raftsman_v1::AllowReadmissionRequest;
 
 use super::{Target, timestamp};

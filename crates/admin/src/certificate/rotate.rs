@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use cli::connection::Connection;
 use client::Client;
-use data_dir::duration;
 use exit_code::Failure;
+use pacing::duration;
 use proto::raftsman_v1::{CertificateListResponse, RotateCaRequest};
 use tokio::time::Instant;
 

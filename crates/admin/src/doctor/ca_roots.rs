@@ -13,8 +13,7 @@ pub struct Facts {
 }
 
 pub fn gather() -> Facts {
-    let loaded = rustls_native_certs::load_native_certs().certs;
-    let (roots, _unparsable) = rustls::RootCertStore::empty().add_parsable_certificates(loaded);
+    let roots = http_client::Trust::system().roots().len();
     let overrides = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter(|name| std::env::var_os(name).is_some());
     Facts { roots, overrides: overrides.collect() }
 }

@@ -13,10 +13,15 @@ const HOOK_NAMES: [&str; 6] =
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Edits {
+    #[serde(deserialize_with = "or_default")]
     pub env: Vec<String>,
+    #[serde(deserialize_with = "or_default")]
     pub device_nodes: Vec<DeviceNode>,
+    #[serde(deserialize_with = "or_default")]
     pub mounts: Vec<Mount>,
+    #[serde(deserialize_with = "or_default")]
     pub hooks: Vec<Hook>,
+    #[serde(deserialize_with = "or_default")]
     pub additional_gids: Vec<u32>,
 }
 
@@ -66,6 +71,7 @@ pub struct Mount {
     pub host_path: String,
     pub container_path: String,
     pub r#type: String,
+    #[serde(deserialize_with = "or_default")]
     pub options: Vec<String>,
 }
 
@@ -76,7 +82,9 @@ pub struct Hook {
     /// At which step, as an OCI runtime calls it.
     pub hook_name: String,
     pub path: String,
+    #[serde(deserialize_with = "or_default")]
     pub args: Vec<String>,
+    #[serde(deserialize_with = "or_default")]
     pub env: Vec<String>,
     pub timeout: Option<i64>,
 }
@@ -85,8 +93,9 @@ pub struct Hook {
 #[serde(rename_all = "camelCase")]
 struct Description {
     kind: String,
+    #[serde(deserialize_with = "or_default")]
     devices: Vec<Described>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     container_edits: Edits,
 }
 
@@ -94,8 +103,13 @@ struct Description {
 #[serde(rename_all = "camelCase")]
 struct Described {
     name: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     container_edits: Edits,
+}
+
+/// Go writes an empty list as null.
+fn or_default<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(input: D) -> Result<T, D::Error> {
+    Option::deserialize(input).map(Option::unwrap_or_default)
 }
 
 /// A whole device.
@@ -154,7 +168,7 @@ fn parse(path: &Path) -> Result<Description, String> {
     let description: Description = match path.extension().is_some_and(|kind| kind == "json") {
         true => serde_json::from_str(&text).map_err(|error| error.to_string())?,
         false => {
-            let options = serde_saphyr::options! { legacy_octal_numbers: true };
+            let options = serde_saphyr::options! { legacy_octal_numbers: true, coerce_quoted_scalars: true, reject_tagged_field_names: false };
             serde_saphyr::from_str_with_options(&text, options).map_err(|error| error.to_string())?
         }
     };
@@ -235,6 +249,18 @@ containerEdits:
         fs::write(high.join("more.json"), json).unwrap();
         fs::write(high.join("notes.txt"), "not for us").unwrap();
         assert_eq!(names(folder.path(), "nvidia.com/gpu"), ["0", "2"]);
+    }
+
+    #[test]
+    fn null_lists_and_quoted_numbers_are_accepted() {
+        let folder = tempfile::tempdir().unwrap();
+        let yaml = "kind: x.com/yaml\ncontainerEdits:\ndevices:\n- name: 0\n  containerEdits:\n    env:\n    deviceNodes: [{path: /dev/a, major: '7'}]";
+        let json = r#"{"kind": "x.com/json", "devices": [{"name": "0", "containerEdits": {"hooks": null}}]}"#;
+        fs::write(folder.path().join("a.yaml"), yaml).and(fs::write(folder.path().join("b.json"), json)).unwrap();
+        let (kinds, problems) = read(&[folder.path().to_owned()]);
+        assert_eq!((problems, kinds["x.com/json"].len()), (vec![], 1));
+        let device = &kinds["x.com/yaml"][0];
+        assert_eq!((&*device.names[0], device.own.device_nodes[0].major), ("0", 7));
     }
 
     #[test]

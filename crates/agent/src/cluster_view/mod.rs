@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::Client;
+use pacing::Backoff;
 use tokio::sync::watch;
 
 use state::State;
 pub use variables::{API_HOST, service_variables};
 pub use view::{Address, Endpoint, Node, Port, Protocol, Service, Slice, View};
 
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(2);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Each attempt on an old server makes the client fail over.
 const OLD_SERVER_PAUSE: Duration = Duration::from_secs(5);
 
@@ -89,12 +89,12 @@ impl ClusterView {
 impl Subscriber {
     /// Never returns.
     pub async fn run(self) {
-        let (mut delay, mut is_reported) = (RETRY_MIN, false);
+        let (mut backoff, mut is_reported) = (RETRY, false);
         loop {
             let mut has_view = false;
             let ended = self.follow(&mut has_view).await;
             if has_view {
-                (delay, is_reported) = (RETRY_MIN, false);
+                (backoff, is_reported) = (RETRY, false);
             }
             match ended {
                 Err(Error::Client(error)) if error.is_unimplemented() && self.is_cluster_old().await => {
@@ -105,15 +105,14 @@ impl Subscriber {
                     }
                     tokio::time::sleep(OLD_SERVER_PAUSE).await;
                 }
-                Err(error) if delay == RETRY_MAX && !is_reported => {
+                Err(error) if backoff.is_at_max() && !is_reported => {
                     is_reported = true;
                     tracing::warn!(%error, "cannot update the network view; keeping the last one and retrying");
                 }
                 Err(error) => tracing::debug!(%error, "the network view's stream has failed; retrying"),
                 Ok(()) => {}
             }
-            tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
         }
     }
 

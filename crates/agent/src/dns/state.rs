@@ -14,6 +14,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 use ipnet::Ipv4Net;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -78,15 +79,14 @@ pub fn directory(data_dir: &Path) -> PathBuf {
 
 /// Replaces a file atomically. It is not synced, because no Pod survives a power loss.
 pub fn write(directory: &Path, name: &str, value: &impl Serialize) -> Result<(), Error> {
-    let (path, unfinished) = (directory.join(name), directory.join(format!("{name}.new")));
+    let path = directory.join(name);
     let write = || {
         // Not recursive: a data directory that was deleted must not come back.
         match fs::DirBuilder::new().mode(0o700).create(directory) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
-        fs::write(&unfinished, serde_json::to_vec(value)?)?;
-        fs::rename(&unfinished, &path)
+        write_atomic(&path, serde_json::to_vec(value)?, DEFAULT_MODE, Durability::Unsynced)
     };
     write().map_err(|source| Error::Write { path, source })
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use client::Client;
 use container_log::packed::{self, UPLOAD_RUNS_MAX};
+use pacing::Backoff;
 use prost::Message;
 use proto::raftsman_v1::{LogUpload, PackedLog};
 use tokio::sync::Mutex;
@@ -18,8 +19,7 @@ use crate::types::StartId;
 const BATCH_BYTES: usize = 1 << 20;
 /// After a batch that emptied the spool, so that a busy node sends a few large requests and not one per container.
 const PAUSE: Duration = Duration::from_millis(250);
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_LONGEST: Duration = Duration::from_secs(15);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
 const RETRY_OLD_SERVER: Duration = Duration::from_secs(60);
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 /// How long a stop of the agent, or the reclaiming of disk space, waits for uploads.
@@ -65,15 +65,14 @@ impl Uploader {
 
     async fn keep_uploading(&self) {
         // An outage is logged once, and only if it lasts.
-        let (mut delay, mut is_logged) = (RETRY_FIRST, false);
+        let (mut backoff, mut is_logged) = (RETRY, false);
         loop {
             match self.send_batch().await {
                 Sent::Failed(cause) => {
-                    if delay == RETRY_LONGEST && !std::mem::replace(&mut is_logged, true) {
+                    if backoff.is_at_max() && !std::mem::replace(&mut is_logged, true) {
                         tracing::warn!(cause, "cannot upload container logs to the archive; keeping them and retrying");
                     }
-                    tokio::time::sleep(delay).await;
-                    delay = (delay * 2).min(RETRY_LONGEST);
+                    tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
                 }
                 Sent::Unsupported => {
                     if !std::mem::replace(&mut is_logged, true) {
@@ -84,7 +83,7 @@ impl Uploader {
                     tokio::time::sleep(RETRY_OLD_SERVER).await;
                 }
                 sent => {
-                    delay = RETRY_FIRST;
+                    backoff.reset();
                     if std::mem::take(&mut is_logged) {
                         tracing::info!("container logs no longer wait for the archive");
                     }

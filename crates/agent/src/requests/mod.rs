@@ -26,6 +26,7 @@ use client::Client;
 use client::servers::Server;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use pacing::Backoff;
 use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Answer;
 use proto::raftsman_v1::agent_service_client::AgentServiceClient;
@@ -40,7 +41,7 @@ use crate::runtime::Runtime;
 use crate::sandbox::Sandboxes;
 use session::{Feed, Inlet, Outlet, input};
 
-const RETRY_FIRST: Duration = Duration::from_millis(250);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), RETRY_LONGEST);
 const RETRY_LONGEST: Duration = Duration::from_secs(5);
 /// Messages on their way to one server.
 const MESSAGES: usize = 16;
@@ -79,15 +80,17 @@ pub async fn serve(
 
 /// A stream on a superseded connection is not reopened, but it stays for the sessions that run on it.
 async fn stay_connected(client: &Client, server: Server, nodes: &[String], pods: &Backends) {
-    let mut delay = RETRY_FIRST;
+    let mut backoff = RETRY;
     while !server.is_superseded() {
         let begun = tokio::time::Instant::now();
         match connect(client, &server, nodes, pods).await {
             Ok(()) => tracing::debug!(server = %server.url, "the API server closed the agent's stream"),
             Err(status) => tracing::debug!(server = %server.url, %status, "no stream to the API server"),
         }
-        delay = if begun.elapsed() > RETRY_LONGEST { RETRY_FIRST } else { (delay * 2).min(RETRY_LONGEST) };
-        tokio::time::sleep(delay).await;
+        if begun.elapsed() > RETRY_LONGEST {
+            backoff.reset();
+        }
+        tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use pacing::duration::parse_with_unit;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
 use shim::output::{Stream, Timestamps};
@@ -38,7 +39,7 @@ impl Simulation {
             let expected = "run=DURATION (250ms, 3s, 2m), exit=CODE, reason=WORD or memory=QUANTITY";
             let wrong = || format!("{ANNOTATION}: {part:?}: expected {expected}");
             match part.split_once('=') {
-                Some(("run", value)) => simulation.run = duration(value).ok_or_else(wrong)?,
+                Some(("run", value)) => simulation.run = parse_with_unit(value, "s").map_err(|_| wrong())?,
                 Some(("exit", value)) => simulation.exit = value.parse().map_err(|_| wrong())?,
                 Some(("reason", value)) if is_plain(value) => simulation.reason = Some(value.to_owned()),
                 Some(("memory", value)) => simulation.memory = Some(bytes(value).ok_or_else(wrong)?),
@@ -63,19 +64,6 @@ pub fn log(pod: &Pod, started_at: DateTime<Utc>) -> Option<Vec<u8>> {
 fn bytes(text: &str) -> Option<u64> {
     let (nanos, _) = proto::quantity::parse(text).ok()?;
     u64::try_from(nanos / 1_000_000_000).ok().filter(|bytes| *bytes > 0)
-}
-
-fn duration(text: &str) -> Option<Duration> {
-    let digits = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().ok()?;
-    let ms = match &text[digits..] {
-        "ms" => 1,
-        "s" | "" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
-    };
-    number.checked_mul(ms).map(Duration::from_millis)
 }
 
 struct Running {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::TimeDelta;
+use pacing::Backoff;
 use proto::core_v1::{Container, Pod};
 use tokio::time::timeout;
 
@@ -24,7 +25,7 @@ use crate::volumes;
 
 /// How long one attempt waits for the node to learn about its network.
 const SETTINGS_WITHIN: Duration = Duration::from_secs(10);
-const RETRY_MS_MAX: i64 = 8_000;
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
 
 /// Whose network namespace the Pod uses. It is decided once, so a Pod keeps it when the node's mode changes.
 #[derive(Clone, Debug, Default)]
@@ -166,7 +167,7 @@ impl Sandbox {
             return self.volumes.failed();
         }
         self.failures += 1;
-        TimeDelta::milliseconds((250 << self.failures.min(9)).min(RETRY_MS_MAX))
+        TimeDelta::from_std(RETRY.delay(self.failures - 1)).unwrap_or_default()
     }
 
     pub fn status(&self) -> SandboxStatus {

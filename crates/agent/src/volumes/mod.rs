@@ -37,6 +37,7 @@ use std::time::Duration;
 use chrono::{TimeDelta, Utc};
 use client::{Client, Recorder};
 use images::tree;
+use pacing::Backoff;
 use proto::core_v1::{Container, EmptyDirVolumeSource, FileKeySelector, Pod, ProjectedVolumeSource, Volume};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -58,9 +59,9 @@ use subprocess::{Call, Request};
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
 /// Between two tries to make a Pod's volumes, as with a kubelet.
-const RETRY_MS_MAX: i64 = 122_000;
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(122));
 /// The same for a persistent volume, which often waits for something that an operator is repairing.
-const PERSISTENT_RETRY_MS_MAX: i64 = 8_000;
+const PERSISTENT_RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
 
 const UNSUPPORTED: &str = "no volume plugin matched; use persistentVolumeClaim, ephemeral, nfs, hostPath or emptyDir";
 
@@ -100,8 +101,8 @@ impl Upkeep {
         if self.persistent.is_waiting_for_helper() {
             self.failures = 1;
         }
-        let most = if self.ready { PERSISTENT_RETRY_MS_MAX } else { RETRY_MS_MAX };
-        TimeDelta::milliseconds((250 << self.failures.min(9)).min(most))
+        let backoff = if self.ready { PERSISTENT_RETRY } else { RETRY };
+        TimeDelta::from_std(backoff.delay(self.failures - 1)).unwrap_or_default()
     }
 
     /// One path on each file system that the container can write through a persistent volume. Valid after [`Volumes::prepare`].

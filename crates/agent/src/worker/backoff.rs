@@ -1,12 +1,14 @@
 //! The delay before a container starts again, as a kubelet's: none before the first restart, then 10 s, 20 s, ... up to five
 //! minutes, forgotten after a run of ten minutes.
 
+use std::time::Duration;
+
 use chrono::{DateTime, TimeDelta, Utc};
+use pacing::Backoff;
 
 use crate::types::Exit;
 
-const FIRST_S: i64 = 10;
-const LONGEST_S: i64 = 300;
+const RESTART: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// A run this long shows that the container is well.
 const FORGOTTEN_AFTER_S: i64 = 600;
 
@@ -17,11 +19,7 @@ pub fn crashes_after(crashes: u32, exit: &Exit) -> u32 {
 
 /// The delay after a container's end that has been restarted `crashes` times already.
 pub fn delay(crashes: u32) -> TimeDelta {
-    match crashes {
-        0 => TimeDelta::zero(),
-        // 10 s doubled five times is past the longest.
-        n => TimeDelta::seconds((FIRST_S << (n - 1).min(5)).min(LONGEST_S)),
-    }
+    crashes.checked_sub(1).and_then(|earlier| TimeDelta::from_std(RESTART.delay(earlier)).ok()).unwrap_or_default()
 }
 
 /// When a container that has ended may start again.
@@ -32,8 +30,7 @@ pub fn restart_at(crashes: u32, exit: &Exit) -> DateTime<Utc> {
 
 /// As `CrashLoopBackOff` tells it: `back-off 5m0s restarting failed container=...`.
 pub fn shown(delay: TimeDelta) -> String {
-    let seconds = delay.num_seconds();
-    if seconds < 60 { format!("{seconds}s") } else { format!("{}m{}s", seconds / 60, seconds % 60) }
+    pacing::duration::format(Duration::from_secs(delay.num_seconds().unsigned_abs()))
 }
 
 #[cfg(test)]

@@ -22,9 +22,9 @@ use super::nodes::{self, Agent};
 use super::rbac::{self, Index};
 use super::streams::Permissions;
 use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, impersonation};
-use crate::cache::{CachedObject, Caches, Filter};
-use crate::context::Identity;
-use crate::registry::Target;
+use crate::model::context::Identity;
+use crate::model::resource::Target;
+use crate::storage::cache::{CachedObject, Caches, Filter};
 
 /// Paths that need no credential, with everything under them. The last two carry their own in the request's body.
 const PUBLIC: &[&str] = &[
@@ -121,7 +121,7 @@ impl Authorizer {
         Authorizer { index: Arc::new(Index::new(caches)) }
     }
 
-    pub(super) fn index(&self) -> &Arc<Index> {
+    pub(crate) fn index(&self) -> &Arc<Index> {
         &self.index
     }
 

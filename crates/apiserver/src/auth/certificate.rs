@@ -8,7 +8,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::pem::Pem;
 
 use super::authenticated;
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 /// The OID of the subject attribute in which Kubernetes carries a uid.
 const UID: &str = "1.3.6.1.4.1.57683.2";

@@ -17,7 +17,7 @@ use api::status::{self, StatusError, Subject};
 use http::{HeaderMap, HeaderValue};
 
 use super::{AUTHENTICATED, Attributes, Authorizer, CONTROL_PLANE, Deed, MASTERS, NODES, service_account};
-use crate::context::{Identity, Impersonation};
+use crate::model::context::{Identity, Impersonation};
 
 const AUTHENTICATION: &str = "authentication.k8s.io";
 const UNAUTHENTICATED: &str = "system:unauthenticated";

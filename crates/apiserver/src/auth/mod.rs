@@ -1,16 +1,20 @@
 //! Who is it (authentication), and may it do that (authorization).
 
 mod attributes;
+pub mod audit;
 mod authorizer;
 mod certificate;
+pub(crate) mod door;
 pub(crate) mod impersonation;
 mod nodes;
 pub mod rbac;
+pub(crate) mod request_info;
 pub(crate) mod service_account;
 pub(crate) mod session;
 mod streams;
 mod subprotocol;
 mod tokens;
+mod trust;
 mod user_token;
 
 use std::sync::Arc;
@@ -27,12 +31,13 @@ pub(crate) use streams::Permissions;
 pub(crate) use subprotocol::authorization;
 pub(crate) use tokens::FileTokens;
 pub use tokens::{TokenFile, TokenFileError};
+pub(crate) use trust::TrustBundle;
 pub use user_token::UserToken;
 
 use self::session::{Origin, Secret};
-use crate::cache::Caches;
-use crate::context::Identity;
-use crate::storage::Storage;
+use crate::model::context::Identity;
+use crate::storage::cache::Caches;
+use crate::storage::client::Storage;
 
 /// The group of all who showed a valid credential.
 pub const AUTHENTICATED: &str = "system:authenticated";
@@ -58,7 +63,7 @@ pub struct Authenticator {
     /// By its clock tokens are made, and end.
     pub(crate) storage: Arc<Storage>,
     /// Knows which CA is retired.
-    pub(crate) certificates: Arc<crate::certificates::Certificates>,
+    pub(crate) trust: Arc<TrustBundle>,
     /// Whether the identity of simulated nodes is accepted.
     pub allow_simulated_nodes: bool,
 }
@@ -145,10 +150,10 @@ impl Authenticator {
     /// that carries its uid.
     fn accepts(&self, certificate: &Certificate, now: DateTime<Utc>) -> bool {
         let node_exists = |(name, uid): (&str, &str)| {
-            let nodes = crate::strategy::resources().iter().find(|resource| resource.info.kind == "Node");
+            let nodes = crate::model::strategy::resources().iter().find(|resource| resource.info.kind == "Node");
             nodes.and_then(|nodes| self.caches.kind(nodes).get(name)).is_some_and(|node| node.uid() == uid)
         };
-        let is_retired = certificate.issuer.as_ref().is_some_and(|issuer| self.certificates.is_retired(issuer));
+        let is_retired = certificate.issuer.as_ref().is_some_and(|issuer| self.trust.is_retired(issuer));
         certificate.ends > now && !is_retired && certificate.node_uid().is_none_or(node_exists)
     }
 
@@ -159,8 +164,7 @@ impl Authenticator {
             return self.bearer(token, now).map(Arc::new);
         }
         // No handshake has verified the CA, and `accepts` knows only the one that was retired last.
-        let is_trusted =
-            |it: &Certificate| self.certificates.keyring().is_none_or(|keys| it.is_from(&keys.api.bundle()));
+        let is_trusted = |it: &Certificate| self.trust.keyring().is_none_or(|keys| it.is_from(&keys.api.bundle()));
         let certificate =
             origin.and_then(Origin::into_certificate).filter(|it| self.accepts(it, now) && is_trusted(it));
         certificate.map(|certificate| certificate.identity).ok_or_else(status::unauthorized)
@@ -187,4 +191,14 @@ fn only_monitors(identity: &Identity) -> bool {
 pub(crate) fn authenticated(name: String, uid: String, mut groups: Vec<String>) -> Identity {
     groups.push(AUTHENTICATED.to_string());
     Identity { name, uid, groups, ..Identity::default() }
+}
+
+/// Whether this is an agent, for whom these rules hold.
+pub(crate) fn is_agent(identity: &Identity) -> bool {
+    (identity.in_group(NODES) || identity.in_group(SIMULATED_NODES)) && !everything(identity)
+}
+
+/// Whether the caller is the control plane or an agent, not a user.
+pub(crate) fn is_component(identity: &Identity) -> bool {
+    is_agent(identity) || identity.in_group(CONTROL_PLANE)
 }

@@ -5,9 +5,9 @@ use proto::core_v1::{Event, LocalObjectReference, Pod, Volume};
 
 use super::authorizer::Reach;
 use super::{Deed, NODES, OWN_GROUP, SIMULATED_NODES};
-use crate::cache::{CachedObject, Caches};
-use crate::context::Identity;
-use crate::registry::Target;
+use crate::model::context::Identity;
+use crate::model::resource::Target;
+use crate::storage::cache::{CachedObject, Caches};
 
 /// For whom an agent speaks.
 #[derive(Clone, Copy, Debug)]
@@ -71,12 +71,14 @@ pub(super) fn owns(caches: &Caches, agent: Agent<'_>, target: Target<'_>, stored
         }
         ("configmaps", Agent::Simulated) => true,
         ("persistentvolumeclaims", Agent::Of(node)) => {
-            crate::node_volumes::needs_claim(caches, node, target.namespace, target.name)
+            crate::storage::node_volumes::needs_claim(caches, node, target.namespace, target.name)
         }
-        ("persistentvolumes", Agent::Of(node)) => crate::node_volumes::needs_volume(caches, node, stored),
-        ("serviceaccounts", Agent::Of(node)) => caches.kind(crate::registry::pods()).any(target.namespace, |pod| {
-            pod.field("spec.nodeName") == node && pod.field("spec.serviceAccountName") == target.name
-        }),
+        ("persistentvolumes", Agent::Of(node)) => crate::storage::node_volumes::needs_volume(caches, node, stored),
+        ("serviceaccounts", Agent::Of(node)) => {
+            caches.kind(crate::model::resource::pods()).any(target.namespace, |pod| {
+                pod.field("spec.nodeName") == node && pod.field("spec.serviceAccountName") == target.name
+            })
+        }
         _ => false,
     }
 }
@@ -104,7 +106,7 @@ fn told_by(event: &CachedObject) -> Option<String> {
 
 /// Whether a Pod of this node in that namespace needs the ConfigMap or Secret.
 fn referenced(caches: &Caches, node: &str, resource: &str, namespace: &str, name: &str) -> bool {
-    let pods = caches.kind(crate::registry::pods());
+    let pods = caches.kind(crate::model::resource::pods());
     pods.any(namespace, |object| {
         object.field("spec.nodeName") == node
             && object.decode().downcast_ref::<Pod>().is_some_and(|pod| names(pod, resource, name))

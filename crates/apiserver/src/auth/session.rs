@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::Certificate;
-use crate::cache::Caches;
-use crate::context::Identity;
+use crate::model::context::Identity;
+use crate::storage::cache::Caches;
 
 /// The request header with the page's half of a session.
 const KEY_HEADER: &str = "raftsman-session-key";

@@ -8,7 +8,7 @@ use api::status::StatusError;
 
 use super::authorizer::Reach;
 use super::{Authorizer, Deed};
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 tokio::task_local! {
     static NOTED: RefCell<Permissions>;

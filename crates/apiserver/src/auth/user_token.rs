@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::authenticated;
-use crate::cache::Caches;
-use crate::context::Identity;
+use crate::model::context::Identity;
+use crate::storage::cache::Caches;
 
 /// What the store holds of one token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

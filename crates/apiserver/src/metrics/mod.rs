@@ -1,12 +1,11 @@
 //! What the API server counts and measures, under Kubernetes' names where it has them.
 //!
-//! [`Metrics`] are the handles that the rooms write to; [`Gauges`] reads the caches at each scrape. Both lie in the
+//! [`Metrics`] are the handles that the rooms write to; `services::gauges` reads the caches at each scrape. Both lie in the
 //! registry that the caller of the API server hands in: the controllers of the same process may put theirs beside it.
 
-mod gauges;
 mod requests;
 mod store;
-mod watches;
+pub(crate) mod watches;
 
 use std::sync::Arc;
 
@@ -14,7 +13,6 @@ use parking_lot::Mutex;
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 
-pub(crate) use gauges::Gauges;
 pub(crate) use requests::{Call, Requests};
 pub(crate) use store::Store;
 pub(crate) use transport::rpc::{Rpcs, count as count_rpc};

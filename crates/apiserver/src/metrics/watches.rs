@@ -6,16 +6,16 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::registry::Resource;
+use crate::model::resource::Resource;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(super) struct Of {
+pub(crate) struct Of {
     group: &'static str,
     resource: &'static str,
 }
 
 impl Of {
-    pub(super) fn new(resource: &Resource) -> Self {
+    pub(crate) fn new(resource: &Resource) -> Self {
         Of { group: resource.info.group, resource: resource.info.resource }
     }
 }

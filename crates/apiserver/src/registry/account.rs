@@ -5,8 +5,9 @@ use api::meta::Object as _;
 use api::status;
 use proto::core_v1::{Pod, PodSpec, ServiceAccount};
 
-use super::{Registry, StatusError, Target, resource};
-use crate::object::Object;
+use super::{Registry, StatusError};
+use crate::model::object::Object;
+use crate::model::resource::{self, Target};
 
 /// The account of a Pod that names none. Each namespace has it, and gets it again when somebody deletes it.
 const DEFAULT: &str = "default";
@@ -36,7 +37,7 @@ fn unknown(namespace: &str, pod: &Pod) -> StatusError {
     let cause = format!("error looking up service account {namespace}/{account}: serviceaccount {quoted} not found");
     // A generated name is another one in each try. With it in the message, each try would make a new event.
     let name = Some(&pod.meta().generate_name).filter(|base| !base.is_empty()).unwrap_or(&pod.meta().name);
-    status::forbidden(super::pods().info, name, &cause)
+    status::forbidden(crate::model::resource::pods().info, name, &cause)
 }
 
 /// The Pod's own word comes first.

@@ -1,44 +1,10 @@
 //! What the write path is asked for: one form for single REST and gRPC writes and for the groups of a Commit.
 
-use super::{DeleteOptions, Resource, StatusError, Target};
+use super::{DeleteOptions, StatusError};
 use crate::auth::Permit;
-use crate::object::AnyObject;
-
-/// Which part of an object an update may change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// All but the status.
-    Main,
-    /// The status; labels, annotations and finalizers too where the writer shows the resourceVersion that it saw.
-    Status,
-    /// A namespace's `spec.finalizers`.
-    Finalize,
-    /// A Pod's node.
-    Binding,
-    /// A Pod's `spec.ephemeralContainers`.
-    EphemeralContainers,
-    /// Finalizers, owner references and annotations; the rest is known to be unchanged and not validated again.
-    Metadata,
-}
-
-impl Part {
-    /// The subresource that it is changed by; empty for the object itself.
-    pub fn subresource(self) -> &'static str {
-        match self {
-            Part::Status => "status",
-            Part::Finalize => "finalize",
-            Part::Binding => "binding",
-            Part::EphemeralContainers => "ephemeralcontainers",
-            Part::Main | Part::Metadata => "",
-        }
-    }
-
-    /// The subresource that the caller must be allowed to update. For a kind without a status, a status update replaces the whole
-    /// object, so a rule for `*/status` must not allow it.
-    pub(crate) fn authorized_as(self, resource: &Resource) -> &'static str {
-        if self == Part::Status && !resource.info.status { "" } else { self.subresource() }
-    }
-}
+use crate::model::object::AnyObject;
+use crate::model::resource::Part;
+use crate::model::resource::Target;
 
 /// What makes the new object from the current one: a PUT's body, a patch. It may run more than once, each time on a
 /// fresher object, whose `metadata.resourceVersion` is set. The resourceVersion of what it returns is the precondition;

@@ -6,17 +6,12 @@ use proto::core_v1::{Binding, Pod, PodCondition};
 use proto::policy_v1::Eviction;
 use proto::raftsman_v1::Disruption;
 
-use super::ask::{Ask, Part};
+use super::ask::Ask;
 use super::{DeleteOptions, Registry, StatusError, WriteOptions};
 use crate::auth::Permit;
-use crate::context::RequestContext;
-use crate::object::AnyObject;
-use crate::registry::Resource;
-
-/// The Pods' resource.
-pub(crate) fn pods() -> &'static Resource {
-    super::resource::find("", "v1", "pods").expect("Pods are served")
-}
+use crate::model::context::RequestContext;
+use crate::model::object::AnyObject;
+use crate::model::resource::Part;
 
 /// The ask that gives the Pod its node. `uid` and `revision` are compared where they are not empty.
 pub(crate) fn binding_ask<'a>(

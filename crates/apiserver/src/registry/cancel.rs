@@ -4,10 +4,11 @@ use api::meta::Object as _;
 use api::{job_state, status};
 use proto::batch_v1::Job;
 
-use super::{Part, Registry, StatusError, WriteOptions, Written};
+use super::{Registry, StatusError, WriteOptions, Written};
 use crate::auth::Permit;
-use crate::context::RequestContext;
-use crate::object::AnyObject;
+use crate::model::context::RequestContext;
+use crate::model::object::AnyObject;
+use crate::model::resource::Part;
 
 impl Registry {
     /// Cancels the permit's Job, unless its result is already decided. An empty `uid` matches any.

@@ -7,8 +7,8 @@ use api::status;
 use super::StatusError;
 use super::ask::GroupAsk;
 use crate::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
-use crate::commit::{MAX_GROUP_OPERATIONS, MAX_GROUPS};
-use crate::context::Identity;
+use crate::model::context::Identity;
+use crate::storage::commit::{MAX_GROUP_OPERATIONS, MAX_GROUPS};
 
 /// Bytes of a claim's name.
 const MAX_CLAIM: usize = 253;

@@ -22,10 +22,11 @@ use super::guards::Held;
 use super::prepare::Prepared;
 use super::quota::{self, Charge, Tally};
 use super::{Registry, StatusError};
-use crate::commit::{self, Condition, MAX_BYTES, Outcome, PreparedGroup};
-use crate::context::RequestContext;
-use crate::job_record::write::{Attachment, attach};
-use crate::{encryption, keys};
+use crate::model::context::RequestContext;
+use crate::model::keys;
+use crate::storage::commit::{self, Condition, MAX_BYTES, Outcome, PreparedGroup};
+use crate::storage::job_record::write::{Attachment, attach};
+use crate::storage::secrets;
 
 /// Rounds that a group may lose against other writers.
 const MAX_ATTEMPTS: u32 = 6;
@@ -123,7 +124,7 @@ impl Registry {
     /// Why it was refused.
     pub(crate) async fn one(&self, ctx: &RequestContext, ask: Ask<'_>, dry_run: bool) -> Result<Done, StatusError> {
         if dry_run {
-            crate::audit::dry_run();
+            crate::auth::audit::dry_run();
         }
         let group = GroupAsk { writes: vec![ask], ..GroupAsk::default() };
         let answer = self.commit(ctx, &mut [group], dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
@@ -220,7 +221,7 @@ impl Registry {
                         continue;
                     }
                     let leave = self.write_rate.take(&call.ctx.identity, ready.group.bytes(), Instant::now());
-                    if let Err(error) = leave.and_then(|()| charge_events(&ready.writes)) {
+                    if let Err(error) = leave.and_then(|()| charge_events(call.ctx, &ready.writes)) {
                         state.answer = Some(Err(Refused { error, index: 0 }));
                         continue;
                     }
@@ -292,8 +293,8 @@ impl Registry {
             }
         }
         quota::touch_namespaces(&self.caches, &group.writes, &ready.writes, &mut ready.group);
-        encryption::delete_unreadable_with_namespace(&self.caches, &mut ready.group);
-        encryption::encrypt_secrets(&self.caches, &mut ready.group).map_err(|error| Refused { error, index: 0 })?;
+        secrets::delete_unreadable_with_namespace(&self.caches, &mut ready.group);
+        secrets::encrypt_secrets(&self.caches, &mut ready.group).map_err(|error| Refused { error, index: 0 })?;
         ready.sources.resize(ready.group.conditions.len(), Source::Beside);
         let (width, room) = (ready.group.width() + ready.charge.guards.len(), self.committer.room());
         if width >= room {
@@ -395,10 +396,10 @@ impl Registry {
                 if failure.message().contains("requested lease not found") {
                     self.event_lease.forget().await;
                 }
-                let error = crate::storage::unavailable(&failure);
+                let error = crate::storage::client::unavailable(&failure);
                 // Essential groups that an alarm rejected go again: without the other groups, and then without records.
                 let is_last_try = essential && indices.iter().all(|index| progress[*index].alarmed);
-                let again = !is_last_try && crate::storage::is_alarm(&failure);
+                let again = !is_last_try && crate::storage::client::is_alarm(&failure);
                 for index in indices {
                     progress[index].alarmed |= again && essential;
                     if !(again && progress[index].essential) {
@@ -421,7 +422,7 @@ impl Registry {
                         self.caches.reached(revision).await.ok();
                     }
                     let dropped = writes.iter().filter_map(|write| write.attachment.dropped);
-                    dropped.for_each(|reason| self.records.metrics.dropped(reason, 1));
+                    dropped.for_each(|reason| self.history.metrics.dropped(reason, 1));
                     self.write_late(late).await;
                     state.answer = Some(Ok((revision, finished(writes, revision))));
                 }
@@ -445,9 +446,10 @@ impl Registry {
 }
 
 /// Applies the caller's rate limit for events, however it sends them.
-fn charge_events(writes: &[Prepared]) -> Result<(), StatusError> {
+fn charge_events(ctx: &RequestContext, writes: &[Prepared]) -> Result<(), StatusError> {
+    let Some(budget) = &ctx.event_budget else { return Ok(()) };
     let is_event = |write: &&Prepared| write.effect == Effect::Stored && write.object.kind().kind == "Event";
-    writes.iter().filter(is_event).try_for_each(|write| crate::fairness::charge_event(|| write.object.encode().len()))
+    writes.iter().filter(is_event).try_for_each(|write| budget.charge(write.object.encode().len()))
 }
 
 fn finished(writes: Vec<Prepared>, revision: i64) -> Vec<Done> {

@@ -5,11 +5,12 @@ use proto::core_v1::{ConfigMap, ServiceAccount};
 use proto::meta_v1::ObjectMeta;
 
 use super::prepare::{Prepared, put};
-use super::{Registry, StatusError, Target, metadata};
-use crate::commit::Condition;
-use crate::context::RequestContext;
-use crate::keys;
-use crate::object::AnyObject;
+use super::{Registry, StatusError, metadata};
+use crate::model::context::RequestContext;
+use crate::model::keys;
+use crate::model::object::AnyObject;
+use crate::model::resource::Target;
+use crate::storage::commit::Condition;
 
 /// The ConfigMap with the authority that Pods shall trust.
 pub(crate) const ROOT_CA: &str = "kube-root-ca.crt";
@@ -22,11 +23,11 @@ impl Registry {
         target: Target<'_>,
         prepared: &mut Prepared,
     ) -> Result<(), StatusError> {
-        if target.resource.index != crate::strategy::namespaces().index {
+        if target.resource.index != crate::model::strategy::namespaces().index {
             return Ok(());
         }
         for mut companion in self.companions() {
-            let Some(resource) = super::resource::of(companion.kind()) else { continue };
+            let Some(resource) = crate::model::resource::of(companion.kind()) else { continue };
             let at = Target { resource, namespace: target.name, name: "" };
             metadata::for_create(&mut *companion, at, ctx.now)?;
             resource.strategy.prepare_create(&mut *companion);
@@ -42,7 +43,7 @@ impl Registry {
         let named = |name: &str| Some(ObjectMeta { name: name.to_string(), ..ObjectMeta::default() });
         let account = ServiceAccount { metadata: named("default"), ..ServiceAccount::default() };
         let mut authority = ConfigMap { metadata: named(ROOT_CA), ..ConfigMap::default() };
-        authority.data.insert("ca.crt".to_string(), self.certificates.root_ca());
+        authority.data.insert("ca.crt".to_string(), self.trust.root_ca());
         let about = "Contains a CA bundle that can be used to verify the API server.";
         authority.metadata.get_or_insert_default().annotations.insert("raftsman.io/description".into(), about.into());
         [Box::new(account), Box::new(authority)]

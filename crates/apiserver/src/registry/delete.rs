@@ -13,11 +13,11 @@ use proto::core_v1::{Pod, PodCondition};
 use proto::raftsman_v1::Disruption;
 
 use super::ask::{Ask, Effect};
-use super::{DeleteOptions, Deleted, ListOptions, Listed, Propagation, Registry, StatusError, Target};
+use super::{DeleteOptions, Deleted, ListOptions, Listed, Registry, StatusError};
 use crate::auth::Permit;
-use crate::context::RequestContext;
-use crate::object::Object;
-use crate::registry::Resource;
+use crate::model::context::RequestContext;
+use crate::model::object::Object;
+use crate::model::resource::{Propagation, Resource, Target};
 
 /// The finalizer of a deletion that leaves the dependents.
 pub(crate) const ORPHAN: &str = "orphan";
@@ -76,7 +76,7 @@ pub(super) fn require(target: Target<'_>, object: &dyn Object, options: &DeleteO
 /// # Errors
 /// 403 as Kubernetes' admission words it.
 pub(super) fn require_mortal(target: Target<'_>) -> Result<(), StatusError> {
-    let namespaces = crate::strategy::namespaces();
+    let namespaces = crate::model::strategy::namespaces();
     if target.resource.index == namespaces.index && matches!(target.name, "default" | "kube-system") {
         return Err(status::forbidden(namespaces.info, target.name, "this namespace may not be deleted"));
     }
@@ -159,7 +159,7 @@ impl Registry {
     /// A namespace that is being deleted goes by a second delete, once nothing is left in it: this is how the namespace
     /// controller ends it.
     pub(super) fn require_empty(&self, target: Target<'_>, object: &dyn Object) -> Result<(), StatusError> {
-        let namespaces = crate::strategy::namespaces();
+        let namespaces = crate::model::strategy::namespaces();
         if target.resource.index != namespaces.index || object.metadata().deletion_timestamp.is_none() {
             return Ok(());
         }

@@ -18,10 +18,11 @@ use bytes::Bytes;
 use proto::batch_v1::{CronJob, Job};
 
 use super::prepare::{Prepared, cache_key, put};
-use super::{Registry, StatusError, Target, resource};
-use crate::commit::{Change, Condition};
-use crate::keys;
-use crate::object::{AnyObject, Object};
+use super::{Registry, StatusError};
+use crate::model::keys;
+use crate::model::object::{AnyObject, Object};
+use crate::model::resource::{self, Target};
+use crate::storage::commit::{Change, Condition};
 
 /// So many of the Jobs that a new one waits for are held with its creation, for a transaction has an end. The Job controller holds
 /// the others when it looks at them.

@@ -4,7 +4,7 @@ use api::ephemeral_containers::update;
 use api::field::Errors;
 use proto::core_v1::Pod;
 
-use crate::object::Object;
+use crate::model::object::Object;
 
 const ONLY_PODS: &str = "only Pods have the subresource";
 

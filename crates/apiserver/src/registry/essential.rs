@@ -6,14 +6,14 @@ use api::kind::Kind;
 use proto::coordination_v1::Lease;
 use proto::core_v1::Node;
 
-use super::{Ask, restriction};
+use super::Ask;
 use crate::auth::CONTROL_PLANE;
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 /// Deletions, Lease renewals, a node's registration, and updates by agents and controllers.
 pub(super) fn is_essential(identity: &Identity, ask: &Ask<'_>) -> bool {
     let resource = ask.target().resource;
-    let is_agent = restriction::is_agent(identity);
+    let is_agent = crate::auth::is_agent(identity);
     let is_lease = resource.info.kind == Lease::INFO.kind;
     match ask {
         Ask::Delete { .. } => true,

@@ -6,7 +6,7 @@ use tokio::sync::Mutex;
 
 use super::ask::{Ask, GroupAsk};
 use super::{Registry, StatusError};
-use crate::storage;
+use crate::storage::client;
 
 /// How long an event stays, in seconds.
 const EVENT_TTL: i64 = 3600;
@@ -43,7 +43,7 @@ impl Registry {
         }
         let ttl = EVENT_TTL + i64::try_from(SHARED_FOR.as_secs()).unwrap_or(0);
         let lease =
-            self.committer.storage().grant(ttl, false).await.map_err(|failure| storage::unavailable(&failure))?;
+            self.committer.storage().grant(ttl, false).await.map_err(|failure| client::unavailable(&failure))?;
         *current = Some((lease, Instant::now()));
         Ok(lease)
     }

@@ -9,10 +9,11 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use proto::batch_v1::Job;
 
-use super::{EventType, Registry, Resource, StatusError, Target, WatchItem};
+use super::{Registry, StatusError};
 use crate::auth::Permit;
-use crate::cache::{CachedObject, Caches, Filter, WatchStream, Watcher};
-use crate::context::RequestContext;
+use crate::model::context::RequestContext;
+use crate::model::resource::{Resource, Target};
+use crate::storage::cache::{CachedObject, Caches, EventType, Filter, WatchItem, WatchStream, Watcher};
 
 /// One step of a followed Job.
 pub(crate) enum Followed {

@@ -5,9 +5,10 @@ use api::version::too_new;
 use api::{node_features, status};
 use proto::core_v1::{Node, Pod};
 
-use super::{Ask, Part, Registry, StatusError, Target, resource};
-use crate::object::Object;
-use crate::version;
+use super::{Ask, Registry, StatusError};
+use crate::model::object::Object;
+use crate::model::resource::{self, Part, Target};
+use crate::storage::version;
 
 impl Registry {
     /// Checks the object that `ask` would store.
@@ -41,7 +42,7 @@ impl Registry {
             "node {} does not declare the feature {feature}; upgrade its agent or choose another node",
             spec.node_name
         );
-        Err(status::forbidden(super::pods().info, name, &cause))
+        Err(status::forbidden(crate::model::resource::pods().info, name, &cause))
     }
 }
 

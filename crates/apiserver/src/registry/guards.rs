@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use super::StatusError;
-use crate::commit::{Change, Condition, PreparedGroup};
+use crate::storage::commit::{Change, Condition, PreparedGroup};
 
 /// The prefix of all guard keys of limits.
 pub(super) const GUARDS: &str = "/registry/raftsman.io/limits/";

@@ -8,12 +8,12 @@ use proto::batch_v1::{CronJob, Job};
 
 use super::Registry;
 use crate::auth::CONTROL_PLANE;
-use crate::commit::PreparedGroup;
-use crate::context::Identity;
-use crate::job_record::write::{Attachment, attach};
-use crate::job_record::{BATCH, SINCE};
-use crate::object::AnyObject;
-use crate::{version, webhook_event};
+use crate::model::context::Identity;
+use crate::model::object::AnyObject;
+use crate::storage::commit::PreparedGroup;
+use crate::storage::job_record::write::{Attachment, attach};
+use crate::storage::job_record::{BATCH, SINCE};
+use crate::storage::{version, webhook_event};
 
 /// Bytes of `status.createdBy`.
 const CREATOR_MAX: usize = 256;
@@ -43,7 +43,7 @@ impl Registry {
         let finishes = !had_finished && JobState::of(new).is_finished();
         let is_due = finishes || (is_removed && (!had_finished || self.may_lack_record(old, now)));
         let namespace = is_due.then(|| self.recording_namespace(new.namespace())).flatten();
-        let mut attachment = namespace.map(|uid| self.records.attachment(&uid, new, now)).unwrap_or_default();
+        let mut attachment = namespace.map(|uid| self.history.attachment(&uid, new, now)).unwrap_or_default();
         if finishes {
             attachment.event =
                 webhook_event::job_finished(&self.caches, new, &|name| self.recorded_result(new, name), now);
@@ -54,7 +54,7 @@ impl Registry {
     /// The newest result of the Job `name`, which is an earlier run or attempt of `job`.
     fn recorded_result(&self, job: &Job, name: &str) -> Option<&'static str> {
         let uid = self.namespace_uid(job.namespace())?;
-        let index = self.records.index();
+        let index = self.history.index();
         let namespace = index.namespace(&uid)?;
         // A CronJob's runs are sorted, which saves a scan of the namespace in every run's Commit.
         let entry = match job_record::cron_job(job) {
@@ -66,12 +66,12 @@ impl Registry {
 
     /// The UID of the namespace of this name.
     pub(crate) fn namespace_uid(&self, name: &str) -> Option<String> {
-        self.caches.kind(crate::strategy::namespaces()).get(name).map(|namespace| namespace.uid())
+        self.caches.kind(crate::model::strategy::namespaces()).get(name).map(|namespace| namespace.uid())
     }
 
     /// The same, unless no records are written in that namespace.
     fn recording_namespace(&self, name: &str) -> Option<String> {
-        let namespace = self.caches.kind(crate::strategy::namespaces()).get(name)?;
+        let namespace = self.caches.kind(crate::model::strategy::namespaces()).get(name)?;
         (version::current(&self.caches) >= SINCE && namespace.field("status.phase") != "Terminating")
             .then(|| namespace.uid())
     }
@@ -80,10 +80,10 @@ impl Registry {
     /// written again under the same key.
     fn may_lack_record(&self, job: &Job, now: Instant) -> bool {
         job.status.as_ref().is_some_and(|status| status.created_by.is_empty())
-            && ended_at(job).is_none_or(|ended| ended >= self.records.cutoff(now))
+            && ended_at(job).is_none_or(|ended| ended >= self.history.cutoff(now))
             && self
                 .namespace_uid(job.namespace())
-                .is_some_and(|uid| self.records.entry(&uid, job.name(), job.uid(), now).is_none())
+                .is_some_and(|uid| self.history.entry(&uid, job.name(), job.uid(), now).is_none())
     }
 
     /// Writes the attachments that did not fit into their group, which has been committed.
@@ -92,7 +92,7 @@ impl Registry {
             return;
         }
         late.iter_mut().for_each(|attachment| attachment.stored = None);
-        let (committer, records) = (self.committer.clone(), self.records.clone());
+        let (committer, records) = (self.committer.clone(), self.history.clone());
         let write = async move {
             while !late.is_empty() {
                 let (mut group, before) = (PreparedGroup::default(), late.len());

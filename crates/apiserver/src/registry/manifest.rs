@@ -8,11 +8,12 @@ use api::status;
 use manifest::Document;
 use serde_json::{Value, json};
 
-use super::{FieldValidation, Part, Registry, StatusError, Target, WriteOptions, Written, undecodable};
-use crate::context::RequestContext;
-use crate::managed::{self, Configuration, Writer};
-use crate::object::AnyObject;
-use crate::served::Served;
+use super::{FieldValidation, Registry, StatusError, WriteOptions, Written};
+use crate::model::context::RequestContext;
+use crate::model::managed::{self, Configuration, Writer};
+use crate::model::object::AnyObject;
+use crate::model::resource::{Part, Target, undecodable};
+use crate::registry::served::Served;
 
 /// Bytes of one object as JSON, as of a REST body. YAML aliases can make it larger than its manifest.
 const OBJECT_MAX: usize = 3 << 20;

@@ -4,8 +4,9 @@ use api::status;
 use api::time::{Instant, to_time};
 use proto::meta_v1::ObjectMeta;
 
-use super::{StatusError, Target};
-use crate::object::Object;
+use super::StatusError;
+use crate::model::object::Object;
+use crate::model::resource::Target;
 
 /// Gives a new object its identity. Answers whether its name was generated.
 ///

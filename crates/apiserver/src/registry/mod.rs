@@ -15,6 +15,7 @@
 
 mod account;
 mod admission;
+pub(crate) mod agents;
 mod ask;
 mod bind;
 mod cancel;
@@ -31,6 +32,7 @@ mod freshness;
 mod gate;
 mod guards;
 mod history;
+mod internal;
 mod manifest;
 mod metadata;
 mod options;
@@ -38,11 +40,12 @@ mod page;
 mod prepare;
 mod quota;
 mod read;
-mod resource;
 mod restriction;
 mod retry;
 mod review;
 mod running;
+pub(crate) mod served;
+pub(crate) mod subdomains;
 mod token;
 mod unreadable;
 mod write_rate;
@@ -53,30 +56,29 @@ pub(crate) use admission::cluster_ip;
 pub(crate) use admission::queue::Sequence as QueueSequence;
 pub use api::status::StatusError;
 use api::time::Instant;
-pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Part, Refused};
-pub(crate) use bind::{binding_ask, pods};
+pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Refused};
+pub(crate) use bind::binding_ask;
 pub(crate) use commit_limits::require_commit_size;
 pub(crate) use event_lease::EventLease;
 pub(crate) use follow::Followed;
+pub(crate) use internal::{replacement, target_of};
 pub(crate) use manifest::{Action, Applied, ApplyOptions};
 pub use options::*;
-pub use resource::{Decoded, Resource};
-pub(crate) use resource::{checked, resource_of, services, undecodable};
 pub(crate) use running::Ports;
 pub(crate) use write_rate::WriteRate;
 
-use crate::agents::Agents;
-use crate::api_servers::ApiServers;
-use crate::auth::{Authenticator, Authorizer, Permit, ServiceAccountKeys};
-use crate::cache::Caches;
-use crate::certificates::Certificates;
-use crate::commit::Committer;
-use crate::context::{Identity, RequestContext};
-use crate::managed::{self, Writer};
-use crate::object::AnyObject;
-use crate::subdomains::Subdomains;
+use crate::auth::{Authorizer, Permit, ServiceAccountKeys, TrustBundle, is_component};
+use crate::model::context::RequestContext;
+use crate::model::managed::{self, Writer};
+use crate::model::object::AnyObject;
+use crate::model::resource::{self, Part, Resource, Target};
+use crate::registry::agents::Agents;
+use crate::registry::subdomains::Subdomains;
+use crate::storage::cache::Caches;
+use crate::storage::commit::Committer;
+use crate::storage::records::Records;
 
-/// All of the API server behind its two faces. Cheap to share (`Arc<Registry>`); every call may run concurrently.
+/// Reads and writes objects. Cheap to share (`Arc<Registry>`); every call may run concurrently.
 pub struct Registry {
     pub(crate) caches: Arc<Caches>,
     pub(crate) committer: Committer,
@@ -90,35 +92,25 @@ pub struct Registry {
     pub(crate) locks: guards::Locks,
     pub(crate) queue_sequence: QueueSequence,
     /// The index of the Job history.
-    pub(crate) records: Arc<crate::job_record::Records>,
+    pub(crate) history: Arc<crate::storage::job_record::Records>,
     /// `--default-unreachable-toleration`; `None` is Kubernetes' 300 seconds.
     pub(crate) unreachable_toleration: Option<api::silence::Stay>,
-    pub(crate) certificates: Arc<Certificates>,
-    pub(crate) authenticator: Arc<Authenticator>,
-    pub(crate) api_servers: Arc<ApiServers>,
+    /// New namespaces get its CAs.
+    pub(crate) trust: Arc<TrustBundle>,
     /// The agents whose streams end here.
     pub agents: Arc<Agents>,
     pub(crate) subdomains: Subdomains,
-    pub(crate) network_views: crate::network_view::NetworkViews,
-    /// `gitVersion` of `/version`.
-    pub version: String,
-}
-
-/// One object addressed: its kind, its namespace (empty for kinds without one) and its name.
-#[derive(Clone, Copy, Debug)]
-pub struct Target<'a> {
-    /// The kind.
-    pub resource: &'static Resource,
-    /// The namespace; empty for kinds that have none, and in lists over all namespaces.
-    pub namespace: &'a str,
-    /// The name; empty for collections.
-    pub name: &'a str,
 }
 
 impl Registry {
     /// By the clocks of most members.
     pub fn now(&self) -> Instant {
         self.committer.storage().clock.now()
+    }
+
+    /// The cluster state that is not a Kubernetes object.
+    pub fn records(&self) -> Records {
+        Records::new(self.caches.clone(), self.committer.clone())
     }
 
     /// Every kind that is served, in the order of discovery.
@@ -131,7 +123,7 @@ impl Registry {
         resource::find(group, version, plural)
     }
 
-    /// Leave for the caller to do `verb` to `target`. Everything else here asks for it.
+    /// Authorizes `verb` on `target` for the caller. Reads and writes require the result.
     ///
     /// # Errors
     /// 403 Forbidden in Kubernetes' words.
@@ -142,7 +134,7 @@ impl Registry {
         target: Target<'a>,
         subresource: &'a str,
     ) -> Result<Permit<'a>, StatusError> {
-        crate::audit::target(verb, target, subresource);
+        crate::auth::audit::target(verb, target, subresource);
         self.authorizer.permit(&ctx.identity, verb, target, subresource)
     }
 
@@ -158,13 +150,13 @@ impl Registry {
         object: AnyObject,
         options: &WriteOptions,
     ) -> Result<Written, StatusError> {
-        crate::audit::name(&object.metadata().name);
+        crate::auth::audit::name(&object.metadata().name);
         let resource = permit.target().resource;
         let writer = Writer { manager: manager(ctx, options), applies: false, subresource: "", now: ctx.now };
         let object = managed::recorded(resource, Part::Main, None, object, &writer);
         let done = self.one(ctx, Ask::Create { permit, object, begun: false }, options.dry_run).await?;
         // A generated name is known only now.
-        crate::audit::name(&done.object.metadata().name);
+        crate::auth::audit::name(&done.object.metadata().name);
         Ok(done.into())
     }
 
@@ -224,9 +216,4 @@ impl Registry {
 /// The name under which a write is recorded in the object; none for the control plane and agents.
 fn manager<'a>(ctx: &RequestContext, options: &'a WriteOptions) -> &'a str {
     if is_component(&ctx.identity) { "" } else { &options.field_manager }
-}
-
-/// Whether the caller is the control plane or an agent, not a user.
-pub(crate) fn is_component(identity: &Identity) -> bool {
-    restriction::is_agent(identity) || identity.in_group(crate::auth::CONTROL_PLANE)
 }

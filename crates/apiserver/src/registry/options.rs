@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use api::selector::{FieldSelector, LabelSelector};
-use proto::meta_v1::Status;
 use proto::raftsman_v1::Disruption;
 
-use crate::cache::CachedObject;
-use crate::object::AnyObject;
+use crate::model::object::AnyObject;
+use crate::model::resource::Propagation;
+use crate::storage::cache::CachedObject;
 
 /// Options of create, update, update-status, bind and evict.
 #[derive(Clone, Debug, Default)]
@@ -27,19 +27,12 @@ pub struct Written {
     pub warnings: Vec<String>,
     /// False when an update changed nothing and so wrote nothing.
     pub changed: bool,
-    /// True when an update removed the object, for it took the last finalizer of one that was being deleted.
-    pub deleted: bool,
 }
 
 impl From<super::Done> for Written {
     fn from(done: super::Done) -> Self {
         use super::Effect;
-        Written {
-            object: done.object,
-            warnings: done.warnings,
-            changed: done.effect != Effect::Unchanged,
-            deleted: done.effect == Effect::Removed,
-        }
+        Written { object: done.object, warnings: done.warnings, changed: done.effect != Effect::Unchanged }
     }
 }
 
@@ -123,75 +116,6 @@ pub struct WatchOptions {
     pub mark_initial_end: bool,
 }
 
-/// What happened to an object, as the watcher's selectors see it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventType {
-    /// The object is new to the watcher.
-    Added,
-    /// The object changed.
-    Modified,
-    /// The object is gone or matches no more; it carries its last state and the revision of that change.
-    Deleted,
-}
-
-impl EventType {
-    /// The word on the wire.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            EventType::Added => "ADDED",
-            EventType::Modified => "MODIFIED",
-            EventType::Deleted => "DELETED",
-        }
-    }
-}
-
-/// One event of a watch.
-#[derive(Clone, Debug)]
-pub struct WatchEvent {
-    /// What happened.
-    pub event_type: EventType,
-    /// The object's state, shared with the cache and all other watchers.
-    pub object: Arc<CachedObject>,
-}
-
-/// One item of a watch stream.
-#[derive(Clone, Debug)]
-pub enum WatchItem {
-    /// Part of the initial state; never empty. More may follow before [`WatchItem::InitialEnd`] (always sent).
-    Initial(Vec<WatchEvent>),
-    /// The initial state is complete and is that of `revision`. A face shows it as a bookmark annotated
-    /// `k8s.io/initial-events-end` only where `mark_initial_end` was asked for.
-    InitialEnd {
-        /// The revision of the initial state.
-        revision: i64,
-    },
-    /// All matching events of one or more whole revisions, in order; never empty.
-    Events {
-        /// The last revision in it.
-        revision: i64,
-        /// The events.
-        events: Vec<WatchEvent>,
-    },
-    /// Everything up to `revision` has been sent.
-    Bookmark {
-        /// That revision.
-        revision: i64,
-    },
-    /// The watch ends with this error (410 Expired: list again).
-    Error(Box<Status>),
-}
-
-/// `propagationPolicy` of a delete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Propagation {
-    /// Leave the dependents, without their owner reference.
-    Orphan,
-    /// Remove the object, then its dependents.
-    Background,
-    /// Remove the dependents first.
-    Foreground,
-}
-
 /// Options of a delete.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
@@ -228,15 +152,6 @@ pub enum Deleted {
     Pending(AnyObject),
 }
 
-impl Deleted {
-    /// The object, either way.
-    pub fn object(&self) -> &AnyObject {
-        match self {
-            Deleted::Gone(object) | Deleted::Pending(object) => object,
-        }
-    }
-}
-
 /// What a write does about unknown and duplicate fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FieldValidation {
@@ -252,9 +167,10 @@ impl FieldValidation {
     /// 400 if there are any and the validation is strict.
     pub fn apply(self, info: &api::kind::KindInfo, problems: Vec<String>) -> Result<Vec<String>, super::StatusError> {
         match self {
-            FieldValidation::Strict if !problems.is_empty() => {
-                Err(super::undecodable(info, &format!("strict decoding error: {}", problems.join(", "))))
-            }
+            FieldValidation::Strict if !problems.is_empty() => Err(crate::model::resource::undecodable(
+                info,
+                &format!("strict decoding error: {}", problems.join(", ")),
+            )),
             FieldValidation::Warn => Ok(problems),
             FieldValidation::Ignore | FieldValidation::Strict => Ok(Vec::new()),
         }

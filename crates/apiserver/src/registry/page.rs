@@ -9,11 +9,12 @@ use bytes::Bytes;
 use proto::etcdserverpb as pb;
 use serde::{Deserialize, Serialize};
 
-use super::{Listed, StatusError, Target};
-use crate::cache::{self, CachedObject, Caches, Filter};
-use crate::encryption::Keyring;
-use crate::keys;
-use crate::storage::{self, Storage};
+use super::{Listed, StatusError};
+use crate::model::keys;
+use crate::model::resource::Target;
+use crate::storage::cache::{self, CachedObject, Caches, Filter};
+use crate::storage::client::{self, Storage};
+use crate::storage::encryption::Keyring;
 
 /// Objects read from the store at a time while a selector is looking for matches.
 const SCAN: i64 = 500;
@@ -168,7 +169,7 @@ pub(super) async fn read(
 }
 
 fn object(keyring: &Keyring, kv: &proto::mvccpb::KeyValue) -> Option<Arc<CachedObject>> {
-    let (resource, key) = crate::strategy::of_key(std::str::from_utf8(&kv.key).ok()?)?;
+    let (resource, key) = crate::model::strategy::of_key(std::str::from_utf8(&kv.key).ok()?)?;
     cache::read(keyring, resource, key, kv)
 }
 
@@ -180,7 +181,7 @@ fn unreadable(failure: &tonic::Status, token: &Token, current: i64) -> StatusErr
         message if message.contains("required revision is a future revision") => {
             status::too_large_resource_version(token.rv, current)
         }
-        _ => storage::unavailable(failure),
+        _ => client::unavailable(failure),
     }
 }
 

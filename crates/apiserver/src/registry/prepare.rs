@@ -6,16 +6,16 @@ use api::status;
 use bytes::Bytes;
 
 use super::admission::{Admission, Effects, Request};
-use super::ask::{Ask, Effect, Part};
-use super::{DeleteOptions, Registry, StatusError, Target, delete, history, metadata, restriction};
+use super::ask::{Ask, Effect};
+use super::{DeleteOptions, Registry, StatusError, delete, history, metadata};
 use crate::auth::Permit;
-use crate::cache::CachedObject;
-use crate::commit::{Change, Condition};
-use crate::context::{Identity, RequestContext};
-use crate::job_record::write::Attachment;
-use crate::keys;
-use crate::object::AnyObject;
-use crate::registry::Resource;
+use crate::model::context::{Identity, RequestContext};
+use crate::model::keys;
+use crate::model::object::AnyObject;
+use crate::model::resource::{Part, Resource, Target};
+use crate::storage::cache::CachedObject;
+use crate::storage::commit::{Change, Condition};
+use crate::storage::job_record::write::Attachment;
 
 /// A write that is ready to be sent.
 pub(super) struct Prepared {
@@ -114,7 +114,7 @@ impl Registry {
                 if matches!(part, Part::Main | Part::Finalize | Part::EphemeralContainers) {
                     // Earlier releases stored `0.5` as it came over gRPC. Spelling it `500m` changes no immutable field.
                     old.object.normalize().map_err(status::internal_error)?;
-                    new.normalize().map_err(|error| super::undecodable(new.kind(), &error))?;
+                    new.normalize().map_err(|error| crate::model::resource::undecodable(new.kind(), &error))?;
                 }
                 self.prepare_update(ctx, permit.target(), *part, &old, new)?
             }
@@ -201,7 +201,7 @@ impl Registry {
         let seen = std::mem::take(&mut new.metadata_mut().resource_version);
         require_revision(target, current, &seen)?;
         metadata::for_update(&mut *new, &**old, target)?;
-        if part == Part::Status && (seen.is_empty() || restriction::is_agent(&ctx.identity)) {
+        if part == Part::Status && (seen.is_empty() || crate::auth::is_agent(&ctx.identity)) {
             // An agent reports; labels, finalizers and owners are not its to change.
             metadata::keep(&mut *new, &**old);
         }
@@ -218,7 +218,7 @@ impl Registry {
         }
         history::keep_creator(&mut new, old);
         if changed == Part::Main {
-            crate::webhook_event::note_resume(&self.caches, &mut *new, &**old, ctx.now);
+            crate::storage::webhook_event::note_resume(&self.caches, &mut *new, &**old, ctx.now);
         }
         admission.mutate(&mut *new)?;
         let errors = match changed {
@@ -294,7 +294,8 @@ impl Registry {
 
 /// Whether an update whose bytes differ still changes nothing. Controllers write fractions of seconds that JSON does not show.
 fn changes_nothing(writer: &Identity, part: Part, new: &AnyObject, old: &AnyObject) -> bool {
-    metadata::only_times(&**new, &**old) || (part == Part::Main && !super::is_component(writer) && same_json(new, old))
+    metadata::only_times(&**new, &**old)
+        || (part == Part::Main && !crate::auth::is_component(writer) && same_json(new, old))
 }
 
 /// Whether two versions have the same JSON, apart from when fields were set. A trip through JSON turns an absent message
@@ -311,7 +312,7 @@ fn same_json(new: &AnyObject, old: &AnyObject) -> bool {
 
 /// The namespace controller ends a namespace by an ordinary update of its `spec.finalizers`; from it, that is `finalize`.
 fn finalizing(identity: &Identity, resource: &Resource, part: Part) -> Part {
-    let namespaces = resource.index == crate::strategy::namespaces().index;
+    let namespaces = resource.index == crate::model::strategy::namespaces().index;
     let controller = identity.in_group(crate::auth::CONTROL_PLANE);
     if part == Part::Main && namespaces && controller { Part::Finalize } else { part }
 }
@@ -319,7 +320,7 @@ fn finalizing(identity: &Identity, resource: &Resource, part: Part) -> Part {
 /// The events of a namespace that goes: nobody deletes them one by one, and its successor shall not show them.
 fn events_of(target: Target<'_>) -> Option<Change> {
     use api::kind::Kind;
-    let gone = target.resource.index == crate::strategy::namespaces().index;
+    let gone = target.resource.index == crate::model::strategy::namespaces().index;
     gone.then(|| Change::DeleteUnder {
         prefix: api::storage::range_prefix(api::storage::DEFAULT_PREFIX, proto::core_v1::Event::INFO, target.name),
     })

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use api::selector::FieldSelector;
 use api::status;
 
-use super::{Freshness, ListOptions, Listed, Registry, StatusError, Target, WatchOptions, WatchStart, page};
+use super::{Freshness, ListOptions, Listed, Registry, StatusError, WatchOptions, WatchStart, page};
 use crate::auth::Permit;
-use crate::cache::{CachedObject, Filter, Watcher};
-use crate::context::RequestContext;
+use crate::model::context::RequestContext;
+use crate::model::resource::Target;
+use crate::storage::cache::{CachedObject, Filter, Watcher};
 
 impl Registry {
     /// One object.

@@ -8,22 +8,17 @@ use api::status::{self, StatusError};
 use proto::authentication_v1::BoundObjectReference;
 use proto::core_v1::Node;
 
-use super::Target;
-use crate::auth::{NODES, SIMULATED_NODES, everything};
-use crate::cache::CachedObject;
-use crate::context::Identity;
-use crate::object::Object;
+use crate::auth::is_agent;
+use crate::model::context::Identity;
+use crate::model::object::Object;
+use crate::model::resource::Target;
+use crate::storage::cache::CachedObject;
 
 /// The labels that an agent says of its node.
 const LABELS: [&str; 3] = ["kubernetes.io/arch", "kubernetes.io/hostname", "kubernetes.io/os"];
 
 /// Bytes of an event that an agent tells. Its messages are a line long.
 const EVENT_MAX: usize = 4096;
-
-/// Whether this is an agent, for whom these rules hold.
-pub(super) fn is_agent(identity: &Identity) -> bool {
-    (identity.in_group(NODES) || identity.in_group(SIMULATED_NODES)) && !everything(identity)
-}
 
 /// Whether an agent may create this object.
 ///
@@ -105,6 +100,7 @@ mod tests {
     use proto::meta_v1::ObjectMeta;
 
     use super::*;
+    use crate::auth::NODES;
 
     fn node(labels: &[(&str, &str)]) -> Node {
         let labels = labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();

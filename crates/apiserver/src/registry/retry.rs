@@ -8,11 +8,12 @@ use proto::batch_v1::{Job, JobList};
 use proto::meta_v1::{ListMeta, ObjectMeta, OwnerReference};
 
 use super::ask::Check;
-use super::{Ask, GroupAsk, Part, Registry, StatusError, Target, WriteOptions, manager};
+use super::{Ask, GroupAsk, Registry, StatusError, WriteOptions, manager};
 use crate::auth::Permit;
-use crate::context::RequestContext;
-use crate::managed::{self, Writer};
-use crate::object::AnyObject;
+use crate::model::context::RequestContext;
+use crate::model::managed::{self, Writer};
+use crate::model::object::AnyObject;
+use crate::model::resource::{Part, Target};
 
 /// How many unstarted handlers are checked, because a transaction has a limit.
 const CHECKS_MAX: usize = 32;
@@ -99,17 +100,17 @@ impl Registry {
     /// The latest attempt of a deleted Job, from the history.
     async fn recorded(&self, ctx: &RequestContext, target: Target<'_>, uid: &str) -> Result<Job, StatusError> {
         let not_found = move || status::not_found(target.resource.info, target.name);
-        self.records.reached(self.caches.revision()).await?;
+        self.history.reached(self.caches.revision()).await?;
         let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
-        let named = self.records.entry(&namespace_uid, target.name, uid, ctx.now).ok_or_else(not_found)?;
-        let latest = self.records.index().namespace(&namespace_uid).map(|all| all.latest_attempt(&named).clone());
+        let named = self.history.entry(&namespace_uid, target.name, uid, ctx.now).ok_or_else(not_found)?;
+        let latest = self.history.index().namespace(&namespace_uid).map(|all| all.latest_attempt(&named).clone());
         let latest = latest.ok_or_else(not_found)?;
         let target = Target { name: &latest.name, ..target };
         self.permit(ctx, "get", target, "")?;
         if let Some(live) = self.cached(target).filter(|live| live.uid() == *latest.uid) {
             return Ok(live.decode().downcast::<Job>().unwrap_or_default());
         }
-        let record = self.records.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
+        let record = self.history.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
         let mut job =
             job_record::for_retry(record).map_err(|why| status::conflict(target.resource.info, &latest.name, &why))?;
         // The garbage collector would delete the retry at once.

@@ -7,9 +7,10 @@ use proto::authorization_v1 as authz;
 use proto::meta_v1::ObjectMeta;
 
 use super::{Registry, StatusError};
+use crate::auth::Authenticator;
 use crate::auth::service_account::{self, Rejection};
 use crate::auth::{Attributes, Credential, Deed, ISSUER};
-use crate::context::{Identity, RequestContext};
+use crate::model::context::{Identity, RequestContext};
 
 const GROUP: &str = "authorization.k8s.io";
 
@@ -140,14 +141,18 @@ impl Registry {
     ///
     /// # Errors
     /// 400 without a token; 503 if the token cannot be checked now.
-    pub async fn token_review(&self, mut review: authn::TokenReview) -> Result<authn::TokenReview, StatusError> {
+    pub async fn token_review(
+        &self,
+        authenticator: &Authenticator,
+        mut review: authn::TokenReview,
+    ) -> Result<authn::TokenReview, StatusError> {
         let spec = review.spec.get_or_insert_default();
         if spec.token.is_empty() {
             return Err(status::bad_request("token is required for TokenReview in authentication"));
         }
         // The token may have been issued or revoked a moment ago, through another server.
         self.caches.consistent().await?;
-        review.status = Some(match self.authenticate(spec) {
+        review.status = Some(match self.authenticate(authenticator, spec) {
             Ok((identity, audiences)) => authn::TokenReviewStatus {
                 authenticated: true,
                 user: Some(user_info(&identity)),
@@ -165,7 +170,11 @@ impl Registry {
         Ok(review)
     }
 
-    fn authenticate(&self, spec: &authn::TokenReviewSpec) -> Result<(Identity, Vec<String>), Rejection> {
+    fn authenticate(
+        &self,
+        authenticator: &Authenticator,
+        spec: &authn::TokenReviewSpec,
+    ) -> Result<(Identity, Vec<String>), Rejection> {
         let mut audiences: Vec<&str> = spec.audiences.iter().map(String::as_str).collect();
         if audiences.is_empty() {
             audiences.push(ISSUER);
@@ -175,7 +184,7 @@ impl Registry {
             Err(Rejection::Unknown) if audiences.contains(&ISSUER) => {
                 let credential =
                     Credential { authorization: Some(format!("Bearer {}", spec.token)), ..Credential::default() };
-                let identity = self.authenticator.identify(&credential).map_err(|_| Rejection::Unknown)?;
+                let identity = authenticator.identify(&credential).map_err(|_| Rejection::Unknown)?;
                 Ok((Identity::clone(&identity), vec![ISSUER.to_string()]))
             }
             result => result,

@@ -10,11 +10,12 @@ use proto::core_v1::{Container, Pod};
 use proto::raftsman_v1::server_message::Message;
 use proto::raftsman_v1::{AttachRequest, ExecRequest, ForwardRequest, NodeUsage, OutputRequest};
 
-use super::{Freshness, Registry, StatusError, Target};
-use crate::agents::{LaterWarnings, Logs, Session, WINDOW, log_request};
+use super::{Freshness, Registry, StatusError};
 use crate::auth::Permit;
-use crate::context::RequestContext;
-use crate::subdomains::Names;
+use crate::model::context::RequestContext;
+use crate::model::resource::Target;
+use crate::registry::agents::{LaterWarnings, Logs, Session, WINDOW, log_request};
+use crate::registry::subdomains::Names;
 
 /// So many agents are asked at once.
 const ASKED_AT_ONCE: usize = 1000;
@@ -123,7 +124,8 @@ impl Registry {
         let pod = self.pod(ctx, permit).await?;
         let subdomain = pod.spec.as_ref().map_or("", |spec| &spec.subdomain);
         let (caches, key, uid) = (self.caches.clone(), api::meta::key_of(namespace, name), uid(&pod).to_string());
-        let is_there = move || caches.kind(super::pods()).get(&key).is_some_and(|pod| pod.uid() == uid);
+        let is_there =
+            move || caches.kind(crate::model::resource::pods()).get(&key).is_some_and(|pod| pod.uid() == uid);
         Ok(self.subdomains.follow(namespace, subdomain).take_while(move |_| ready(is_there())).boxed())
     }
 

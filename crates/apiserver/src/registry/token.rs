@@ -8,9 +8,10 @@ use proto::authentication_v1 as authn;
 use proto::core_v1::Pod;
 use proto::meta_v1::ObjectMeta;
 
-use super::{Freshness, Registry, StatusError, Target, resource, restriction};
+use super::{Freshness, Registry, StatusError, restriction};
 use crate::auth::{Account, Claims, ISSUER, Named, Permit, service_account};
-use crate::context::RequestContext;
+use crate::model::context::RequestContext;
+use crate::model::resource::{self, Target};
 
 /// A token's life where the request names none, in seconds.
 const DEFAULT_LIFE: i64 = 3600;
@@ -40,7 +41,7 @@ impl Registry {
         let account = self.get(ctx, permit, Freshness::Consistent).await?;
         require_uid(&about, name, &account.uid())?;
         let spec = request.spec.clone().unwrap_or_default();
-        let pod = |name: &str| self.cached(Target { resource: super::pods(), namespace, name });
+        let pod = |name: &str| self.cached(Target { resource: crate::model::resource::pods(), namespace, name });
         restriction::require_bound(&ctx.identity, permit.target(), spec.bound_object_ref.as_ref(), pod)?;
         let life = life(spec.expiration_seconds)?;
         let audiences = if spec.audiences.is_empty() { vec![ISSUER.to_string()] } else { spec.audiences.clone() };

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::ask::Ask;
-use super::{ListOptions, Registry, StatusError, Target};
-use crate::cache::{self, CachedObject};
+use super::{ListOptions, Registry, StatusError};
+use crate::model::resource::Target;
+use crate::storage::cache::{self, CachedObject};
 
 impl Registry {
     pub(super) fn is_unreadable(&self, target: Target<'_>) -> bool {

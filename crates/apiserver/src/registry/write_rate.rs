@@ -1,21 +1,20 @@
 //! How much an agent may write. A node that was taken over could else fill the store, and stop everybody's writes.
-//!
-//! Each agent has a bucket of [`BURST`] bytes, into which [`PER_SECOND`] drop each second. That is far more than a node has to tell.
 
 use std::collections::HashMap;
 use std::time::Instant;
 
 use api::status::{self, StatusError};
+use pacing::{Rate, TokenBucket};
 use parking_lot::Mutex;
 
-use crate::context::Identity;
+use crate::model::context::Identity;
 
-const PER_SECOND: f64 = (1 << 20) as f64;
-const BURST: f64 = (32 << 20) as f64;
+/// In bytes, and far above what a node needs.
+const RATE: Rate = Rate { per_second: (1 << 20) as f64, burst: (32 << 20) as f64 };
 
-/// What each agent has left, and since when.
+/// A token bucket per node.
 #[derive(Default)]
-pub(crate) struct WriteRate(Mutex<HashMap<String, (f64, Instant)>>);
+pub(crate) struct WriteRate(Mutex<HashMap<String, TokenBucket>>);
 
 impl WriteRate {
     /// Takes so many bytes from the caller's bucket, if it is the agent of a node.
@@ -32,16 +31,9 @@ impl WriteRate {
     }
 
     fn has(&self, node: &str, bytes: f64, now: Instant) -> bool {
-        let mut left = self.0.lock();
-        let filled = |(left, since): (f64, Instant)| (left + PER_SECOND * (now - since).as_secs_f64()).min(BURST);
-        let full = left.get(node).map_or(BURST, |entry| filled(*entry));
-        if full < bytes {
-            return false;
-        }
-        // Who has a full bucket needs no entry.
-        left.retain(|_, entry| filled(*entry) < BURST);
-        left.insert(node.to_string(), (full - bytes, now));
-        true
+        let mut buckets = self.0.lock();
+        buckets.retain(|_, bucket| bucket.available(RATE, now) < RATE.burst);
+        buckets.entry(node.to_owned()).or_default().take(RATE, bytes, now)
     }
 }
 
@@ -54,9 +46,9 @@ mod tests {
     #[test]
     fn a_burst_is_let_through_and_then_the_rate() {
         let (rate, begin) = (WriteRate::default(), Instant::now());
-        assert!(rate.has("a", BURST, begin) && !rate.has("a", 1.0, begin) && rate.has("b", 1.0, begin));
+        assert!(rate.has("a", RATE.burst, begin) && !rate.has("a", 1.0, begin) && rate.has("b", 1.0, begin));
         let later = begin + Duration::from_secs(1);
-        assert!(rate.has("a", PER_SECOND, later) && !rate.has("a", 1.0, later));
+        assert!(rate.has("a", RATE.per_second, later) && !rate.has("a", 1.0, later));
         assert!(rate.has("c", 1.0, begin + Duration::from_secs(60)));
         assert_eq!(rate.0.lock().len(), 1, "the others are full again");
     }

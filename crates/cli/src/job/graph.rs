@@ -133,19 +133,9 @@ impl<'a> Graph<'a> {
 
     /// Leaves out all Jobs but those that are connected with one of these, in whatever direction.
     fn keep_connected(&mut self, names: &[&str]) {
-        let mut beside: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (parent, followers) in &self.followers {
-            for (follower, _) in followers {
-                beside.entry(parent).or_default().push(follower);
-                beside.entry(follower).or_default().push(parent);
-            }
-        }
-        let mut connected: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let mut next = names.to_vec();
-        while let Some(name) = next.pop() {
-            let new = beside.get(name).into_iter().flatten().filter(|other| connected.insert((**other).to_owned()));
-            next.extend(new);
-        }
+        let links = self.followers.iter().flat_map(|(parent, all)| all.iter().map(|(name, _)| (&**parent, &**name)));
+        let links: Vec<_> = links.collect();
+        let connected: BTreeSet<String> = dependency::connected(names, &links).into_iter().map(str::to_owned).collect();
         self.jobs.retain(|name, _| connected.contains(name));
         self.followers.retain(|name, _| connected.contains(name));
     }

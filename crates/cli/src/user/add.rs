@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use api::pod_security::{ENFORCE, Level};
 use client::{Client, Config};
-use data_dir::duration;
 use data_dir::groups::ADMIN_GROUP;
 use data_dir::kubeconfig::Server;
 use exit_code::Failure;
+use pacing::duration;
 use proto::core_v1::Namespace;
 use proto::meta_v1::ObjectMeta;
 use proto::raftsman_v1::{ApiServer, CreateUserTokenRequest, ListUserTokensRequest, UserToken};
@@ -246,9 +246,7 @@ fn ordered(mut advertised: Vec<ApiServer>, configured: &[String], answering: &st
 }
 
 fn is_loopback(url: &str) -> bool {
-    let uri = url.parse::<http::Uri>().unwrap_or_default();
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+    url.parse::<http::Uri>().is_ok_and(|uri| uri.host().is_some_and(api::browser::is_loopback))
 }
 
 /// The CAs that the server names, which include the next one during a rotation. If the caller trusts none of them, it reaches the

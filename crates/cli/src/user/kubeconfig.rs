@@ -4,13 +4,13 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use atomic_file::{Durability, TempFile};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Config, Identity};
 use data_dir::kubeconfig::Server;
 use exit_code::Failure;
 use serde_json::json;
-use tempfile::NamedTempFile;
 
 use crate::print;
 
@@ -94,7 +94,8 @@ impl Destination {
                 path.display()
             )));
         }
-        draft(path).map_err(|error| cannot_write(path, &error).and("choose another file with --out"))?;
+        TempFile::unique(path, 0o600)
+            .map_err(|error| cannot_write(path, &error).and("choose another file with --out"))?;
         Ok(Destination::File(path.to_owned()))
     }
 
@@ -120,22 +121,11 @@ impl Destination {
                 let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
                 written.map_err(|error| cannot_write(Path::new("to stdout"), &error))
             }
-            Destination::File(path) => {
-                let written = draft(&path).and_then(|mut draft| {
-                    draft.write_all(text.as_bytes())?;
-                    draft.as_file().sync_all()?;
-                    draft.persist(&path).map(drop).map_err(|failed| failed.error)
-                });
-                written.map_err(|error| cannot_write(&path, &error))
-            }
+            Destination::File(path) => TempFile::unique(&path, 0o600)
+                .and_then(|draft| draft.replace(&path, text.as_bytes(), Durability::Synced))
+                .map_err(|error| cannot_write(&path, &error)),
         }
     }
-}
-
-/// A temporary file beside `path`. Its random name is left out of errors.
-fn draft(path: &Path) -> io::Result<NamedTempFile> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(directory).map_err(|error| error.kind().into())
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {

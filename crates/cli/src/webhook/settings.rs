@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use data_dir::duration;
 use exit_code::Failure;
+use pacing::duration;
 use proto::raftsman_v1 as pb;
 
 use crate::recovery_key::AdminConnection;

@@ -67,6 +67,6 @@ pub fn volume(text: &str) -> Result<Volume, Error> {
 
 /// Whole seconds, rounded up.
 pub fn seconds(text: &str) -> Result<u32, Error> {
-    let duration = data_dir::duration::parse(text).map_err(|_| Error::Duration)?;
+    let duration = pacing::duration::parse(text).map_err(|_| Error::Duration)?;
     u32::try_from(duration.as_millis().div_ceil(1000)).ok().filter(|seconds| *seconds > 0).ok_or(Error::Duration)
 }

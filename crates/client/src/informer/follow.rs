@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
+use pacing::Backoff;
 use proto::raftsman_v1::{ProgressRequest, ProgressResponse};
 use tokio_util::sync::CancellationToken;
 
@@ -23,8 +24,7 @@ use crate::watch::{DELETED, Event, Metadata, Unread, Watch, WatchOptions, Watche
 use super::store::Delta;
 use super::{Progress, Shared, Transform, Turn};
 
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// When so many bytes wait to be read, it is the informer's turn in any case.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
 
@@ -122,7 +122,7 @@ async fn run(
     options: WatchOptions,
     turn: Option<Turn>,
 ) {
-    let mut delay = RETRY_MIN;
+    let mut backoff = RETRY;
     loop {
         let resource_version = match sink.revision() {
             // What has come of a list that broke off is of no use: the next list may be of another revision.
@@ -146,20 +146,18 @@ async fn run(
             Err(error) => Some(error),
         };
         if progress.revision() > before {
-            delay = RETRY_MIN;
+            backoff.reset();
         }
         match error {
             Some(error) if error.is_expired() => {
                 tracing::info!(%path, "the watch expired; relisting");
                 sink.relist();
             }
-            Some(_) if since > 1 && skip_unsupported(progress, since).await => delay = RETRY_MIN,
+            Some(_) if since > 1 && skip_unsupported(progress, since).await => backoff.reset(),
             Some(error) => tracing::warn!(%path, %error, "watch failed; retrying"),
             None => {}
         }
-        // Spread, so that a restarted server is not met by everyone in the same instant.
-        tokio::time::sleep(delay.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
-        delay = (delay * 2).min(RETRY_MAX);
+        tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
     }
 }
 

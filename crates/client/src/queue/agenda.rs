@@ -3,11 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use pacing::Backoff;
 use tokio::time::Instant;
 
-/// First delay of a key that failed; it doubles with each further failure.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(60));
 /// No pacing interval is longer than this.
 const PACE_MAX: Duration = Duration::from_secs(10);
 /// Beyond so many remembered takes, and twice as many as were left last time, those too old to pace anything are dropped.
@@ -77,7 +76,7 @@ impl Agenda {
 
     pub(super) fn add_backoff(&mut self, key: String, now: Instant) {
         let failures = self.failures.entry(key.clone()).or_insert(0);
-        let delay = BACKOFF_MIN.saturating_mul(1 << (*failures).min(20)).min(BACKOFF_MAX);
+        let delay = BACKOFF.delay(*failures);
         *failures = failures.saturating_add(1);
         self.add(key, now + delay);
     }

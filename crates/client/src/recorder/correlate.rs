@@ -6,17 +6,17 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use pacing::{Rate, TokenBucket};
 
 use super::EventDraft;
 
 /// Within so long, the same event is a repetition.
 const REPEAT_WITHIN: TimeDelta = TimeDelta::minutes(10);
-/// Events that one object may cause at once.
-const BURST: f64 = 25.0;
-/// Seconds after which it may cause one more.
-const REFILL_SECONDS: f64 = 300.0;
+/// The events of one object.
+const RATE: Rate = Rate { per_second: 1.0 / 300.0, burst: 25.0 };
 /// Beyond so many remembered events or objects, the old ones are dropped.
 const REMEMBERED_MAX: usize = 4096;
 /// Bytes of an object's name in the name of an event, which has at most 253 and ends with a dot and 16 digits.
@@ -51,15 +51,10 @@ struct Written {
     last: DateTime<Utc>,
 }
 
-struct Bucket {
-    tokens: f64,
-    at: DateTime<Utc>,
-}
-
 #[derive(Default)]
 pub(super) struct Correlator {
     written: HashMap<Sameness, Written>,
-    buckets: HashMap<String, Bucket>,
+    buckets: HashMap<String, TokenBucket<SystemTime>>,
     /// Sets apart the names of events of one instant.
     sequence: u64,
 }
@@ -67,7 +62,7 @@ pub(super) struct Correlator {
 impl Correlator {
     pub(super) fn judge(&mut self, draft: &EventDraft, now: DateTime<Utc>) -> Verdict {
         let object = object_id(draft);
-        if !self.take_token(&object, now) {
+        if !self.buckets.entry(object.clone()).or_default().take(RATE, 1.0, now.into()) {
             return Verdict::Drop;
         }
         let sameness = Sameness {
@@ -98,19 +93,6 @@ impl Correlator {
         self.written.retain(|_, written| !names.contains(&written.name));
     }
 
-    fn take_token(&mut self, object: &str, now: DateTime<Utc>) -> bool {
-        let full = Bucket { tokens: BURST, at: now };
-        let bucket = self.buckets.entry(object.to_owned()).or_insert(full);
-        let seconds = (now - bucket.at).as_seconds_f64().max(0.0);
-        bucket.tokens = (bucket.tokens + seconds / REFILL_SECONDS).min(BURST);
-        bucket.at = now;
-        if bucket.tokens < 1.0 {
-            return false;
-        }
-        bucket.tokens -= 1.0;
-        true
-    }
-
     /// Drops what is old or too much. It looks at everything, so it is done once for many events.
     pub(super) fn prune(&mut self, now: DateTime<Utc>) {
         if self.written.len() > REMEMBERED_MAX {
@@ -120,7 +102,9 @@ impl Correlator {
             self.written.clear();
         }
         if self.buckets.len() > REMEMBERED_MAX {
-            self.buckets.retain(|_, bucket| now - bucket.at <= REPEAT_WITHIN && bucket.tokens < BURST - 1.0);
+            let (now, recent) = (now.into(), REPEAT_WITHIN.to_std().unwrap_or_default());
+            self.buckets
+                .retain(|_, bucket| bucket.idle(now) <= recent && bucket.available(RATE, now) < RATE.burst - 1.0);
         }
         if self.buckets.len() > REMEMBERED_MAX * 2 {
             self.buckets.clear();

@@ -2,23 +2,19 @@
 
 use std::time::Duration;
 
+use pacing::{Rate, TokenBucket};
 use tokio::time::Instant;
 
-/// 200 writes per second.
-const INTERVAL: Duration = Duration::from_millis(5);
-/// After a pause, the writes of this much time pass at once.
-const BURST: Duration = Duration::from_secs(1);
+const RATE: Rate = Rate { per_second: 200.0, burst: 200.0 };
 /// Postponed keys return at half the rate, so that a new key need not wait behind them. This many return together, and so
 /// share a Commit and its disk sync.
 const RETRY_KEYS: usize = 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const DELAY_MAX: Duration = Duration::from_secs(300);
 
-/// A token bucket.
 #[derive(Debug, Default)]
 pub(crate) struct Pacer {
-    /// When the bucket is full again.
-    full_at: Option<Instant>,
+    bucket: TokenBucket,
     /// When the latest postponed keys return, and how many they are.
     last_retry: Option<(Instant, usize)>,
 }
@@ -26,15 +22,12 @@ pub(crate) struct Pacer {
 impl Pacer {
     /// Takes a token, or returns when to try again.
     pub fn delay(&mut self, now: Instant) -> Option<Duration> {
-        let not_past = |at: Option<Instant>| at.map_or(now, |at| at.max(now));
-        let full_at = not_past(self.full_at) + INTERVAL;
-        if full_at <= now + BURST {
-            self.full_at = Some(full_at);
+        if self.bucket.take(RATE, 1.0, now.into_std()) {
             return None;
         }
         let (retry, keys) = match self.last_retry.filter(|(at, _)| *at > now) {
             Some((at, keys)) if keys < RETRY_KEYS => (at, keys + 1),
-            last => ((not_past(last.map(|(at, _)| at)) + RETRY_INTERVAL).min(now + DELAY_MAX), 1),
+            last => ((last.map_or(now, |(at, _)| at) + RETRY_INTERVAL).min(now + DELAY_MAX), 1),
         };
         self.last_retry = Some((retry, keys));
         Some(retry - now)

@@ -17,12 +17,12 @@ use std::time::Duration;
 use api::kind::KindInfo;
 use api::meta::key_of;
 use client::{GroupResult, Write};
+use pacing::Backoff;
 use tokio::time::Instant;
 
 use crate::cache::object_view::ObjectView;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(60));
 /// A conflict normally ends when the informers catch up. A write that conflicts more often than this in a row is treated as
 /// rejected: for example, the name of a new object is taken.
 const CONFLICTS_MAX: u32 = 7;
@@ -160,7 +160,7 @@ impl Rejections {
             failure.conflicts += 1;
             return Verdict::Conflict;
         }
-        failure.retry_at = now + BACKOFF_MIN.saturating_mul(1 << failure.rejections.min(16)).min(BACKOFF_MAX);
+        failure.retry_at = now + BACKOFF.delay(failure.rejections);
         failure.rejections = failure.rejections.saturating_add(1);
         Verdict::LeftOut { attempts: failure.rejections }
     }

@@ -2,21 +2,19 @@
 
 use std::error::Error;
 use std::io;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use http_client::{NO_ROOTS, Proxy, Trust};
 use reqwest::header::{LOCATION, RETRY_AFTER};
-use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::retry::retry_after;
-use super::trust::tls;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CA_HINT: &str = ", or use --registry-ca";
 /// Of silence in the middle of a response.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const ERROR_BYTES_MAX: usize = 64 << 10;
@@ -65,6 +63,8 @@ impl From<reqwest::Error> for Problem {
         let mut message = format!("{url}{innermost}");
         if message.contains("invalid peer certificate") {
             message += "; if the registry uses a private CA, pass its certificate with --registry-ca";
+        } else if message.ends_with(NO_ROOTS) {
+            message += CA_HINT;
         }
         let cause = match error {
             error if error.is_builder() => Cause::Lasting,
@@ -92,15 +92,21 @@ pub struct Http {
 
 impl Http {
     pub fn new(authorities: &[PathBuf]) -> Result<Http, String> {
-        let tls = tls(authorities)?;
-        let build = |builder: ClientBuilder| {
-            // Parallel layer downloads are faster on connections of their own.
-            let builder = builder.http1_only();
-            let builder = builder.tls_backend_preconfigured(tls.clone());
-            let builder = builder.user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")));
-            builder.connect_timeout(CONNECT_WITHIN).redirect(Policy::none()).build().map_err(|error| error.to_string())
+        let mut trust = Trust::system();
+        // Most private registries have such a certificate.
+        trust.accepts_self_signed = true;
+        for file in authorities {
+            trust.add_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        }
+        if trust.roots().is_empty() {
+            tracing::warn!(
+                "image pulls over HTTPS will fail: {NO_ROOTS}{CA_HINT}; run `raftsman doctor` to check this machine"
+            );
+        }
+        let build = |proxy, https_only| {
+            http_client::builder(&trust, proxy).https_only(https_only).build().map_err(|error| error.to_string())
         };
-        Ok(Http { far: build(Client::builder().https_only(true))?, near: build(Client::builder().no_proxy())? })
+        Ok(Http { far: build(Proxy::FromEnvironment, true)?, near: build(Proxy::Direct, false)? })
     }
 
     /// The address with http in place of https, if a server on this machine speaks only that.
@@ -180,9 +186,7 @@ fn speaks_no_tls(error: &(dyn Error + 'static)) -> bool {
 
 /// Whether an address is one of this machine's own that nobody else reaches.
 pub fn is_near(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
-    host == "localhost" || address.is_some_and(|address| address.is_loopback())
+    url.host_str().is_some_and(http_client::is_loopback)
 }
 
 /// A whole answer, if it is not longer than `most` bytes.

@@ -7,7 +7,6 @@ mod auth;
 mod http;
 mod repository;
 mod retry;
-mod trust;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use pacing::Backoff;
+
 use super::http::{Cause, Problem};
 
 const RETRIES_MAX: u32 = 5;
-/// Doubles with each retry.
-const FIRST_DELAY: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
 /// All delays of one request together. After that the Pod's own back-off takes over.
 const DELAYS_MAX: Duration = Duration::from_secs(300);
 
@@ -42,7 +43,7 @@ impl Retry {
     /// The delay before the next attempt, or the final error.
     pub fn after(&mut self, problem: &Problem) -> Result<Duration, Problem> {
         let give_up = |why: String| Err(Problem::lasting(format!("{}{why}", problem.message)));
-        let backoff = FIRST_DELAY * (1 << self.retries);
+        let backoff = BACKOFF.delay(self.retries);
         let delay = match problem.cause {
             Cause::Lasting => return give_up(String::new()),
             Cause::Unreachable if !self.retries_unreachable => return give_up(String::new()),

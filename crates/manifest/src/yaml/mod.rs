@@ -66,14 +66,13 @@ fn yaml_1_2(text: &str, start: Position, scalars: Scalars, mut tree: Tree) -> Re
     // This parser numbers the anchors from 1.
     let anchor = |id: usize| (id != 0).then(|| id.to_string());
     for event in Parser::new_from_str(text) {
-        let (event, span) =
-            event.map_err(|error| Problem::Syntax(error.info().to_owned()).at(position(error.marker())))?;
+        let (event, span) = event.map_err(|error| Problem::Syntax(error.info()).at(position(error.marker())))?;
         let position = position(&span.start);
         let line = position.line;
         let added = match event {
-            Event::Scalar(value, style, id, tag) => {
-                let tag = tag.map(|tag| format!("{}{}", tag.handle, tag.suffix));
-                let plain = style == ScalarStyle::Plain;
+            Event::Scalar { value, style, anchor_id: id, tag, .. } => {
+                let tag = tag.map(|tag| format!("{}{}", tag.handle(), tag.suffix()));
+                let plain = matches!(style, ScalarStyle::Plain { .. });
                 // `[test, !, -f, x]` would lose its second argument.
                 if plain && span.start.index() == span.end.index() && tag.as_deref() == Some("!") {
                     return Err(Problem::Syntax(mask::EMPTY_TAG.to_owned()).at(position));
@@ -81,10 +80,10 @@ fn yaml_1_2(text: &str, start: Position, scalars: Scalars, mut tree: Tree) -> Re
                 let scalar = scalar::resolve(value.into_owned(), plain, tag.as_deref(), scalars);
                 scalar.and_then(|scalar| tree.scalar(scalar, anchor(id), line))
             }
-            Event::Alias(id) => tree.alias(&id.to_string(), line),
-            Event::SequenceStart(_, id, _) => tree.open_list(anchor(id), line),
-            Event::MappingStart(_, id, _) => tree.open_mapping(anchor(id), line),
-            Event::SequenceEnd | Event::MappingEnd => tree.close(),
+            Event::Alias { anchor_id: id, .. } => tree.alias(&id.to_string(), line),
+            Event::SequenceStart { anchor_id: id, .. } => tree.open_list(anchor(id), line),
+            Event::MappingStart { anchor_id: id, .. } => tree.open_mapping(anchor(id), line),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => tree.close(),
             _ => Ok(()),
         };
         added.map_err(|problem| problem.at(position))?;

@@ -1,6 +1,6 @@
 //! Snapshots in a directory.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -91,7 +91,7 @@ pub(crate) async fn begin(directory: &Path, cluster: u64) -> Result<NamedTempFil
 pub(crate) async fn publish(file: NamedTempFile, directory: &Path, name: Name) -> Result<(), Error> {
     blocking("write to", directory, move |directory| {
         file.persist(directory.join(name.to_string()))?;
-        File::open(directory)?.sync_all()
+        atomic_file::sync_dir(directory)
     })
     .await
 }

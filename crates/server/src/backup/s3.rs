@@ -2,21 +2,19 @@
 
 use std::fmt;
 use std::fs::File;
-use std::net::IpAddr;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
+use http_client::{CaError, Proxy, Trust};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::Path as Key;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
 use reqwest::Url;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 
 use super::name::Name;
@@ -24,7 +22,6 @@ use super::{Entry, Error, credentials};
 
 /// Larger snapshots are uploaded in parts of this size. S3 allows 10,000 parts.
 const PART_BYTES: u64 = 8 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a response or its next bytes. It includes sending one part.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRIES: usize = 3;
@@ -81,28 +78,21 @@ impl S3Flags {
     }
 
     fn http_client(&self, endpoint: Option<&Url>) -> Result<reqwest::Client, Error> {
-        let mut roots = rustls::RootCertStore::empty();
-        if endpoint.is_none_or(|url| url.scheme() == "https") {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
+        let is_tls = endpoint.is_none_or(|url| url.scheme() == "https");
+        let mut trust = if is_tls { Trust::system() } else { Trust::default() };
         if let Some(path) = self.s3_ca.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)) {
-            let unreadable = |error| Error::Setting(format!("cannot read --s3-ca {}: {error}", path.display()));
-            let read = CertificateDer::pem_file_iter(&path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-            if roots.add_parsable_certificates(read.map_err(unreadable)?).0 == 0 {
-                return Err(Error::Setting(format!("--s3-ca {} contains no PEM certificate", path.display())));
+            match trust.add_file(&path) {
+                Ok(()) | Err(CaError::Invalid { added: 1.., .. }) => {}
+                Err(CaError::Unreadable(error)) => {
+                    return Err(Error::Setting(format!("cannot read --s3-ca {}: {error}", path.display())));
+                }
+                Err(_) => {
+                    return Err(Error::Setting(format!("--s3-ca {} contains no PEM certificate", path.display())));
+                }
             }
         }
-        let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        let builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
-            .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT);
-        let is_loopback = endpoint.and_then(Url::host_str).is_some_and(|host| {
-            host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        });
-        let built = if is_loopback { builder.no_proxy() } else { builder }.build();
+        let proxy = endpoint.map_or(Proxy::FromEnvironment, Proxy::for_url);
+        let built = http_client::builder(&trust, proxy).read_timeout(READ_TIMEOUT).build();
         built.map_err(|error| Error::Setting(format!("cannot create the S3 client: {error}")))
     }
 }

@@ -97,7 +97,7 @@ pub struct GroupFlags {
 
 /// A bare number is milliseconds, as in etcd's flag of the same name.
 fn timing(text: &str) -> Result<store::Timing, String> {
-    let interval = text.parse().ok().map(Duration::from_millis).or_else(|| store::parse_duration(text));
+    let interval = pacing::duration::parse_with_unit(text, "ms").ok();
     let (least, most) = store::Timing::HEARTBEATS.into_inner();
     interval
         .and_then(store::Timing::with_heartbeat)
@@ -187,7 +187,7 @@ impl GroupFlags {
             Failure::Usage(format!("--auto-compaction-retention {}: {why}", self.auto_compaction_retention))
         })?;
         let interval = self.watch_progress_notify_interval.as_ref().map(|text| {
-            let interval = store::parse_duration(text).filter(|interval| *interval >= NOTIFY_MIN);
+            let interval = pacing::duration::parse_with_unit(text, "").ok().filter(|interval| *interval >= NOTIFY_MIN);
             let allowed = "a duration such as 5s or 1m30s, and at least 100ms";
             let refused = || Failure::Usage(format!("--watch-progress-notify-interval {text}: it must be {allowed}"));
             interval.ok_or_else(refused)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use apiserver::job_record::Config;
 use clap::Args;
-use data_dir::duration;
+use pacing::duration;
 
 /// Shared by `dev`, `server` and `apiserver`.
 #[derive(Clone, Copy, Debug, Args)]

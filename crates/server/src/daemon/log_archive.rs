@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use apiserver::log_archive::{Backend, Config, PeerError, Peers};
 use client::Client;
-use data_dir::duration;
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
 use futures::future::BoxFuture;
 use object_store::ObjectStore;
+use pacing::duration;
 use proto::raftsman_v1::{PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
 use sha2::{Digest, Sha256};
 

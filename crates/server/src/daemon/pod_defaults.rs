@@ -24,7 +24,7 @@ fn toleration(text: &str) -> Result<Stay, String> {
     if text == "forever" {
         return Ok(Stay::ForEver);
     }
-    let duration = text.parse().ok().map(Duration::from_secs).or_else(|| store::parse_duration(text));
+    let duration = pacing::duration::parse(text).ok();
     let valid = |duration: &Duration| {
         duration.subsec_nanos() == 0 && (Duration::from_secs(1)..=TOLERATION_MAX).contains(duration)
     };
@@ -38,11 +38,11 @@ mod tests {
 
     #[test]
     fn a_toleration_is_a_duration_or_seconds_or_forever() {
-        for (text, seconds) in [("90", 90), ("90s", 90), ("1h30m", 5400), ("87600h", 315_360_000)] {
+        for (text, seconds) in [("90", 90), ("7d", 604_800), ("1h30m", 5400), ("87600h", 315_360_000)] {
             assert_eq!(toleration(text), Ok(Stay::For(Duration::from_secs(seconds))));
         }
         assert_eq!(toleration("forever"), Ok(Stay::ForEver));
-        for text in ["", "0", "-5", "1500ms", "7d", "87601h", "never", "99999999999999999999"] {
+        for text in ["", "0", "-5", "1500ms", "1w", "87601h", "never", "99999999999999999999"] {
             assert!(toleration(text).is_err(), "{text}");
         }
     }

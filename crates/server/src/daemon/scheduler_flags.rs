@@ -61,7 +61,7 @@ fn timeout(text: &str) -> Result<TimeDelta, String> {
 
 /// A bare number is seconds.
 fn duration(text: &str) -> Option<TimeDelta> {
-    let duration = text.parse().ok().map(Duration::from_secs).or_else(|| store::parse_duration(text))?;
+    let duration = pacing::duration::parse(text).ok()?;
     TimeDelta::from_std(duration).ok().filter(|_| (Duration::from_secs(1)..=DURATION_MAX).contains(&duration))
 }
 

@@ -14,13 +14,15 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use atomic_file::sync_dir;
+
 use crate::error::Error;
 use crate::failpoint::{self, failpoint};
 use crate::keys::FORMAT;
 use crate::marker::{self, FIRST_FORMAT, Marker};
+use crate::raft::format1;
 use crate::raft::log::OpenError;
 use crate::raft::restore::clear;
-use crate::raft::{format1, sync_dir};
 
 /// Holds the converted databases until they are installed.
 const WORK: &str = "migrating";

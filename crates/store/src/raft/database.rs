@@ -1,6 +1,5 @@
 //! RocksDB as both databases use it.
 
-use std::fs::File;
 use std::io;
 use std::path::Path;
 
@@ -65,11 +64,6 @@ pub fn scan(db: &DB, family: &ColumnFamily) -> Result<(), rocksdb::Error> {
     options.set_ignore_range_deletions(true);
     options.set_readahead_size(SCAN_READAHEAD_BYTES);
     db.iterator_cf_opt(family, options, IteratorMode::Start).try_for_each(|item| item.map(|_| ()))
-}
-
-/// Makes a directory's entries durable: what was created, renamed or deleted in it.
-pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 /// RocksDB's error as an `io::Error`, its text kept.

@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use atomic_file::sync_dir;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
@@ -17,7 +18,7 @@ use prost::Message;
 use proto::raftsman_store_v1 as pb;
 use rocksdb::{DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, IteratorMode, WriteBatch, WriteOptions};
 
-use super::database::{self, family, sync_dir};
+use super::database::{self, family};
 use super::log::{self, OpenError};
 use super::mark::Mark;
 use super::state::{RocksDisk, SnapshotDir, StateDir};

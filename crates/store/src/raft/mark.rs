@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::database::sync_dir;
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 
 /// The number and its CRC-32C, big-endian.
 const BYTES: usize = 12;
@@ -25,28 +25,25 @@ impl Mark {
     /// Opens the file `path`, or makes it; answers what was noted last, 0 for nothing. A damaged one is an error of
     /// kind `InvalidData`.
     pub fn open(path: &Path) -> io::Result<(Self, u64)> {
-        if path.exists() {
-            let bytes = std::fs::read(path)?;
-            let noted = read(&bytes)
-                .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display())))?;
-            return Ok((Self { file: File::options().write(true).open(path)? }, noted));
+        if !path.exists() {
+            write_atomic(path, encode(0), DEFAULT_MODE, Durability::Synced)?;
         }
-        let fresh = path.with_extension("new");
-        let mark = Self { file: File::create(&fresh)? };
-        mark.note(0)?;
-        mark.file.sync_all()?;
-        std::fs::rename(&fresh, path)?;
-        sync_dir(path.parent().unwrap_or(Path::new(".")))?;
-        Ok((mark, 0))
+        let noted = read(&std::fs::read(path)?)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display())))?;
+        Ok((Self { file: File::options().write(true).open(path)? }, noted))
     }
 
     /// Notes that everything up to `number` is durable.
     pub fn note(&self, number: u64) -> io::Result<()> {
-        let mut bytes = [0; BYTES];
-        bytes[..8].copy_from_slice(&number.to_be_bytes());
-        bytes[8..].copy_from_slice(&crc32c::crc32c(&number.to_be_bytes()).to_be_bytes());
-        self.file.write_all_at(&bytes, 0)
+        self.file.write_all_at(&encode(number), 0)
     }
+}
+
+fn encode(number: u64) -> [u8; BYTES] {
+    let mut bytes = [0; BYTES];
+    bytes[..8].copy_from_slice(&number.to_be_bytes());
+    bytes[8..].copy_from_slice(&crc32c::crc32c(&number.to_be_bytes()).to_be_bytes());
+    bytes
 }
 
 fn read(bytes: &[u8]) -> Option<u64> {

@@ -23,7 +23,6 @@ pub mod state;
 mod threads;
 mod types;
 
-pub use database::sync_dir;
 pub use network::{Identity, Links, MESSAGE_BYTES_MAX, is_peer};
 pub use node::{Leadership, Membership, Node, NodeConfig, Reshape, Unanswered};
 pub use pending::Pending;

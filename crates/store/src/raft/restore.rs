@@ -8,12 +8,12 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
+use atomic_file::sync_dir;
 use prost::Message;
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 use proto::raftsman_store_v1 as pb;
 use proto::raftsman_store_v1::command::Action;
 
-use super::database::sync_dir;
 use super::log::{self, OpenError};
 use super::state::{RocksDisk, StateDir, archive};
 use super::types::{LogId, Members, Peer, StoredMembership, Vote};

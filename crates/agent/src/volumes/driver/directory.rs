@@ -10,12 +10,13 @@
 //! A volume appears by one rename, and its data disappears by one. After a crash it is therefore either complete or refused.
 
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::volumes::SHARED_ROOT_MARKER;
+use atomic_file::{DEFAULT_MODE, Durability, TempFile, sync_dir};
 use images::tree;
 use serde::{Deserialize, Serialize};
 
@@ -192,7 +193,7 @@ impl Directory {
             DirBuilder::new().mode(0o700).create(&draft)?;
             fs::create_dir(draft.join(DATA))?;
             fs::set_permissions(draft.join(DATA), Permissions::from_mode(0o777))?;
-            File::open(draft.join(DATA))?.sync_all()?;
+            sync_dir(&draft.join(DATA))?;
             write_marker(&draft, &marker)?;
             fs::rename(&draft, &path)
         };
@@ -266,12 +267,8 @@ fn read_marker(path: &Path) -> io::Result<Marker> {
 
 /// Atomic, durable, and safe when several nodes write at once.
 fn write_marker(directory: &Path, marker: &Marker) -> io::Result<()> {
-    let draft = directory.join(temporary_name()?);
-    let mut file = File::create_new(&draft)?;
-    let written = file.write_all((serde_json::to_string_pretty(marker)? + "\n").as_bytes());
-    let renamed = written.and_then(|()| file.sync_all()).and_then(|()| fs::rename(&draft, directory.join(MARKER)));
-    renamed.inspect_err(|_| drop(fs::remove_file(&draft)))?;
-    File::open(directory)?.sync_all()
+    let (path, json) = (directory.join(MARKER), serde_json::to_string_pretty(marker)? + "\n");
+    TempFile::unique(&path, DEFAULT_MODE)?.replace(&path, json.as_bytes(), Durability::Synced)
 }
 
 fn temporary_name() -> io::Result<String> {
@@ -288,5 +285,5 @@ fn exists(path: &Path) -> Result<bool, Error> {
 }
 
 fn sync(directory: &Path) -> Result<(), Error> {
-    File::open(directory).and_then(|directory| directory.sync_all()).map_err(Error::at(directory))
+    sync_dir(directory).map_err(Error::at(directory))
 }

@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -103,9 +104,7 @@ impl Attachments {
                 _ => {}
             }
         }
-        let draft = directory.join(format!("{RECORD}.new"));
-        fs::write(&draft, serde_json::to_vec(attachments)?)?;
-        fs::rename(draft, directory.join(RECORD))
+        write_atomic(&directory.join(RECORD), serde_json::to_vec(attachments)?, DEFAULT_MODE, Durability::Unsynced)
     }
 
     pub fn mount_point(&self, pod_uid: &str, volume: &str) -> PathBuf {

@@ -15,6 +15,7 @@ use api::volumes::{self, Backend, DELETION_NODE_FIELD};
 use client::watch::{Event, WatchOptions};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use pacing::Backoff;
 use parking_lot::Mutex;
 use proto::core_v1::{PersistentVolume, VolumeDeletion};
 use tokio::sync::Semaphore;
@@ -28,8 +29,7 @@ use crate::volumes::subprocess::{self, Call, Request};
 
 /// A server without these kinds rejects the watch until it is upgraded.
 const WATCH_RETRY: Duration = Duration::from_secs(5);
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Helpers per root. A root that hangs delays no other.
 const CONCURRENCY: usize = 4;
 const ERROR_BYTES_MAX: usize = 1024;
@@ -126,16 +126,15 @@ impl<'a> Reclaimer<'a> {
 
     /// Retries until the order is carried out or withdrawn, and returns `name`.
     async fn reclaim(&self, name: String) -> String {
-        let mut pause = RETRY_FIRST;
+        let mut backoff = RETRY;
         while let Err(error) = self.attempt(&name).instrument(tracing::info_span!("reclaim", volume = name)).await {
             match error {
                 // The usual cause is a Pod's teardown that is not over yet.
-                Error::InUse if pause < RETRY_MAX => {}
+                Error::InUse if !backoff.is_at_max() => {}
                 Error::Api(error) => tracing::debug!(volume = name, %error, "cannot update a volume; retrying"),
                 error => self.report(&name, &error).await,
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.fail()).await;
         }
         name
     }

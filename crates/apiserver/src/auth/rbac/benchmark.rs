@@ -7,7 +7,7 @@ use proto::rbac_v1::{PolicyRule, RoleRef, Subject};
 use super::defaults;
 use super::policy::{Binding, CLUSTER, Policy};
 use crate::auth::{AUTHENTICATED, Attributes, Deed};
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 const BINDINGS_PER_NAMESPACE: usize = 10;
 const GROUPS_PER_CALLER: usize = 4;

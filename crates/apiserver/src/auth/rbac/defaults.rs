@@ -2,35 +2,26 @@
 //!
 //! Reconciliation only adds: missing objects, labels, rules, selectors and subjects come back, and an operator's additions stay.
 
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::sync::LazyLock;
 
 use api::kind::Kind;
 use api::meta::Object as _;
-use api::status::{self, StatusError};
 use proto::meta_v1::ObjectMeta;
 use proto::rbac_v1::{ClusterRole, ClusterRoleBinding};
 
-use super::index::resource;
 use super::policy::{Binding, CLUSTER, Policy};
 use super::{aggregation, coverage};
-use crate::context::{Identity, RequestContext};
-use crate::object::AnyObject;
-use crate::registry::{Ask, DeleteOptions, GroupAsk, Part, Registry, Target};
 
 /// The annotation that, set to `false`, exempts an object from reconciliation.
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const BOOTSTRAPPING: (&str, &str) = ("kubernetes.io/bootstrapping", "rbac-defaults");
-/// Other servers reconcile at the same time, and replacing a binding takes two rounds.
-const ROUNDS_MAX: usize = 5;
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-struct Defaults {
-    roles: Vec<ClusterRole>,
-    bindings: Vec<ClusterRoleBinding>,
+pub(crate) struct Defaults {
+    pub roles: Vec<ClusterRole>,
+    pub bindings: Vec<ClusterRoleBinding>,
 }
 
-static DEFAULTS: LazyLock<Defaults> = LazyLock::new(|| {
+pub(crate) static DEFAULTS: LazyLock<Defaults> = LazyLock::new(|| {
     let documents = manifest::read(include_bytes!("defaults.yaml")).expect("a unit test reads this file");
     let mut roles: Vec<ClusterRole> = of_kind(&documents);
     roles.sort_by(|a, b| a.name().cmp(b.name()));
@@ -76,13 +67,13 @@ pub(crate) fn unless_stored(stored: &Policy) -> Option<&'static Policy> {
 
 /// What must happen to a stored object.
 #[derive(Debug, PartialEq)]
-enum Repair<K> {
+pub(crate) enum Repair<K> {
     Create(K),
     Update(K),
     Delete(K),
 }
 
-trait Reconciled: Kind {
+pub(crate) trait Reconciled: Kind {
     /// Adds what `self` lacks of `default`. Returns false if that needs a change to an immutable field.
     fn complete_from(&mut self, default: &Self) -> bool;
 }
@@ -116,7 +107,7 @@ fn add_missing<T: Clone + PartialEq>(list: &mut Vec<T>, wanted: &[T]) {
     }
 }
 
-fn repair<K: Reconciled>(default: &K, stored: Option<K>) -> Option<Repair<K>> {
+pub(crate) fn repair<K: Reconciled>(default: &K, stored: Option<K>) -> Option<Repair<K>> {
     let Some(stored) = stored else { return Some(Repair::Create(default.clone())) };
     if stored.is_deleting() || stored.meta().annotations.get(AUTOUPDATE).is_some_and(|value| value == "false") {
         return None;
@@ -131,76 +122,6 @@ fn repair<K: Reconciled>(default: &K, stored: Option<K>) -> Option<Repair<K>> {
     annotations.append(&mut meta.annotations);
     (meta.labels, meta.annotations) = (labels, annotations);
     (repaired != stored).then_some(Repair::Update(repaired))
-}
-
-fn writes<K: Reconciled>(
-    registry: &Registry,
-    ctx: &RequestContext,
-    defaults: &'static [K],
-) -> Result<Vec<Ask<'static>>, StatusError> {
-    let mut writes = Vec::new();
-    for default in defaults {
-        let target = Target { resource: resource::<K>(), namespace: "", name: default.name() };
-        let stored = registry.cached(target).and_then(|stored| stored.decode().downcast());
-        let permit = |verb| registry.permit(ctx, verb, target, "");
-        writes.push(match repair(default, stored) {
-            None => continue,
-            Some(Repair::Create(new)) => Ask::Create { permit: permit("create")?, object: Box::new(new), begun: false },
-            Some(Repair::Update(new)) => {
-                let modify = move |_: &AnyObject| -> Result<AnyObject, StatusError> { Ok(Box::new(new.clone())) };
-                Ask::Update { permit: permit("update")?, part: Part::Main, modify: Box::new(modify), whole: true }
-            }
-            Some(Repair::Delete(old)) => {
-                let resource_version = Some(old.meta().resource_version.clone());
-                let preconditions = Some(proto::meta_v1::Preconditions { resource_version, uid: None });
-                let options =
-                    DeleteOptions::parse(&proto::meta_v1::DeleteOptions { preconditions, ..Default::default() });
-                Ask::Delete { permit: permit("delete")?, options: options? }
-            }
-        });
-    }
-    Ok(writes)
-}
-
-/// Brings the stored defaults up to date. Returns false, and does nothing, while the cluster version is too low.
-///
-/// # Errors
-/// Those of the store.
-pub(crate) async fn reconcile(registry: &Registry) -> Result<bool, StatusError> {
-    if crate::version::current(&registry.caches) < api::version::of_kind(ClusterRole::INFO) {
-        return Ok(false);
-    }
-    let ctx = RequestContext::new(Arc::new(Identity::internal()), registry.now());
-    for _ in 0..ROUNDS_MAX {
-        registry.caches.consistent().await?;
-        let mut group = GroupAsk { writes: writes(registry, &ctx, &DEFAULTS.roles)?, ..GroupAsk::default() };
-        group.writes.extend(writes(registry, &ctx, &DEFAULTS.bindings)?);
-        if group.writes.is_empty() {
-            return Ok(true);
-        }
-        if let Some(Err(refused)) = registry.commit(&ctx, &mut [group], false, Duration::ZERO).await?.pop()
-            && !matches!(refused.error.code(), 404 | 409)
-        {
-            return Err(refused.error);
-        }
-    }
-    Err(status::service_unavailable("the default roles keep changing"))
-}
-
-/// Reconciles once, as soon as the cluster version allows it and the store accepts the writes.
-pub(super) async fn ensure(registry: &Registry) {
-    let mut versions = registry.caches.side.subscribe();
-    loop {
-        versions.mark_unchanged();
-        match reconcile(registry).await {
-            Ok(true) => return,
-            Ok(false) => drop(versions.changed().await),
-            Err(error) => {
-                tracing::warn!(%error, "cannot reconcile the default roles; retrying");
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ use proto::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBind
 use super::policy::{CLUSTER, Policy};
 use super::{coverage, rule};
 use crate::auth::{Attributes, Authorizer, Deed, everything};
-use crate::context::Identity;
-use crate::object::Object;
+use crate::model::context::Identity;
+use crate::model::object::Object;
 
 /// Checks a create or update of a role or binding; other kinds pass. `request_name` is empty for a plain create, as in
 /// authorization. `new` has its defaults and its namespace, but need not be valid.

@@ -9,7 +9,7 @@ use proto::rbac_v1::{PolicyRule, Subject};
 use super::policy::{Binding, CLUSTER, Holder, Policy};
 use super::rule;
 use crate::auth::Attributes;
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 /// How many missing roles a message names.
 const MISSING_ROLES_MAX: usize = 10;

@@ -6,26 +6,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::kind::Kind;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use proto::rbac_v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding, RoleRef, Subject};
 use tokio::sync::watch;
 
 use super::policy::{Binding, Policy};
-use crate::cache::{CachedObject, Caches, Since};
-use crate::registry::Resource;
+use crate::model::resource::{Resource, resource_of};
+use crate::storage::cache::{CachedObject, Caches, Since};
 
 /// The pause between two rounds of rechecking open streams, which bounds that work while many bindings are written.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(100);
 
-pub(super) fn resource<K: Kind>() -> &'static Resource {
-    let mut resources = crate::strategy::resources().iter();
-    resources.find(|resource| resource.info.kind == K::INFO.kind).expect("every kind is served")
-}
-
 /// Roles come first: they are cheaper to add while no binding refers to them.
 fn resources() -> [&'static Resource; 4] {
-    [resource::<ClusterRole>(), resource::<Role>(), resource::<ClusterRoleBinding>(), resource::<RoleBinding>()]
+    [
+        resource_of::<ClusterRole>(),
+        resource_of::<Role>(),
+        resource_of::<ClusterRoleBinding>(),
+        resource_of::<RoleBinding>(),
+    ]
 }
 
 /// The policy of one API server.

@@ -18,7 +18,7 @@ use super::grant::{Bit, Grant, Names};
 use super::rule;
 use crate::auth::Attributes;
 use crate::auth::service_account::user_name;
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 /// The namespace of ClusterRoles and ClusterRoleBindings.
 pub(super) const CLUSTER: &str = "";

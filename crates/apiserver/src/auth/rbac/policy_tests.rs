@@ -9,7 +9,7 @@ use proto::rbac_v1::{PolicyRule, RoleRef, Subject};
 use super::policy::{Binding, Policy};
 use super::rule;
 use crate::auth::{Attributes, Deed};
-use crate::context::Identity;
+use crate::model::context::Identity;
 
 const NAMESPACES: &[&str] = &["", "a", "b"];
 const NAMES: &[&str] = &["x", "y"];

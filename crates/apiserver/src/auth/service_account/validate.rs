@@ -9,8 +9,8 @@ use proto::core_v1::Secret;
 use super::claims::{Claims, ISSUER, Named, SECRET_ISSUER, SecretClaims};
 use super::{ServiceAccountKeys, groups};
 use crate::auth::authenticated;
-use crate::cache::{CachedObject, Caches};
-use crate::context::Identity;
+use crate::model::context::Identity;
+use crate::storage::cache::{CachedObject, Caches};
 
 /// How long a token outlives the `deletionTimestamp` of an object that a finalizer still holds.
 const DELETION_LEEWAY: TimeDelta = TimeDelta::seconds(60);
@@ -71,7 +71,7 @@ pub(crate) fn authenticate(
         return Err(Rejection::NotReady);
     }
     let lookup = |plural: &str, namespace: &str, name: &str| {
-        let resource = crate::strategy::resources().iter().find(|resource| resource.info.resource == plural)?;
+        let resource = crate::model::strategy::resources().iter().find(|resource| resource.info.resource == plural)?;
         let key = if resource.info.namespaced { format!("{namespace}/{name}") } else { name.to_string() };
         caches.kind(resource).get(&key)
     };
@@ -180,7 +180,8 @@ mod tests {
             let metadata = Some(ObjectMeta { uid: "u".into(), deletion_timestamp, ..ObjectMeta::default() });
             let status = Some(PodStatus { phase: phase.into(), ..PodStatus::default() });
             let raw = Pod { metadata, status, spec: None }.encode_to_vec().into();
-            (plural != "nodes").then(|| Arc::new(CachedObject::new(crate::registry::pods(), "a/x", raw, 1).unwrap()))
+            (plural != "nodes")
+                .then(|| Arc::new(CachedObject::new(crate::model::resource::pods(), "a/x", raw, 1).unwrap()))
         };
         requested(claims, &lookup, at(now)).map(drop)
     }

@@ -17,11 +17,12 @@ use api::status;
 use proto::core_v1::{Service, ServiceSpec};
 
 use super::{Effects, Plugin, Request};
-use crate::cache::{CachedObject, Caches};
-use crate::commit::{Change, Condition};
-use crate::keys;
-use crate::object::Object;
-use crate::registry::{Part, StatusError, Target, services};
+use crate::model::keys;
+use crate::model::object::Object;
+use crate::model::resource::{Part, Target, services};
+use crate::registry::StatusError;
+use crate::storage::cache::{CachedObject, Caches};
+use crate::storage::commit::{Change, Condition};
 
 /// The cluster version from which Services have cluster IPs.
 pub(crate) const SINCE: u32 = 2;
@@ -49,7 +50,7 @@ impl Plugin for ClusterIp {
         let Some(service) = object.downcast_mut::<Service>().filter(|_| applies(request)) else { return Ok(()) };
         let Some(spec) = service.spec.as_mut().filter(|spec| lacks_cluster_ip(spec)) else { return Ok(()) };
         let (caches, target) = (&request.registry.caches, request.target);
-        let settings = crate::network::settings(caches);
+        let settings = crate::storage::network::settings(caches);
         let chosen = reserved_for(&settings, &key_of(target.namespace, target.name))
             .or_else(|| choose(&settings, &in_use(caches), rand::random()));
         match chosen {
@@ -74,7 +75,7 @@ impl Plugin for ClusterIp {
         let service = object.downcast_ref::<Service>().filter(|_| applies(request));
         let Some(spec) = service.and_then(|service| service.spec.as_ref()) else { return Ok(()) };
         let (caches, target) = (&request.registry.caches, request.target);
-        let (settings, key) = (crate::network::settings(caches), key_of(target.namespace, target.name));
+        let (settings, key) = (crate::storage::network::settings(caches), key_of(target.namespace, target.name));
         let before = old_spec(request).filter(|old| !is_external_name(old)).map_or("", |old| old.cluster_ip.as_str());
         let address = spec.cluster_ip.parse::<Ipv4Addr>().ok();
         if is_external_name(spec) || spec.cluster_ip == before {
@@ -114,7 +115,7 @@ pub(in crate::registry) fn guard_changes(
     target: Target<'_>,
     stored: Option<&dyn Object>,
 ) -> Vec<Change> {
-    if target.resource.info.kind != Service::INFO.kind || crate::version::current(caches) < SINCE {
+    if target.resource.info.kind != Service::INFO.kind || crate::storage::version::current(caches) < SINCE {
         return Vec::new();
     }
     let key = key_of(target.namespace, stored.map_or(target.name, |stored| stored.metadata().name.as_str()));
@@ -152,7 +153,7 @@ pub(crate) fn misplaced(settings: &Settings, key: &str, address: Ipv4Addr) -> Op
 }
 
 fn applies(request: &Request<'_>) -> bool {
-    request.part == Part::Main && crate::version::current(&request.registry.caches) >= SINCE
+    request.part == Part::Main && crate::storage::version::current(&request.registry.caches) >= SINCE
 }
 
 fn old_spec<'a>(request: &Request<'a>) -> Option<&'a ServiceSpec> {

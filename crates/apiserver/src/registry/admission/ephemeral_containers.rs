@@ -5,8 +5,9 @@ use api::status;
 use proto::core_v1::{Node, Pod};
 
 use super::{Effects, Plugin, Request};
-use crate::object::Object;
-use crate::registry::{Part, StatusError, Target, resource};
+use crate::model::object::Object;
+use crate::model::resource::{self, Part, Target};
+use crate::registry::StatusError;
 
 pub(super) struct EphemeralContainers;
 

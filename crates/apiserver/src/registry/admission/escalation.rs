@@ -2,7 +2,7 @@
 
 use super::{Effects, Plugin, Request};
 use crate::auth::rbac::escalation;
-use crate::object::Object;
+use crate::model::object::Object;
 use crate::registry::StatusError;
 
 pub(super) struct Escalation;

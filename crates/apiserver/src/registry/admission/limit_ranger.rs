@@ -14,8 +14,9 @@ use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{LimitRange, PersistentVolumeClaim, Pod, PodSpec, ResourceQuota};
 
 use super::{Effects, Plugin, Request, priority};
-use crate::object::Object;
-use crate::registry::{Resource, StatusError, resource_of};
+use crate::model::object::Object;
+use crate::model::resource::{Resource, resource_of};
+use crate::registry::StatusError;
 
 static RANGES: LazyLock<&'static Resource> = LazyLock::new(resource_of::<LimitRange>);
 static QUOTAS: LazyLock<&'static Resource> = LazyLock::new(resource_of::<ResourceQuota>);

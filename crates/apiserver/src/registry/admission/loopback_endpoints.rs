@@ -8,7 +8,7 @@ use proto::core_v1::Endpoints;
 use proto::discovery_v1::EndpointSlice;
 
 use super::{Effects, Plugin, Request};
-use crate::object::Object;
+use crate::model::object::Object;
 use crate::registry::StatusError;
 
 pub(super) struct LoopbackEndpoints;

@@ -27,10 +27,11 @@ mod service_account;
 mod storage;
 mod toleration;
 
-use super::{Part, Registry, StatusError, Target};
-use crate::commit::Condition;
-use crate::context::RequestContext;
-use crate::object::Object;
+use super::{Registry, StatusError};
+use crate::model::context::RequestContext;
+use crate::model::object::Object;
+use crate::model::resource::{Part, Target};
+use crate::storage::commit::Condition;
 
 /// The plugins, in the order in which each phase calls them.
 const CHAIN: &[&dyn Plugin] = &[

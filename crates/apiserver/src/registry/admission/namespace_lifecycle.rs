@@ -3,10 +3,10 @@
 use api::status;
 
 use super::{Effects, Plugin, Request};
-use crate::commit::Condition;
-use crate::keys;
-use crate::object::Object;
+use crate::model::keys;
+use crate::model::object::Object;
 use crate::registry::StatusError;
+use crate::storage::commit::Condition;
 
 pub(super) struct NamespaceLifecycle;
 
@@ -16,7 +16,7 @@ impl Plugin for NamespaceLifecycle {
         if request.old.is_some() || !target.resource.info.namespaced {
             return Ok(());
         }
-        let namespaces = crate::strategy::namespaces();
+        let namespaces = crate::model::strategy::namespaces();
         let namespace = request.registry.caches.kind(namespaces).get(target.namespace);
         let namespace = namespace.ok_or_else(|| status::not_found(namespaces.info, target.namespace))?;
         if namespace.field("status.phase") == "Terminating" {

@@ -6,9 +6,11 @@ use proto::core_v1::Node;
 use proto::networking_v1::NetworkPolicy;
 
 use super::{Effects, Plugin, Request};
-use crate::network_policy;
-use crate::object::Object;
-use crate::registry::{Part, StatusError};
+use crate::model::object::Object;
+use crate::model::resource::Part;
+use crate::model::resource::resource_of;
+use crate::registry::StatusError;
+use crate::storage::network::decode_policy;
 
 pub(super) struct NetworkPolicyWarnings;
 
@@ -36,7 +38,7 @@ fn unenforced(request: &Request<'_>) -> Option<String> {
     let enforcing =
         nodes.iter().filter(|node| node.decode().downcast_ref::<Node>().is_some_and(api::network::has_pod_network));
     let (total, without) = (nodes.len(), nodes.len() - enforcing.count());
-    let is_default = crate::network::settings(caches).pod_network;
+    let is_default = crate::storage::network::settings(caches).pod_network;
     if without == total && !(is_default && total == 0) {
         Some(
             "this NetworkPolicy is not enforced, because no node has the Pod network; start `raftsman server` or \
@@ -55,9 +57,9 @@ fn unenforced(request: &Request<'_>) -> Option<String> {
 
 /// The other policies of the namespace.
 fn others(request: &Request<'_>) -> Vec<NetworkPolicy> {
-    let stored = request.registry.caches.kind(network_policy::resource()).view(request.target.namespace, 0).objects;
+    let stored = request.registry.caches.kind(resource_of::<NetworkPolicy>()).view(request.target.namespace, 0).objects;
     let others = stored.iter().filter(|object| object.name() != request.target.name);
-    others.filter_map(|object| network_policy::decode(object)).collect()
+    others.filter_map(|object| decode_policy(object)).collect()
 }
 
 fn over_limit(request: &Request<'_>, policy: &NetworkPolicy, others: &[NetworkPolicy]) -> Option<String> {

@@ -1,8 +1,9 @@
 //! Limits what an agent may write to its own objects. The rules are in `registry/restriction.rs`.
 
 use super::{Effects, Plugin, Request};
-use crate::object::Object;
-use crate::registry::{Part, StatusError, restriction};
+use crate::model::object::Object;
+use crate::model::resource::Part;
+use crate::registry::{StatusError, restriction};
 
 pub(super) struct NodeRestriction;
 

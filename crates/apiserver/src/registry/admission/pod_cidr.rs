@@ -6,9 +6,10 @@ use api::status;
 use proto::core_v1::Node;
 
 use super::{Effects, Plugin, Request};
-use crate::context::Identity;
-use crate::object::Object;
-use crate::registry::{Part, StatusError};
+use crate::model::context::Identity;
+use crate::model::object::Object;
+use crate::model::resource::Part;
+use crate::registry::StatusError;
 
 pub(super) struct PodCidr;
 

@@ -16,9 +16,10 @@ use proto::core_v1::{Namespace, Pod, PodSpec, PodTemplate, PodTemplateSpec};
 use proto::meta_v1::ObjectMeta;
 
 use super::{Effects, Plugin, Request};
-use crate::audit;
-use crate::object::Object;
-use crate::registry::{Part, StatusError, pods};
+use crate::auth::audit;
+use crate::model::object::Object;
+use crate::model::resource::{Part, pods};
+use crate::registry::StatusError;
 
 /// How many existing Pods are checked when a namespace becomes stricter, as in Kubernetes.
 const EXISTING_PODS_MAX: usize = 3000;
@@ -60,7 +61,7 @@ pub(super) fn template(object: &dyn Object) -> Option<&PodTemplateSpec> {
 
 /// The policy of the request's namespace. For a create, the store compares that namespace's revision.
 pub(super) fn policy(request: &Request<'_>) -> Policy {
-    let namespace = request.registry.caches.kind(crate::strategy::namespaces()).get(request.target.namespace);
+    let namespace = request.registry.caches.kind(crate::model::strategy::namespaces()).get(request.target.namespace);
     namespace.map(|namespace| Policy::of(&namespace.labels()).0).unwrap_or_default()
 }
 

@@ -11,10 +11,12 @@ use proto::core_v1::{Pod, PodSpec};
 use proto::scheduling_v1::PriorityClass;
 
 use super::{Effects, Plugin, Request, pod_security};
-use crate::commit::Condition;
-use crate::object::Object;
+use crate::auth::is_component;
+use crate::model::object::Object;
+use crate::model::resource::{Part, Resource, resource_of};
+use crate::registry::StatusError;
 use crate::registry::guards::{GUARDS, Slot};
-use crate::registry::{Part, Resource, StatusError, is_component, resource_of};
+use crate::storage::commit::Condition;
 
 static CLASSES: LazyLock<&'static Resource> = LazyLock::new(resource_of::<PriorityClass>);
 

@@ -14,10 +14,11 @@ use proto::core_v1::{ConfigMap, Namespace, Node, Pod, PodSpec, PodTemplate, Secr
 use proto::meta_v1::ObjectMeta;
 
 use super::{Effects, Plugin, Request};
-use crate::auth::{Attributes, Deed};
-use crate::cache::CachedObject;
-use crate::object::Object;
-use crate::registry::{Part, StatusError, Target, is_component, resource};
+use crate::auth::{Attributes, Deed, is_component};
+use crate::model::object::Object;
+use crate::model::resource::{self, Part, Target};
+use crate::registry::StatusError;
+use crate::storage::cache::CachedObject;
 
 /// The keys of a larger ConfigMap or Secret are not checked, to bound the work of one request.
 const DATA_BYTES_MAX: usize = 64 << 10;

@@ -1,8 +1,9 @@
 //! Resolves a Job's dependencies on CronJobs to the names of their runs. The rules are in `registry/dependencies.rs`.
 
 use super::{Effects, Plugin, Request};
-use crate::object::Object;
-use crate::registry::{Part, StatusError};
+use crate::model::object::Object;
+use crate::model::resource::Part;
+use crate::registry::StatusError;
 
 pub(super) struct RunNames;
 

@@ -1,7 +1,7 @@
 //! Gives a new Pod the settings of its ServiceAccount. The rules are in `registry/account.rs`.
 
 use super::{Effects, Plugin, Request};
-use crate::object::Object;
+use crate::model::object::Object;
 use crate::registry::StatusError;
 
 pub(super) struct ServiceAccount;

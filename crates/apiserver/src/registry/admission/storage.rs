@@ -19,9 +19,10 @@ use proto::core_v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod, Po
 use proto::storage_v1::StorageClass;
 
 use super::{Effects, Plugin, Request};
-use crate::cache::KindCache;
-use crate::object::Object;
-use crate::registry::{Part, StatusError, resource, restriction};
+use crate::model::object::Object;
+use crate::model::resource::{self, Part};
+use crate::registry::StatusError;
+use crate::storage::cache::KindCache;
 
 const DIRECTORY_BYTES_MAX: usize = 4096;
 const ERROR_BYTES_MAX: usize = 1024;
@@ -39,7 +40,7 @@ impl Plugin for Storage {
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
         if let (Some(new), Some(old)) = (object.downcast_ref::<PersistentVolume>(), stored(request)) {
             let node = request.ctx.identity.node().unwrap_or_default();
-            let problem = restriction::is_agent(&request.ctx.identity).then(|| check_report(node, new, old).err());
+            let problem = crate::auth::is_agent(&request.ctx.identity).then(|| check_report(node, new, old).err());
             return problem
                 .flatten()
                 .map_or(Ok(()), |why| Err(status::forbidden(object.kind(), request.target.name, why)));
@@ -75,7 +76,7 @@ impl Plugin for Storage {
             None => {}
         }
         // Controllers discard warnings, and the author of the template has had them.
-        if !crate::registry::is_component(&request.ctx.identity) {
+        if !crate::auth::is_component(&request.ctx.identity) {
             effects.warnings.extend(ephemeral_warnings(request, spec));
         }
         Ok(())
@@ -186,7 +187,7 @@ fn check_allow_list(request: &Request<'_>, namespace: &dyn Object) -> Result<(),
 fn disallowed_nfs(request: &Request<'_>, spec: &PodSpec) -> Option<String> {
     spec.volumes.iter().find(|volume| volume.volume_source.as_ref().is_some_and(|source| source.nfs.is_some()))?;
     let name = request.target.namespace;
-    let namespace = request.registry.caches.kind(crate::strategy::namespaces()).get(name)?.decode();
+    let namespace = request.registry.caches.kind(crate::model::strategy::namespaces()).get(name)?.decode();
     let metadata = namespace.metadata();
     if Policy::of(&metadata.labels).0.enforce.level != Level::Baseline {
         return None;

@@ -4,7 +4,7 @@ use api::silence::Stay;
 use proto::core_v1::Pod;
 
 use super::{Effects, Plugin, Request};
-use crate::object::Object;
+use crate::model::object::Object;
 use crate::registry::StatusError;
 
 /// Gives a new Pod the configured toleration, unless it has its own. It runs before the kind's default of 300 seconds.

@@ -11,9 +11,9 @@ use api::resources::Amounts;
 use parking_lot::Mutex;
 use proto::core_v1::{PersistentVolumeClaim, Pod, ResourceQuotaSpec, Service};
 
-use crate::cache::{CachedObject, Caches, KindCache, Since};
-use crate::object::Object;
-use crate::registry::Resource;
+use crate::model::object::Object;
+use crate::model::resource::Resource;
+use crate::storage::cache::{CachedObject, Caches, KindCache, Since};
 
 /// Whether objects of this kind use more than their count.
 pub(super) fn has_size(resource: &Resource) -> bool {
@@ -106,7 +106,7 @@ impl Ledger {
             book.namespaces.retain(|namespace, _| limited(namespace));
             !book.namespaces.is_empty()
         });
-        for resource in crate::strategy::resources() {
+        for resource in crate::model::strategy::resources() {
             books.catch_up(resource.index, caches.kind(resource));
         }
         std::mem::take(&mut books.changed)

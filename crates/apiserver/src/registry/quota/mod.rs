@@ -16,21 +16,23 @@ use proto::core_v1::{LimitRange, Namespace, ResourceQuota};
 
 use super::guards::GUARDS;
 use super::prepare::{Prepared, put};
-use super::{Ask, Effect, Part};
-use crate::cache::{CachedObject, Caches};
-use crate::commit::{Change, Condition, PreparedGroup};
-use crate::keys;
+use super::{Ask, Effect};
+use crate::model::keys;
+use crate::model::resource::Part;
+use crate::storage::cache::{CachedObject, Caches};
+use crate::storage::commit::{Change, Condition, PreparedGroup};
 pub(crate) use ledger::Ledger;
 pub(super) use tally::{Charge, Tally};
 
 fn namespace_condition(name: &str, namespace: Option<&Arc<CachedObject>>) -> Condition {
     let revision = namespace.map_or(0, |namespace| namespace.revision());
-    Condition { key: keys::object(crate::strategy::namespaces(), "", name), revision }
+    Condition { key: keys::object(crate::model::strategy::namespaces(), "", name), revision }
 }
 
 /// Whether a conflict on this key only means that another write to the same limit or namespace was faster.
 pub(super) fn is_shared(key: &str) -> bool {
-    key.starts_with(GUARDS) || crate::strategy::of_key(key).is_some_and(|(of, _)| of.info.kind == Namespace::INFO.kind)
+    key.starts_with(GUARDS)
+        || crate::model::strategy::of_key(key).is_some_and(|(of, _)| of.info.kind == Namespace::INFO.kind)
 }
 
 /// Rewrites the Namespace, unchanged, in a group that changes its quotas or limit ranges. Every create compares the Namespace's
@@ -39,7 +41,7 @@ pub(super) fn is_shared(key: &str) -> bool {
 /// A Namespace that is removed takes its guards with it.
 pub(super) fn touch_namespaces(caches: &Caches, asks: &[Ask<'_>], writes: &[Prepared], group: &mut PreparedGroup) {
     for (ask, write) in asks.iter().zip(writes) {
-        let (target, namespaces) = (ask.target(), crate::strategy::namespaces());
+        let (target, namespaces) = (ask.target(), crate::model::strategy::namespaces());
         if target.resource.index == namespaces.index && write.effect == Effect::Removed {
             let prefix = format!("{GUARDS}{}/", target.name);
             if !caches.side.values(&prefix).is_empty() {
@@ -70,12 +72,12 @@ pub(super) fn touch_namespaces(caches: &Caches, asks: &[Ask<'_>], writes: &[Prep
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::resource_of;
+    use crate::model::resource::resource_of;
 
     /// The feed applies a revision kind by kind.
     #[test]
     fn a_reader_of_the_touched_namespace_sees_its_limits() {
-        let namespaces = crate::strategy::namespaces().index;
+        let namespaces = crate::model::strategy::namespaces().index;
         assert!(resource_of::<ResourceQuota>().index < namespaces && resource_of::<LimitRange>().index < namespaces);
     }
 }

@@ -12,11 +12,12 @@ use proto::core_v1::{Pod, ResourceQuota, ResourceQuotaSpec};
 
 use super::ledger::{self, Ledger};
 use super::namespace_condition;
-use crate::cache::Caches;
-use crate::commit::{Condition, PreparedGroup};
+use crate::model::resource::{Part, Resource, Target, resource_of};
 use crate::registry::guards::{self, GUARDS, Slot};
 use crate::registry::prepare::{Prepared, cache_key};
-use crate::registry::{Ask, Effect, Part, Refused, Resource, StatusError, Target, resource_of};
+use crate::registry::{Ask, Effect, Refused, StatusError};
+use crate::storage::cache::Caches;
+use crate::storage::commit::{Condition, PreparedGroup};
 
 static QUOTAS: LazyLock<&'static Resource> = LazyLock::new(resource_of::<ResourceQuota>);
 /// The name under which slots are added up.
@@ -166,7 +167,7 @@ impl<'a> Tally<'a> {
         }
         // Both revisions are read before what they guard.
         self.revisions.insert(guard.clone(), caches.side.revision(&guard));
-        let namespace = caches.kind(crate::strategy::namespaces()).get(target.namespace);
+        let namespace = caches.kind(crate::model::strategy::namespaces()).get(target.namespace);
         let quotas = caches.kind(&QUOTAS).view(target.namespace, 0).objects;
         let limits = quotas.iter().filter_map(|quota| {
             let quota = quota.decode().downcast::<ResourceQuota>()?;

@@ -10,8 +10,8 @@ use api::job_state::JobState;
 use api::meta::Object;
 use client::Client;
 use client::watch::{Event, WatchOptions};
-use data_dir::duration;
 use exit_code::Failure;
+use pacing::duration;
 use proto::batch_v1::Job;
 use tokio::time::Instant;
 

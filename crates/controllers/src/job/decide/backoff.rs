@@ -10,8 +10,7 @@ use api::proto::batch_v1::{JobBackOff, JobStatus};
 use api::time::{self, Instant};
 use chrono::TimeDelta;
 
-const FIRST: Duration = Duration::from_secs(10);
-const MAX: Duration = Duration::from_secs(600);
+const DELAYS: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct BackOff {
@@ -48,8 +47,7 @@ pub(super) fn of_index(failures: i32, failed_at: Option<Instant>, now: Instant) 
 }
 
 fn end(failures: i32, failed_at: Instant) -> Option<Instant> {
-    let doublings = u32::try_from(failures - 1).unwrap_or_default().min(16);
-    let delay = FIRST.saturating_mul(1 << doublings).min(MAX);
+    let delay = DELAYS.delay(u32::try_from(failures - 1).unwrap_or_default());
     failed_at.checked_add_signed(TimeDelta::from_std(delay).ok()?)
 }
 
@@ -75,7 +73,7 @@ mod tests {
             seconds.push(back_off.left(EPOCH).unwrap().as_secs());
         }
         assert_eq!(seconds, [10, 20, 40, 80, 160, 320, 600, 600]);
-        assert_eq!(of_index(i32::MAX, Some(EPOCH), EPOCH), Some(MAX));
+        assert_eq!(of_index(i32::MAX, Some(EPOCH), EPOCH), Some(Duration::from_secs(600)));
     }
 
     #[test]

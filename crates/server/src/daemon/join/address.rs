@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use api::browser::is_loopback;
 use data_dir::server_record::Settings;
 use exit_code::Failure;
 
@@ -38,10 +39,6 @@ pub fn is_dns_name(name: &str) -> bool {
 /// The host as it is written before a port.
 pub fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
-}
-
-pub fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 /// The source address toward the servers at `urls`; without any, the address that other machines most likely reach.

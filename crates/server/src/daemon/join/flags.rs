@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use data_dir::duration;
 use http::Uri;
+use pacing::duration;
 use pki::join_token::{Kind, ParseError, Token};
 
 use crate::daemon::needs::{JoinNeeds, TokenError};

@@ -7,13 +7,14 @@ use std::time::Duration;
 use clap::Args;
 use client::Client;
 use data_dir::files::{self, Access};
-use data_dir::{duration, join_token, recovery_key};
+use data_dir::{join_token, recovery_key};
 use exit_code::Failure;
+use pacing::duration;
 use pki::join_token::{Kind, Token};
 use pki::seal::ClusterKey;
 use proto::raftsman_v1::{CreateJoinTokenRequest, JoinToken};
 
-use super::{address, pinned};
+use super::pinned;
 
 /// The first server token completes a cluster of three.
 const SERVER_USES: u32 = 2;
@@ -52,7 +53,7 @@ impl InitFlags {
         store::failpoint("init-token-written");
         let agent = self.command(client, data_dir, Kind::Agent, url).await?;
         let kubeconfig = std::path::absolute(data_dir.join("admin.kubeconfig")).map_err(Failure::failed)?;
-        let local = match address::is_loopback(&pinned::host(url)) {
+        let local = match api::browser::is_loopback(&pinned::host(url)) {
             true => "This server has a loopback address. For other machines, restart it with --advertise-address.\n\n",
             false => "",
         };

@@ -29,5 +29,5 @@ impl CertificateFlags {
 
 /// Parses a certificate lifetime.
 pub fn lifetime(text: &str) -> Result<Duration, Box<dyn std::error::Error + Send + Sync>> {
-    Ok(pki::check_lifetime(data_dir::duration::parse(text)?)?)
+    Ok(pki::check_lifetime(pacing::duration::parse(text)?)?)
 }

@@ -30,10 +30,8 @@ const OPEN_MAX: Duration = Duration::from_secs(2);
 /// How long requests of a stream may stay without any answer: longer than a slow disk's fsync, since what is sent
 /// again makes a slow disk slower. A member that is gone is noticed earlier, by its connection's pings.
 const STALL_MAX: Duration = Duration::from_secs(5);
-/// Pauses before a member that can't be reached is tried again: the first, and the longest, which each is twice the
-/// one before. A restarted member should be found quickly.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_millis(400);
+/// For a member that cannot be reached. It is short, so that a restarted member is found quickly.
+const RETRY: pacing::Backoff = pacing::Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
 /// The way to one member.
 pub struct PeerClient {
@@ -252,7 +250,6 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let pauses = std::iter::successors(Some(BACKOFF_MIN), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
-        Some(Backoff::new(pauses))
+        Some(Backoff::new((0..=u32::MAX).map(|failures| RETRY.delay(failures))))
     }
 }

@@ -3,10 +3,10 @@
 //! behind it, for all other folders are removed at a start.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::raft::database::sync_dir;
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 
 /// The folder of the machine's databases.
 #[derive(Debug, Clone)]
@@ -71,12 +71,7 @@ impl StateDir {
 
     /// Makes the folder of that name the one in use; durable when it returns.
     pub fn point_to(&self, name: &str) -> io::Result<()> {
-        let fresh = self.root.join("CURRENT.new");
-        let mut file = fs::File::create(&fresh)?;
-        writeln!(file, "{name} {}", checksum(name))?;
-        file.sync_all()?;
-        fs::rename(&fresh, self.pointer())?;
-        sync_dir(&self.root)
+        write_atomic(&self.pointer(), format!("{name} {}\n", checksum(name)), DEFAULT_MODE, Durability::Synced)
     }
 }
 

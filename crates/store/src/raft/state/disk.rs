@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atomic_file::sync_dir;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -20,7 +21,7 @@ use super::StateDir;
 use crate::keys::state as keys;
 use crate::machine::{Batch, Disk, DiskError, Revision, Stored};
 use crate::raft::Threads;
-use crate::raft::database::{self, family, io_error, sync_dir};
+use crate::raft::database::{self, family, io_error};
 use crate::raft::log::OpenError;
 use crate::raft::mark::Mark;
 

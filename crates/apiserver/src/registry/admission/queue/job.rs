@@ -11,8 +11,9 @@ use proto::core_v1::PodSpec;
 
 use super::{Effects, Request, labels, placement, reserved};
 use crate::auth::everything;
-use crate::managed;
-use crate::registry::{Part, StatusError};
+use crate::model::managed;
+use crate::model::resource::Part;
+use crate::registry::StatusError;
 
 /// The field managers that apply a whole manifest without server-side apply.
 const CLIENT_SIDE_APPLIERS: [&str; 2] = ["kubectl-client-side-apply", "helm"];

@@ -11,8 +11,8 @@ use proto::core_v1::Pod;
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 
 use super::{Effects, Request, cache};
-use crate::commit::Condition;
 use crate::registry::guards::{GUARDS, Slot};
+use crate::storage::commit::Condition;
 
 const CLUSTER_QUEUE: &str = "spec.clusterQueue";
 /// Further places for Jobs that others depend on. Otherwise dependents could fill the queue and shut out what they wait for.

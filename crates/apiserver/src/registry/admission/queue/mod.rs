@@ -24,9 +24,10 @@ use proto::core_v1::Pod;
 pub(crate) use sequence::Sequence;
 
 use super::{Effects, Plugin, Request};
-use crate::cache::KindCache;
-use crate::object::Object;
-use crate::registry::{StatusError, resource_of};
+use crate::model::object::Object;
+use crate::model::resource::resource_of;
+use crate::registry::StatusError;
+use crate::storage::cache::KindCache;
 
 pub(super) struct Queue;
 

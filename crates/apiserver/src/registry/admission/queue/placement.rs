@@ -9,9 +9,11 @@ use proto::kueue_v1beta2::{ClusterQueue, LocalQueue, WorkloadPriorityClass};
 use proto::meta_v1::ObjectMeta;
 
 use super::{Effects, Request, cache, length};
-use crate::commit::Condition;
-use crate::registry::{StatusError, resource_of};
-use crate::{keys, version};
+use crate::model::keys;
+use crate::model::resource::resource_of;
+use crate::registry::StatusError;
+use crate::storage::commit::Condition;
+use crate::storage::version;
 
 /// The value of the queue label. An empty one names no queue.
 pub(super) fn label(meta: &ObjectMeta) -> Option<&str> {

@@ -11,7 +11,8 @@ use proto::core_v1::{Pod, PodSchedulingGate};
 
 use super::{Effects, Request, cache, labels, placement, reserved};
 use crate::auth::everything;
-use crate::registry::{Part, StatusError};
+use crate::model::resource::Part;
+use crate::registry::StatusError;
 
 /// Whether the Job controller creates this Pod. It has the administrator's identity where authentication is off.
 fn is_from_job_controller(request: &Request<'_>, pod: &Pod) -> bool {

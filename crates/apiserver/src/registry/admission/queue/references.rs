@@ -10,8 +10,9 @@ use proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor, Res
 use proto::meta_v1::ObjectMeta;
 
 use super::{Effects, Request, cache, labels, placement};
-use crate::object::Object;
-use crate::registry::{Part, StatusError};
+use crate::model::object::Object;
+use crate::model::resource::Part;
+use crate::registry::StatusError;
 
 pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
     if request.part != Part::Main {

@@ -6,13 +6,13 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use atomic_file::sync_dir;
 use prost::Message;
 use proto::raftsman_store_v1 as pb;
 use sha2::{Digest, Sha256};
 
 use crate::keys::FORMATS;
 use crate::raft::codec;
-use crate::raft::database::sync_dir;
 use crate::raft::types::SnapshotMeta;
 
 /// Its name in a snapshot's folder.

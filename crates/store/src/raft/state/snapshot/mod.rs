@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use atomic_file::sync_dir;
 use openraft::RaftSnapshotBuilder;
 use openraft::alias::SnapshotOf;
 use parking_lot::Mutex;
@@ -30,7 +31,6 @@ use super::RocksDisk;
 use super::disk::read_meta;
 use crate::failpoint::failpoint;
 use crate::keys::format_at;
-use crate::raft::database::sync_dir;
 use crate::raft::types::{SnapshotMeta, TypeConfig};
 
 pub use folder::SnapshotFolder;

@@ -1,0 +1,22 @@
+//! What the frontends call.
+
+use std::sync::Arc;
+
+use crate::auth::Authenticator;
+use crate::registry::Registry;
+use crate::services::advertiser::ApiServers;
+use crate::services::certificates::Certificates;
+use crate::services::log_archive::LogArchive;
+use crate::services::network_view::NetworkViews;
+
+/// The routers are built from this. Each handler keeps only the handles that it uses.
+pub(crate) struct Backends {
+    pub registry: Arc<Registry>,
+    pub authenticator: Arc<Authenticator>,
+    pub certificates: Arc<Certificates>,
+    pub api_servers: Arc<ApiServers>,
+    pub network_views: Arc<NetworkViews>,
+    pub log_archive: Arc<LogArchive>,
+    /// `gitVersion` of `/version`.
+    pub version: String,
+}

@@ -1,0 +1,204 @@
+//! `GET /ui/rows/job`: one Job with its attempts, Pods and Events, live or from its record.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use api::meta::{Object, key_of};
+use api::status::StatusError;
+use api::{dependency, indexes, job_record, retry, time, why};
+use proto::batch_v1::Job;
+use proto::core_v1::{Container, Event, Pod};
+use proto::raftsman_v1::{HistoryListRequest, LogRunFilter};
+use serde_json::{Value, json};
+
+use super::call::{Call, Subject, decode, derived_prefix, millis, non_empty};
+use super::graph;
+use super::jobs::{self, JobSummary};
+use super::pods::{self, PodSummary};
+use super::summaries::Table;
+use crate::services::history;
+use crate::services::log_archive::Runs;
+use crate::services::queues::Places;
+
+const ATTEMPTS_MAX: usize = 20;
+const EVENTS_MAX: usize = 20;
+const CONTAINERS_MAX: usize = 20;
+/// Bounds on the command that is shown, because the page is sent again with every change.
+const ARGUMENTS_MAX: usize = 32;
+const TEXT_BYTES_MAX: usize = 2048;
+/// The runs that are read from the archive to show deleted Pods.
+const RUNS_MAX: u32 = 2000;
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
+const ARCHIVE_REFRESH: Duration = Duration::from_secs(10);
+
+/// What a stream remembers between updates.
+#[derive(Default)]
+pub(super) struct JobPage {
+    archived: ArchivedPods,
+    deleted_jobs: graph::DeletedJobs,
+}
+
+/// The deleted Pods of the Job, as the log archive last listed them.
+#[derive(Default)]
+struct ArchivedPods {
+    /// The Job's UID, and when to list them again.
+    listed: Option<(String, Instant)>,
+    pods: Vec<PodSummary>,
+    notice: String,
+}
+
+impl ArchivedPods {
+    async fn refresh(&mut self, call: &Call, job: &Job) {
+        match &self.listed {
+            Some((uid, at)) if uid == job.uid() && Instant::now() < *at => return,
+            Some((uid, _)) if uid == job.uid() => {}
+            _ => self.pods.clear(),
+        }
+        let list = |failed| {
+            let runs =
+                Runs { filter: LogRunFilter { failed, ..Default::default() }, limit: RUNS_MAX, ..Runs::default() };
+            call.sources.archive.list(&call.ctx, job, runs)
+        };
+        let listing = async {
+            let mut page = list(false).await?;
+            if !page.next_page.is_empty() {
+                let seen: HashSet<String> = page.runs.iter().map(|run| run.pod.clone()).collect();
+                page.runs.extend(list(true).await?.runs.into_iter().filter(|run| !seen.contains(&run.pod)));
+                page.warnings.push(format!("only the first {RUNS_MAX} container runs and failed ones are listed"));
+            }
+            Ok::<_, StatusError>(page)
+        };
+        let begun = Instant::now();
+        let problems = match tokio::time::timeout(ARCHIVE_TIMEOUT, listing).await {
+            Ok(Ok(page)) => {
+                self.pods = pods::deleted(&page.runs);
+                page.warnings.join("; ")
+            }
+            Ok(Err(error)) => error.message().to_owned(),
+            Err(_) => "the log archive did not respond".to_owned(),
+        };
+        self.notice = if problems.is_empty() { problems } else { format!("Deleted Pods may be missing: {problems}") };
+        self.listed = Some((job.uid().to_owned(), Instant::now() + ARCHIVE_REFRESH.max(begun.elapsed() * 20)));
+    }
+}
+
+pub(super) async fn compute(
+    call: &Call,
+    job_table: &Table<JobSummary>,
+    pod_table: &Table<PodSummary>,
+    JobPage { archived, deleted_jobs }: &mut JobPage,
+) -> Result<Value, StatusError> {
+    call.params.require_states(&pods::STATES)?;
+    let Subject { job, cut } = call.subject().await?;
+    let (namespace, spec, is_deleted) = (job.namespace(), job.spec.as_ref(), cut.is_some());
+    let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
+    let usage = job.status.as_ref().and_then(|status| status.usage.as_ref());
+    let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
+    let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
+    let mut page = json!({
+        "job": if is_deleted { jobs::row(call, &job, true) } else { live_row() },
+        "nextStep": why::of(&job, call.ctx.now).next_step,
+        "createdBy": non_empty(&job_record::started_by(&job)),
+        "parallelism": spec.and_then(|spec| spec.parallelism),
+        "backoffLimit": spec.and_then(|spec| spec.backoff_limit),
+        "indexed": spec.is_some_and(indexes::is_indexed),
+        "containers": containers(&job),
+        "peakMemoryBytes": usage.map(|usage| usage.peak_memory_bytes).filter(|bytes| *bytes > 0),
+        "cpuMilliseconds": usage.map(|usage| usage.cpu_milliseconds).filter(|time| *time > 0),
+        "hasGraph": !dependency::of(&job).is_empty() || is_awaited(),
+        "mayReadLogs": may_read_logs,
+        "cut": cut.unwrap_or_default(),
+        "events": call.may_list::<Event>(namespace).then(|| events(call, &job)),
+    });
+    page["attempts"] = attempts(call, &job).await?;
+    if call.params.graph {
+        page["graph"] = graph::compute(call, &job, job_table, deleted_jobs).await?;
+    }
+    if !call.may_list::<Pod>(namespace) {
+        return Ok(page);
+    }
+    // With a selector of its own, a Job may have adopted Pods of any name.
+    let is_manual = spec.and_then(|spec| spec.manual_selector) == Some(true);
+    let prefix = if is_manual { key_of(namespace, "") } else { derived_prefix(namespace, job.name()) };
+    let snapshot = pod_table.snapshot(call);
+    let mut all: Vec<&PodSummary> = snapshot.prefixed(&prefix).iter().map(|entry| entry.summary(call)).collect();
+    all.retain(|pod| pod.job.as_ref().is_some_and(|(_, uid)| &**uid == job.uid()));
+    let counted = job.status.as_ref().map_or(0, |status| status.succeeded.saturating_add(status.failed));
+    if may_read_logs && (is_deleted || usize::try_from(counted).is_ok_and(|counted| counted > all.len())) {
+        archived.refresh(call, &job).await;
+        let live: HashSet<&str> = all.iter().copied().map(|pod| &*pod.name).collect();
+        all.extend(archived.pods.iter().filter(|pod| !live.contains(&*pod.name)));
+        page["notice"] = json!(non_empty(&archived.notice));
+    }
+    page["strip"] = pods::strip(&all, call.ctx.now.timestamp_millis()).unwrap_or_default();
+    page["pods"] = pods::window(all, &call.params);
+    Ok(page)
+}
+
+fn has_dependents(call: &Call, table: &Table<JobSummary>, job: &Job) -> bool {
+    let (snapshot, name) = (table.snapshot(call), retry::known_as(job));
+    let neighbours = snapshot.prefixed(&key_of(job.namespace(), ""));
+    neighbours.iter().any(|other| other.summary(call).depends_on.iter().any(|on| on == name))
+}
+
+fn shortened(text: &str) -> String {
+    let kept = api::meta::cut(text, TEXT_BYTES_MAX);
+    if kept.len() < text.len() { format!("{kept}...") } else { text.to_owned() }
+}
+
+fn containers(job: &Job) -> Vec<Value> {
+    let Some(pod) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else { return Vec::new() };
+    let describe = |(container, init): (&Container, bool)| {
+        let mut words = container.command.iter().chain(&container.args);
+        let mut command: Vec<String> = words.by_ref().take(ARGUMENTS_MAX).map(|word| shortened(word)).collect();
+        command.extend(words.next().map(|_| "...".to_owned()));
+        json!({"name": container.name, "image": shortened(&container.image), "command": command, "init": init})
+    };
+    let all =
+        pod.init_containers.iter().map(|init| (init, true)).chain(pod.containers.iter().map(|main| (main, false)));
+    all.take(CONTAINERS_MAX).map(describe).collect()
+}
+
+/// The Jobs that have had this Job's original name, and their retries.
+async fn attempts(call: &Call, job: &Job) -> Result<Value, StatusError> {
+    let (namespace, first) = (job.namespace(), retry::known_as(job));
+    let mut others = jobs::live_retries(call, namespace, first);
+    others.extend(call.live_job(namespace, first, ""));
+    let request = HistoryListRequest {
+        namespace: namespace.to_owned(),
+        name: first.to_owned(),
+        limit: ATTEMPTS_MAX as u32,
+        ..HistoryListRequest::default()
+    };
+    match history::list(call.registry(), &call.ctx, &request).await {
+        Ok(page) => others.extend(page.records.into_iter().filter_map(|record| record.job)),
+        Err(error) if error.code() == 403 => {}
+        Err(error) => return Err(error),
+    }
+    let mut seen = HashSet::from([job.uid().to_owned()]);
+    others.retain(|other| seen.insert(other.uid().to_owned()) && call.may::<Job>("get", "", namespace, other.name()));
+    others.sort_by_key(retry::order);
+    let mut all: Vec<&Job> = others.iter().rev().take(ATTEMPTS_MAX - 1).chain([job]).collect();
+    all.sort_by_key(|attempt| {
+        (retry::order(attempt), api::job_state::ended_at(attempt).ok_or(()), attempt.uid().to_owned())
+    });
+    Ok(all.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect())
+}
+
+fn events(call: &Call, job: &Job) -> Vec<Value> {
+    // An Event's name begins with that of its object.
+    let mut cached = call.cache::<Event>().prefixed(&format!("{}.", job.key()));
+    cached.retain(|event| event.field("involvedObject.uid") == job.uid());
+    cached.sort_by_key(|event| std::cmp::Reverse(event.revision()));
+    let row = |event: Event| {
+        let precise = event.event_time.as_ref().and_then(time::from_micro_time).map(|at| at.timestamp_millis());
+        json!({
+            "time": millis(&event.last_timestamp).or(precise).or(millis(&event.meta().creation_timestamp)),
+            "warning": event.r#type == "Warning",
+            "reason": shortened(&event.reason),
+            "message": shortened(&event.message),
+            "count": event.count.max(1),
+        })
+    };
+    cached.iter().take(EVENTS_MAX).map(|event| row(decode(event))).collect()
+}

@@ -1,0 +1,243 @@
+//! The rows of Jobs, and the two lists of them: the live Jobs and the history.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use api::job_state::{self, JobState};
+use api::meta::{self, Object};
+use api::status::StatusError;
+use api::time::{self, Instant};
+use api::why::{self, Why};
+use api::{dependency, job_record, retry};
+use proto::batch_v1::Job;
+use proto::raftsman_v1::HistoryListRequest;
+use serde_json::{Value, json};
+
+use super::call::{Call, decode, derived_prefix, millis, non_empty};
+use super::summaries::{Entry, Summary, Table};
+use super::window::Window;
+use super::{params, queues};
+use crate::services::history;
+use crate::services::queues::Places;
+
+/// In the order of `sort=state`, which does not separate the last two.
+const STATES: [&str; 6] = ["failed", "waiting", "running", "suspended", "succeeded", "cancelled"];
+
+pub(super) struct JobSummary {
+    pub state: &'static str,
+    pub created: i64,
+    pub started: Option<i64>,
+    pub ended: Option<i64>,
+    pub cron: Option<Box<str>>,
+    pub depends_on: Box<[String]>,
+    is_retry: bool,
+    /// `namespace/name why`, in lower case.
+    text: Box<str>,
+}
+
+impl Summary for JobSummary {
+    type Kind = Job;
+
+    fn of(job: Job, now: Instant) -> JobSummary {
+        let why = why::of(&job, now);
+        JobSummary {
+            state: state(&why),
+            created: millis(&job.meta().creation_timestamp).unwrap_or_default(),
+            started: job.status.as_ref().and_then(|status| millis(&status.start_time)),
+            ended: job_state::ended_at(&job).map(|at| at.timestamp_millis()),
+            cron: cron(&job).map(Box::from),
+            depends_on: dependency::of(&job).into_iter().map(|on| on.name).collect(),
+            is_retry: retry::known_as(&job) != job.name(),
+            text: format!("{} {}", job.key(), why.line).to_lowercase().into(),
+        }
+    }
+}
+
+fn state(why: &Why) -> &'static str {
+    match why.state {
+        JobState::Waiting => "waiting",
+        JobState::Running | JobState::Succeeding => "running",
+        JobState::Suspended => "suspended",
+        JobState::Complete => "succeeded",
+        JobState::Terminating => "cancelled",
+        JobState::Failing | JobState::Failed if why.reason == job_record::CANCELLED => "cancelled",
+        JobState::Failing | JobState::Failed => "failed",
+    }
+}
+
+/// The state of a record with this result.
+pub(super) fn state_of_result(result: &str) -> &'static str {
+    match result {
+        job_record::COMPLETE => "succeeded",
+        job_record::CANCELLED => "cancelled",
+        _ => "failed",
+    }
+}
+
+fn cron(job: &Job) -> Option<&str> {
+    job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| owner.name.as_str())
+}
+
+/// The live retries of the Job that is known as `first`, without authorization.
+pub(super) fn live_retries(call: &Call, namespace: &str, first: &str) -> Vec<Job> {
+    let candidates = call.cache::<Job>().prefixed(&derived_prefix(namespace, first));
+    candidates.iter().filter(|other| other.field("status.retryOf") == first).map(|other| decode(other)).collect()
+}
+
+/// The `JobRow` of a Job that the caller may see.
+pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> Value {
+    let (why, status, spec) = (why::of(job, call.ctx.now), job.status.as_ref(), job.spec.as_ref());
+    let has_failed = JobState::of(job) == JobState::Failed;
+    let retries = if has_failed { live_retries(call, job.namespace(), retry::known_as(job)) } else { Vec::new() };
+    let latest =
+        retries.iter().filter(|other| retry::order(other) > retry::order(job)).max_by_key(|other| retry::order(other));
+    let visible = latest.filter(|latest| call.may::<Job>("get", "", latest.namespace(), latest.name()));
+    let retried_as = |latest: &Job| json!({"name": latest.name(), "uid": latest.uid(), "state": state(&why::of(latest, call.ctx.now))});
+    json!({
+        "ns": job.namespace(),
+        "name": job.name(),
+        "uid": job.uid(),
+        "state": state(&why),
+        "reason": why.reason,
+        "why": why.line,
+        "created": millis(&job.meta().creation_timestamp).unwrap_or_default(),
+        "started": status.and_then(|status| millis(&status.start_time)),
+        "ended": job_state::ended_at(job).map(|at| at.timestamp_millis()),
+        "active": if is_deleted { 0 } else { status.map_or(0, |status| status.active) },
+        "succeeded": status.map_or(0, |status| status.succeeded),
+        "failed": status.map_or(0, |status| status.failed),
+        "completions": spec.and_then(|spec| spec.completions),
+        "cron": cron(job),
+        "retryOf": status.and_then(|status| non_empty(&status.retry_of)),
+        "retriedAs": visible.map(retried_as),
+        "deleted": is_deleted.then_some(true),
+        "actions": if latest.is_some() { json!({}) } else { actions(call, job) },
+    })
+}
+
+fn actions(call: &Call, job: &Job) -> Value {
+    let (namespace, name, spec) = (job.namespace(), job.name(), job.spec.as_ref());
+    if spec.and_then(job_state::other_manager).is_some() {
+        return json!({});
+    }
+    let may = |verb, subresource, name| call.may::<Job>(verb, subresource, namespace, name);
+    match JobState::of(job) {
+        JobState::Failed => json!({"retry": may("create", "retry", name) && may("create", "", "")}),
+        JobState::Waiting | JobState::Running | JobState::Suspended => {
+            let toggle = if spec.and_then(|spec| spec.suspend) == Some(true) { "resume" } else { "suspend" };
+            json!({"cancel": may("create", "cancel", name), toggle: may("patch", "", name)})
+        }
+        JobState::Succeeding | JobState::Failing | JobState::Terminating | JobState::Complete => json!({}),
+    }
+}
+
+/// The row of a record's Job, which may still exist.
+pub(super) fn recorded_row(call: &Call, job: &Job) -> Value {
+    let live = call.cache::<Job>().get(&meta::key(job.meta()));
+    row(call, job, live.is_none_or(|live| live.uid() != job.uid()))
+}
+
+/// `GET /ui/rows/jobs`
+pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, StatusError> {
+    let params = &call.params;
+    params.require_states(&STATES)?;
+    let sort = non_empty(&params.sort).unwrap_or("-created");
+    let (column, is_reversed) = sort.strip_prefix('-').map_or((sort, false), |column| (column, true));
+    if !["created", "name", "state", "duration"].contains(&column) {
+        return Err(params::invalid("sort", sort, "created, name, state or duration, with an optional leading -"));
+    }
+    let scope = call.scope::<Job>(&params.namespace)?;
+    let (snapshot, now) = (table.snapshot(call), call.ctx.now.timestamp_millis());
+    let entries = snapshot.within(&scope);
+    let recovered = if column == "state" { recovered(call, &entries) } else { HashMap::new() };
+    let key = |entry: &Entry<JobSummary>, job: &JobSummary| match column {
+        "created" => (job.created, Reverse(0)),
+        "duration" => (job.started.map_or(-1, |started| job.ended.unwrap_or(now) - started), Reverse(0)),
+        "state" => {
+            let retried = || recovered.get(&(entry.object.namespace(), known_as(entry))).copied();
+            let state = if job.state == "failed" && retried() >= Some(job.created) { "succeeded" } else { job.state };
+            (STATES[..4].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created))
+        }
+        _ => (0, Reverse(0)),
+    };
+    let matching = entries.iter().copied().enumerate().filter_map(|(position, entry)| {
+        let job = entry.summary(call);
+        let is_wanted =
+            params.matches(&job.text) && (params.cron.is_empty() || job.cron.as_deref() == Some(&params.cron));
+        let name = if column == "name" { entry.object.name() } else { "" };
+        is_wanted.then(|| Listed { order: (key(entry, job), name), position, state: job.state, entry })
+    });
+    let order = |a: &Listed<'_>, b: &Listed<'_>| {
+        if is_reversed { b.order.cmp(&a.order) } else { a.order.cmp(&b.order) }.then(a.position.cmp(&b.position))
+    };
+    let window = Window::of(matching.collect(), params, |listed| listed.state, order);
+    let mut places = Places::new(call.registry(), &call.ctx);
+    let rows = window.rows.iter().map(|listed| placed_row(call, &decode(&listed.entry.object), &mut places));
+    Ok(window.to_json(rows.collect()))
+}
+
+/// The row of a live Job, with its place in its queue.
+pub(super) fn placed_row(call: &Call, job: &Job, places: &mut Places<'_>) -> Value {
+    let mut row = row(call, job, false);
+    row["queue"] = queues::of_job(places, job);
+    row
+}
+
+/// The name of the Job that this one is a retry of, or else its own.
+pub(super) fn known_as(entry: &Entry<JobSummary>) -> &str {
+    non_empty(entry.object.field("status.retryOf")).unwrap_or(entry.object.name())
+}
+
+/// When the latest successful retry of each Job was created, by namespace and name. Such a failure needs no attention.
+fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a str, &'a str), i64> {
+    let mut latest = HashMap::new();
+    for &entry in entries {
+        let job = entry.summary(call);
+        if job.is_retry && job.state == "succeeded" {
+            let created = latest.entry((entry.object.namespace(), known_as(entry))).or_insert(job.created);
+            *created = job.created.max(*created);
+        }
+    }
+    latest
+}
+
+struct Listed<'a> {
+    order: ((i64, Reverse<i64>), &'a str),
+    /// In key order. It breaks ties.
+    position: usize,
+    state: &'static str,
+    entry: &'a Entry<JobSummary>,
+}
+
+/// `GET /ui/rows/history`
+pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
+    let params = &call.params;
+    params.require_states(&STATES)?;
+    let all = [job_record::COMPLETE, job_record::FAILED, job_record::CANCELLED];
+    let wanted = all.into_iter().filter(|result| params.states.iter().any(|state| state == state_of_result(result)));
+    let request = HistoryListRequest {
+        namespace: params.namespace.clone(),
+        all_namespaces: params.namespace.is_empty(),
+        cron_job: params.cron.clone(),
+        results: wanted.map(str::to_owned).collect(),
+        since_time: params.since.and_then(Instant::from_timestamp_millis).map(time::to_time),
+        search: params.words.join(" "),
+        skip: params.from as u64,
+        // A limit of 0 would mean the default.
+        limit: params.rows.max(1) as u32,
+        ..HistoryListRequest::default()
+    };
+    let mut page = history::list(call.registry(), &call.ctx, &request).await?;
+    if request.results.is_empty() && !params.states.is_empty() {
+        page = Default::default();
+    }
+    let mut total = params.from as u64 + page.records.len() as u64 + page.remaining;
+    if page.records.is_empty() && params.from > 0 {
+        let first =
+            history::list(call.registry(), &call.ctx, &HistoryListRequest { skip: 0, limit: 1, ..request }).await?;
+        total = total.min(first.records.len() as u64 + first.remaining);
+    }
+    let jobs = page.records.iter().filter_map(|record| record.job.as_ref()).take(params.rows);
+    let rows: Vec<Value> = jobs.map(|job| recorded_row(call, job)).collect();
+    Ok(json!({"total": total, "from": total.min(params.from as u64), "rows": rows, "counts": {}}))
+}

@@ -1,0 +1,185 @@
+//! The console's private endpoints. `crates/console/web/src/api/types.ts` is their contract.
+//!
+//! ```text
+//!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
+//!  history ----------------------/
+//!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
+//!  registry   <--  actions.rs <-------------------------------------------------------- POST /ui/api/actions/...
+//! ```
+//!
+//! Nothing here has a permission of its own: `call.rs` authorizes each read like the equivalent list or get.
+
+mod actions;
+mod call;
+mod crons;
+mod download;
+mod explanation;
+mod graph;
+mod job_page;
+mod jobs;
+mod live;
+mod log_lines;
+mod logs;
+mod nodes;
+mod params;
+mod pods;
+mod queues;
+mod summaries;
+mod window;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use api::status::{self, StatusError};
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::any;
+use axum::{Extension, Router};
+use http::{Method, Uri};
+use proto::batch_v1::{CronJob, Job};
+use proto::core_v1::Node;
+use proto::kueue_v1beta2::LocalQueue;
+use serde_json::{Value, json};
+use tracing::Instrument;
+
+use crate::auth::OWN_GROUP;
+use crate::frontends::backends::Backends;
+use crate::metrics::{self, Requests};
+use crate::model::context::RequestContext;
+use crate::services::explain::Explainer;
+use call::{Call, Sources};
+use live::View;
+use params::Params;
+
+/// The routes that return a stream of changes, each with its name in metrics.
+const WATCHES: [(&str, &str); 8] = [
+    ("/ui/rows/jobs", "jobs"),
+    ("/ui/rows/history", "history"),
+    ("/ui/rows/job", "job"),
+    ("/ui/rows/crons", "crons"),
+    ("/ui/rows/nodes", "nodes"),
+    ("/ui/rows/queues", "queues"),
+    ("/ui/rows/queue", "queue"),
+    ("/ui/api/logs", "logs"),
+];
+const GETS: [(&str, &str); 3] =
+    [("/ui/api/me", "me"), ("/ui/api/explain", "explain"), ("/ui/api/download", "download")];
+const ACTIONS: &str = "/ui/api/actions/";
+
+#[derive(Clone)]
+struct Server {
+    sources: Arc<Sources>,
+    summaries: Arc<Summaries>,
+    requests: Requests,
+}
+
+/// The tables that all open consoles share.
+#[derive(Default)]
+struct Summaries {
+    jobs: summaries::Table<jobs::JobSummary>,
+    pods: summaries::Table<pods::PodSummary>,
+    crons: summaries::Table<crons::CronSummary>,
+    nodes: summaries::Table<nodes::NodeSummary>,
+}
+
+/// Requests must carry an authenticated [`RequestContext`] in their extensions.
+pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
+    let (registry, archive) = (backends.registry.clone(), backends.log_archive.clone());
+    let explainer = Explainer::new(registry.clone(), archive.clone());
+    let server = Server {
+        sources: Arc::new(Sources { registry, archive, explainer, version: backends.version.clone() }),
+        summaries: Arc::default(),
+        requests,
+    };
+    let paths = WATCHES.iter().chain(&GETS).map(|(path, _)| *path).chain(["/ui/api/actions/{action}"]);
+    paths.fold(Router::new(), |router, path| router.route(path, any(handle))).with_state(server)
+}
+
+async fn handle(
+    State(server): State<Server>,
+    Extension(ctx): Extension<RequestContext>,
+    method: Method,
+    uri: Uri,
+) -> Response {
+    let find =
+        |routes: &[(&str, &'static str)]| routes.iter().find(|(path, _)| *path == uri.path()).map(|route| route.1);
+    let (verb, route) = match (find(&WATCHES), find(&GETS)) {
+        (Some(route), _) => ("WATCH", route),
+        (_, Some(route)) => ("GET", route),
+        _ => ("POST", "actions"),
+    };
+    let (begun, inflight) = (Instant::now(), server.requests.begin(verb));
+    let allowed = if verb == "POST" { Method::POST } else { Method::GET };
+    let response = if method == allowed {
+        serve(&server, ctx, route, &uri).instrument(tracing::debug_span!("console", route)).await
+    } else {
+        Err(status::method_not_allowed())
+    };
+    let response = response.unwrap_or_else(|error| crate::frontends::rest_status::error_response(&error));
+    drop(inflight);
+    let counted = metrics::Call { verb, group: OWN_GROUP, version: "v1", resource: "console", subresource: route };
+    server.requests.answered(counted, response.status(), begun.elapsed());
+    response
+}
+
+async fn serve(server: &Server, ctx: RequestContext, route: &str, uri: &Uri) -> Result<Response, StatusError> {
+    let call = Call::new(server.sources.clone(), ctx, Params::parse(uri)?);
+    let caches = &call.registry().caches;
+    if !caches.ready() || !call.params.follow {
+        caches.consistent().await?;
+    }
+    let view = match route {
+        "me" => return Ok(live::single(me(&call))),
+        "explain" => return explanation::get(&call).await.map(live::single),
+        "logs" => return logs::serve(call).await,
+        "download" => return download::serve(call).await,
+        "actions" => return actions::perform(&call, uri.path().trim_start_matches(ACTIONS)).await.map(live::single),
+        "jobs" => Page::Jobs,
+        "history" => Page::History,
+        "job" => Page::Job(job_page::JobPage::default()),
+        "crons" => Page::Crons,
+        "queues" => Page::Queues,
+        "queue" => Page::Queue,
+        _ => Page::Nodes,
+    };
+    live::serve(call, (server.summaries.clone(), view)).await
+}
+
+/// A live view, with what it remembers between updates.
+enum Page {
+    Jobs,
+    History,
+    Job(job_page::JobPage),
+    Crons,
+    Nodes,
+    Queues,
+    Queue,
+}
+
+impl View for (Arc<Summaries>, Page) {
+    async fn compute(&mut self, call: &Call) -> Result<Value, StatusError> {
+        let (tables, page) = self;
+        match page {
+            Page::Jobs => jobs::window(call, &tables.jobs),
+            Page::History => jobs::history(call).await,
+            Page::Job(page) => job_page::compute(call, &tables.jobs, &tables.pods, page).await,
+            Page::Crons => crons::window(call, &tables.crons, &tables.jobs).await,
+            Page::Nodes => nodes::window(call, &tables.nodes, &tables.pods),
+            Page::Queues => queues::window(call),
+            Page::Queue => queues::page(call),
+        }
+    }
+}
+
+fn me(call: &Call) -> Value {
+    let mut namespaces = call.all_namespaces();
+    namespaces.retain(|namespace| call.may_list::<Job>(namespace) || call.may_list::<CronJob>(namespace));
+    json!({
+        "user": call.ctx.identity.name,
+        "version": call.sources.version,
+        "now": call.ctx.now.timestamp_millis(),
+        "namespaces": namespaces,
+        "nodes": call.may_list::<Node>(""),
+        "queues": call.scope::<LocalQueue>("").is_ok(),
+    })
+}

@@ -1,0 +1,22 @@
+//! Describes a request of either frontend for fairness and the audit log.
+
+use http::{Method, Uri};
+
+use crate::auth::request_info::{RequestInfo, is_rpc};
+use crate::auth::{Attributes, Deed, OWN_GROUP};
+
+pub(crate) fn describe(method: &Method, uri: &Uri) -> RequestInfo {
+    if !is_rpc(uri) {
+        return crate::frontends::rest::describe(method, uri);
+    }
+    // These are not authorized as what they do: they bring their own proof, or are authorized object by object.
+    let own = |verb, resource| Attributes::Resource(Deed::cluster_wide(verb, OWN_GROUP, resource));
+    RequestInfo::from(&match uri.path().trim_start_matches("/raftsman.v1.") {
+        "JoinService/JoinNode" => own("create", "nodejoins"),
+        "JoinService/JoinServer" => own("create", "serverjoins"),
+        "CertificateService/Renew" => own("create", "certificaterenewals"),
+        "CertificateService/Readmit" => own("create", "readmissions"),
+        "ManifestService/Apply" => own("create", "manifests"),
+        _ => crate::frontends::grpc::methods::asked(uri.path()),
+    })
+}

@@ -1,0 +1,158 @@
+//! A streamed response (a watch, a followed log) ends when the credential or the permission that opened it has ended.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use api::status::StatusError;
+use axum::body::Body;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Response};
+use http_body::{Body as _, Frame, SizeHint};
+use proto::meta_v1::Status;
+use tokio::time::Sleep;
+
+use crate::auth::{Authenticator, Credential, Permissions};
+
+/// How often the credential of an open answer is looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// The same for a console session, whose user expects signing out to take effect at once.
+const SESSION_LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Ends the answer when `credential` is good no more.
+pub(crate) fn bound(
+    response: Response<Body>,
+    authenticator: Arc<Authenticator>,
+    credential: Credential,
+) -> Response<Body> {
+    // One whose length is known is sent at once.
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    response.map(|body| Body::new(Lasting { body, authenticator, credential, look: None }))
+}
+
+/// Runs a request's handler. If the response is a stream, it ends when a permission that opened it is removed.
+pub(crate) async fn while_permitted(handler: impl Future<Output = Response<Body>>) -> Response<Body> {
+    let (response, permissions) = Permissions::collect(handler).await;
+    if permissions.is_empty() || response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|of| of.as_bytes().starts_with(b"application/grpc"));
+    let ending = response.extensions().get().copied().unwrap_or(if is_grpc { Ending::Trailers } else { Ending::Abort });
+    let removed = Box::pin(permissions.clone().removed());
+    response.map(|body| Body::new(Permitted { open: Some((body, removed)), permissions, ending }))
+}
+
+/// How a stream reports the error that ends it. A handler can put one into its response's extensions.
+#[derive(Clone, Copy)]
+pub(crate) enum Ending {
+    /// The response is cut off, so the client cannot take it for complete.
+    Abort,
+    /// The status of a gRPC call.
+    Trailers,
+    /// A last chunk in the stream's own format.
+    Chunk(fn(&Status) -> Bytes),
+}
+
+impl Ending {
+    fn frame(self, error: StatusError) -> Result<Frame<Bytes>, axum::Error> {
+        match self {
+            Ending::Abort => Err(axum::Error::new(error)),
+            Ending::Chunk(encode) => Ok(Frame::data(encode(error.status()))),
+            Ending::Trailers => {
+                let mut trailers = HeaderMap::new();
+                crate::frontends::grpc_status::grpc(error).add_header(&mut trailers).map_err(axum::Error::new)?;
+                Ok(Frame::trailers(trailers))
+            }
+        }
+    }
+}
+
+struct Permitted {
+    /// The stream, and the wait for a removal; `None` after one.
+    open: Option<(Body, BoxFuture<'static, StatusError>)>,
+    permissions: Permissions,
+    ending: Ending,
+}
+
+impl http_body::Body for Permitted {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let this = self.get_mut();
+        let Some((body, removed)) = &mut this.open else { return Poll::Ready(None) };
+        let error = match Pin::new(body).poll_frame(cx) {
+            // The wake-up may come late, and nothing that was written after the removal may be sent.
+            Poll::Ready(Some(Ok(frame))) if frame.is_data() => match this.permissions.check() {
+                Ok(()) => return Poll::Ready(Some(Ok(frame))),
+                Err(error) => error,
+            },
+            Poll::Ready(end) => return Poll::Ready(end),
+            Poll::Pending => ready!(removed.as_mut().poll(cx)),
+        };
+        this.open = None;
+        Poll::Ready(Some(this.ending.frame(error)))
+    }
+}
+
+/// The credential of a request whose connection stops speaking HTTP. Such a request finds it in its extensions.
+#[derive(Clone)]
+pub(crate) struct Standing {
+    pub authenticator: Arc<Authenticator>,
+    pub credential: Credential,
+}
+
+impl Standing {
+    /// Returns when the credential is good no more.
+    pub async fn ended(&self) {
+        while self.authenticator.identify(&self.credential).is_ok() {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+struct Lasting {
+    body: Body,
+    authenticator: Arc<Authenticator>,
+    credential: Credential,
+    /// Made when the answer first waits for something to say: most never do.
+    look: Option<Pin<Box<Sleep>>>,
+}
+
+impl http_body::Body for Lasting {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let every = if self.credential.session.is_some() { SESSION_LOOK_EVERY } else { LOOK_EVERY };
+        loop {
+            // Before the body, so that a stream that always has data is checked too.
+            if self.look.as_mut().is_some_and(|look| look.as_mut().poll(cx).is_ready()) {
+                if self.authenticator.identify(&self.credential).is_err() {
+                    return Poll::Ready(Some(Err(axum::Error::new(
+                        "the credential that opened this stream has expired or was revoked",
+                    ))));
+                }
+                self.look = Some(Box::pin(tokio::time::sleep(every)));
+                continue;
+            }
+            match Pin::new(&mut self.body).poll_frame(cx) {
+                Poll::Pending if self.look.is_none() => self.look = Some(Box::pin(tokio::time::sleep(every))),
+                polled => return polled,
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

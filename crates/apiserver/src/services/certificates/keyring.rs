@@ -1,0 +1,82 @@
+//! The keyring in the store: following it, seeding it from the local copy, and changing it.
+
+use std::sync::Arc;
+
+use api::status::{self, StatusError};
+use pki::{KEYRING_KEY, Keyring};
+use serde_json::Value;
+
+use super::Manager;
+use crate::storage::records::Update;
+
+/// This server's keyring, or the error for a request that needs one.
+pub(super) fn require(manager: &Manager) -> Result<Arc<Keyring>, StatusError> {
+    manager.state.keyring().ok_or_else(|| not_managed(manager))
+}
+
+fn not_managed(manager: &Manager) -> StatusError {
+    if manager.registry.caches.side.get(KEYRING_KEY).is_some() {
+        return status::service_unavailable(
+            "this server does not have the cluster's CA keys yet; try again or use another server",
+        );
+    }
+    let message = "this cluster does not manage its certificates; move it over with `raftsman pki adopt`";
+    status::failure(412, "PreconditionFailed", message)
+}
+
+/// Keeps this server's keyring and the store's the same.
+#[derive(Default)]
+pub(super) struct Follower {
+    /// The revision of the stored keyring that was last handled.
+    seen: Option<i64>,
+}
+
+impl Follower {
+    pub(super) async fn synchronize(&mut self, manager: &Manager) -> Result<(), StatusError> {
+        let certificates = &manager.state;
+        let (Some(key), Some(local)) = (&certificates.local.key, certificates.keyring()) else { return Ok(()) };
+        let stored = manager.registry.caches.side.get(KEYRING_KEY);
+        let revision = stored.as_ref().map_or(0, |stored| stored.revision);
+        if self.seen == Some(revision) {
+            return Ok(());
+        }
+        match stored.map(|stored| Keyring::open(&stored.value, key)) {
+            Some(Ok(stored)) if stored.generation() >= local.generation() => certificates.trust.follow(&stored),
+            Some(Err(error)) => tracing::error!(
+                "cannot use the CA keys in the store: {error}; this server continues with its own copy, and will miss a CA rotation"
+            ),
+            // A new cluster, or one that was restored from an older snapshot.
+            None | Some(Ok(_)) => change(manager, |_| Ok(())).await?,
+        }
+        self.seen = Some(revision);
+        Ok(())
+    }
+}
+
+/// Applies `edit` to the newest keyring, and stores the result. `edit` runs again after a conflict.
+pub(super) async fn change<R>(
+    manager: &Manager,
+    mut edit: impl FnMut(&mut Keyring) -> Result<R, StatusError>,
+) -> Result<R, StatusError> {
+    let local = require(manager)?;
+    let key = manager.state.local.key.as_ref().ok_or_else(|| not_managed(manager))?;
+    let decide = |stored: Option<Value>| {
+        let stored = stored.map(|stored| Keyring::open(stored.to_string().as_bytes(), key));
+        let stored = stored.transpose().map_err(status::internal_error)?;
+        let newest = stored.as_ref().filter(|stored| stored.generation() >= local.generation());
+        let mut keyring = newest.unwrap_or(&local).clone();
+        let result = edit(&mut keyring)?;
+        let update = match stored {
+            Some(stored) if stored == keyring => Update::Keep,
+            _ => Update::Put(stored_form(&keyring, key)?),
+        };
+        Ok((update, (keyring, result)))
+    };
+    let (keyring, result) = manager.registry.records().update(KEYRING_KEY, decide).await?;
+    manager.state.trust.follow(&keyring);
+    Ok(result)
+}
+
+pub(super) fn stored_form(keyring: &Keyring, key: &pki::seal::ClusterKey) -> Result<Value, StatusError> {
+    serde_json::from_str(&keyring.seal(key).map_err(status::internal_error)?).map_err(status::internal_error)
+}

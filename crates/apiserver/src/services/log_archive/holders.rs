@@ -1,0 +1,106 @@
+//! Which servers store logs. A server's record stays while it is down, so that readers know what they may be missing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::status::{self, StatusError};
+use serde::{Deserialize, Serialize};
+
+use super::config::Config;
+use super::store::Store;
+use crate::registry::Registry;
+use crate::services::reconciler::Reconciler;
+use crate::storage::cache::Caches;
+use crate::storage::client::{health, unavailable};
+use crate::storage::records::{self, Record, Transaction};
+
+const PREFIX: &str = "/registry/raftsman.io/log-archives/";
+const INTERVAL: Duration = Duration::from_secs(2);
+const RENEW_SECONDS: i64 = 3600;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holder {
+    pub name: String,
+    pub url: String,
+    /// The ID of its directory or bucket.
+    location: String,
+    member: bool,
+    /// The Unix time after which all its logs have expired, unless it renews this.
+    expires: i64,
+}
+
+fn key(name: &str, location: &str) -> String {
+    format!("{PREFIX}{name}/{location}")
+}
+
+/// Whether readers know that this server stores logs.
+pub fn is_advertised(caches: &Caches, name: &str, location: &str) -> bool {
+    caches.side.get(&key(name, location)).is_some()
+}
+
+/// For each directory or bucket other than `own`, the servers that can read it.
+pub fn others(caches: &Caches, own: Option<&str>) -> Vec<Vec<Holder>> {
+    let mut locations = BTreeMap::<String, Vec<Holder>>::new();
+    for Record { value, .. } in records::list::<Holder>(caches, PREFIX) {
+        if Some(value.location.as_str()) != own {
+            locations.entry(value.location.clone()).or_default().push(value);
+        }
+    }
+    locations.into_values().collect()
+}
+
+pub async fn run(registry: &Registry, config: &Config, store: Option<&Store>) {
+    let (mut reconciler, mut is_first) = (Reconciler::periodic("advertise the log archive", INTERVAL), true);
+    loop {
+        is_first &= !reconciler.pass(maintain(registry, config, store, is_first)).await;
+    }
+}
+
+async fn maintain(
+    registry: &Registry,
+    config: &Config,
+    store: Option<&Store>,
+    is_first: bool,
+) -> Result<(), StatusError> {
+    if registry.caches.subscribe().wait_for(|revision| *revision > 0).await.is_err() {
+        return Ok(());
+    }
+    let (now, mut stored) = (registry.now().timestamp(), records::list::<Holder>(&registry.caches, PREFIX));
+    let mut own_key = None;
+    if let Some(store) = store {
+        let location = store.id().await.map_err(status::internal_error)?.to_owned();
+        let key = own_key.insert(key(&config.name, &location));
+        let expires = now.saturating_add_unsigned(config.max_age.as_secs()) + RENEW_SECONDS;
+        let own =
+            Holder { name: config.name.clone(), url: config.url.clone(), location, member: config.is_member, expires };
+        let is_current = |record: &Record<Holder>| {
+            record.key == *key && record.value.url == own.url && record.value.expires > expires - RENEW_SECONDS
+        };
+        if !stored.iter().any(is_current) {
+            registry.records().commit(Transaction::default().put(key, &own)).await?;
+        }
+    }
+    stored.retain(|record| Some(&record.key) != own_key.as_ref());
+    for record in &stored {
+        let holder = &record.value;
+        let is_replaced =
+            holder.name == config.name && (holder.url == config.url || (holder.member && config.is_member));
+        // Only at the start, so that two servers which look alike do not keep deleting each other's record.
+        if (is_first && is_replaced) || holder.expires < now || was_removed(registry, holder).await? {
+            let deletion = Transaction::default().require(&record.key, record.revision).delete(&record.key);
+            registry.records().commit(deletion).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn was_removed(registry: &Registry, holder: &Holder) -> Result<bool, StatusError> {
+    // The list of API servers has every member that advertises itself, which saves asking the store.
+    if !holder.member
+        || crate::storage::api_servers::list(&registry.caches).iter().any(|server| server.name == holder.name)
+    {
+        return Ok(false);
+    }
+    let members = health::member_names(registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
+    Ok(!members.contains(&holder.name))
+}

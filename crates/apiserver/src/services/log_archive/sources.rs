@@ -1,0 +1,169 @@
+//! The whole archive as one server sees it: its own store, and those of the other servers.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::status::{self, StatusError};
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, future};
+use object_store::path::Path as Key;
+use parking_lot::Mutex;
+use proto::raftsman_v1::{LogRun, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
+use tokio::sync::Semaphore;
+
+use super::config::{Config, PeerError, Peers};
+use super::holders::{self, Holder};
+use super::metrics::Metrics;
+use super::name;
+use super::store::{self, Store};
+use crate::model::context::RequestContext;
+use crate::model::resource::{Target, pods};
+use crate::registry::Registry;
+
+const PEER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Every node retries while the store is down.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Objects that are being fetched at once.
+const FETCHES_MAX: usize = 32;
+/// Memory for the compressed logs that are being read.
+const READ_BYTES_MAX: usize = 256 << 20;
+
+/// Stores, lists and reads the logs of Jobs.
+pub struct LogArchive {
+    pub(crate) registry: Arc<Registry>,
+    pub(super) config: Config,
+    pub(super) store: Option<Store>,
+    pub(super) metrics: Metrics,
+    pub(super) fetches: Semaphore,
+    pub(super) read_bytes: Arc<Semaphore>,
+    failure_logged: Mutex<Option<Instant>>,
+}
+
+/// The prefix of this cluster's objects, so that clusters which share a bucket never delete each other's.
+pub(super) fn cluster_prefix(registry: &Registry) -> Result<Key, StatusError> {
+    // That namespace cannot be deleted.
+    let uid = namespace_uid(registry, "kube-system");
+    uid.map(Key::from).ok_or_else(|| status::service_unavailable("the cluster is still starting"))
+}
+
+pub(super) fn namespace_uid(registry: &Registry, name: &str) -> Option<String> {
+    registry.caches.kind(crate::model::strategy::namespaces()).get(name).map(|namespace| namespace.uid())
+}
+
+impl LogArchive {
+    pub(crate) fn new(
+        registry: Arc<Registry>,
+        config: Config,
+        metrics: &mut prometheus_client::registry::Registry,
+    ) -> Arc<LogArchive> {
+        Arc::new(LogArchive {
+            registry,
+            store: config.backend.clone().map(Store::new),
+            config,
+            metrics: Metrics::register(metrics),
+            fetches: Semaphore::new(FETCHES_MAX),
+            read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
+            failure_logged: Mutex::default(),
+        })
+    }
+
+    /// Checks `get pods/log` for this Pod; for all Pods of the namespace if `name` is empty.
+    pub(crate) fn authorize(&self, ctx: &RequestContext, namespace: &str, name: &str) -> Result<(), StatusError> {
+        let permit = self.registry.permit(ctx, "get", Target { resource: pods(), namespace, name }, "log")?;
+        self.registry.authorizer.require(&self.registry.caches, &ctx.identity, &permit, None)
+    }
+
+    pub(super) fn job_prefix(&self, namespace_uid: &str, job_uid: &str) -> Result<Key, StatusError> {
+        if !name::is_uid(namespace_uid) || !name::is_uid(job_uid) {
+            return Err(status::bad_request("invalid namespace UID or Job UID"));
+        }
+        Ok(cluster_prefix(&self.registry)?.join(namespace_uid).join(job_uid))
+    }
+
+    /// What users are told about a failure of this server's store. The cause goes to the server's log.
+    pub(super) fn failed(&self, error: &store::Error) -> StatusError {
+        let mut logged = self.failure_logged.lock();
+        if logged.is_none_or(|at| at.elapsed() > FAILURE_LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            tracing::warn!(%error, "a request to the log archive failed");
+        }
+        let name = &self.config.name;
+        status::service_unavailable(format!(
+            "the log archive of server {name} is unavailable; that server logs the cause"
+        ))
+    }
+
+    /// The runs in this server's own store.
+    pub(crate) async fn list_own(&self, request: &PeerLogListRequest) -> Result<PeerLogListResponse, StatusError> {
+        let Some(store) = &self.store else { return Ok(PeerLogListResponse::default()) };
+        let job = self.job_prefix(&request.namespace_uid, &request.job_uid)?;
+        store.list(&job, request).await.map_err(|error| self.failed(&error))
+    }
+
+    /// The object of a run in this server's own store.
+    pub(crate) async fn fetch_own(&self, namespace_uid: &str, run: &LogRun) -> Result<Option<Bytes>, StatusError> {
+        let Some(store) = &self.store else { return Ok(None) };
+        store.fetch(&self.job_prefix(namespace_uid, &run.job_uid)?, run).await.map_err(|error| self.failed(&error))
+    }
+
+    /// A page from each directory or bucket. One that cannot be read yields a warning.
+    pub(super) async fn list_stored(&self, request: &PeerLogListRequest) -> Vec<PeerLogListResponse> {
+        let locations = self.other_locations().await;
+        let others = locations.iter().map(|holders| self.ask(holders, |peers, url| peers.list(url, request.clone())));
+        let (own, others) = tokio::join!(self.list_own(request), future::join_all(others));
+        let warn =
+            |error: StatusError| PeerLogListResponse { warnings: vec![error.message().into()], ..Default::default() };
+        std::iter::once(own).chain(others).map(|page| page.unwrap_or_else(warn)).collect()
+    }
+
+    /// The object of a run. `None` only if every directory or bucket has been asked.
+    pub(super) async fn fetch_stored(&self, namespace_uid: &str, run: &LogRun) -> Result<Option<Bytes>, StatusError> {
+        let mut outcome = self.fetch_own(namespace_uid, run).await;
+        if matches!(outcome, Ok(Some(_))) {
+            return outcome;
+        }
+        let request = PeerLogFetchRequest { namespace_uid: namespace_uid.to_owned(), run: Some(run.clone()) };
+        let locations = self.other_locations().await;
+        let mut others: FuturesUnordered<_> =
+            locations.iter().map(|holders| self.ask(holders, |peers, url| peers.fetch(url, request.clone()))).collect();
+        while let Some(fetched) = others.next().await {
+            match fetched {
+                Ok(Some(object)) => return Ok(Some(object.into())),
+                Ok(None) => {}
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+
+    pub(super) async fn other_locations(&self) -> Vec<Vec<Holder>> {
+        let own = match &self.store {
+            Some(store) => store.id().await.ok(),
+            None => None,
+        };
+        holders::others(&self.registry.caches, own)
+    }
+
+    /// The response of the first of these servers that gives one.
+    async fn ask<'a, T>(
+        &'a self,
+        holders: &'a [Holder],
+        call: impl Fn(&'a dyn Peers, &'a str) -> future::BoxFuture<'a, Result<T, PeerError>>,
+    ) -> Result<T, StatusError> {
+        for Holder { name, url, .. } in holders {
+            let outcome = match self.config.peers.as_deref() {
+                // This server would ask itself.
+                _ if *url == self.config.url => Ok(Err("it has this server's URL; set --advertise-api".into())),
+                Some(peers) => tokio::time::timeout(PEER_TIMEOUT, call(peers, url)).await,
+                None => Ok(Err("this server has no control-plane.kubeconfig".into())),
+            };
+            match outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                Ok(response) => return Ok(response),
+                Err(error) => tracing::warn!(server = name, url, %error, "cannot read the log archive of a server"),
+            }
+        }
+        let names = holders.iter().map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ");
+        Err(status::service_unavailable(format!("the log archive of server {names} cannot be reached")))
+    }
+}

@@ -1,0 +1,316 @@
+//! The loop of the delivering server. Requests run as tasks of their own, so no receiver can delay it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::meta::Object;
+use api::time::{self, Instant};
+use chrono::TimeDelta;
+use proto::batch_v1::{CronJob, Job};
+use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
+
+use super::late::{self, Reported};
+use super::metrics::Metrics;
+use super::outbox::{self, Error, LATE, Outbox, STATUS};
+use super::queue::{Queue, Status, Stored};
+use super::send::{Failure, Sender};
+use crate::registry::Registry;
+use crate::storage::cache::CachedObject;
+use crate::storage::commit::Condition;
+use crate::storage::records;
+use crate::storage::webhook_event::{
+    CONCURRENCY_LIMIT, CONFIG, Entry, Event, EventType, Webhook, cache_of, cached, cron_job_labels,
+};
+
+/// How often new events are read, and deliveries are recorded.
+const TICK: Duration = Duration::from_millis(500);
+const LATE_CHECK_INTERVAL: TimeDelta = TimeDelta::seconds(2);
+/// After an outage, the controllers get this long to catch up before runs count as late.
+const LATE_CHECK_DELAY: TimeDelta = TimeDelta::seconds(10);
+
+struct Receiver {
+    webhook: Webhook,
+    /// The revision of `webhook`.
+    revision: i64,
+    sender: Result<Arc<Sender>, Failure>,
+    queue: Queue,
+    /// Whether the last attempt failed. Only changes of this are logged.
+    is_failing: bool,
+}
+
+/// A finished request: the webhook's UID, the event, and the result.
+type Attempt = (String, Arc<Stored>, Result<(), Failure>);
+
+pub(super) struct Dispatcher {
+    registry: Arc<Registry>,
+    metrics: Metrics,
+    fence: Condition,
+    outbox: Outbox,
+    /// By webhook UID.
+    receivers: BTreeMap<String, Receiver>,
+    /// What the store has under [`STATUS`].
+    statuses: BTreeMap<String, Status>,
+    /// What the store should have under [`LATE`], and the keys at which it differs.
+    reported: BTreeMap<String, Reported>,
+    dirty_reported: BTreeSet<String>,
+    /// CronJobs that need no check while they have this revision, until this time.
+    idle: HashMap<String, (i64, Option<Instant>)>,
+    next_late_check: Instant,
+    attempts: JoinSet<Attempt>,
+}
+
+impl Dispatcher {
+    /// Returns when the leader lock is lost, or the last webhook has been removed and its keys are deleted.
+    pub async fn run(registry: Arc<Registry>, metrics: Metrics, fence: Condition) {
+        let loaded = futures::try_join!(outbox::read_all(&registry, STATUS), outbox::read_all(&registry, LATE));
+        let Ok((statuses, reported)) = loaded else { return };
+        // The first tick must know every webhook, or it would delete the keys of some.
+        if registry.caches.consistent().await.is_err() {
+            return;
+        }
+        let mut dispatcher = Dispatcher {
+            next_late_check: registry.now() + LATE_CHECK_DELAY,
+            registry,
+            metrics,
+            fence,
+            outbox: Outbox::default(),
+            receivers: BTreeMap::new(),
+            statuses,
+            reported,
+            dirty_reported: BTreeSet::new(),
+            idle: HashMap::new(),
+            attempts: JoinSet::new(),
+        };
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(attempt) = dispatcher.attempts.join_next() => match attempt {
+                    Ok(attempt) => dispatcher.finish(attempt),
+                    Err(error) => return tracing::error!(%error, "a webhook request has panicked"),
+                },
+                _ = ticks.tick() => match dispatcher.tick().await {
+                    Ok(()) if dispatcher.receivers.is_empty() => return,
+                    Ok(()) => {}
+                    Err(Error::Deposed) => return,
+                    Err(error) => tracing::warn!(%error, "cannot update the webhook outbox; will retry"),
+                },
+            }
+        }
+    }
+
+    async fn tick(&mut self) -> Result<(), Error> {
+        // These are taken before the outbox is read, so that every `missed` event of theirs is known when they are checked.
+        let cron_jobs = (self.registry.now() >= self.next_late_check)
+            .then(|| cache_of::<CronJob>(&self.registry.caches).view("", 0).objects);
+        // An event is written together with its object, so there is none while the cache stands still.
+        let has_changed = cron_jobs.is_some() || self.registry.caches.revision() > self.outbox.revision();
+        let new = if has_changed { self.outbox.read_new(&self.registry).await? } else { Vec::new() };
+        self.sync_receivers().await;
+        self.enqueue(new);
+        for uid in self.receivers.keys().cloned().collect::<Vec<_>>() {
+            self.start(&uid);
+        }
+        if let Some(cron_jobs) = cron_jobs {
+            self.check_late(&cron_jobs).await?;
+        }
+        self.save().await
+    }
+
+    /// Follows the webhooks in the watch cache.
+    async fn sync_receivers(&mut self) {
+        let registry = self.registry.clone();
+        let records = records::list::<Webhook>(&registry.caches, CONFIG);
+        let is_removed = |uid: &String, _: &mut Receiver| records.iter().all(|record| record.value.uid != *uid);
+        for (uid, receiver) in self.receivers.extract_if(.., is_removed) {
+            self.outbox.release_all(&uid);
+            self.metrics.remove(&receiver.webhook.name);
+        }
+        for records::Record { value: webhook, revision, .. } in records {
+            if self.receivers.get(&webhook.uid).is_some_and(|known| known.revision == revision) {
+                continue;
+            }
+            let sender = Sender::new(&webhook, registry.caches.encryption.cluster_key()).await.map(Arc::new);
+            let mut queue = match self.receivers.remove(&webhook.uid) {
+                Some(known) => known.queue,
+                None => Queue::new(self.statuses.get(&webhook.uid).cloned().unwrap_or_default()),
+            };
+            queue.unpause();
+            queue.retry_now(registry.now());
+            self.metrics.add(&webhook.name);
+            self.idle.clear();
+            self.receivers
+                .insert(webhook.uid.clone(), Receiver { webhook, revision, sender, queue, is_failing: false });
+        }
+    }
+
+    fn enqueue(&mut self, entries: Vec<Entry<Arc<Stored>>>) {
+        let now = self.registry.now();
+        for Entry { receivers, event: stored } in entries {
+            for uid in receivers {
+                match self.receivers.get_mut(&uid) {
+                    Some(receiver) => receiver.queue.push(stored.clone(), now),
+                    None => self.outbox.release(&stored.key, &uid),
+                }
+                if stored.event.r#type == EventType::Missed && stored.event.data.reason != CONCURRENCY_LIMIT {
+                    self.cover_late_start(&stored.event, &uid);
+                }
+            }
+        }
+    }
+
+    /// The `missed` event of an outage also stands for the delayed start of the run that follows, so it is reported once.
+    fn cover_late_start(&mut self, missed: &Event, webhook_uid: &str) {
+        let cron_job = cached::<CronJob>(&self.registry.caches, &missed.data.namespace, &missed.data.cron_job);
+        if let Some(cron_job) = cron_job
+            && let Some(receiver) = self.receivers.get(webhook_uid)
+            && let Some(at) = time::parse_rfc3339(&missed.timestamp)
+        {
+            let key = format!("{}/{webhook_uid}", missed.data.cron_job_uid);
+            self.reported.entry(key.clone()).or_default().cover_start(&cron_job, &receiver.webhook, at);
+            self.dirty_reported.insert(key);
+        }
+    }
+
+    /// Sends what is due for one receiver, and releases the events that have left its queue.
+    fn start(&mut self, uid: &str) {
+        let Some(receiver) = self.receivers.get_mut(uid) else { return };
+        let now = self.registry.now();
+        for stored in receiver.queue.start(now) {
+            let (sender, uid) = (receiver.sender.clone(), uid.to_owned());
+            self.attempts.spawn(async move {
+                let result = match sender {
+                    Ok(sender) => sender.send(&stored.event, now).await,
+                    Err(failure) => Err(failure),
+                };
+                (uid, stored, result)
+            });
+        }
+        let (name, mut drops) = (&receiver.webhook.name, BTreeMap::<&str, usize>::new());
+        for (stored, dropped) in receiver.queue.take_settled() {
+            self.outbox.release(&stored.key, uid);
+            if let Some(reason) = dropped {
+                self.metrics.dropped(name, reason);
+                *drops.entry(reason.as_str()).or_default() += 1;
+            }
+        }
+        for (reason, events) in drops {
+            tracing::warn!(webhook = %name, reason, events, "dropped webhook events");
+        }
+    }
+
+    fn finish(&mut self, (uid, stored, result): Attempt) {
+        let Some(receiver) = self.receivers.get_mut(&uid) else { return };
+        let name = &receiver.webhook.name;
+        self.metrics.attempted(name, result.is_ok());
+        match (&result, std::mem::replace(&mut receiver.is_failing, result.is_err())) {
+            (Err(error), false) => tracing::warn!(webhook = %name, %error, "webhook delivery failed; will retry"),
+            (Ok(()), true) => tracing::info!(webhook = %name, "webhook delivery works again"),
+            _ => {}
+        }
+        receiver.queue.finish(&stored.key, result, self.registry.now());
+        self.start(&uid);
+    }
+
+    /// Writes the `late` events that are due, each in one transaction with the note that it has been reported.
+    async fn check_late(&mut self, cron_jobs: &[Arc<CachedObject>]) -> Result<(), Error> {
+        let now = self.registry.now();
+        let (mut changes, mut notes, mut idle) = (Vec::new(), Vec::new(), HashMap::new());
+        let is_wanted = self.receivers.values().any(|it| it.webhook.settings.events.contains(&EventType::Late));
+        for object in cron_jobs.iter().filter(|_| is_wanted) {
+            let is_idle = |(revision, until): &(i64, Option<Instant>)| {
+                *revision == object.revision() && until.is_none_or(|until| now < until)
+            };
+            if let Some(known) = self.idle.remove_entry(object.key()).filter(|(_, state)| is_idle(state)) {
+                idle.extend([known]);
+                continue;
+            }
+            let Some(cron_job) = object.decode().downcast::<CronJob>().filter(|it| !it.is_deleting()) else { continue };
+            let events = self.late_events(&cron_job, now);
+            if events.is_empty() && cron_job.status.as_ref().is_none_or(|status| status.active.is_empty()) {
+                idle.insert(object.key().to_owned(), (object.revision(), late::next_due(&cron_job)));
+            }
+            for (uid, event, reported) in events {
+                let key = format!("{}/{uid}", cron_job.uid());
+                changes.push(Entry { receivers: vec![uid.clone()], event: &event }.put(&event.key(&uid)));
+                changes.push(outbox::change(format!("{LATE}{key}"), Some(&reported)));
+                notes.push((key, reported));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        self.idle = idle;
+        outbox::write(&self.registry, &self.fence, &changes).await?;
+        self.reported.extend(notes);
+        self.forget_deleted(cron_jobs);
+        if !changes.is_empty() {
+            let new = self.outbox.read_new(&self.registry).await?;
+            self.sync_receivers().await;
+            self.enqueue(new);
+        }
+        self.next_late_check = now + LATE_CHECK_INTERVAL;
+        Ok(())
+    }
+
+    /// The events of one CronJob, with the UID of the webhook for which each is due.
+    fn late_events(&self, cron_job: &CronJob, now: Instant) -> Vec<(String, Event, Reported)> {
+        let labels = cron_job_labels(cron_job);
+        let wants = |webhook: &&Webhook| webhook.settings.wants(EventType::Late, cron_job.namespace(), &labels);
+        let webhooks: Vec<&Webhook> = self.receivers.values().map(|receiver| &receiver.webhook).filter(wants).collect();
+        let names = if webhooks.is_empty() { Vec::new() } else { late::job_names(cron_job) };
+        let jobs: Vec<Job> =
+            names.iter().filter_map(|name| cached(&self.registry.caches, cron_job.namespace(), name)).collect();
+        let check = |webhook: &Webhook| {
+            let reported =
+                self.reported.get(&format!("{}/{}", cron_job.uid(), webhook.uid)).copied().unwrap_or_default();
+            let (event, reported) = late::check(cron_job, &jobs, webhook, reported, now)?;
+            Some((webhook.uid.clone(), event, reported))
+        };
+        webhooks.into_iter().filter_map(check).collect()
+    }
+
+    /// Drops the notes about CronJobs that no longer exist.
+    fn forget_deleted(&mut self, cron_jobs: &[Arc<CachedObject>]) {
+        if !self.reported.is_empty() {
+            let uids: HashSet<String> = cron_jobs.iter().map(|object| object.uid()).collect();
+            let is_gone =
+                |key: &String, _: &mut Reported| key.split_once('/').is_none_or(|(uid, _)| !uids.contains(uid));
+            self.dirty_reported.extend(self.reported.extract_if(.., is_gone).map(|(key, _)| key));
+        }
+    }
+
+    /// Writes what has changed in memory. The counters come first, so that no drop goes uncounted.
+    async fn save(&mut self) -> Result<(), Error> {
+        let is_removed = |key: &String, _: &mut Reported| {
+            key.split_once('/').is_none_or(|(_, uid)| !self.receivers.contains_key(uid))
+        };
+        self.dirty_reported.extend(self.reported.extract_if(.., is_removed).map(|(key, _)| key));
+        let mut statuses = BTreeMap::new();
+        for (uid, receiver) in &self.receivers {
+            let status = receiver.queue.status();
+            self.metrics.set_backlog(&receiver.webhook.name, status.backlog);
+            statuses.insert(uid.clone(), status);
+        }
+        let uids: BTreeSet<&String> = statuses.keys().chain(self.statuses.keys()).collect();
+        let changed = uids.into_iter().filter(|uid| statuses.get(*uid) != self.statuses.get(*uid));
+        let mut changes: Vec<_> =
+            changed.map(|uid| outbox::change(format!("{STATUS}{uid}"), statuses.get(uid))).collect();
+        changes.extend(
+            self.dirty_reported.iter().map(|key| outbox::change(format!("{LATE}{key}"), self.reported.get(key))),
+        );
+        changes.extend(self.outbox.changes());
+        outbox::write(&self.registry, &self.fence, &changes).await?;
+        self.statuses = statuses;
+        self.dirty_reported.clear();
+        self.outbox.mark_written();
+        Ok(())
+    }
+}
+
+impl Drop for Dispatcher {
+    /// The next leader reports the backlogs.
+    fn drop(&mut self) {
+        self.receivers.values().for_each(|receiver| self.metrics.set_backlog(&receiver.webhook.name, 0));
+    }
+}

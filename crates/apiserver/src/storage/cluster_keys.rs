@@ -1,0 +1,61 @@
+//! Which cluster key each running API server has, so that encryption is enabled only if all can decrypt.
+
+use pki::seal::ClusterKey;
+use serde::{Deserialize, Serialize};
+
+use crate::storage::cache::Caches;
+use crate::storage::commit::Change;
+use crate::storage::{api_servers, records};
+
+const PREFIX: &str = "/registry/raftsman.io/encryption/servers/";
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Server {
+    version: u32,
+    host: String,
+    /// The fingerprint.
+    cluster_key: Option<String>,
+}
+
+/// A server that lacks the expected key.
+#[derive(Debug)]
+pub(crate) struct Mismatch {
+    /// It is the current process of a named server. Otherwise it may be one that has just been restarted.
+    pub is_certain: bool,
+    pub description: String,
+}
+
+/// This server's record, under the lease of its registration `id`.
+pub(crate) fn announcement(caches: &Caches, id: &str, lease: i64) -> Change {
+    let server = Server {
+        version: 1,
+        host: nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned(),
+        cluster_key: caches.encryption.cluster_key().map(|key| key.fingerprint()),
+    };
+    let value = serde_json::to_vec(&server).expect("it has no maps");
+    Change::Put { key: format!("{PREFIX}{id}"), value: value.into(), lease }
+}
+
+/// This server's cluster key, if every running server has the same.
+pub(crate) fn shared_cluster_key(caches: &Caches) -> Option<&ClusterKey> {
+    caches.encryption.cluster_key().filter(|key| mismatches(caches, &key.fingerprint()).is_empty())
+}
+
+/// The servers whose cluster key does not have this fingerprint.
+pub(crate) fn mismatches(caches: &Caches, fingerprint: &str) -> Vec<Mismatch> {
+    let mut servers = records::list::<Server>(caches, PREFIX);
+    servers.retain(|server| server.value.cluster_key.as_deref() != Some(fingerprint));
+    let describe = |server: records::Record<Server>| {
+        let name = api_servers::name_of(caches, &server.key[PREFIX.len()..]);
+        let is_certain = name.is_some();
+        let who =
+            name.map_or_else(|| format!("an API server on {}", server.value.host), |name| format!("server {name}"));
+        let description = match server.value.cluster_key {
+            Some(other) => format!("{who} has cluster key {other}"),
+            None => format!("{who} has no cluster.key"),
+        };
+        Mismatch { is_certain, description }
+    };
+    servers.into_iter().map(describe).collect()
+}

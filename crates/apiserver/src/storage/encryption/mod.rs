@@ -1,0 +1,51 @@
+//! The keys that encrypt Secrets at rest, and the stored form of an encrypted value. `services::encryption` manages them.
+
+pub(crate) mod keyring;
+pub(crate) mod record;
+pub(crate) mod value;
+
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use pki::seal::ClusterKey;
+use proto::mvccpb::KeyValue;
+use tokio::sync::Notify;
+
+pub use keyring::KeyError;
+pub(crate) use keyring::Keyring;
+pub use record::{DATA_KEYS, DataKeys, PREFIX};
+pub use value::is_encrypted;
+
+/// This server's keys. The cache's feed keeps them up to date.
+pub(crate) struct Encryption {
+    cluster_key: Option<Arc<ClusterKey>>,
+    keyring: RwLock<Arc<Keyring>>,
+    /// Signalled when this server has changed the data keys, and so is the one to rewrite.
+    pub(crate) changed_here: Notify,
+}
+
+impl Encryption {
+    pub(crate) fn new(cluster_key: Option<Arc<ClusterKey>>) -> Self {
+        Encryption {
+            cluster_key,
+            keyring: RwLock::new(Arc::new(Keyring::new(None, None))),
+            changed_here: Notify::new(),
+        }
+    }
+
+    pub(crate) fn cluster_key(&self) -> Option<&ClusterKey> {
+        self.cluster_key.as_deref()
+    }
+
+    pub(crate) fn keyring(&self) -> Arc<Keyring> {
+        self.keyring.read().clone()
+    }
+
+    /// Opens the stored data keys, `None` if there are none, and uses them from now on.
+    pub(crate) fn load(&self, stored: Option<&KeyValue>) -> Arc<Keyring> {
+        let stored = stored.map(|kv| (&kv.value[..], kv.mod_revision));
+        let keyring = Arc::new(Keyring::new(stored, self.cluster_key.as_deref()));
+        *self.keyring.write() = keyring.clone();
+        keyring
+    }
+}

@@ -1,0 +1,158 @@
+//! Which server certificates a client accepts.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+
+/// The error of every handshake of a client that trusts no CA.
+pub const NO_ROOTS: &str = "no CA root certificates found; install the ca-certificates package";
+
+#[derive(Debug, thiserror::Error)]
+pub enum CaError {
+    #[error(transparent)]
+    Unreadable(#[from] pem::Error),
+    #[error("no PEM certificate found")]
+    Empty,
+    /// The other certificates, `added` in number, are trusted all the same.
+    #[error("{error}")]
+    Invalid { error: rustls::Error, added: usize },
+}
+
+/// Trusted CAs. The default has none.
+#[derive(Debug, Default)]
+pub struct Trust {
+    system: Vec<CertificateDer<'static>>,
+    added: Vec<CertificateDer<'static>>,
+    /// Accepts an added CA certificate as a server's own certificate. `openssl req -x509` makes such certificates.
+    pub accepts_self_signed: bool,
+}
+
+impl Trust {
+    /// The system's CAs. Reads files.
+    pub fn system() -> Trust {
+        Trust { system: rustls_native_certs::load_native_certs().certs, ..Trust::default() }
+    }
+
+    pub fn add_file(&mut self, path: &Path) -> Result<(), CaError> {
+        self.add(CertificateDer::pem_file_iter(path)?.collect::<Result<_, _>>()?)
+    }
+
+    pub fn add_pem(&mut self, pem: &str) -> Result<(), CaError> {
+        self.add(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?)
+    }
+
+    fn add(&mut self, certificates: Vec<CertificateDer<'static>>) -> Result<(), CaError> {
+        let mut valid = RootCertStore::empty();
+        let mut errors: Vec<_> = certificates.iter().filter_map(|der| valid.add(der.clone()).err()).collect();
+        self.added.extend(certificates);
+        match errors.pop() {
+            Some(error) => Err(CaError::Invalid { error, added: valid.len() }),
+            None if valid.is_empty() => Err(CaError::Empty),
+            None => Ok(()),
+        }
+    }
+
+    pub fn roots(&self) -> RootCertStore {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(self.system.iter().chain(&self.added).cloned());
+        roots
+    }
+
+    pub(crate) fn tls(&self) -> ClientConfig {
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().expect("ring supports TLS 1.2 and 1.3");
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(self.verifier())).with_no_client_auth()
+    }
+
+    fn verifier(&self) -> Verifier {
+        let provider = Arc::new(ring::default_provider());
+        Verifier {
+            algorithms: provider.signature_verification_algorithms,
+            web_pki: WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()), provider).build().ok(),
+            self_signed: if self.accepts_self_signed { self.added.clone() } else { Vec::new() },
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Verifier {
+    /// `None`: there is no root at all, and every certificate is rejected.
+    web_pki: Option<Arc<WebPkiServerVerifier>>,
+    algorithms: WebPkiSupportedAlgorithms,
+    self_signed: Vec<CertificateDer<'static>>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let web_pki = self.web_pki.as_ref().ok_or_else(|| rustls::Error::General(NO_ROOTS.to_owned()))?;
+        match web_pki.verify_server_cert(certificate, chain, name, ocsp, now) {
+            // An expired certificate has an error of its own, and stays rejected.
+            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_)))
+                if self.self_signed.contains(certificate) =>
+            {
+                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            verified => verified,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_self_signed_ca_certificate_needs_the_option_and_the_right_name() {
+        let mut params = rcgen::CertificateParams::new(["a.example".to_owned()]).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let own = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let verify = |trust: &Trust, name: &str| {
+            trust.verifier().verify_server_cert(own.der(), &[], &name.try_into().unwrap(), &[], UnixTime::now())
+        };
+        let mut trust = Trust::default();
+        assert!(matches!(trust.add_pem("text"), Err(CaError::Empty)));
+        assert!(verify(&trust, "a.example").unwrap_err().to_string().ends_with(NO_ROOTS));
+        let bundle = own.pem() + "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        assert!(matches!(trust.add_pem(&bundle), Err(CaError::Invalid { added: 1, .. })));
+        assert!(verify(&trust, "a.example").is_err());
+        trust.accepts_self_signed = true;
+        assert!(verify(&trust, "a.example").is_ok() && verify(&trust, "b.example").is_err());
+    }
+}
