@@ -10,6 +10,7 @@ Run it through make, which sets the environment.
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -186,6 +187,16 @@ def check_demo_build(report: Report, built: Build) -> None:
         report.failures.append(("one feature set", "\n".join(["These crates are compiled twice:", *twice, advice])))
 
 
+def check_disk(report: Report) -> None:
+    """On a disk this full the store rejects writes (`low_disk_bytes` in its quota.rs), and tests fail for no visible reason."""
+    directory = tempfile.gettempdir()
+    disk = shutil.disk_usage(directory)
+    needed = min(disk.total // 20, 8 << 30) + (2 << 30)
+    if disk.free < needed:
+        text = f"{directory} has {disk.free >> 20} MiB free, and the tests need {needed >> 20}. Free some space, or set TMPDIR."
+        report.failures.append(("free disk space", text))
+
+
 def run_units(report: Report, built: Build, skipped: dict[str, list[str]]) -> None:
     binaries = [binary for binary in built.binaries if "" not in skipped.get(binary.name, [])]
     # Size stands in for duration.
@@ -238,6 +249,8 @@ def main() -> None:
         sys.exit(__doc__)
     report, began = Report(), time.monotonic()
     modes[sys.argv[1]](report)
+    if report.failures:
+        check_disk(report)
     if target := os.environ.get("CARGO_TARGET_DIR"):
         times = "".join(f"{seconds:.2f} {binary} {test}\n" for (binary, test), seconds in sorted(report.tests.items()))
         (Path(target) / "test-times.txt").write_text(times)
