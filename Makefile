@@ -5,6 +5,7 @@
 # make test            run all tests
 # make test-quick      run the unit and component tests that need no root, Go, Docker or browser
 # make verify          check formatting, lints and structure; changes nothing
+# make audit           check the licences, sources and advisories of the dependencies
 # make fix             fix what the formatter and the linter can
 # make docs            regenerate the CLI, metrics and gRPC references
 # make durations       measure the suites' long tests again, which start first
@@ -53,7 +54,7 @@ LAST_RELEASE := 5b3836f
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-quick durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo build dist test test-quick durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify audit fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -105,6 +106,9 @@ test-upgrade: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
 	  cargo test --locked --workspace --test suites -- --nocapture three_servers_and_an_agent_are_upgraded old_and_new_members
+
+audit:
+	scripts/audit.sh
 
 console:
 	scripts/console.sh build
