@@ -34,7 +34,12 @@ jobs:
         with:
           go-version-file: tests/peers/go.mod
           cache: false
-      - run: chmod 1777 /tmp && bash .ci/run
+      - name: Prepare the container
+        run: |
+          chmod 1777 /tmp
+          rustup component add rustfmt clippy
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: bash .ci/run
 
   audit:
     runs-on: ubuntu-24.04

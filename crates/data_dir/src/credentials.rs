@@ -101,7 +101,8 @@ fn edit(path: &Path, text: &str, changes: &[Change<'_>]) -> Result<(String, Vec<
         return Ok((text, vec![true; changes.len()]));
     }
     // The parser's message may quote a key.
-    let mut document: Value = serde_saphyr::from_str(text).map_err(|_| invalid(path, "it is not valid YAML"))?;
+    let document = manifest::read_one(text.as_bytes()).map_err(|_| invalid(path, "it is not valid YAML"))?;
+    let mut document: Value = document.value;
     let mut found = vec![false; changes.len()];
     for (list, part) in [("clusters", "cluster"), ("users", "user")] {
         let entries = document.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
@@ -188,7 +189,8 @@ mod tests {
         ["ca", "crt", "key"].iter().for_each(|name| std::fs::write(at(name), format!("old {name}")).unwrap());
         let clusters = "clusters: [{name: a, cluster: {server: 'https://a', certificate-authority: ca}}]\n";
         std::fs::write(at("clusters"), format!("{CONTEXT}{clusters}")).unwrap();
-        std::fs::write(at("users"), "users: [{name: a, user: {client-certificate: crt, client-key: key}}]").unwrap();
+        let users = "users: [{name: a, user: {client-certificate: crt, client-key: key}}, {name: 12e4567, user: {}}]";
+        std::fs::write(at("users"), users).unwrap();
         std::os::unix::fs::symlink(at("users"), at("link")).unwrap();
         let paths = [at("clusters"), at("link")];
         let read = || Credentials::of(&client::Config::from_kubeconfigs(&paths, None).unwrap());
@@ -196,5 +198,9 @@ mod tests {
         read().replace(&paths, &new).unwrap();
         assert!(read() == new && at("link").is_symlink());
         assert_eq!(std::fs::read_to_string(at("key")).unwrap(), "old key");
+        assert!(
+            std::fs::read_to_string(at("users")).unwrap().contains("12e4567"),
+            "a name that looks like a float stays"
+        );
     }
 }

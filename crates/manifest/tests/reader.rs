@@ -56,6 +56,7 @@ fn yaml_1_2_forms_that_kubectl_rejects_are_accepted() {
         ("v: [http://host/?a=b, \"a\\/b\"]", json!(["http://host/?a=b", "a/b"])),
         ("a: &x.y 0755\nv: [*x.y, !!str 1, {k: }]", json!([493, "1", {"k": null}])),
         ("a: 1\n\t\nv:", json!(null)),
+        ("a: &a |- # c\n  x > y | z\nv: [*a, >=3, |, {k: >1}]", json!(["x > y | z", ">=3", "|", {"k": ">1"}])),
         ("%YAML 1.2\n---\nv: 1\n...\n", json!(1)),
         ("--- !!map\nv: 1", json!(1)),
         ("v: [\"\\ufdd1\", \"a:,\"]", json!(["\u{fdd1}", "a:,"])),

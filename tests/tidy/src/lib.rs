@@ -40,7 +40,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("images", &[]),
     ("runtime", &[]),
     ("exit_code", &["api", "client"]),
-    ("data_dir", &["proto", "api", "pki", "client", "exit_code"]),
+    ("data_dir", &["proto", "api", "manifest", "pki", "client", "exit_code"]),
     ("console_proxy", &["proto", "api", "client", "exit_code"]),
     (
         "server",

@@ -13,7 +13,7 @@ use crate::services::reconciler::Reconciler;
 
 /// Kubernetes' name for the owner of the `rules` field.
 const FIELD_MANAGER: &str = "clusterrole-aggregation-controller";
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Runs until it is dropped.

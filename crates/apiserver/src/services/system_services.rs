@@ -181,15 +181,16 @@ fn api_slice(servers: &[SocketAddrV4]) -> EndpointSlice {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("Service {service}: {reason}")]
+#[error("Service {service}: {reason} (Services without an address: {count})")]
 struct Unallocated {
+    count: usize,
     service: String,
     reason: String,
 }
 
 /// Rewrites each Service that lacks an address, which makes admission allocate one. One failure does not stop the others.
 async fn allocate_missing(registry: &Registry) -> Result<(), Unallocated> {
-    let mut result = Ok(());
+    let mut first: Option<Unallocated> = None;
     let lacks = |service: &Service| service.spec.as_ref().is_some_and(lacks_cluster_ip);
     for cached in registry.caches.kind(services()).view("", 0).objects {
         if !cached.field("spec.clusterIP").is_empty() || cached.field("spec.type") == "ExternalName" {
@@ -201,7 +202,7 @@ async fn allocate_missing(registry: &Registry) -> Result<(), Unallocated> {
             Err(error) if !error.is_conflict() && !error.is_not_found() => error.to_string(),
             _ => continue,
         };
-        result = result.and(Err(Unallocated { service: cached.key().to_owned(), reason }));
+        first.get_or_insert_with(|| Unallocated { count: 0, service: cached.key().to_owned(), reason }).count += 1;
     }
-    result
+    first.map_or(Ok(()), Err)
 }

@@ -16,6 +16,8 @@ use crate::error::{Error, Position, Problem};
 const BACKSLASH: char = '\u{fdd0}';
 const COLON: char = '\u{fdd1}';
 const BANG: char = '\u{fdd2}';
+const PIPE: char = '\u{fdd3}';
+const GREATER: char = '\u{fdd4}';
 const MASKS: [char; 3] = [BACKSLASH, COLON, BANG];
 
 pub const EMPTY_TAG: &str = "'!' starts a tag, which needs a value; quote a string that starts with '!'";
@@ -70,6 +72,30 @@ impl Masked {
         let backslash = if style == ScalarStyle::DoubleQuoted { "" } else { "\\" };
         Ok(value.replace(BACKSLASH, backslash).replace(COLON, ":").replace(BANG, "!"))
     }
+}
+
+/// Hides from the YAML 1.2 parser each `|` or `>` that starts a word but no block scalar, as in `[--min, >=3]`. It is invalid
+/// there, but 0.2.0 accepted it. `None`: the text must stay as it is.
+pub fn hide_indicators(text: &str) -> Option<String> {
+    let mut previous = '\n';
+    let masked = text.char_indices().map(|(at, character)| {
+        let starts_word = " \t\n[{,:".contains(std::mem::replace(&mut previous, character));
+        let is_header = || {
+            let rest = text[at + 1..].trim_start_matches(|c: char| c.is_ascii_digit() || "+-".contains(c));
+            rest.trim_start_matches([' ', '\t']).starts_with(['\r', '\n', '#'])
+        };
+        match character {
+            '|' if starts_word && !is_header() => PIPE,
+            '>' if starts_word && !is_header() => GREATER,
+            other => other,
+        }
+    });
+    (find_mask(text).is_none() && !text.contains([PIPE, GREATER])).then(|| masked.collect())
+}
+
+/// A scalar of the text that [`hide_indicators`] returned, as it was written.
+pub fn restore_indicators(value: &str) -> String {
+    value.replace(PIPE, "|").replace(GREATER, ">")
 }
 
 fn find_mask(text: &str) -> Option<usize> {

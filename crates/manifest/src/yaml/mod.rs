@@ -65,7 +65,8 @@ fn yaml_1_2(text: &str, start: Position, scalars: Scalars, mut tree: Tree) -> Re
     let position = |marker: &Marker| Position { line: start.line + marker.line() - 1, column: marker.col() + 1 };
     // This parser numbers the anchors from 1.
     let anchor = |id: usize| (id != 0).then(|| id.to_string());
-    for event in Parser::new_from_str(text) {
+    let masked = mask::hide_indicators(text);
+    for event in Parser::new_from_str(masked.as_deref().unwrap_or(text)) {
         let (event, span) = event.map_err(|error| Problem::Syntax(error.info()).at(position(error.marker())))?;
         let position = position(&span.start);
         let line = position.line;
@@ -77,7 +78,8 @@ fn yaml_1_2(text: &str, start: Position, scalars: Scalars, mut tree: Tree) -> Re
                 if plain && span.start.index() == span.end.index() && tag.as_deref() == Some("!") {
                     return Err(Problem::Syntax(mask::EMPTY_TAG.to_owned()).at(position));
                 }
-                let scalar = scalar::resolve(value.into_owned(), plain, tag.as_deref(), scalars);
+                let value = if masked.is_some() { mask::restore_indicators(&value) } else { value.into_owned() };
+                let scalar = scalar::resolve(value, plain, tag.as_deref(), scalars);
                 scalar.and_then(|scalar| tree.scalar(scalar, anchor(id), line))
             }
             Event::Alias { anchor_id: id, .. } => tree.alias(&id.to_string(), line),
