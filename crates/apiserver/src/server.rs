@@ -211,7 +211,7 @@ pub async fn run(
     };
     let outcome = tokio::select! {
         () = connection::serve(port, stop, DRAIN) => Ok(()),
-        error = announce(&backends, config, ready) => Err(error),
+        error = Box::pin(announce(&backends, config, ready)) => Err(error),
         error = encryption::run(registry.clone()) => Err(error.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
     };

@@ -10,6 +10,7 @@
 //! Every API server runs these tasks without a leader, so a pass must be idempotent and its writes conditional.
 
 use std::fmt::Display;
+use std::pin::Pin;
 use std::time::Duration;
 
 use futures::stream::{BoxStream, SelectAll};
@@ -66,16 +67,27 @@ impl Reconciler {
     }
 
     /// Runs `pass`, and returns when the next one is due. Returns whether it succeeded.
-    pub async fn pass<T, E: Display>(&mut self, pass: impl Future<Output = Result<T, E>>) -> bool {
-        let has_succeeded = self.attempt(pass).await.is_some();
-        if has_succeeded {
-            self.next_due().await;
+    pub fn pass<T, E: Display>(&mut self, pass: impl Future<Output = Result<T, E>>) -> impl Future<Output = bool> {
+        let pass = Box::pin(pass);
+        async {
+            let has_succeeded = self.run(pass).await.is_some();
+            if has_succeeded {
+                self.next_due().await;
+            }
+            has_succeeded
         }
-        has_succeeded
     }
 
     /// Runs `pass` and returns its value at once. If it fails, returns `None` when the retry is due.
-    pub async fn attempt<T, E: Display>(&mut self, pass: impl Future<Output = Result<T, E>>) -> Option<T> {
+    pub fn attempt<T, E: Display>(
+        &mut self,
+        pass: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Option<T>> {
+        self.run(Box::pin(pass))
+    }
+
+    /// `pass` is boxed, because each async function that takes a future doubles its size, and the stack would overflow.
+    async fn run<T, E: Display>(&mut self, pass: Pin<Box<impl Future<Output = Result<T, E>>>>) -> Option<T> {
         // This pass sees the changes so far. Without `unconstrained`, an exhausted task budget would hide some.
         while let Some(Some(())) = tokio::task::coop::unconstrained(self.changes.next()).now_or_never() {}
         let span = tracing::debug_span!("reconcile", action = self.action);
