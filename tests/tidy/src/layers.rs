@@ -64,13 +64,13 @@ const STORAGE: Layers = &[
 
 const SERVICES: Layers = &[
     &["reconciler"],
+    &["history"],
     &[
         "advertiser",
         "certificates",
         "encryption",
         "gauges",
         "health",
-        "history",
         "log_archive",
         "network",
         "queues",
