@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::MoveLeaderRequest;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{CompactionRequest, MoveLeaderRequest, WatchCreateRequest, WatchRequest};
 use tests::dice::{Dice, rounds};
 use tests::history::expect_kept;
 use tests::members::{Members, Program, Setup};
@@ -169,6 +170,45 @@ fn late_entries_and_late_watches_lose_nothing() {
     let history = traffic.finish();
     println!("{}", expect_kept(&history));
     println!("all members hold the same: hash {:08x}", members.agree());
+}
+
+/// A compaction removes the previous values of changes that the watch has not been sent yet.
+#[test]
+fn a_watch_that_a_compaction_overtakes_gets_no_event_without_its_previous_value() {
+    let env = vec![("FAILPOINTS".to_owned(), "watch-before-send=1*sleep(3000)".to_owned())];
+    let members = Members::start_with(Setup { env, ..Setup::of(Program::Store) });
+    let (url, identity) = members.stores()[members.leader()].clone();
+    block_on(async move {
+        let client = StoreClient::new(&url, &identity);
+        let create = WatchCreateRequest { key: "key".into(), prev_kv: true, ..Default::default() };
+        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let (requests, stream) = tokio::sync::mpsc::channel(1);
+        requests.send(request).await.unwrap();
+        let stream = tokio_stream::wrappers::ReceiverStream::new(stream);
+        let mut responses = client.watch().watch(stream).await.unwrap().into_inner();
+        assert!(responses.message().await.unwrap().unwrap().created);
+
+        let mut revision = 0;
+        for value in ["1", "2", "3", "4"] {
+            revision = client.put("key", value).await.unwrap().header.unwrap().revision;
+        }
+        client.kv().compact(CompactionRequest { revision, physical: true }).await.unwrap();
+
+        loop {
+            let response = tokio::time::timeout(seconds(60), responses.message()).await.unwrap().unwrap().unwrap();
+            if response.canceled {
+                assert_eq!(response.compact_revision, revision);
+                return;
+            }
+            for event in response.events {
+                let kv = event.kv.unwrap();
+                if kv.mod_revision == revision {
+                    return;
+                }
+                assert_eq!(event.prev_kv.is_some(), kv.version > 1, "the previous value of version {}", kv.version);
+            }
+        }
+    });
 }
 
 /// A leader whose state is slow to write tells its followers all the same how far they must be to read: their own disks

@@ -74,10 +74,6 @@ fn bring_up(shared: &Shared, round: BTreeMap<u64, Watcher>) -> Result<(), DiskEr
     };
     let visible = shared.view.shared().visible();
     let (changes, until) = read(shared, from, visible, &round)?;
-    if shared.view.shared().compacted() > from {
-        // Pruning may have torn holes into what was just read; the next round tells who is too late.
-        return Ok(());
-    }
     // Made before the hub is held, since what was before the changes is read from disk.
     let parts = |watcher: &Watcher| {
         let wanted: Vec<_> = changes.iter().filter(|change| watcher.wants(change)).collect();
@@ -85,6 +81,11 @@ fn bring_up(shared: &Shared, round: BTreeMap<u64, Watcher>) -> Result<(), DiskEr
         (next, watcher.responses(&wanted, &shared.view, (visible, until), ROUND_PARTS))
     };
     let round: Vec<_> = round.iter().map(|(number, watcher)| (*number, parts(watcher))).collect();
+    if shared.view.shared().compacted() > from {
+        // Compaction may have removed events or previous values while they were read. The next round cancels the
+        // watchers that are too late.
+        return Ok(());
+    }
     let mut state = shared.state.lock();
     for (number, (next, parts)) in round {
         state.send(number, parts);

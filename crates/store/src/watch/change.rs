@@ -1,6 +1,6 @@
 //! A change on its way to watchers, with its protobuf form made once however many watch.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 
 use bytes::Bytes;
 use proto::mvccpb;
@@ -14,12 +14,13 @@ pub struct Change {
     event: Event,
     plain: OnceCell<Bytes>,
     with_previous: OnceCell<Bytes>,
+    previous_missing: Cell<bool>,
 }
 
 impl Change {
     /// A change that the machine made.
     pub fn new(event: Event) -> Self {
-        Self { event, plain: OnceCell::new(), with_previous: OnceCell::new() }
+        Self { event, plain: OnceCell::new(), with_previous: OnceCell::new(), previous_missing: Cell::new(false) }
     }
 
     /// Main revision.
@@ -42,6 +43,11 @@ impl Change {
         self.event.previous.is_some()
     }
 
+    /// Whether [`Self::event`] looked for the previous value and did not find it.
+    pub fn previous_missing(&self) -> bool {
+        self.previous_missing.get()
+    }
+
     /// Roughly the bytes that it takes in a response, without what was before.
     pub fn size(&self) -> usize {
         let kv = self.event.record.kv();
@@ -51,7 +57,11 @@ impl Change {
     /// The event as watchers are given it; with the pair as it was before if `previous`, unless that is compacted.
     pub fn event(&self, view: &View<RocksDisk>, previous: bool) -> Bytes {
         let form = match self.event.previous {
-            Some(at) if previous => self.with_previous.get_or_init(|| self.encode(read(view, at))),
+            Some(at) if previous => self.with_previous.get_or_init(|| {
+                let value = read(view, at);
+                self.previous_missing.set(value.is_none());
+                self.encode(value)
+            }),
             _ => self.plain.get_or_init(|| self.encode(None)),
         };
         form.clone()

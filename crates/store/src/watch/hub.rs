@@ -217,7 +217,11 @@ impl State {
             let Some(stream) = self.streams.get(&watcher.stream) else { continue };
             // One more than there is room for shows that there is none for all.
             let parts = watcher.responses(&changes, view, (revision, revision), stream.queue.capacity() + 1);
-            if parts.len() > stream.queue.capacity() || !self.send(number, parts) {
+            // A compaction overtook these changes. Catching up cancels the watch, so that it gets no incomplete event.
+            let compacted =
+                |change: &&Change| change.previous_missing() && change.revision() < view.shared().compacted();
+            let incomplete = watcher.previous && changes.iter().any(compacted);
+            if incomplete || parts.len() > stream.queue.capacity() || !self.send(number, parts) {
                 self.fall_behind(number);
             }
         }
