@@ -1,7 +1,7 @@
 //! What the API server counts and measures, under Kubernetes' names where it has them.
 //!
-//! [`Metrics`] are the handles that the rooms write to; `services::gauges` reads the caches at each scrape. Both lie in the
-//! registry that the caller of the API server hands in: the controllers of the same process may put theirs beside it.
+//! Handlers and services record into [`Metrics`]; `services::gauges` reads the caches at each scrape. Both use the
+//! registry that the API server's caller passes in, which the controllers of the same process may share.
 
 mod requests;
 mod store;
