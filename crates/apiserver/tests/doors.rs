@@ -267,7 +267,18 @@ async fn pages_of_other_sites_are_refused() {
     let pods = "/api/v1/namespaces/default/pods";
     let origin = [("origin", "https://evil.example")];
     assert_eq!(send(plane.address, "POST", pods, &origin, pod.clone()).await.status().0, 403);
+    let guessed = [origin[0], ("authorization", "Bearer guessed")];
+    assert_eq!(send(plane.address, "POST", pods, &guessed, pod.clone()).await.code, 401);
     assert_eq!(send(plane.address, "POST", pods, &[], pod).await.code, 201);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_a_token_may_have_any_origin() {
+    let guarded = Guarded::start().await;
+    for (authorization, code) in [("Bearer admin", 200), ("Bearer guessed", 401), ("Basic YTpi", 401), ("", 401)] {
+        let headers = [("origin", "http://localhost"), ("authorization", authorization)];
+        assert_eq!(send(guarded.server, "GET", "/api/v1/pods", &headers, "").await.code, code, "{authorization}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

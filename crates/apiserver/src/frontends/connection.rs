@@ -217,6 +217,11 @@ impl Port {
     {
         let (mut head, body) = request.into_parts();
         let credential = credential(&mut head, visitor);
+        if credential.authorization.is_some() {
+            // Some WebSocket libraries always send an origin. A foreign page has no token, and a wrong one never falls back
+            // to the browser's cookie or certificate.
+            head.headers.remove(http::header::ORIGIN);
+        }
         let is_open = self.listen.everybody || self.listen.tls.is_none();
         let identity = match (browser::reject_foreign(&head, is_open), credential.is_shown()) {
             (Err(error), _) => Err(error),
