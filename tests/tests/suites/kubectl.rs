@@ -342,3 +342,16 @@ fn the_server_tells_what_it_is_and_what_happened() {
     let nodes = client.kubectl_anywhere(&["get", "nodes"]).ok();
     assert!(nodes.contains("Ready"), "{nodes}");
 }
+
+#[test]
+fn an_emptied_ca_bundle_is_restored() {
+    let (client, name) = (Cluster::shared("root-ca"), "kube-root-ca.crt");
+    let original = client.get("configmap", name)["data"].take();
+    for patch in [r#"{"data": null}"#, r#"{"data": {"ca.crt": ""}}"#] {
+        assert_eq!(
+            client.kubectl(&["patch", "configmap", name, "-p", patch]).ok(),
+            format!("configmap/{name} patched\n")
+        );
+        client.wait_for("configmap", name, tests::patience::seconds(60), |map| map["data"] == original);
+    }
+}

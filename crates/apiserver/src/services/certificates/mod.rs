@@ -42,11 +42,11 @@ pub(crate) struct Manager {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(manager: Manager) {
-    if manager.state.local.directory.is_none() {
-        return;
-    }
     while manager.registry.caches.consistent().await.is_err() {
         tokio::time::sleep(INTERVAL).await;
+    }
+    if manager.state.local.directory.is_none() {
+        return root_ca::run(&manager).await;
     }
     tokio::join!(maintain(&manager), root_ca::run(&manager), warnings::run(&manager));
 }

@@ -1,4 +1,6 @@
 //! Keeps the ConfigMap `kube-root-ca.crt` of every namespace equal to the CA bundle of a managed cluster.
+//!
+//! The servers of other clusters may have different CA files. They only restore a ConfigMap that has no certificate at all.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,52 +13,69 @@ use super::Manager;
 use crate::model::object::AnyObject;
 use crate::model::resource::Target;
 use crate::model::resource::resource_of;
+use crate::services::reconciler::Reconciler;
 
 const NAME: &str = "kube-root-ca.crt";
 const INTERVAL: Duration = Duration::from_secs(1);
 
+#[derive(Default)]
+struct Publisher {
+    /// The revision of the stored keyring; 0 if the cluster is not managed. The local copy may lag behind another server's.
+    revision: i64,
+    bundle: String,
+    /// For each namespace, the revision of its ConfigMap that needs nothing more.
+    settled: HashMap<String, i64>,
+}
+
 pub(super) async fn run(manager: &Manager) {
-    let Some(key) = &manager.state.local.key else { return };
-    // The revision of the stored keyring and its bundle. The local copy may lag behind another server's.
-    let mut current = (0, String::new());
-    // For each namespace, the revision of its ConfigMap that needs nothing more.
-    let mut settled: HashMap<String, i64> = HashMap::new();
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        let Some(stored) = manager.registry.caches.side.get(KEYRING_KEY) else { continue };
-        if stored.revision != current.0 {
-            let Ok(keyring) = Keyring::open(&stored.value, key) else { continue };
-            current = (stored.revision, keyring.api.bundle());
-            settled.clear();
-        }
-        let before = std::mem::take(&mut settled);
-        for namespace in manager.registry.caches.kind(crate::model::strategy::namespaces()).view("", 0).objects {
-            let target = Target { resource: resource_of::<ConfigMap>(), namespace: namespace.name(), name: NAME };
-            let Some(cached) = manager.registry.cached(target) else { continue };
-            let is_settled = before.get(namespace.name()) == Some(&cached.revision())
-                || has_bundle(&cached.decode(), &current.1)
-                // A ConfigMap that its owner has made immutable is rejected until it changes.
-                || publish(manager, target, &current).await.map_or_else(|error| error.code() == 422, |()| true);
-            if is_settled {
-                settled.insert(namespace.name().to_owned(), cached.revision());
-            }
-        }
+    let mut reconciler = Reconciler::periodic("publish the CA bundle", INTERVAL).quiet();
+    let mut publisher = Publisher { bundle: manager.state.trust.root_ca(), ..Publisher::default() };
+    // A server with `--insecure` has no CA.
+    while !publisher.bundle.is_empty() {
+        reconciler.pass(publisher.pass(manager)).await;
     }
 }
 
-fn has_bundle(object: &AnyObject, bundle: &str) -> bool {
-    object.downcast_ref::<ConfigMap>().and_then(|map| map.data.get("ca.crt")).is_some_and(|found| found == bundle)
-}
-
-async fn publish(manager: &Manager, target: Target<'_>, (revision, bundle): &(i64, String)) -> Result<(), StatusError> {
-    let modify = |old: &AnyObject| -> Result<AnyObject, StatusError> {
-        let mut map = old.downcast_ref::<ConfigMap>().cloned().unwrap_or_default();
-        if manager.registry.caches.side.revision(KEYRING_KEY) != *revision {
-            return Err(status::service_unavailable("the CA bundle has changed again"));
+impl Publisher {
+    async fn pass(&mut self, manager: &Manager) -> Result<(), StatusError> {
+        let registry = &manager.registry;
+        if let Some(stored) = registry.caches.side.get(KEYRING_KEY).filter(|stored| stored.revision != self.revision) {
+            let keyring = manager.state.local.key.as_ref().and_then(|key| Keyring::open(&stored.value, key).ok());
+            let keyring = keyring.ok_or_else(|| status::internal_error("this server cannot decrypt the keyring"))?;
+            *self = Publisher { revision: stored.revision, bundle: keyring.api.bundle(), settled: HashMap::new() };
         }
-        map.data.insert("ca.crt".to_owned(), bundle.clone());
-        Ok(Box::new(map))
-    };
-    let updated = manager.registry.modify(target, Box::new(modify)).await;
-    updated.map(drop).inspect_err(|error| tracing::debug!(%error, namespace = target.namespace, "cannot update {NAME}"))
+        let (before, mut outcome) = (std::mem::take(&mut self.settled), Ok(()));
+        for namespace in registry.caches.kind(crate::model::strategy::namespaces()).view("", 0).objects {
+            let target = Target { resource: resource_of::<ConfigMap>(), namespace: namespace.name(), name: NAME };
+            let Some(cached) = registry.cached(target) else { continue };
+            if before.get(namespace.name()) != Some(&cached.revision())
+                && !self.accepts(&cached.decode())
+                && let Err(error) = self.publish(manager, target).await
+                // A ConfigMap that its owner has made immutable is rejected until it changes.
+                && error.code() != 422
+            {
+                outcome = Err(error);
+            } else {
+                self.settled.insert(namespace.name().to_owned(), cached.revision());
+            }
+        }
+        outcome
+    }
+
+    fn accepts(&self, object: &AnyObject) -> bool {
+        let found = object.downcast_ref::<ConfigMap>().and_then(|map| map.data.get("ca.crt"));
+        found.is_some_and(|found| *found == self.bundle || (self.revision == 0 && found.contains("BEGIN CERTIFICATE")))
+    }
+
+    async fn publish(&self, manager: &Manager, target: Target<'_>) -> Result<(), StatusError> {
+        let modify = |old: &AnyObject| -> Result<AnyObject, StatusError> {
+            let mut map = old.downcast_ref::<ConfigMap>().cloned().unwrap_or_default();
+            if manager.registry.caches.side.revision(KEYRING_KEY) != self.revision {
+                return Err(status::service_unavailable("the CA bundle has changed again"));
+            }
+            map.data.insert("ca.crt".to_owned(), self.bundle.clone());
+            Ok(Box::new(map))
+        };
+        manager.registry.modify(target, Box::new(modify)).await.map(drop)
+    }
 }
