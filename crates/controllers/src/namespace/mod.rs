@@ -2,20 +2,23 @@
 //!
 //! ```text
 //!  Active       ServiceAccount `default` and ConfigMap `kube-root-ca.crt` are made where they are absent
-//!  Terminating  everything in it is deleted, part by part; when nothing is left, the finalizer `kubernetes` comes off its
-//!               spec, which ends it
+//!  Terminating  its CronJobs, Jobs and Pods are deleted, and the rest once the Pods are gone; when nothing is left, the
+//!               finalizer `kubernetes` comes off its spec, which ends it
 //! ```
+
+mod remaining;
 
 use std::sync::Arc;
 
 use api::kind::Kind;
 use api::meta::Object;
+use api::proto::batch_v1::{CronJob, Job};
 use api::proto::core_v1::{ConfigMap, Namespace, Pod, ServiceAccount};
 use api::proto::meta_v1::ObjectMeta;
-use api::proto::networking_v1::NetworkPolicy;
 use chrono::{DateTime, Utc};
 use client::WorkQueue;
 
+use self::remaining::Remaining;
 use crate::cache::informers::{Informers, NAMESPACE};
 use crate::cache::object_view::ObjectView;
 use crate::runtime::driver::Controller;
@@ -36,13 +39,15 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// A namespace is looked at when it changes, and when something in it goes.
+    /// A namespace is looked at when it changes, and when something in it goes or comes closer to that.
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue, root_ca: String) -> Self {
         for (_, informer) in &informers.all {
             let queue = queue.clone();
             informer.follow(Box::new(move |old, new| {
-                if let (Some(gone), None) = (old, new) {
-                    queue.add(&*gone.namespace);
+                let is_released =
+                    |old: &ObjectView, new: &ObjectView| new.deletion.is_some() && new.finalizers != old.finalizers;
+                if let Some(old) = old.filter(|old| new.is_none_or(|new| is_released(old, new))) {
+                    queue.add(&*old.namespace);
                 }
             }));
         }
@@ -52,25 +57,14 @@ impl Namespaces {
 }
 
 impl Controller for Namespaces {
-    fn plan(&self, key: &str, _now: DateTime<Utc>, rejected: &Rejected) -> Plan {
+    fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let Some(namespace) = self.informers.namespaces.get("", key) else { return Plan::nothing("it is gone") };
         if namespace.is_deleting() {
-            // Objects that are terminating must not fill the batch. If nothing can be deleted, any object holds the namespace.
-            // Policies go last, or Pods would lose their isolation during their grace period.
-            let has_pods = !self.informers.views_where(NAMESPACE, key, 1, |object| object.kind == Pod::INFO).is_empty();
-            let is_needed = |object: &ObjectView| has_pods && object.kind == NetworkPolicy::INFO;
-            let deletable = |object: &ObjectView| is_deletable(object, rejected) && !is_needed(object);
-            let mut content = self.informers.views_where(NAMESPACE, key, DELETES_MAX, deletable);
-            if content.is_empty() {
-                content = self.informers.views_where(NAMESPACE, key, 1, |object| !is_needed(object));
-                if content.is_empty() && has_pods {
-                    return Plan {
-                        requeue_after: Some(std::time::Duration::ZERO),
-                        ..Plan::nothing("its last Pod has gone")
-                    };
-                }
+            let mut content = Content::default();
+            for (_, informer) in &self.informers.all {
+                informer.visit(NAMESPACE, key, &mut |object| content.add(object, rejected));
             }
-            return empty(&namespace, &content, rejected);
+            return empty(&namespace, content, now);
         }
         let has = Has {
             service_account: self.informers.view(ServiceAccount::INFO.resource, key, SERVICE_ACCOUNT).is_some(),
@@ -120,23 +114,56 @@ pub fn furnish(namespace: &str, has: Has, root_ca: &str) -> Plan {
     plan
 }
 
-/// Deletes what is left in a namespace that ends; when nothing is, takes its finalizer off.
-pub fn empty(namespace: &Namespace, content: &[ObjectView], rejected: &Rejected) -> Plan {
-    if content.is_empty() {
-        let mut finalized = namespace.clone();
-        finalized.spec.get_or_insert_default().finalizers.retain(|finalizer| finalizer != CONTENT);
-        return Plan { writes: vec![Write::update(finalized)], ..Plan::nothing("it is empty") };
-    }
-    let standing: Vec<&ObjectView> = content.iter().filter(|object| is_deletable(object, rejected)).collect();
-    if standing.is_empty() {
-        return Plan::nothing("waiting for its remaining objects to be deleted");
-    }
-    let writes = standing.iter().take(DELETES_MAX).map(|object| object.delete_with("Background")).collect();
-    Plan { writes, requeue_after: Some(std::time::Duration::ZERO), ..Plan::nothing("deleting its contents") }
+/// The objects of a terminating namespace.
+#[derive(Default)]
+struct Content {
+    /// The next deletes of Jobs and CronJobs, of Pods, and of other objects.
+    jobs: Vec<Write>,
+    pods: Vec<Write>,
+    others: Vec<Write>,
+    remaining: Remaining,
 }
 
-fn is_deletable(object: &ObjectView, rejected: &Rejected) -> bool {
-    object.deletion.is_none() && rejected.allows(object)
+impl Content {
+    fn add(&mut self, object: &ObjectView, rejected: &Rejected) {
+        let is_rejected = !rejected.allows(object);
+        self.remaining.add(object, is_rejected);
+        let deletes = match object.kind.resource {
+            resource if resource == Pod::INFO.resource => &mut self.pods,
+            resource if [Job::INFO.resource, CronJob::INFO.resource].contains(&resource) => &mut self.jobs,
+            _ => &mut self.others,
+        };
+        if object.deletion.is_none() && !is_rejected && deletes.len() < DELETES_MAX {
+            deletes.push(object.delete_with("Background"));
+        }
+    }
+}
+
+/// Deletes what is left in a namespace that ends; when nothing is, takes its finalizer off.
+fn empty(namespace: &Namespace, content: Content, now: DateTime<Utc>) -> Plan {
+    let Content { jobs, pods, mut others, remaining } = content;
+    // Pods keep their policies, Secrets and permissions during their grace period.
+    if remaining.has(Pod::INFO) {
+        others.clear();
+    }
+    // Jobs go before their Pods, or they would fail and alert.
+    let writes: Vec<Write> = jobs.into_iter().chain(pods).chain(others).take(DELETES_MAX).collect();
+    if !writes.is_empty() {
+        return Plan {
+            writes,
+            requeue_after: Some(std::time::Duration::ZERO),
+            ..Plan::nothing("deleting its contents")
+        };
+    }
+    let mut updated = namespace.clone();
+    let finalizers = &mut updated.spec.get_or_insert_default().finalizers;
+    if remaining.is_empty() && finalizers.iter().any(|finalizer| finalizer == CONTENT) {
+        finalizers.retain(|finalizer| finalizer != CONTENT);
+        return Plan { writes: vec![Write::update(updated)], ..Plan::nothing("it is empty") };
+    }
+    remaining.report(&mut updated.status.get_or_insert_default().conditions, now);
+    let writes = if updated.status == namespace.status { Vec::new() } else { vec![Write::update_status(updated)] };
+    Plan { writes, deferrable: true, ..Plan::nothing("waiting for its remaining objects to be deleted") }
 }
 
 #[cfg(test)]
@@ -160,14 +187,32 @@ mod tests {
         assert!(furnish("n", Has { service_account: true, root_ca: true }, "PEM").writes.is_empty());
     }
 
+    fn plan(objects: &[ObjectView], rejected: &Rejected) -> Plan {
+        let (mut namespace, mut content) = (Namespace::default(), Content::default());
+        namespace.prepare_create();
+        for object in objects {
+            content.add(object, rejected);
+        }
+        empty(&namespace, content, DateTime::default())
+    }
+
     #[test]
     fn a_namespace_ends_when_nothing_is_left() {
-        let namespace = Namespace::default();
         let content: Vec<ObjectView> = (0..100).map(|index| object(&index.to_string(), index == 0)).collect();
-        let first = empty(&namespace, &content, &Rejected::default());
+        let first = plan(&content, &Rejected::default());
         assert_eq!((first.writes.len(), first.requeue_after), (80, Some(std::time::Duration::ZERO)));
-        assert!(empty(&namespace, &[object("going", true)], &Rejected::default()).writes.is_empty());
-        assert_eq!(kinds(&empty(&namespace, &[], &Rejected::default())), ["Namespace"]);
+        assert!(plan(&[object("going", true)], &Rejected::default()).why.starts_with("waiting"));
+        let last = plan(&[], &Rejected::default());
+        assert_eq!((kinds(&last), last.why.as_str()), (vec!["Namespace"], "it is empty"));
+    }
+
+    #[test]
+    fn jobs_go_before_pods_and_other_objects_outlast_both() {
+        let of = |kind, deleting| ObjectView { kind, ..object("a", deleting) };
+        let next = |objects: &[ObjectView]| kinds(&plan(objects, &Rejected::default()));
+        assert_eq!(next(&[object("a", false), of(Pod::INFO, false), of(Job::INFO, false)]), ["Job", "Pod"]);
+        assert_eq!(next(&[object("a", false), of(Pod::INFO, true)]), ["Namespace"]);
+        assert_eq!(next(&[object("a", false), of(Job::INFO, true)]), ["ConfigMap"]);
     }
 
     #[test]
@@ -175,7 +220,7 @@ mod tests {
         let content: Vec<ObjectView> = (0..100).map(|index| object(&index.to_string(), false)).collect();
         let target = |object: &ObjectView| crate::runtime::rejected::Target::object(object.kind, "n", &object.name);
         let rejected: Rejected = content[..90].iter().map(target).collect();
-        assert_eq!(empty(&Namespace::default(), &content, &rejected).writes.len(), 10);
-        assert!(empty(&Namespace::default(), &content[..90], &rejected).writes.is_empty());
+        assert_eq!(plan(&content, &rejected).writes.len(), 10);
+        assert!(plan(&content[..90], &rejected).why.starts_with("waiting"));
     }
 }

@@ -49,9 +49,15 @@ fn a_terminating_namespace_keeps_its_policies_until_its_pods_are_gone() {
     let wait_until_gone = |kind: &str| {
         client.wait_for_all(kind, "", seconds(60), |left| left.first().map_or(Ok(()), |one| Err(one.to_string())));
     };
-    wait_until_gone("configmaps");
+    let namespace =
+        client.wait_for_condition("namespace", &client.namespace, "NamespaceFinalizersRemaining", seconds(60));
+    for expected in ["NamespaceDeletionContentFailure", "pods. has 1 resource", "example.com/hold in 1 resource"] {
+        assert!(namespace["status"].to_string().contains(expected), "{namespace}");
+    }
+    assert!(client.find("configmap", "other").is_some());
     assert_eq!(client.list("networkpolicies", "").len(), 1);
     client.kubectl(&["delete", "pod", "held", "--force", "--wait=false"]).ok();
     client.patch("pod", "held", &json!({"metadata": {"finalizers": null}}));
     wait_until_gone("networkpolicies");
+    client.wait_until_gone("namespace", &client.namespace, seconds(60));
 }
