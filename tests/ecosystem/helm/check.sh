@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The life of a release that has a Role: install, upgrade, a failing hook, rollback, test and uninstall.
+# The life of a release that has a Role and a claim: install, upgrade, a failing hook, rollback, test and uninstall.
 set -euxo pipefail
 export HELM_NAMESPACE=$NAMESPACE
 k() { kubectl --namespace "$NAMESPACE" "$@"; }
@@ -8,7 +8,7 @@ greeting() { k get configmap report -o 'jsonpath={.data.greeting}'; }
 helm install report "$SOURCE/chart" --wait --wait-for-jobs
 [ "$(k logs job/report-hello)" = hello ]
 helm upgrade report "$SOURCE/chart" --wait --wait-for-jobs --set greeting=ahoy
-[ "$(k logs job/report-ahoy)" = ahoy ]
+[ "$(k logs job/report-ahoy)" = "hello ahoy" ]
 
 if helm upgrade report "$SOURCE/chart" --set-string greeting=ahoy,migration=false 2>error; then exit 1; fi
 grep 'pre-upgrade hooks failed' error
@@ -23,7 +23,7 @@ helm rollback report 1 --wait --wait-for-jobs
 helm test report --logs >tested
 grep 'tested hello' tested
 helm uninstall report --wait
-left=$(k get jobs,configmaps,serviceaccounts,secrets,roles,rolebindings -o name)
+left=$(k get jobs,pvc,configmaps,serviceaccounts,secrets,roles,rolebindings -o name)
 [[ $left != *report* ]]
 
 helm create web

@@ -10,6 +10,14 @@ metadata:
 data:
   greeting: {{ .Values.greeting | quote }}
 ---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: report
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: {requests: {storage: 1Mi}}
+---
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -19,8 +27,13 @@ spec:
     spec:
       restartPolicy: Never
       serviceAccountName: report
+      volumes: [{name: data, persistentVolumeClaim: {claimName: report}}]
       containers:
-        - {name: main, image: host, command: [printenv, greeting], envFrom: [{configMapRef: {name: report}}]}
+        - name: main
+          image: host
+          command: [sh, -c, 'printenv greeting >>/srv/all; xargs </srv/all']
+          envFrom: [{configMapRef: {name: report}}]
+          volumeMounts: [{name: data, mountPath: /srv}]
 ---
 apiVersion: batch/v1
 kind: Job
