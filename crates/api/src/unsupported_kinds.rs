@@ -1,5 +1,5 @@
-//! The kinds for long-running services. Tools expect to find them, so they are in discovery and list as empty. No object of them
-//! can be created.
+//! The built-in kinds of Kubernetes that Raftsman lacks. Tools expect to find them, so they are in discovery and list as empty. No
+//! object of them can be created.
 
 use crate::columns::{AGE, Column, NAME, column, wide};
 use crate::kind::KindInfo;
@@ -16,6 +16,33 @@ impl UnsupportedKind {
     pub fn explanation(&self) -> String {
         format!("kind \"{}\" is not served, because Raftsman runs batch work only; {}", self.info.kind, self.advice)
     }
+
+    const fn namespaced(mut self) -> Self {
+        self.info.namespaced = true;
+        self
+    }
+
+    const fn short_names(mut self, names: &'static [&'static str]) -> Self {
+        self.info.short_names = names;
+        self
+    }
+
+    const fn fields(mut self, fields: &'static [&'static str]) -> Self {
+        self.info.fields = fields;
+        self
+    }
+}
+
+/// An API group whose missing kinds share their advice.
+struct Group(&'static str, &'static str);
+
+impl Group {
+    /// A cluster-scoped kind of version `v1`.
+    const fn kind(&self, kind: &'static str, resource: &'static str) -> UnsupportedKind {
+        let info =
+            KindInfo { group: self.0, kind, resource, namespaced: false, columns: &[NAME, AGE], ..KindInfo::CORE };
+        UnsupportedKind { info, advice: self.1 }
+    }
 }
 
 /// The kind that a URL names.
@@ -29,8 +56,28 @@ pub fn of_manifest(api_version: &str, kind: &str) -> Option<&'static Unsupported
     ALL.iter().find(|known| known.info.kind == kind && (known.info.group == group || group == "extensions"))
 }
 
-const RUN_ELSEWHERE: &str = "use a Job or CronJob for work that ends. Run a server outside the cluster, and point its \
-    Service name at it with `kubectl create service externalname NAME --external-name HOST`";
+const RUN_AS_JOB: &str = "run a database or another server as a Job with `restartPolicy: Always`, a claim and a Service \
+    (docs/guides/database.md), or outside the cluster, named with `kubectl create service externalname NAME --external-name HOST`";
+const FORWARD_PORT: &str =
+    "remove it from the manifest, and reach a Pod from outside with `kubectl port-forward` or a hostPort";
+const NO_OPERATORS: &str = "operators cannot be installed, so create Jobs directly. `spec.dependsOn` builds workflows, and \
+    Kueue's kinds are built in. With Helm, use `--skip-crds`";
+
+const ADMISSION: Group = Group(
+    "admissionregistration.k8s.io",
+    "remove it from the manifest, and restrict Pods with Pod Security labels, LimitRanges and ResourceQuotas",
+);
+const ADDRESSES: Group = Group("networking.k8s.io", "the servers' `--service-cidr` sets the range of cluster IPs");
+const DEVICES: Group =
+    Group("resource.k8s.io", "request devices in a container's `resources.limits`, such as `nvidia.com/gpu: 1`");
+const FLOW_CONTROL: Group = Group(
+    "flowcontrol.apiserver.k8s.io",
+    "remove it from the manifest. API servers share their capacity between users by themselves",
+);
+const CSI: Group = Group(
+    "storage.k8s.io",
+    "CSI drivers cannot be installed. Use an `nfs` volume, or a StorageClass of `raftsman.io/local` or `raftsman.io/shared`",
+);
 
 const CONTAINERS: Column = wide("Containers", "Names of the containers.");
 const IMAGES: Column = wide("Images", "Images of the containers.");
@@ -48,8 +95,28 @@ const REPLICAS: KindInfo = KindInfo {
     columns: &[NAME, DESIRED, CURRENT, READY, AGE, CONTAINERS, IMAGES, SELECTOR],
     ..WORKLOAD
 };
+const AUTOSCALER: UnsupportedKind = UnsupportedKind {
+    info: KindInfo {
+        group: "autoscaling",
+        version: "v2",
+        kind: "HorizontalPodAutoscaler",
+        resource: "horizontalpodautoscalers",
+        short_names: &["hpa"],
+        columns: &[
+            NAME,
+            column("Reference", "string", "The object that is scaled."),
+            column("Targets", "string", "Current and target values of the metrics."),
+            column("MinPods", "string", "Lowest number of Pods."),
+            column("MaxPods", "integer", "Highest number of Pods."),
+            column("Replicas", "integer", "Current number of Pods."),
+            AGE,
+        ],
+        ..WORKLOAD
+    },
+    advice: "remove it from the manifest, and set a Job's `parallelism` to choose its number of Pods",
+};
 
-/// All of them are namespaced.
+/// With the served kinds, these are all that Kubernetes 1.36 serves by default. A group's first version is the preferred one.
 pub static ALL: &[UnsupportedKind] = &[
     UnsupportedKind {
         info: KindInfo {
@@ -59,7 +126,7 @@ pub static ALL: &[UnsupportedKind] = &[
             short_names: &["rc"],
             ..REPLICAS
         },
-        advice: RUN_ELSEWHERE,
+        advice: RUN_AS_JOB,
     },
     UnsupportedKind {
         info: KindInfo {
@@ -106,11 +173,11 @@ pub static ALL: &[UnsupportedKind] = &[
             columns: &[NAME, READY_OF_DESIRED, UP_TO_DATE, AVAILABLE, AGE, CONTAINERS, IMAGES, SELECTOR],
             ..WORKLOAD
         },
-        advice: RUN_ELSEWHERE,
+        advice: RUN_AS_JOB,
     },
     UnsupportedKind {
         info: KindInfo { kind: "ReplicaSet", resource: "replicasets", short_names: &["rs"], ..REPLICAS },
-        advice: RUN_ELSEWHERE,
+        advice: RUN_AS_JOB,
     },
     UnsupportedKind {
         info: KindInfo {
@@ -120,29 +187,11 @@ pub static ALL: &[UnsupportedKind] = &[
             columns: &[NAME, READY_OF_DESIRED, AGE, CONTAINERS, IMAGES],
             ..WORKLOAD
         },
-        advice: "use an Indexed Job for numbered Pods with stable names. Run a database outside the cluster, and point its \
-            Service name at it with `kubectl create service externalname NAME --external-name HOST`",
+        advice: "use an Indexed Job for numbered Pods with stable names. Run a database as a Job with \
+            `restartPolicy: Always`, a claim and a Service (docs/guides/database.md)",
     },
-    UnsupportedKind {
-        info: KindInfo {
-            group: "autoscaling",
-            version: "v2",
-            kind: "HorizontalPodAutoscaler",
-            resource: "horizontalpodautoscalers",
-            short_names: &["hpa"],
-            columns: &[
-                NAME,
-                column("Reference", "string", "The object that is scaled."),
-                column("Targets", "string", "Current and target values of the metrics."),
-                column("MinPods", "string", "Lowest number of Pods."),
-                column("MaxPods", "integer", "Highest number of Pods."),
-                column("Replicas", "integer", "Current number of Pods."),
-                AGE,
-            ],
-            ..WORKLOAD
-        },
-        advice: "remove it from the manifest, and set a Job's `parallelism` to choose its number of Pods",
-    },
+    AUTOSCALER,
+    UnsupportedKind { info: KindInfo { version: "v1", ..AUTOSCALER.info }, ..AUTOSCALER },
     UnsupportedKind {
         info: KindInfo {
             group: "networking.k8s.io",
@@ -159,7 +208,7 @@ pub static ALL: &[UnsupportedKind] = &[
             ],
             ..KindInfo::CORE
         },
-        advice: "remove it from the manifest, and reach a Pod from outside with `kubectl port-forward` or a hostPort",
+        advice: FORWARD_PORT,
     },
     UnsupportedKind {
         info: KindInfo {
@@ -178,6 +227,40 @@ pub static ALL: &[UnsupportedKind] = &[
         },
         advice: "remove it from the manifest. To let Pods finish before maintenance, cordon their node instead of draining it",
     },
+    Group("", "run `raftsman status` for the health of the control plane")
+        .kind("ComponentStatus", "componentstatuses")
+        .short_names(&["cs"]),
+    Group("apiextensions.k8s.io", NO_OPERATORS)
+        .kind("CustomResourceDefinition", "customresourcedefinitions")
+        .short_names(&["crd", "crds"]),
+    Group("apiregistration.k8s.io", "remove it from the manifest. The metrics API is built in")
+        .kind("APIService", "apiservices"),
+    Group("certificates.k8s.io", "give access with `raftsman user add` or `kubectl create token`")
+        .kind("CertificateSigningRequest", "certificatesigningrequests")
+        .short_names(&["csr"])
+        .fields(&["spec.signerName"]),
+    Group("networking.k8s.io", FORWARD_PORT).kind("IngressClass", "ingressclasses"),
+    Group("node.k8s.io", "remove it from the manifest. All Pods use the built-in runtime, also for GPUs")
+        .kind("RuntimeClass", "runtimeclasses"),
+    ADDRESSES.kind("IPAddress", "ipaddresses").short_names(&["ip"]),
+    ADDRESSES.kind("ServiceCIDR", "servicecidrs"),
+    ADMISSION.kind("MutatingAdmissionPolicy", "mutatingadmissionpolicies"),
+    ADMISSION.kind("MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings"),
+    ADMISSION.kind("MutatingWebhookConfiguration", "mutatingwebhookconfigurations"),
+    ADMISSION.kind("ValidatingAdmissionPolicy", "validatingadmissionpolicies"),
+    ADMISSION.kind("ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings"),
+    ADMISSION.kind("ValidatingWebhookConfiguration", "validatingwebhookconfigurations"),
+    CSI.kind("CSIDriver", "csidrivers"),
+    CSI.kind("CSINode", "csinodes"),
+    CSI.kind("CSIStorageCapacity", "csistoragecapacities").namespaced(),
+    CSI.kind("VolumeAttachment", "volumeattachments"),
+    CSI.kind("VolumeAttributesClass", "volumeattributesclasses").short_names(&["vac"]),
+    DEVICES.kind("DeviceClass", "deviceclasses"),
+    DEVICES.kind("ResourceClaim", "resourceclaims").namespaced(),
+    DEVICES.kind("ResourceClaimTemplate", "resourceclaimtemplates").namespaced(),
+    DEVICES.kind("ResourceSlice", "resourceslices").fields(&["spec.nodeName", "spec.driver"]),
+    FLOW_CONTROL.kind("FlowSchema", "flowschemas"),
+    FLOW_CONTROL.kind("PriorityLevelConfiguration", "prioritylevelconfigurations"),
 ];
 
 #[cfg(test)]

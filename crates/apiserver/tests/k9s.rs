@@ -38,7 +38,7 @@ async fn k9s_gets_what_it_asks_for() {
     // It has no custom resources to show, and goes on without.
     let asked = "limit=500&resourceVersion=0";
     let custom = get(server, &format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions?{asked}")).await;
-    assert_eq!(custom.code, 404);
+    assert_eq!(custom.json()["items"], json!([]));
 
     let views = [
         ("", "v1", "namespaces"),

@@ -1,4 +1,4 @@
-//! Deployments and the other long-running kinds, in the forms that informers, k9s and typed clients request.
+//! Deployments and the other kinds that list as empty, in the forms that informers, k9s and typed clients request.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,9 @@ async fn every_form_of_a_list_is_empty_and_writes_are_rejected() {
         let entry = discovery["resources"].as_array().unwrap().iter().find(|entry| entry["kind"] == info.kind);
         assert_eq!(entry.expect(info.kind)["verbs"], json!(["get", "list", "watch"]));
 
-        let path = format!("{root}/namespaces/default/{}", info.resource);
+        let in_namespace = format!("{root}/namespaces/default/{}", info.resource);
+        assert_eq!(get(server, &in_namespace).await.code, if info.namespaced { 200 } else { 404 });
+        let path = if info.namespaced { in_namespace } else { format!("{root}/{}", info.resource) };
         let list = get(server, &format!("{root}/{}?limit=500&resourceVersion=0", info.resource)).await.json();
         assert_eq!((&list["kind"], &list["items"]), (&json!(format!("{}List", info.kind)), &json!([])));
         assert!(list["metadata"]["resourceVersion"].as_str().unwrap().parse::<i64>().unwrap() > 0);

@@ -102,6 +102,23 @@ fn creating_a_long_running_kind_explains_what_to_do() {
 }
 
 #[test]
+fn generic_clients_find_the_other_built_in_kinds() {
+    let client = Cluster::shared("built-in-kinds");
+    let kinds = "crd,csr,apiservices,runtimeclasses,csidrivers,horizontalpodautoscalers.v1.autoscaling";
+    assert_eq!(client.kubectl(&["get", kinds, "-o", "name"]).ok(), "");
+    assert!(client.kubectl(&["api-resources", "--api-group=autoscaling"]).ok().contains("autoscaling/v2"));
+    for (api_version, kind, advice) in [
+        ("apiextensions.k8s.io/v1", "CustomResourceDefinition", "create Jobs directly"),
+        ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "Pod Security"),
+        ("resource.k8s.io/v1", "ResourceClaimTemplate", "resources.limits"),
+        ("apps/v1", "Deployment", "docs/guides/database.md"),
+    ] {
+        let error = kubectl(&client, "apply", &object(api_version, kind, "one", json!({"spec": {}}))).fails(1);
+        assert!(error.contains(advice), "{error}");
+    }
+}
+
+#[test]
 fn missing_objects_are_reported_to_those_who_may_read_them() {
     let client = Cluster::shared("missing-objects");
     let namespace = &client.namespace;

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use tests::cluster::{Cluster, EVICTION_HARD, IMAGE_ROOT};
 use tests::peers::peer;
-use tests::process::{Ran, binary};
+use tests::process::{Ran, binary, top};
 use tests::turn::{self, LIGHT};
 
 use super::assert_none;
@@ -22,6 +22,8 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
 "#;
 const TIMEOUT_SECONDS: &str = "400";
 const ANY_PORT: &str = "127.0.0.1:0";
+/// This page listens on a fixed port, so it runs in a network namespace, where it starts its cluster as the quickstart does.
+const ISOLATED: &str = "docs/guides/database.md";
 
 /// Returns the page's problems. `listen_api` is for a cluster that the page starts.
 fn run(page: &Page, listen_api: &str) -> Vec<String> {
@@ -34,12 +36,16 @@ fn run(page: &Page, listen_api: &str) -> Vec<String> {
     let home = directory.path();
     let output = |block: &Block| home.join(format!("{}.out", block.line));
     let redirected = scripts.iter().map(|block| format!("exec >'{}' 2>&1\n{}", output(block).display(), block.text));
-    fs::write(home.join("page.sh"), format!("{PRELUDE}{}", redirected.collect::<String>())).unwrap();
+    let is_isolated = page.path == ISOLATED;
+    let quickstart = Page::read("docs/quickstart.md").blocks.into_iter();
+    let start = quickstart.filter(|block| is_isolated && block.section == "start-a-cluster" && block.language == "sh");
+    let script: String = start.map(|block| block.text).chain(redirected).collect();
+    fs::write(home.join("page.sh"), format!("{PRELUDE}{script}")).unwrap();
 
-    let mut command = shell(home, listen_api);
+    let mut command = shell(home, listen_api, is_isolated);
     let starts_cluster =
         scripts.iter().flat_map(|block| block.text.lines()).any(|line| line.starts_with("raftsman dev"));
-    let cluster = (!starts_cluster).then(|| Cluster::start(&[]));
+    let cluster = (!starts_cluster && !is_isolated).then(|| Cluster::start(&[]));
     if let Some(cluster) = &cluster {
         fs::create_dir_all(home.join(".local/state")).unwrap();
         std::os::unix::fs::symlink(cluster.data(), home.join(".local/state/raftsman")).unwrap();
@@ -73,13 +79,14 @@ fn check(page: &Page, block: &Block, scripts: &[&Block], printed: impl Fn(&Block
 }
 
 /// Inherits only `PATH`, so that no example can reach the developer's own cluster.
-fn shell(home: &Path, listen_api: &str) -> Command {
+fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
     let tools = [binary("raftsman"), peer("kubectl"), peer("grpcurl")].map(|tool| tool.parent().unwrap().to_owned());
     let inherited = std::env::var_os("PATH").unwrap();
     let path = std::env::join_paths(tools.into_iter().chain(std::env::split_paths(&inherited))).unwrap();
     fs::create_dir(home.join("work")).unwrap();
     let mut command = Command::new("timeout");
-    command.args(["--kill-after=10", TIMEOUT_SECONDS, "bash", "-euo", "pipefail", "../page.sh"]);
+    command.args(["--kill-after=10", TIMEOUT_SECONDS]).args(is_isolated.then(|| top().join("scripts/netns.sh")));
+    command.args(["bash", "-euo", "pipefail", "../page.sh"]);
     command.current_dir(home.join("work")).env_clear().env("PATH", path).env("HOME", home).env("TZ", "UTC");
     command.envs([(IMAGE_ROOT, "*=/"), EVICTION_HARD]);
     command.envs([("RAFTSMAN_LISTEN_API", listen_api), ("RAFTSMAN_LISTEN_CLIENT", ANY_PORT)]);

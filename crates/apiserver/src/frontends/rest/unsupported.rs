@@ -20,11 +20,13 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
 pub async fn serve(call: Call, kind: &'static UnsupportedKind, path: &ResourcePath) -> Result<Response, StatusError> {
     let info = &kind.info;
+    let is_in_scope = info.namespaced != path.namespace.is_empty();
+    let is_across_namespaces = path.namespace.is_empty() && path.name.is_empty();
     let error = match call.verb {
-        _ if path.namespace.is_empty() && !path.name.is_empty() => status::no_such_resource(),
+        _ if !is_in_scope && !is_across_namespaces => status::no_such_resource(),
         "list" => return list(&call, info).await,
         "watch" => return watch(call, info).await,
-        "deletecollection" if !path.namespace.is_empty() => {
+        "deletecollection" if is_in_scope => {
             let response = list(&call, info).await;
             body::discard(call.body).await;
             return response;
