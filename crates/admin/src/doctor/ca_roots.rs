@@ -54,6 +54,7 @@ mod tests {
                 pulls_images,
                 has_registry_ca,
                 pod_network: None,
+                resolv_conf: Default::default(),
             };
             judge(&node, &Facts { roots, overrides: overrides.to_vec() })
         };

@@ -246,6 +246,7 @@ mod tests {
             pulls_images: true,
             has_registry_ca: false,
             pod_network: None,
+            resolv_conf: Default::default(),
         };
         let needs = Needs { store_quota: None, node: Some(node), ..store() };
         let judged = |free, inodes| judge_space(&needs, volume(free * GIB, 100 * GIB, inodes, 1000));

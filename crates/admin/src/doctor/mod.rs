@@ -131,8 +131,9 @@ fn examine(targets: &[Target], is_root: bool, runtime: RuntimeBinary) -> Vec<Che
         if let Some((node, runtime)) = needs.node.as_ref().zip(runtime.as_ref()) {
             checks.push(runtime.try_overlay(node, place.ok()).judge(&needs.data_dir));
         }
-        if let Some(network) = needs.node.as_ref().and_then(|node| node.pod_network) {
-            checks.push(pod_network::judge(pod_network::gather(&needs.data_dir, &network), network.pod_network));
+        if let Some(NodeNeeds { pod_network: Some(network), resolv_conf, .. }) = &needs.node {
+            let found = pod_network::gather(&needs.data_dir, network, resolv_conf);
+            checks.extend(pod_network::judge(found, network.pod_network));
         }
     }
     checks.extend(ports::judge(&ports::gather(targets)));

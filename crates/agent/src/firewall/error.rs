@@ -15,6 +15,10 @@ pub enum Error {
     Load(String),
     #[error("cannot remove the nftables table: {0}")]
     Remove(String),
+    #[error("cannot set {assignment}: {cause}; set it on the host, or for a container with --sysctl")]
+    Sysctl { assignment: String, cause: String },
+    #[error("cannot list the host's links: {0}")]
+    Links(String),
     #[error("waiting for the API server to send the Services and NetworkPolicies that apply to this Pod")]
     ViewBehind,
     #[error("the API server does not support the Pod network; upgrade it, or start the agent with --pod-network=false")]

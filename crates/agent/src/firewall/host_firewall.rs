@@ -11,26 +11,49 @@ use api::cluster_dns::{API_PROXY_PORT, DNS_PORT};
 use api::network::{POD_LINK_PREFIX, Settings, VXLAN_DEVICE};
 
 use super::kernel::{self, Chain, FAMILY_INET, FAMILY_IPV4, HOOK_FORWARD, HOOK_INPUT};
+use super::listing::Listing;
 use super::ruleset::is_identifier;
 
 /// The end of each of our iptables rules.
 const ACCEPT: &str = "-m comment --comment raftsman -j ACCEPT";
 
-/// Adds the iptables rules that are missing. Returns what the administrator has to do.
-pub(super) fn reconcile(settings: &Settings, has_other_nodes: bool) -> BTreeSet<String> {
+/// The state of the host's other firewalls.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// What the administrator has to do.
+    pub warnings: BTreeSet<String>,
+    /// Our iptables rules that are in place, each with its chain.
+    pub present: BTreeSet<(&'static str, String)>,
+    /// Those that were missing and can be appended.
+    pub missing: BTreeSet<(&'static str, String)>,
+}
+
+/// Changes nothing.
+pub(super) fn inspect(settings: &Settings, has_other_nodes: bool) -> Findings {
     let chains = kernel::chains().unwrap_or_default();
-    let mut warnings = BTreeSet::new();
-    if uses_iptables(&chains) {
-        let listing = output("iptables", "-w 5 -S").unwrap_or_default();
-        warnings.extend(reconcile_iptables(&listing, settings, has_other_nodes));
-    }
-    let blocking = chains.iter().filter(|chain| {
+    let iptables = uses_iptables(&chains).then(|| output("iptables", "-w 5 -S")).flatten();
+    // iptables does not list a table that has its names but rules that only `nft` can express.
+    let iptables = iptables.filter(|listing| listing.contains("-P INPUT"));
+    let mut findings = inspect_iptables(iptables.as_deref().unwrap_or_default(), settings, has_other_nodes);
+    let others = chains.iter().filter(|chain| {
         let filters =
             matches!(chain.family, FAMILY_INET | FAMILY_IPV4) && matches!(chain.hook, Some(HOOK_INPUT | HOOK_FORWARD));
-        filters && (chain.drops || chain.table == "firewalld") && !is_iptables(chain) && !chain.is_ours()
+        filters && !chain.is_ours() && (iptables.is_none() || !is_iptables(chain))
     });
-    warnings.extend(blocking.filter_map(|chain| advise(chain, settings)));
-    warnings
+    findings.warnings.extend(others.filter_map(|chain| advise(chain, settings)));
+    findings
+}
+
+/// Appends the iptables rules that are missing, which are then both `missing` and `present`.
+pub(super) fn reconcile(settings: &Settings, has_other_nodes: bool) -> Findings {
+    let mut findings = inspect(settings, has_other_nodes);
+    findings.missing.retain(|(chain, rule)| {
+        let is_added = run_iptables("-A", chain, rule);
+        findings.warnings.extend((!is_added).then(|| advise_iptables(chain, settings)));
+        is_added
+    });
+    findings.present.extend(findings.missing.iter().cloned());
+    findings
 }
 
 /// Deletes the iptables rules that [`reconcile`] added.
@@ -69,48 +92,71 @@ fn rules(chain: &str, settings: &Settings) -> Vec<String> {
     [("udp", DNS_PORT), ("tcp", DNS_PORT), ("tcp", API_PROXY_PORT)].map(port).into()
 }
 
-fn reconcile_iptables(listing: &str, settings: &Settings, has_other_nodes: bool) -> Vec<String> {
-    let mut warnings = Vec::new();
+fn run_iptables(verb: &str, chain: &str, rule: &str) -> bool {
+    output("iptables", &format!("-w 5 {verb} {chain} {rule} {ACCEPT}")).is_some()
+}
+
+fn advise_iptables(chain: &str, settings: &Settings) -> String {
+    let commands: Vec<String> =
+        rules(chain, settings).iter().map(|rule| format!("iptables -I {chain} {rule} {ACCEPT}")).collect();
+    format!("the iptables chain {chain} drops Pod traffic; run `{}`", commands.join("; "))
+}
+
+fn mentions_pods(text: &str, settings: &Settings) -> bool {
+    text.contains(POD_LINK_PREFIX) || text.contains(&settings.pod_cidr.to_string())
+}
+
+fn inspect_iptables(listing: &str, settings: &Settings, has_other_nodes: bool) -> Findings {
+    let (mut findings, chains) = (Findings::default(), Listing::of_iptables(listing));
     for chain in ["FORWARD", "INPUT"] {
-        let has_line = |start: &str| listing.lines().any(|line| line.starts_with(start));
-        let ends_early = has_line(&format!("-A {chain} -j DROP")) || has_line(&format!("-A {chain} -j REJECT"));
-        if !ends_early && !has_line(&format!("-P {chain} DROP")) {
-            continue;
-        }
-        let run =
-            |verb: &str, rule: &str| output("iptables", &format!("-w 5 {verb} {chain} {rule} {ACCEPT}")).is_some();
-        let mut missing = rules(chain, settings);
-        // A rule after an unconditional DROP or REJECT has no effect, and one before it would overrule the administrator.
-        missing.retain(|rule| !run("-C", rule) && (ends_early || !run("-A", rule)));
-        if !missing.is_empty() {
-            let commands: Vec<String> =
-                missing.iter().map(|rule| format!("iptables -I {chain} {rule} {ACCEPT}")).collect();
-            warnings.push(format!("the iptables chain {chain} drops Pod traffic; run `{}`", commands.join("; ")));
+        let traversal = chains.traverse(chain);
+        match traversal.drops {
+            Some(true) if mentions_pods(&traversal.rules.join("\n"), settings) => {}
+            // A rule after an unconditional DROP or REJECT has no effect, and one before it would overrule the administrator.
+            Some(true) => {
+                findings.warnings.insert(advise_iptables(chain, settings));
+            }
+            None if listing.contains(&format!("-P {chain} DROP")) => {
+                for rule in rules(chain, settings) {
+                    let set =
+                        if run_iptables("-C", chain, &rule) { &mut findings.present } else { &mut findings.missing };
+                    set.insert((chain, rule));
+                }
+            }
+            _ => continue,
         }
         let port = settings.vxlan_port;
         let mentions_port = || listing.split([' ', ',', '\n']).any(|word| word == port.to_string());
         if chain == "INPUT" && has_other_nodes && !mentions_port() {
-            warnings.push(format!(
+            findings.warnings.insert(format!(
                 "the iptables chain INPUT may drop Pod traffic from other nodes; run `ufw allow {port}/udp`, or without ufw \
                  `iptables -I INPUT -p udp --dport {port} -j ACCEPT`"
             ));
         }
     }
-    warnings
+    findings
 }
 
-/// `None` if the chain's table already mentions the Pod network.
+/// `None` if the chain lets unknown traffic pass, or already has rules for the Pod network.
 fn advise(chain: &Chain, settings: &Settings) -> Option<String> {
     let (Chain { table, name, .. }, Settings { pod_cidr, vxlan_port, .. }) = (chain, settings);
     let family = if chain.family == FAMILY_INET { "inet" } else { "ip" };
     if !is_identifier(table) {
         return None;
     }
-    let listing = output("nft", &format!("list table {family} {table}"))?;
-    if listing.contains(POD_LINK_PREFIX) || listing.contains(&pod_cidr.to_string()) {
+    // Without the elements of sets, of which a blocklist has very many.
+    let terse = output("nft", &format!("--stateless --terse list table {family} {table}"))?;
+    let traversal = Listing::of_nft(&terse).traverse(name);
+    let (rules, is_firewalld) = (traversal.rules.join("\n"), table == "firewalld");
+    if !(is_firewalld || traversal.drops.unwrap_or(chain.drops)) || mentions_pods(&rules, settings) {
         return None;
     }
-    if table == "firewalld" {
+    if (is_firewalld || rules.contains('@'))
+        && mentions_pods(&output("nft", &format!("list table {family} {table}"))?, settings)
+    {
+        return None;
+    }
+    if is_firewalld {
         return Some(format!(
             "firewalld drops Pod traffic; run `firewall-cmd --permanent --zone=trusted --add-source={pod_cidr}; \
              firewall-cmd --permanent --add-port={vxlan_port}/udp; firewall-cmd --reload`"
@@ -123,7 +169,7 @@ fn advise(chain: &Chain, settings: &Settings) -> Option<String> {
     };
     Some(format!(
         "the nftables chain {family} {table} {name} drops Pod traffic; add the rules `ip saddr {pod_cidr} accept` and \
-         `{other} accept` to it"
+         `{other} accept` at its start"
     ))
 }
 

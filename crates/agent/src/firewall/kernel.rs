@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 
+use netlink_sys::Socket;
+use netlink_sys::protocols::NETLINK_NETFILTER;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
 
 use super::ruleset::{Installed, TABLE, is_identifier};
@@ -10,6 +12,7 @@ use super::ruleset::{Installed, TABLE, is_identifier};
 // From linux/netfilter/nf_tables.h and linux/netlink.h.
 const SUBSYSTEM: u16 = 10 << 8;
 const GET_CHAIN: u16 = 4;
+const GET_RULE: u16 = 7;
 const GET_SET: u16 = 10;
 const GET_GENERATION: u16 = 16;
 const GENERATION_ID: u16 = 1;
@@ -24,6 +27,7 @@ const DONE: u16 = 3;
 const REQUEST: u16 = 0x1;
 const DUMP: u16 = 0x300;
 const DUMP_INTERRUPTED: u16 = 0x10;
+const NOTIFICATIONS: u32 = 7;
 const HEADER: usize = 16;
 
 pub(super) const FAMILY_INET: u8 = 1;
@@ -83,6 +87,47 @@ pub(super) fn installed() -> Option<Installed> {
     }
     let installed = Installed { sets, chains };
     installed.sets.iter().chain(&installed.chains).all(|name| is_identifier(name)).then_some(installed)
+}
+
+/// Whether our table is gone or has no rules.
+pub(super) fn is_flushed() -> bool {
+    request(GET_RULE, DUMP, FAMILY_INET).is_ok_and(|rules| !rules.iter().any(|rule| is_of_our_table(rule)))
+}
+
+/// Receives the kernel's notifications of changes to any table, as `nft monitor` does.
+pub(super) struct Monitor(Socket);
+
+impl Monitor {
+    pub fn open() -> io::Result<Monitor> {
+        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        socket.bind_auto()?;
+        // After an overflow, the earlier notifications are still of use.
+        socket.set_no_enobufs(true)?;
+        socket.set_non_blocking(true)?;
+        socket.add_membership(NOTIFICATIONS)?;
+        Ok(Monitor(socket))
+    }
+
+    /// Whether our table has changed since [`Monitor::open`].
+    pub fn saw_our_table(self) -> bool {
+        while let Ok((datagram, _)) = self.0.recv_from_full() {
+            let mut rest = &datagram[..];
+            while let Some(length) = rest.first_chunk().map(|bytes| u32::from_ne_bytes(*bytes) as usize)
+                && let Some(payload) = rest.get(HEADER..length)
+            {
+                if is_of_our_table(payload) {
+                    return true;
+                }
+                rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+            }
+        }
+        false
+    }
+}
+
+/// Tables, chains, rules, sets and elements all name their table in the same attribute.
+fn is_of_our_table(payload: &[u8]) -> bool {
+    matches!(payload, [FAMILY_INET, _, _, _, attributes @ ..] if text(attributes, TABLE_NAME).as_deref() == Some(TABLE))
 }
 
 /// Returns the payload of each reply: four bytes that begin with the family, and then the attributes.

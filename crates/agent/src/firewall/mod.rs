@@ -7,20 +7,23 @@
 //! ```
 //!
 //! The table names only those Pods that a policy or a Service refers to, or that have a hostPort, so most Pods start without
-//! running `nft`. Nothing is stored on disk. While the agent is down or has no view, the kernel keeps the last table.
+//! running `nft`. While the agent is down or has no view, the kernel keeps the last table.
 
 mod error;
 mod flows;
+mod forwarding;
 mod host_firewall;
 mod host_ports;
 mod inputs;
 mod kernel;
+mod listing;
 mod nft;
 mod policy;
 mod ruleset;
 mod services;
 mod state;
 mod sync;
+mod sysctls;
 mod table;
 
 use std::net::Ipv4Addr;
@@ -35,6 +38,7 @@ use tokio::time::timeout;
 pub use error::Error;
 pub use inputs::Settings;
 pub use state::Warn;
+pub use sysctls::StillForwarding;
 
 use crate::cluster_view::ClusterView;
 use inputs::LocalPod;
@@ -131,21 +135,41 @@ impl Firewall {
     }
 }
 
-/// Checks that this host has `nft` and nf_tables. Changes nothing.
+/// Checks that this host has `nft` and nf_tables, and can forward packets. Changes nothing.
 ///
 /// # Errors
 /// What is missing, and what to do.
 pub fn check() -> Result<(), String> {
-    nft::check().map_err(|error| error.to_string())
+    nft::check().and_then(|()| sysctls::check()).map_err(|error| error.to_string())
+}
+
+/// The warnings that an agent would give about the host's other firewalls. Changes nothing, and blocks.
+pub fn check_host(settings: &api::network::Settings) -> Vec<String> {
+    host_firewall::inspect(settings, false).warnings.into_iter().collect()
+}
+
+/// Like [`reset`] with the sysctls, for an agent that removes its own network.
+///
+/// # Errors
+/// As for [`reset`].
+pub fn remove_table() -> Result<(), Error> {
+    if let Some(reason @ StillForwarding::Bridge(_)) = reset(true)? {
+        tracing::warn!("{reason}");
+    }
+    Ok(())
 }
 
 /// Deletes the table and our iptables rules, if there are any. Blocks.
 ///
 /// # Errors
-/// If `nft` fails.
-pub fn remove_table() -> Result<(), Error> {
+/// If `nft` fails, or a sysctl cannot be written.
+pub fn reset(restore_sysctls: bool) -> Result<Option<StillForwarding>, Error> {
+    // First, because the table is what limits forwarding.
+    let record = sysctls::Record::load();
+    let forwarding = if restore_sysctls { record.restore()? } else { record.keep() };
     host_firewall::remove();
-    nft::remove()
+    nft::remove()?;
+    Ok(forwarding)
 }
 
 #[cfg(test)]

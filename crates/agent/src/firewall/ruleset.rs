@@ -6,7 +6,7 @@ use std::fmt::Display;
 /// The name of the table, which is in the family `inet`.
 pub(super) const TABLE: &str = "raftsman";
 
-/// Sets, maps and chains. Their text is made of addresses, numbers and our own names only, never of a user's strings.
+/// Sets, maps and chains. Their text is made of addresses, numbers, link names and our own names, never of a user's strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ruleset {
     /// Definitions by name.

@@ -1,6 +1,5 @@
 //! The task that keeps the kernel's table equal to the computed one.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,9 +11,11 @@ use super::error::Error;
 use super::flows::UdpTargets;
 use super::inputs::{LocalPods, Settings};
 use super::state::{Loaded, Outcome, State, Warn};
+use super::sysctls::Record;
 use super::table::{self, Table};
-use super::{host_firewall, kernel, nft};
+use super::{forwarding, host_firewall, kernel, nft};
 use crate::cluster_view::View;
+use crate::types::REPAIRED;
 
 /// How often we check whether another program has changed nftables.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,6 +24,14 @@ const COALESCE: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Changes to legacy iptables do not show in the generation.
 const HOST_FIREWALL_INTERVAL: Duration = Duration::from_secs(60);
+const CONNTRACK_INTERVAL: Duration = Duration::from_secs(10);
+
+const TABLE_RESTORED: &str = "restored the nftables table inet raftsman, which another program had flushed or changed; \
+    meanwhile NetworkPolicy was not enforced, and Services and outbound connections may have failed. If the host's firewall \
+    runs `flush ruleset`, make it flush only its own tables";
+const FORWARDING_UNKNOWN: &str = "an earlier release may have turned net.ipv4.ip_forward on, so this node still routes between \
+    its networks for other hosts; if it should not, reboot it or run `sysctl net.ipv4.ip_forward=0`, after which the agent \
+    turns forwarding on for Pods only";
 
 /// Never returns.
 pub(super) async fn run(state: &State, settings: Settings, warn: Warn) {
@@ -42,7 +51,15 @@ pub(super) async fn run(state: &State, settings: Settings, warn: Warn) {
         loaded: None,
         generation: None,
         cleaned: None,
+        record: Record::load(),
+        conntrack_checked: None,
+        monitor: None,
+        is_damaged: false,
     };
+    let chains = kernel::installed().unwrap_or_default().chains;
+    if syncer.record.baseline.is_none() && !chains.is_empty() && !chains.iter().any(|name| name == forwarding::CHAIN) {
+        warn("HostForwarding", FORWARDING_UNKNOWN);
+    }
     tokio::join!(syncer.run(), follow_host_firewall(state, &foreign_change, &warn));
 }
 
@@ -59,6 +76,12 @@ struct Syncer<'a> {
     generation: Option<u32>,
     /// The targets for which stale UDP flows were last deleted.
     cleaned: Option<UdpTargets>,
+    record: Record,
+    conntrack_checked: Option<Instant>,
+    /// Open between our own loads, so that it sees only the changes of other programs.
+    monitor: Option<kernel::Monitor>,
+    /// Another program has changed our table, and it has not been restored yet.
+    is_damaged: bool,
 }
 
 impl Syncer<'_> {
@@ -96,15 +119,11 @@ impl Syncer<'_> {
 
     /// Returns whether the table is up to date.
     async fn sync(&mut self, view: Arc<View>, pods: LocalPods, version: u64) -> bool {
-        let result = match self.compute(&view, pods, version).await {
-            Ok(table) => self.install(&table).await.map(|()| table),
-            Err(error) => Err(error),
-        };
+        let result = self.apply(&view, pods, version).await;
         let mut outcome = Outcome { version, ..Outcome::default() };
         match result {
             Ok(table) => {
                 self.delete_stale_flows(&view, &table.udp).await;
-                self.loaded = Some(table);
                 outcome.loaded = self.generation.map(|generation| Loaded { view, version, generation });
             }
             Err(error) => {
@@ -122,6 +141,32 @@ impl Syncer<'_> {
         is_done
     }
 
+    /// Loads the table, and then sets the sysctls.
+    async fn apply(&mut self, view: &Arc<View>, pods: LocalPods, version: u64) -> Result<Arc<Table>, Error> {
+        if self.record.capture_baseline()? {
+            self.computed = None;
+        }
+        let table = self.compute(view, pods, version).await?;
+        self.install(&table).await?;
+        self.loaded = Some(table.clone());
+        let mut changed = Vec::from_iter(self.record.enable_forwarding()?);
+        if self.conntrack_checked.is_none_or(|at| at.elapsed() >= CONNTRACK_INTERVAL) {
+            self.conntrack_checked = Some(Instant::now());
+            changed.extend(self.record.raise_conntrack());
+        }
+        let changed = changed.join(", ");
+        match (changed.is_empty(), self.record.is_active) {
+            (true, _) => {}
+            (false, false) => tracing::info!("set {changed}"),
+            (false, true) => (self.warn)(
+                REPAIRED,
+                &format!("restored {changed}, which another program had lowered; look for the cause in /etc/sysctl.d"),
+            ),
+        }
+        self.record.set_active(true);
+        Ok(table)
+    }
+
     async fn compute(&mut self, view: &Arc<View>, pods: LocalPods, version: u64) -> Result<Arc<Table>, Error> {
         if let Some((before, computed_version, table)) = &self.computed
             && *computed_version == version
@@ -129,9 +174,12 @@ impl Syncer<'_> {
         {
             return Ok(table.clone());
         }
-        let (settings, input) = (self.settings.clone(), view.clone());
+        let (settings, input, baseline) = (self.settings.clone(), view.clone(), self.record.baseline.clone());
         let last = self.computed.as_ref().map(|(_, _, table)| table.clone());
-        let table = spawn_blocking(move || Arc::new(table::compute(&settings, &input, &pods, last.as_deref()))).await;
+        let table = spawn_blocking(move || {
+            Arc::new(table::compute(&settings, &input, &pods, baseline.as_ref(), last.as_deref()))
+        })
+        .await;
         let table = table.map_err(|error| Error::Load(error.to_string()))?;
         let before = self.computed.replace((view.clone(), version, table.clone()));
         for warning in &table.warnings {
@@ -152,9 +200,17 @@ impl Syncer<'_> {
         if is_foreign {
             // Flows that began while the table was gone have no NAT.
             (self.generation, self.cleaned) = (None, None);
+            // The monitor misses what happens during a load, or while no agent runs.
+            self.is_damaged |= self.record.is_active && spawn_blocking(kernel::is_flushed).await.unwrap_or(false);
         }
+        self.is_damaged |= self.monitor.take().is_some_and(kernel::Monitor::saw_our_table);
         let started = Instant::now();
-        nft::load(&table.ruleset).await?;
+        let loaded = nft::load(&table.ruleset).await;
+        self.monitor = kernel::Monitor::open().ok();
+        loaded?;
+        if std::mem::take(&mut self.is_damaged) {
+            (self.warn)(REPAIRED, TABLE_RESTORED);
+        }
         tracing::debug!(elapsed = ?started.elapsed(), "loaded the nftables table");
         // If another program made a change meanwhile, the kernel is further, and the next check loads the table again.
         self.generation = Some(before.wrapping_add(1));
@@ -188,13 +244,16 @@ fn is_same(one: &View, other: &View) -> bool {
 }
 
 async fn follow_host_firewall(state: &State, foreign_change: &Notify, warn: &(dyn Fn(&'static str, &str) + Sync)) {
-    let mut reported = BTreeSet::new();
+    let mut last = host_firewall::Findings::default();
     loop {
         timeout(HOST_FIREWALL_INTERVAL, foreign_change.notified()).await.ok();
         let Some(view) = state.view.current() else { continue };
-        let warnings = spawn_blocking(move || host_firewall::reconcile(&view.settings, view.nodes.len() > 1)).await;
-        let warnings = warnings.unwrap_or_default();
-        warnings.difference(&reported).for_each(|warning| warn("HostFirewall", warning));
-        reported = warnings;
+        let found = spawn_blocking(move || host_firewall::reconcile(&view.settings, view.nodes.len() > 1)).await;
+        let found = found.unwrap_or_default();
+        found.warnings.difference(&last.warnings).for_each(|warning| warn("HostFirewall", warning));
+        if !found.missing.is_disjoint(&last.present) {
+            warn(REPAIRED, "restored the iptables rules that accept Pod traffic, which another program had removed");
+        }
+        last = found;
     }
 }

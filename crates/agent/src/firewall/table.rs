@@ -17,10 +17,12 @@ use api::cluster_dns::{API_PROXY_PORT, DNS_PORT};
 use api::network::{POD_LINK_PREFIX, VXLAN_DEVICE};
 
 use super::flows::UdpTargets;
+use super::forwarding::{self, Baseline};
 use super::inputs::{LocalPods, Settings};
 use super::ruleset::Ruleset;
 use super::{host_ports, policy, services};
 use crate::cluster_view::View;
+use crate::types::VNI;
 
 /// The state that the kernel should have.
 #[derive(Debug)]
@@ -33,19 +35,29 @@ pub(super) struct Table {
 }
 
 /// `last` is an earlier table for the same `settings`. Its Service rules are reused if no Service has changed.
-pub(super) fn compute(settings: &Settings, view: &View, pods: &LocalPods, last: Option<&Table>) -> Table {
+pub(super) fn compute(
+    settings: &Settings,
+    view: &View,
+    pods: &LocalPods,
+    baseline: Option<&Baseline>,
+    last: Option<&Table>,
+) -> Table {
     let reused = last.map(|table| table.services.clone()).filter(|part| part.is_for(view));
     let services = reused.unwrap_or_else(|| Arc::new(services::Part::new(settings, view)));
     let services::Part { mut ruleset, mut udp, mut warnings, mut hairpin, .. } = services::Part::clone(&services);
     hairpin.extend(host_ports::add(&mut ruleset, &mut udp, pods, view.settings.vxlan_port));
     ruleset.set("hairpin", "type ipv4_addr . ipv4_addr", hairpin.iter().map(|pod| format!("{pod} . {pod}")));
     policy::add(&mut ruleset, &mut warnings, settings, view, pods);
+    forwarding::add(&mut ruleset, baseline);
     ruleset.set("nodes", "type ipv4_addr", view.nodes.values().map(|node| node.address).collect::<BTreeSet<_>>());
 
     let variables = [
         ("$POD_LINK", format!("\"{POD_LINK_PREFIX}*\"")),
         ("$VXLAN_LINK", format!("\"{VXLAN_DEVICE}\"")),
         ("$VXLAN_PORT", view.settings.vxlan_port.to_string()),
+        // After the UDP header and four bytes of flags. `vxlan vni` would need Linux 6.2.
+        ("$VNI_FIELD", "@th,96,24".to_owned()),
+        ("$OWN_VNI", VNI.to_string()),
         ("$POD_RANGE", view.settings.pod_cidr.to_string()),
         ("$SERVICE_RANGE", view.settings.service_cidr.to_string()),
         ("$GATEWAY", settings.gateway.to_string()),

@@ -23,7 +23,7 @@ fn table(view: &View, pods: &[(Ipv4Addr, &str, &str)]) -> Table {
     let local = |&(address, namespace, uid): &(Ipv4Addr, &str, &str)| {
         (address, Arc::new(LocalPod { uid: uid.into(), namespace: namespace.into(), ..LocalPod::default() }))
     };
-    compute(&settings(), view, &pods.iter().map(local).collect::<LocalPods>(), None)
+    compute(&settings(), view, &pods.iter().map(local).collect::<LocalPods>(), None, None)
 }
 
 /// One ingress policy for all Pods of each namespace.
@@ -127,7 +127,7 @@ fn service_rules_are_limited_per_namespace_and_reused() {
     let first = table(&view, &[]);
     let script = first.ruleset.script(None);
     assert_eq!([1, 2, 3].map(|last| script.contains(&format!("10.47.1.{last} . tcp"))), [false, false, true]);
-    let next = |view: &View| compute(&settings(), view, &LocalPods::new(), Some(&first));
+    let next = |view: &View| compute(&settings(), view, &LocalPods::new(), None, Some(&first));
     assert!(Arc::ptr_eq(&next(&view).services, &first.services));
     assert!(!next(&View::default()).ruleset.script(None).contains("10.47.1.3"));
 }

@@ -132,7 +132,8 @@ impl Attachments {
         }
     }
 
-    fn lock(&self, uid: &str) -> MutexGuard<'_, ()> {
+    /// While it is held, the Pod is neither attached nor detached.
+    pub fn lock(&self, uid: &str) -> MutexGuard<'_, ()> {
         self.locks[self.hasher.hash_one(uid) as usize % LOCKS].lock()
     }
 

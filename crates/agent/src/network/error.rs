@@ -21,6 +21,22 @@ pub enum Error {
     #[error("the {name} range {range} overlaps {other} on this node; restart a server with another {flag}, {OR_OFF}")]
     Overlap { name: &'static str, flag: &'static str, range: Ipv4Net, other: String },
     #[error(
+        "the routing rule {priority} on this node diverts traffic to the {name} range {range} from the main table; run `ip \
+         rule add to {range} lookup main priority {}`, {OR_OFF}",
+        priority.saturating_sub(1)
+    )]
+    Diverted { name: &'static str, range: Ipv4Net, priority: u32 },
+    #[error(
+        "UDP port {0} on this node belongs to another program, or to a tunnel that cannot share it; free the port, restart a \
+         server with another --vxlan-port, {OR_OFF}"
+    )]
+    VxlanPort(u16),
+    #[error(
+        "another program listens on port {0} of all addresses of this node, which Pods need for cluster DNS and the API \
+         proxy; give it another port, or bind it to one address"
+    )]
+    DnsPort(u16),
+    #[error(
         "the agent with the data directory {} has its Pod network in this network namespace, which can hold only one; stop \
          that agent and run `raftsman node reset-network`, or start this one with --pod-network=false",
         .0.display()

@@ -16,7 +16,9 @@ mod namespace;
 mod overlap;
 mod overlay;
 mod owner;
+mod preflight;
 mod reconciler;
+mod repairs;
 mod rtnetlink;
 mod state;
 mod sysctl;
@@ -35,7 +37,7 @@ use crate::cluster_view::{ClusterView, View};
 pub use crate::types::{Attachment, NodeNetwork};
 use attachments::Attachments;
 pub use error::Error;
-pub use host::{check_host, check_kernel, reset};
+pub use host::{check_host, check_kernel, reset, settings_in_place};
 use reconciler::Reconciler;
 pub use state::{Config, Mode, Options, State};
 
@@ -77,8 +79,8 @@ impl Network {
         }))
     }
 
-    /// Decides the mode, and keeps the node's links and routes as the view says.
-    pub async fn run(self: Arc<Self>, view: ClusterView) -> Infallible {
+    /// Decides the mode, and keeps the node's links and routes as the view says. `warn` records an event on the Node.
+    pub async fn run(self: Arc<Self>, view: ClusterView, warn: impl Fn(&'static str, &str)) -> Infallible {
         let mut views = view.subscribe();
         view.reached(0).await;
         loop {
@@ -91,6 +93,11 @@ impl Network {
             let wanted = current.clone();
             let outcome = self.reconcile(move |reconciler| reconciler.step(mode, wanted)).await;
             self.note(outcome.err().map(|error| error.to_string()));
+            let warnings = std::mem::take(&mut self.reconciler.lock().warnings);
+            for (reason, message) in warnings {
+                tracing::warn!(reason, "{message}");
+                warn(reason, &message);
+            }
             sleep(PACE).await;
             let differs = |next: &Option<Arc<View>>| match (&current, next) {
                 (Some(current), Some(next)) => !reconciler::is_same(current, next),

@@ -12,13 +12,12 @@ use netlink_packet_route::link::{InfoData, InfoKind, InfoVxlan, LinkAttribute, L
 
 use super::error::{Context, Error};
 use super::owner::Marker;
+use super::repairs::Repairs;
 use super::rtnetlink::{Address, LOOPBACK, Neighbour, Route, Rtnetlink, Table, mac};
 use super::{sysctl, veth};
 use crate::cluster_view::Node;
-use crate::types::NodeNetwork;
+use crate::types::{NodeNetwork, VNI};
 
-/// The VXLAN network identifier.
-const VNI: u32 = 0x726d;
 /// The Ethernet, IPv4, UDP and VXLAN headers.
 const OVERHEAD: u32 = 50;
 const DEFAULT_LINK_MTU: u32 = 1500;
@@ -42,15 +41,19 @@ pub fn underlay(host: &mut Rtnetlink, node_ip: Ipv4Addr) -> Result<(Option<Ipv4A
     Ok((own.map(|own| own.address), mtu.saturating_sub(OVERHEAD)))
 }
 
-pub fn vxlan(port: u16, local: Option<Ipv4Addr>) -> Vec<LinkAttribute> {
+pub fn vxlan(port: u16, local: Option<Ipv4Addr>, gateway: Ipv4Addr) -> Vec<LinkAttribute> {
     // It is not bound to the uplink, with which the kernel would delete it.
     let mut data = vec![InfoVxlan::Id(VNI), InfoVxlan::Port(port), InfoVxlan::Learning(false)];
     data.extend(local.map(InfoVxlan::Local));
-    vec![LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Vxlan), LinkInfo::Data(InfoData::Vxlan(data))])]
+    vec![
+        // udev replaces the MAC address of a link that was created with a random one.
+        LinkAttribute::Address(mac(gateway).to_vec()),
+        LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Vxlan), LinkInfo::Data(InfoData::Vxlan(data))]),
+    ]
 }
 
 /// Creates or repairs the device and the gateway address. Returns the device's index.
-pub fn sync_device(host: &mut Rtnetlink, marker: &Marker, mtu: u32) -> Result<u32, Error> {
+pub fn sync_device(host: &mut Rtnetlink, marker: &Marker, mtu: u32, repairs: &mut Repairs) -> Result<u32, Error> {
     let (node, alias) = (marker.node(), marker.to_string());
     let mut existing = host.link(VXLAN_DEVICE)?;
     let is_outdated = |alias: &str| Marker::parse(alias).is_none_or(|old| old.endpoint() != marker.endpoint());
@@ -59,7 +62,7 @@ pub fn sync_device(host: &mut Rtnetlink, marker: &Marker, mtu: u32) -> Result<u3
     }
     let index = match &existing {
         Some(link) => link.index,
-        None => host.add_link(VXLAN_DEVICE, vxlan(node.settings.vxlan_port, marker.local))?,
+        None => host.add_link(VXLAN_DEVICE, vxlan(node.settings.vxlan_port, marker.local, node.gateway))?,
     };
     let own_mac = mac(node.gateway);
     if !existing.is_some_and(|link| link.is_up && (link.mac, link.mtu, &link.alias) == (Some(own_mac), mtu, &alias)) {
@@ -67,27 +70,28 @@ pub fn sync_device(host: &mut Rtnetlink, marker: &Marker, mtu: u32) -> Result<u3
         host.set_link(index, vec![LinkAttribute::Address(own_mac.to_vec()), LinkAttribute::Mtu(mtu)])?;
         sysctl::disable_ipv6(host, index, VXLAN_DEVICE);
         host.set_up(index, &format!("{VXLAN_DEVICE} on UDP port {}", node.settings.vxlan_port))?;
+        repairs.add(format_args!("the link {VXLAN_DEVICE}"));
     }
+    // A packet from another node's own address arrives here, although the route back is the uplink.
+    sysctl::sync_link(VXLAN_DEVICE, "rp_filter", "2", repairs);
+    sysctl::sync_forwarding(VXLAN_DEVICE, repairs);
     let wanted = [(LOOPBACK, LOOPBACK_LABEL), (index, VXLAN_DEVICE)];
     let wanted =
         wanted.map(|(link, label)| Address { link, address: node.gateway, prefix_length: 32, label: label.to_owned() });
-    sync_addresses(host, &wanted)?;
+    if sync_addresses(host, &wanted)? {
+        repairs.add(format_args!("the address {}", node.gateway));
+    }
     Ok(index)
 }
 
-fn sync_addresses(host: &mut Rtnetlink, wanted: &[Address]) -> Result<(), Error> {
+/// Returns whether one was missing.
+fn sync_addresses(host: &mut Rtnetlink, wanted: &[Address]) -> Result<bool, Error> {
     let present: Vec<Address> = host.addresses()?.into_iter().filter(is_own).collect();
     present.iter().filter(|address| !wanted.contains(address)).try_for_each(|address| host.delete_address(address))?;
-    wanted.iter().filter(|address| !present.contains(address)).try_for_each(|address| host.add_address(address))
-}
-
-pub fn sync_sysctls() -> Result<(), Error> {
-    // Otherwise conntrack calls a segment outside the window invalid, NAT skips it, and its receiver resets the connection. The
-    // setting exists only once the firewall has loaded conntrack, and the firewall also drops such segments.
-    let _ = sysctl::ensure("netfilter/nf_conntrack_tcp_be_liberal", "1");
-    // A packet from another node's own address arrives here, although the route back is the uplink.
-    let _ = sysctl::ensure(&format!("ipv4/conf/{VXLAN_DEVICE}/rp_filter"), "2");
-    sysctl::ensure("ipv4/ip_forward", "1").context("set net.ipv4.ip_forward=1 (in a container, use --sysctl)")
+    wanted
+        .iter()
+        .filter(|address| !present.contains(address))
+        .try_fold(false, |_, address| host.add_address(address).map(|()| true))
 }
 
 /// The other nodes that can be routed to. No subnet overlaps another, this node's, or anything outside the Pod range.
@@ -104,29 +108,53 @@ pub fn peers(own: &NodeNetwork, nodes: impl Iterator<Item = Node>) -> Vec<Node> 
     peers
 }
 
-pub fn sync_routes(host: &mut Rtnetlink, link: u32, own: &NodeNetwork, peers: &[Node]) -> Result<(), Error> {
+/// `known` are the peers of the last pass. What is missing for another peer is new, and no repair.
+pub fn sync_routes(
+    host: &mut Rtnetlink,
+    link: u32,
+    own: &NodeNetwork,
+    peers: &[Node],
+    known: &[Node],
+    repairs: &mut Repairs,
+) -> Result<(), Error> {
     for table in [Table::Forwarding, Table::Arp] {
         let entry = |peer: &Node| {
             let gateway = gateway(peer.pod_cidr);
             Neighbour { address: if table == Table::Arp { gateway } else { peer.address }, mac: mac(gateway) }
         };
-        let (wanted, present) = (BTreeSet::from_iter(peers.iter().map(entry)), host.neighbours(table, link)?);
-        let present = BTreeSet::from_iter(present);
+        let [wanted, expected] = [peers, known].map(|peers| BTreeSet::from_iter(peers.iter().map(entry)));
+        let mut present = BTreeSet::from_iter(host.neighbours(table, link)?);
+        if !expected.is_subset(&present) {
+            // A dump can skip an entry while those of Pods come and go.
+            present.extend(host.neighbours(table, link)?);
+        }
         present.difference(&wanted).try_for_each(|entry| host.delete_neighbour(table, link, entry))?;
-        wanted.difference(&present).try_for_each(|entry| host.add_neighbour(table, link, entry))?;
+        for entry in wanted.difference(&present) {
+            host.add_neighbour(table, link, entry)?;
+            if expected.contains(entry) {
+                repairs.add(format_args!("the neighbour {}", entry.address));
+            }
+        }
     }
     let via = |destination, gateway| Route { destination, link: Some(link), gateway, source: Some(own.gateway) };
-    let mut wanted = BTreeSet::from_iter(peers.iter().map(|peer| via(peer.pod_cidr, Some(gateway(peer.pod_cidr)))));
     // Packets to unused addresses of either range must not leave by the default route.
-    wanted.insert(Route { destination: own.settings.pod_cidr, ..Route::default() });
-    wanted.insert(via(own.settings.service_cidr, None));
+    let ranges =
+        [Route { destination: own.settings.pod_cidr, ..Route::default() }, via(own.settings.service_cidr, None)];
+    let to_peer = |peer: &Node| via(peer.pod_cidr, Some(gateway(peer.pod_cidr)));
+    let [wanted, expected] = [peers, known].map(|peers| BTreeSet::from_iter(peers.iter().map(to_peer).chain(ranges)));
     let is_of_pod = |destination: Ipv4Net| destination.prefix_len() == 32;
     let present = BTreeSet::from_iter(host.own_routes()?.into_iter().filter(|route| !is_of_pod(route.destination)));
     present.difference(&wanted).try_for_each(|route| host.delete_route(route))?;
-    wanted.difference(&present).try_for_each(|route| host.add_route(route))
+    for route in wanted.difference(&present) {
+        host.add_route(route)?;
+        if expected.contains(route) {
+            repairs.add(format_args!("the route to {}", route.destination));
+        }
+    }
+    Ok(())
 }
 
-/// Removes every link, route and address of the Pod network. The sysctls stay, because other software may rely on them by now.
+/// Removes every link, route and address of the Pod network.
 pub fn remove(host: &mut Rtnetlink) -> Result<(), Error> {
     veth::list(host)?.iter().try_for_each(|(_, link)| host.delete_link(link))?;
     host.own_routes()?.iter().try_for_each(|route| host.delete_route(route))?;
@@ -138,6 +166,12 @@ pub fn remove(host: &mut Rtnetlink) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_device_has_its_mac_address_from_the_start() {
+        let attributes = vxlan(4789, None, Ipv4Addr::new(10, 48, 3, 1));
+        assert!(attributes.contains(&LinkAttribute::Address(vec![0x02, 0x72, 10, 48, 3, 1])));
+    }
 
     #[test]
     fn no_peer_takes_a_route_that_is_not_its_own() {

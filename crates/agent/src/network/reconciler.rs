@@ -10,15 +10,18 @@ use api::network::{Settings, VXLAN_DEVICE, gateway};
 use super::attachments::Attachments;
 use super::error::Error;
 use super::owner::{self, Marker};
+use super::repairs::Repairs;
 use super::rtnetlink::Rtnetlink;
 use super::state::{Config, Mode};
-use super::veth::Uplink;
-use super::{ipam, overlap, overlay};
-use crate::cluster_view::View;
-use crate::types::NodeNetwork;
+use super::veth::{self, Uplink};
+use super::{ipam, overlay, preflight};
+use crate::cluster_view::{Node, View};
+use crate::types::{NodeNetwork, REPAIRED};
 
 /// How often everything is compared with the kernel, which repairs what other software has removed.
 const RESYNC: Duration = Duration::from_secs(10);
+/// How often the host is checked for new conflicts, such as the routes and nameservers of a VPN.
+const RECHECK: Duration = Duration::from_secs(60);
 /// How long a node may be without a podCIDR before that is a problem.
 const SUBNET_WITHIN: Duration = Duration::from_secs(15);
 
@@ -28,8 +31,13 @@ pub struct Reconciler {
     /// What is in the kernel.
     pub node: Option<NodeNetwork>,
     synced: Option<Synced>,
-    /// The settings whose ranges have passed the overlap check.
-    checked: Option<Settings>,
+    applied: Option<Applied>,
+    /// The settings that last passed [`preflight::check`], and when.
+    checked: Option<(Settings, Instant)>,
+    /// The warnings of that check.
+    conflicts: Vec<String>,
+    /// The reasons and messages of the events that the caller has yet to record.
+    pub warnings: Vec<(&'static str, String)>,
     without_subnet_since: Option<Instant>,
     lock: Option<File>,
     /// The kernel may have links or routes of this agent.
@@ -45,6 +53,14 @@ struct Synced {
     device: u32,
 }
 
+/// What was last set up completely. If any of it is missing and still wanted, another program has removed it.
+struct Applied {
+    marker: Marker,
+    mtu: u32,
+    /// Empty if an earlier agent set them up.
+    peers: Vec<Node>,
+}
+
 /// Whether two views need the same links and routes.
 pub fn is_same(one: &View, other: &View) -> bool {
     one.settings == other.settings && (Arc::ptr_eq(&one.nodes, &other.nodes) || one.nodes == other.nodes)
@@ -54,8 +70,12 @@ impl Reconciler {
     /// Adopts what an earlier agent has left in the kernel.
     pub fn open(config: Config, attachments: Arc<Attachments>) -> Result<Reconciler, Error> {
         let may_have_state = config.data_dir.join(owner::DIRECTORY).exists();
-        let marker = if may_have_state { Marker::read(&mut Rtnetlink::open()?)? } else { None };
-        let node = marker.filter(|marker| marker.is_of(&config.data_dir)).map(|marker| marker.node());
+        let device = if may_have_state { Rtnetlink::open()?.link(VXLAN_DEVICE)? } else { None };
+        let applied = device.and_then(|link| {
+            let marker = Marker::parse(&link.alias).filter(|marker| marker.is_of(&config.data_dir))?;
+            Some(Applied { marker, mtu: link.mtu, peers: Vec::new() })
+        });
+        let node = applied.as_ref().map(|applied| applied.marker.node());
         let lock = node.map(|_| owner::hold(&config.data_dir)).transpose()?;
         let (synced, checked, without_subnet_since) = (None, None, None);
         let is_shut_down = false;
@@ -64,7 +84,10 @@ impl Reconciler {
             attachments,
             node,
             synced,
+            applied,
             checked,
+            conflicts: Vec::new(),
+            warnings: Vec::new(),
             without_subnet_since,
             lock,
             may_have_state,
@@ -101,7 +124,7 @@ impl Reconciler {
             }
         }
         (self.node, self.synced, self.checked, self.without_subnet_since) = (None, None, None, None);
-        self.may_have_state = false;
+        (self.applied, self.may_have_state) = (None, false);
         Ok(())
     }
 
@@ -127,17 +150,40 @@ impl Reconciler {
         self.attachments.use_subnet(node.subnet)?;
         let (local, mtu) = overlay::underlay(host, node_ip)?;
         let mtu = self.config.options.mtu.unwrap_or(mtu);
-        let device = overlay::sync_device(host, &Marker::new(&node, local, &self.config.data_dir), mtu)?;
+        let (marker, mut repairs) = (Marker::new(&node, local, &self.config.data_dir), Repairs::default());
+        self.applied.take_if(|applied| (&applied.marker, applied.mtu) != (&marker, mtu));
+        let device = overlay::sync_device(host, &marker, mtu, &mut repairs)?;
         // From here on the VXLAN port is open, so the firewall must start even if a later step fails.
         if self.node.replace(node).is_none_or(|old| old.subnet != node.subnet) {
             self.announce(&node, mtu);
         }
-        overlay::sync_sysctls()?;
         let peers = overlay::peers(&node, view.nodes.values().copied());
-        overlay::sync_routes(host, device, &node, &peers)?;
-        self.attachments.set_uplink(Some(Uplink { gateway: node.gateway, mtu }));
+        let known = self.applied.as_ref().map_or(&[][..], |applied| &applied.peers);
+        overlay::sync_routes(host, device, &node, &peers, known, &mut repairs)?;
+        if self.applied.replace(Applied { marker, mtu, peers }).is_none() {
+            // This was the first set-up, or one for other settings.
+            repairs = Repairs::default();
+        }
+        let uplink = Uplink { gateway: node.gateway, mtu };
+        self.attachments.set_uplink(Some(uplink));
+        self.repair_pods(host, uplink, &mut repairs)?;
+        self.warnings.extend(repairs.message().map(|message| (REPAIRED, message)));
         self.attachments.sweep(host)?;
         self.synced = Some(Synced { at: Instant::now(), view, device });
+        Ok(())
+    }
+
+    fn repair_pods(&self, host: &mut Rtnetlink, uplink: Uplink, repairs: &mut Repairs) -> Result<(), Error> {
+        let intact = veth::intact(host, uplink.gateway)?;
+        let is_suspect = |uid: &&String| self.attachments.get(uid).is_some_and(|pod| !intact.contains(&pod.address));
+        for uid in self.attachments.uids().iter().filter(is_suspect) {
+            let _guard = self.attachments.lock(uid);
+            let Some(attachment) = self.attachments.get(uid) else { continue };
+            // A Pod with NET_ADMIN can make this fail, which must not take the node out of service.
+            if let Err(error) = veth::repair(host, uid, &attachment, uplink, repairs) {
+                tracing::warn!(pod = uid, %error, "cannot repair a Pod's network");
+            }
+        }
         Ok(())
     }
 
@@ -146,9 +192,13 @@ impl Reconciler {
         let IpAddr::V4(node_ip) = self.config.node_ip else { return Err(Error::NotIpv4(self.config.node_ip)) };
         owner::require_free(host, &self.config.data_dir)?;
         (self.config.prerequisite)().map_err(Error::Prerequisite)?;
-        if self.checked != Some(*settings) {
-            overlap::check(host, settings)?;
-            self.checked = Some(*settings);
+        if self.checked.is_none_or(|(checked, at)| checked != *settings || at.elapsed() >= RECHECK) {
+            let conflicts =
+                preflight::check(host, settings, self.node.map(|node| node.settings), &self.config.resolv_conf)?;
+            let conflicts: Vec<String> = conflicts.iter().map(Error::to_string).collect();
+            let new = conflicts.iter().filter(|conflict| !self.conflicts.contains(conflict));
+            self.warnings.extend(new.map(|conflict| ("HostConflict", conflict.clone())));
+            (self.checked, self.conflicts) = (Some((*settings, Instant::now())), conflicts);
         }
         Ok(node_ip)
     }

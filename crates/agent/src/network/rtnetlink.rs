@@ -13,6 +13,7 @@ use netlink_packet_route::neighbour::{
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
+use netlink_packet_route::rule::{RuleAction, RuleMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use netlink_sys::protocols::NETLINK_ROUTE;
 
@@ -23,6 +24,7 @@ use crate::netlink::{Netlink, attribute, fixed};
 pub const LOOPBACK: u32 = 1;
 /// Marks the routes that agents add: `ip route show proto 82`.
 const PROTOCOL: u8 = 82;
+pub const MAIN_TABLE: u32 = 254;
 const UPSERT: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 
 pub type Mac = [u8; 6];
@@ -41,6 +43,10 @@ pub struct Link {
     pub mac: Option<Mac>,
     pub mtu: u32,
     pub is_up: bool,
+    /// Such as `vxlan`. Empty for a physical link.
+    pub kind: String,
+    /// The other end of a point-to-point tunnel.
+    pub remote: Option<Ipv4Addr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +65,38 @@ pub struct Route {
     pub link: Option<u32>,
     pub gateway: Option<Ipv4Addr>,
     pub source: Option<Ipv4Addr>,
+}
+
+/// A route in any table.
+#[derive(Clone, Copy, Debug)]
+pub struct TableRoute {
+    pub table: u32,
+    pub route: Route,
+    /// It makes the lookup continue with the next rule.
+    pub is_throw: bool,
+}
+
+/// A policy routing rule, as in `ip rule`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rule {
+    pub priority: u32,
+    pub source: Ipv4Net,
+    pub destination: Ipv4Net,
+    /// It also selects by mark, link, user, protocol or the like.
+    pub has_other_selectors: bool,
+    pub is_inverted: bool,
+    pub action: Action,
+    /// It ignores routes with at most this prefix length.
+    pub suppressed_length: Option<u8>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Action {
+    Lookup(u32),
+    Goto,
+    #[default]
+    Nothing,
+    Reject,
 }
 
 /// A permanent entry of a [`Table`].
@@ -122,11 +160,16 @@ impl Rtnetlink {
     }
 
     /// The link is down at first.
-    pub fn add_link(&mut self, name: &str, mut attributes: Vec<LinkAttribute>) -> Result<u32, Error> {
+    pub fn add_link(&mut self, name: &str, attributes: Vec<LinkAttribute>) -> Result<u32, Error> {
+        self.create_link(name, attributes)?;
+        self.index(name)
+    }
+
+    /// Like [`Rtnetlink::add_link`], for a link that the attributes may put into another namespace.
+    pub fn create_link(&mut self, name: &str, mut attributes: Vec<LinkAttribute>) -> Result<(), Error> {
         attributes.push(LinkAttribute::IfName(name.to_owned()));
         let added = self.send(Message::NewLink(link_message(0, attributes)), NLM_F_CREATE | NLM_F_EXCL);
-        added.context(format_args!("create the link {name}"))?;
-        self.index(name)
+        added.context(format_args!("create the link {name}"))
     }
 
     pub fn set_link(&mut self, index: u32, attributes: Vec<LinkAttribute>) -> Result<(), Error> {
@@ -173,6 +216,29 @@ impl Rtnetlink {
         self.list(Message::GetRoute(route_filter()), parse).context("list the routes")
     }
 
+    /// Those of all tables, except the local and broadcast routes that the kernel derives from addresses.
+    pub fn foreign_routes_by_table(&mut self) -> Result<Vec<TableRoute>, Error> {
+        let mut filter = route_filter();
+        filter.header.table = libc::RT_TABLE_UNSPEC;
+        let parse = |entry: &[u8]| {
+            let route = parse_route(entry)?;
+            let table = number(attribute(&entry[12..], libc::RTA_TABLE)?)?;
+            let is_derived = (entry[4], entry[5]) == (libc::RT_TABLE_LOCAL, libc::RTPROT_KERNEL);
+            (entry[5] != PROTOCOL && !is_derived).then_some(TableRoute {
+                table,
+                route,
+                is_throw: entry[7] == libc::RTN_THROW,
+            })
+        };
+        self.list(Message::GetRoute(filter), parse).context("list the routes")
+    }
+
+    pub fn rules(&mut self) -> Result<Vec<Rule>, Error> {
+        let mut filter = RuleMessage::default();
+        filter.header.family = AddressFamily::Inet;
+        self.list(Message::GetRule(filter), parse_rule).context("list the routing rules")
+    }
+
     pub fn add_route(&mut self, route: &Route) -> Result<(), Error> {
         let added = self.send(Message::NewRoute(route_message(route)), UPSERT);
         added.context(format_args!("add the route to {}", route.destination))
@@ -183,6 +249,7 @@ impl Rtnetlink {
         deleted.context(format_args!("delete the route to {}", route.destination))
     }
 
+    /// `link` 0 lists the ARP entries of all links.
     pub fn neighbours(&mut self, table: Table, link: u32) -> Result<Vec<Neighbour>, Error> {
         let mut filter = NeighbourMessage::default();
         filter.header.family = table.family();
@@ -292,7 +359,19 @@ fn text(attributes: &[u8], kind: u16) -> String {
 /// `struct ifinfomsg` and its attributes.
 fn parse_link(entry: &[u8]) -> Option<Link> {
     let (header, attributes) = entry.split_at_checked(16)?;
+    let info = attribute(attributes, libc::IFLA_LINKINFO).unwrap_or_default();
+    let kind = text(info, libc::IFLA_INFO_KIND);
+    // IFLA_*_REMOTE, from linux/if_link.h and linux/if_tunnel.h.
+    let remote = match kind.as_str() {
+        "geneve" => Some(2),
+        "ipip" | "sit" => Some(3),
+        "vti" => Some(5),
+        "gre" | "gretap" => Some(7),
+        _ => None,
+    };
     Some(Link {
+        kind,
+        remote: remote.and_then(|remote| ipv4(attribute(info, libc::IFLA_INFO_DATA)?, remote)),
         index: number(&header[4..])?,
         name: text(attributes, libc::IFLA_IFNAME),
         alias: text(attributes, libc::IFLA_IFALIAS),
@@ -321,8 +400,40 @@ fn parse_route(entry: &[u8]) -> Option<Route> {
     })
 }
 
+/// `struct fib_rule_hdr` and its attributes, with the numbers of linux/fib_rules.h.
+fn parse_rule(entry: &[u8]) -> Option<Rule> {
+    const DESTINATION: u16 = 1;
+    const SOURCE: u16 = 2;
+    const PRIORITY: u16 = 6;
+    const SUPPRESS_PREFIXLEN: u16 = 14;
+    const TABLE: u16 = 15;
+    /// Input link, mark, tunnel, output link, VRF, user, protocol, both ports, and DSCP.
+    const SELECTORS: [u16; 10] = [3, 10, 12, 17, 19, 20, 22, 23, 24, 25];
+    const INVERT: u32 = 2;
+    let (header, attributes) = entry.split_at_checked(12)?;
+    let value = |kind| attribute(attributes, kind).and_then(number);
+    let range = |kind, length| Ipv4Net::new(ipv4(attributes, kind).unwrap_or(Ipv4Addr::UNSPECIFIED), length).ok();
+    Some(Rule {
+        priority: value(PRIORITY).unwrap_or(0),
+        destination: range(DESTINATION, header[1])?,
+        source: range(SOURCE, header[2])?,
+        has_other_selectors: header[3] != 0 || SELECTORS.iter().any(|kind| attribute(attributes, *kind).is_some()),
+        is_inverted: number(&header[8..])? & INVERT != 0,
+        action: match RuleAction::from(header[7]) {
+            RuleAction::ToTable => Action::Lookup(value(TABLE)?),
+            RuleAction::Goto => Action::Goto,
+            RuleAction::Nop => Action::Nothing,
+            _ => Action::Reject,
+        },
+        suppressed_length: value(SUPPRESS_PREFIXLEN).and_then(|length| length.try_into().ok()),
+    })
+}
+
 /// `struct ndmsg` and its attributes.
 fn parse_neighbour(entry: &[u8]) -> Option<Neighbour> {
-    let attributes = entry.get(12..)?;
+    let (header, attributes) = entry.split_at_checked(12)?;
+    if u16::from_ne_bytes([header[8], header[9]]) & libc::NUD_PERMANENT == 0 {
+        return None;
+    }
     Some(Neighbour { address: ipv4(attributes, libc::NDA_DST)?, mac: fixed(attributes, libc::NDA_LLADDR)? })
 }

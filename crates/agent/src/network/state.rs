@@ -27,6 +27,8 @@ pub struct Config {
     pub node_name: String,
     pub node_ip: IpAddr,
     pub max_pods: u32,
+    /// The file with the nameservers that cluster DNS forwards to.
+    pub resolv_conf: PathBuf,
     /// Whether the firewall can work. The host is not changed until it can.
     pub prerequisite: fn() -> Result<(), String>,
 }

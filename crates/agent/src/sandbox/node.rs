@@ -28,7 +28,7 @@ impl Sandboxes {
         let Some(subscriber) = subscriber else { return pending().await };
         tokio::join!(
             subscriber.run(),
-            self.network.clone().run(self.view.clone()),
+            self.network.clone().run(self.view.clone(), warn.clone()),
             self.run_firewall(warn),
             self.report_firewall(),
             self.volumes.run(&self.node_name, recorder),

@@ -66,6 +66,7 @@ impl Sandboxes {
             node_name: node_name.clone(),
             node_ip,
             max_pods,
+            resolv_conf: dns.resolv_conf.clone(),
             prerequisite: firewall::check,
         })?;
         Ok(Sandboxes {

@@ -5,6 +5,11 @@ use std::path::PathBuf;
 
 use ipnet::Ipv4Net;
 
+/// The VXLAN network identifier of the Pod network.
+pub const VNI: u32 = 0x726d;
+/// The reason of the Node's event when the agent has undone another program's change to the Pod network.
+pub const REPAIRED: &str = "NetworkRepaired";
+
 /// A node's part of the Pod network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeNetwork {

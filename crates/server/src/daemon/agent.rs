@@ -154,12 +154,14 @@ impl NodeArgs {
         self.check()?;
         let enabled = self.network.options(self.is_simulated())?.enabled;
         let network = api::network::Settings { pod_network: enabled.is_some(), ..Default::default() };
+        let resolv_conf = self.dns.settings()?.resolv_conf;
         Ok((!self.is_simulated()).then(|| NodeNeeds {
             thresholds: self.clone().or_evict(thresholds).eviction_hard,
             mounts_overlays: self.mounts_overlays(),
             pulls_images: !self.image_root.iter().any(|(name, _)| name == "*"),
             has_registry_ca: self.registries.has_ca(),
             pod_network: (enabled != Some(false)).then_some(network),
+            resolv_conf,
         }))
     }
 

@@ -47,6 +47,7 @@ pub struct NodeNeeds {
     pub has_registry_ca: bool,
     /// The cluster's settings as far as the flags give them. `None`: the Pod network is off.
     pub pod_network: Option<api::network::Settings>,
+    pub resolv_conf: PathBuf,
 }
 
 /// How a machine would join.
