@@ -12,7 +12,7 @@ use super::{condition, network_of};
 
 /// Waits until the node is Ready and its `NetworkUnavailable` condition and taint agree with `problem`.
 #[track_caller]
-fn wait_for_problem(cluster: &PodCluster, name: &str, problem: Option<&str>) {
+pub(super) fn wait_for_problem(cluster: &PodCluster, name: &str, problem: Option<&str>) {
     cluster.admin().wait_for("node", name, seconds(90), |node| {
         let unavailable = condition(node, "NetworkUnavailable");
         let says = |words| unavailable["status"] == "True" && unavailable["message"].as_str().unwrap().contains(words);

@@ -20,6 +20,7 @@ fn wait_for_network(cluster: &PodCluster, machine: &str, expected: &str) {
 fn dev_has_the_pod_network_only_on_request_and_removes_it_at_its_end() {
     let mut cluster = PodCluster { team: Team::prepare(Setup { network: true, machines: 1, ..Setup::default() }) };
     let before = network_of(&cluster, "d");
+    cluster.on("d", "sysctl net.ipv4.ip_forward=0").ok();
     let kubeconfig = cluster.team.data_dir("d").join("admin.kubeconfig");
     let run = format!("KUBECONFIG={} {} job run --image busybox", kubeconfig.display(), binary("raftsman").display());
 
@@ -33,6 +34,7 @@ fn dev_has_the_pod_network_only_on_request_and_removes_it_at_its_end() {
     });
     assert_eq!(cluster.team.stop("d"), Some(0));
     assert_eq!((network_of(&cluster, "d"), cluster.leftovers("d")), (before.clone(), Vec::new()));
+    assert_eq!(cluster.on("d", "sysctl -n net.ipv4.ip_forward").ok(), "0\n");
 
     cluster.team.start_as("d", &["dev"]);
     let namespace = "readlink /proc/self/ns/net";

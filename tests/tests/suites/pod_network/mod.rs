@@ -1,11 +1,15 @@
 //! The Pod network below the firewall: addresses, routes between nodes, and what happens when they cannot be set up.
 
 mod bad_input;
+mod coexistence;
+mod conflicts;
 mod lifecycle;
+mod repairs;
 mod subnets;
 mod traffic;
 
 use serde_json::Value;
+use tests::objects::Selector;
 use tests::patience::{eventually, seconds};
 use tests::pod_network::PodCluster;
 use tests::process::Ran;
@@ -36,6 +40,17 @@ fn wait_until_clean(cluster: &PodCluster, node: &str) {
 /// Everything of a machine's network that Raftsman could change, apart from sysctls.
 fn network_of(cluster: &PodCluster, machine: &str) -> String {
     cluster.on(machine, "ip -brief link && ip -4 -brief address && ip route && nft list tables").ok()
+}
+
+/// The messages of a Node's events that have this reason.
+fn node_events(cluster: &PodCluster, node: &str, reason: &str) -> String {
+    let selector = format!("involvedObject.name={node},reason={reason}");
+    cluster
+        .admin()
+        .list("events", Selector::Fields(&selector))
+        .iter()
+        .map(|event| event["message"].to_string())
+        .collect()
 }
 
 fn condition<'a>(node: &'a Value, kind: &str) -> &'a Value {
