@@ -11,7 +11,7 @@ pub const LOOPBACK_DNS_PORT: u16 = 53;
 pub const LOOPBACK_PROXY_PORT: u16 = 443;
 
 /// Holds the queries of a burst, and those that arrive while the server is replaced.
-const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 const BACKLOG: i32 = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -6,6 +6,7 @@
 //! | `zone.json` | agent | the Services |
 //! | `control` | server | the control socket of the current server |
 //! | `loopback-proxy` | server | exists once port 443 is bound on the loopback address, so that the next server binds it too |
+//! | `dropped` | server | what it has dropped; the agent logs and removes it |
 //! | `log` | server | its standard error |
 
 use std::fs;
@@ -26,6 +27,13 @@ pub const ZONE: &str = "zone.json";
 pub const CONTROL: &str = "control";
 pub const LOOPBACK_PROXY: &str = "loopback-proxy";
 pub const LOG: &str = "log";
+pub const DROPPED: &str = "dropped";
+
+/// The server's summary of what it has dropped since the last one.
+pub fn take_dropped(directory: &Path) -> Option<String> {
+    let path = directory.join(DROPPED);
+    fs::read_to_string(&path).ok().filter(|_| fs::remove_file(&path).is_ok())
+}
 
 /// This node's part of the Pod network.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]

@@ -141,6 +141,9 @@ impl<'a> Supervisor<'a> {
             resume_at = Instant::now() + pause;
             if tick_at <= began {
                 tick_at = Instant::now() + TICK;
+                if let Some(dropped) = state::take_dropped(&self.directory) {
+                    tracing::warn!("cluster DNS has dropped {dropped}; lower the client's concurrency");
+                }
             }
             match result {
                 Err(error) if complaint.is_new(&error) => tracing::warn!(%error, "cannot update cluster DNS"),

@@ -23,6 +23,13 @@ const REREAD_AFTER: Duration = Duration::from_secs(1);
 /// Of records from the node's `/etc/hosts`.
 const HOSTS_TTL_S: u32 = 5;
 
+/// Whether a Pod has the node's loopback interface.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Loopback {
+    Shared,
+    Separate,
+}
+
 pub struct Upstream {
     resolv_conf: PathBuf,
     /// Cluster DNS's own addresses. Forwarding to one would be a loop.
@@ -78,10 +85,13 @@ impl Upstream {
     }
 
     /// The records of an ExternalName Service's target. As on the node itself, `/etc/hosts` comes first.
-    pub async fn resolve(&self, target: &str, record_type: RecordType) -> Option<Vec<Record>> {
+    pub async fn resolve(&self, target: &str, record_type: RecordType, loopback: Loopback) -> Option<Vec<Record>> {
         let Some(name) = message::name(target) else { return Some(Vec::new()) };
         let hosts = self.files().hosts.clone();
-        let listed = hosts::addresses(&hosts, target);
+        // Debian lists the node's own name as 127.0.1.1, which would lead a Pod to itself. Only `localhost` is meant to.
+        let misleads =
+            |address: &IpAddr| loopback == Loopback::Separate && address.is_loopback() && !name.is_localhost();
+        let (skipped, listed): (Vec<_>, Vec<_>) = hosts::addresses(&hosts, target).into_iter().partition(misleads);
         if !listed.is_empty() {
             let records =
                 listed.into_iter().map(|address| Record::from_rdata(name.clone(), HOSTS_TTL_S, address.into()));
@@ -96,12 +106,15 @@ impl Upstream {
             request.transport = Transport::Tcp;
             response = self.forward(&request).await?;
         }
-        Some(Message::from_vec(&response).ok()?.answers)
+        let mut answers = Message::from_vec(&response).ok()?.answers;
+        // systemd-resolved and dnsmasq serve `/etc/hosts` too.
+        answers.retain(|record| record.data.ip_addr().is_none_or(|address| !skipped.contains(&address)));
+        Some(answers)
     }
 
     pub async fn addresses(&self, target: &str) -> Option<Vec<Ipv4Addr>> {
         let address = |record: Record| if let RData::A(address) = record.data { Some(address.0) } else { None };
-        Some(self.resolve(target, RecordType::A).await?.into_iter().filter_map(address).collect())
+        Some(self.resolve(target, RecordType::A, Loopback::Shared).await?.into_iter().filter_map(address).collect())
     }
 }
 
@@ -144,4 +157,41 @@ fn response_code(response: &[u8], id: u16, query: &Query) -> Option<ResponseCode
         _ => Query::read(&mut decoder).ok()? == *query,
     };
     (header.id == id && header.message_type == MessageType::Response && has_question).then_some(header.response_code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The A records of `target` on a Debian node named `db`, whose resolver responds with `answer`.
+    async fn resolve(target: &str, loopback: Loopback, answer: &str) -> Vec<String> {
+        let (resolver, answer) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), answer.parse::<IpAddr>().unwrap());
+        let upstream = Upstream::new(PathBuf::new(), Vec::new());
+        *upstream.files.lock() = Files {
+            // So that the real files are never read.
+            read_at: Some(Instant::now() + Duration::from_secs(3600)),
+            servers: vec![resolver.local_addr().unwrap()],
+            fallback: None,
+            hosts: "127.0.0.1 localhost\n127.0.1.1 db\n::1 db\n192.0.2.9 other\n".into(),
+        };
+        tokio::spawn(async move {
+            let mut buffer = [0; 512];
+            let (length, client) = resolver.recv_from(&mut buffer).await.unwrap();
+            let request = Request::parse(buffer[..length].to_vec(), Transport::Udp).unwrap();
+            let mut response = request.response(ResponseCode::NoError);
+            response.answers.push(Record::from_rdata(request.message.queries[0].name.clone(), 5, answer.into()));
+            resolver.send_to(&request.encode(response).unwrap(), client).await.unwrap();
+        });
+        let records = upstream.resolve(target, RecordType::A, loopback).await.unwrap();
+        records.iter().map(|record| record.data.to_string()).collect()
+    }
+
+    #[tokio::test]
+    async fn the_nodes_loopback_entries_are_only_for_pods_that_share_its_loopback() {
+        assert_eq!(resolve("db", Loopback::Shared, "192.0.2.1").await, ["127.0.1.1"]);
+        assert_eq!(resolve("db", Loopback::Separate, "192.0.2.1").await, ["192.0.2.1"]);
+        assert!(resolve("db", Loopback::Separate, "127.0.1.1").await.is_empty());
+        assert_eq!(resolve("other", Loopback::Separate, "192.0.2.1").await, ["192.0.2.9"]);
+        assert_eq!(resolve("localhost", Loopback::Separate, "192.0.2.1").await, ["127.0.0.1"]);
+    }
 }

@@ -33,6 +33,7 @@ fn pods_resolve_services_with_and_without_the_pod_network() {
     real_resolvers_get_every_kind_of_record(&cluster, &db);
     a_node_without_the_pod_network_returns_endpoints(&cluster);
     each_dns_policy_has_its_resolv_conf(&cluster, &db);
+    assert_eq!(cluster.exec("own", &probe("burst")).ok(), "800\n");
     bad_clients_harm_nobody(&cluster, &db);
 
     // The node's resolver changes. The first one that it names is cluster DNS itself, and the second is down.
@@ -162,6 +163,9 @@ fn bad_clients_harm_nobody(cluster: &PodCluster, db: &str) {
     wait_for_output(&client, "own", &script, &format!("{db}\n192.0.2.53\n200\n"));
     assert_eq!(client.get("pod", "flood")["status"]["phase"], "Running");
     client.delete("pod", "flood");
+    for what in ["TCP connections over the limit (latest client: 10.", "queries over the", "queries of a flood"] {
+        eventually(seconds(60), || cluster.team.log("n1").contains(what).then_some(()).ok_or(what.to_owned()));
+    }
     assert_eq!((process.len(), dns_processes(&cluster.team.data_dir("n1"))), (1, process));
     assert!(cluster.exec("own", &probe("latency db.default.svc.cluster.local 100")).ok().starts_with("100 queries"));
 

@@ -46,10 +46,18 @@ def malformed(name):
             stream.sendall(damaged)
 
 
+def burst():
+    """Sends the queries of 400 concurrent lookups, without retries, and prints how many got an address."""
+    connections = [udp() for _ in range(400)]
+    for number, connection in enumerate(connections * 2):
+        connection.send(query(f"host{number}.late.example.org"))
+    print(sum(connection.recv(4096)[7] for connection in connections * 2))
+
+
 def flood(name):
     """Takes all the TCP connections and forwarded queries that it can get, and sends queries without reading the responses."""
     streams = []
-    for _ in range(200):
+    for _ in range(600):
         with contextlib.suppress(OSError):
             streams.append(socket.create_connection(nameserver(), 30))
     connection, packets = udp(), [query(name), query("slow.example.org")]
@@ -109,5 +117,5 @@ def latency(name, count):
     print(f"{len(times)} queries: median {times[len(times) // 2]:.3f} ms, p99 {times[len(times) * 99 // 100]:.3f} ms")
 
 
-COMMANDS = {command.__name__: command for command in [malformed, flood, is_served, echo, steady, latency]}
+COMMANDS = {command.__name__: command for command in [malformed, burst, flood, is_served, echo, steady, latency]}
 COMMANDS[sys.argv[1]](*sys.argv[2:])

@@ -15,10 +15,12 @@ use crate::dns::sockets::Socket;
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Accepts until the server drains. Connections from other machines, or over the limit, are closed at once.
+/// `excess` describes the latter in the log.
 pub fn start<F: Future<Output = Option<()>> + Send + 'static>(
     shared: &Arc<Shared>,
     socket: Socket,
     limit: Arc<Limit>,
+    excess: &'static str,
     serve: impl Fn(Arc<Shared>, TcpStream, SocketAddr) -> F + Send + 'static,
 ) -> io::Result<()> {
     let listener = TcpListener::from_std(socket.fd.into())?;
@@ -29,16 +31,19 @@ pub fn start<F: Future<Output = Option<()>> + Send + 'static>(
                 tokio::time::sleep(RETRY).await;
                 continue;
             };
-            if shared.admits(client)
-                && let Some(permit) = limit.try_acquire(client)
-            {
-                stream.set_nodelay(true).ok();
-                let connection = serve(shared.clone(), stream, client);
-                shared.tasks.spawn(async move {
-                    connection.await;
-                    drop(permit);
-                });
+            if !shared.admits(client) {
+                continue;
             }
+            let Some(permit) = limit.try_acquire(client) else {
+                shared.drops.count(excess, client);
+                continue;
+            };
+            stream.set_nodelay(true).ok();
+            let connection = serve(shared.clone(), stream, client);
+            shared.tasks.spawn(async move {
+                connection.await;
+                drop(permit);
+            });
         }
     });
     Ok(())

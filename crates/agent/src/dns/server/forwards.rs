@@ -10,11 +10,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::limits::{Limit, Permit};
 
-const EACH_CLIENT: usize = 128;
+/// A lookup takes two queries, A and AAAA, so this is enough for 1,024 threads.
+const EACH_CLIENT: usize = 2048;
 /// Ends a forwarding loop through another resolver.
-const EACH_NAME: usize = 512;
+const EACH_NAME: usize = 2048;
 /// Beyond this the oldest query is given up, so that unanswered ones cannot lock out those that get a prompt response.
-const TOTAL: usize = 2048;
+const TOTAL: usize = 4096;
 
 pub struct Forwards {
     clients: Arc<Limit>,
@@ -82,8 +83,8 @@ mod tests {
     fn a_loop_is_refused_and_a_backlog_is_evicted() {
         let forwards = Forwards::new();
         let begin = |port: u16, dotted: &str| forwards.begin(([127, 0, 0, 1], port).into(), &name(dotted).unwrap());
-        assert_eq!((1..1000).filter_map(|port| begin(port, "loop")).collect::<Vec<_>>().len(), EACH_NAME);
-        let all: Vec<_> = (1..=2049).map(|port| begin(port, &port.to_string()).unwrap()).collect();
+        assert_eq!((1..3000).filter_map(|port| begin(port, "loop")).collect::<Vec<_>>().len(), EACH_NAME);
+        let all: Vec<_> = (1..=4097).map(|port| begin(port, &port.to_string()).unwrap()).collect();
         assert!(all[0].evicted.is_cancelled() && !all[1].evicted.is_cancelled());
         drop(all);
         assert!(forwards.in_flight.lock().by_name.is_empty());

@@ -10,7 +10,7 @@ use tokio::time::{sleep_until, timeout};
 
 use super::accept;
 use super::limits::Limit;
-use super::queue::Queue;
+use super::queue::{Pushed, Queue};
 use super::resolver::{Resolver, Response};
 use super::shared::Shared;
 use crate::dns::message::{self, QUERY_BYTES_MAX};
@@ -18,8 +18,8 @@ use crate::dns::sockets::{Socket, Transport};
 
 /// UDP queries that are read before the next round is answered.
 const READ_AT_ONCE: usize = 1024;
-const CONNECTIONS_EACH: usize = 64;
-const CONNECTIONS_TOTAL: usize = 1024;
+const CONNECTIONS_EACH: usize = 512;
+const CONNECTIONS_TOTAL: usize = 2048;
 /// For a client to send a query, or to take the response.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,7 +32,7 @@ pub fn start(shared: &Arc<Shared>, socket: Socket) -> io::Result<()> {
         return Ok(());
     }
     let limit = Limit::new(CONNECTIONS_EACH, CONNECTIONS_TOTAL);
-    accept::start(shared, socket, limit, move |shared, stream, client| {
+    accept::start(shared, socket, limit, "TCP connections over the limit", move |shared, stream, client| {
         serve_tcp(shared, stream, client, resolver.clone())
     })
 }
@@ -56,16 +56,23 @@ async fn serve_udp(shared: Arc<Shared>, socket: Arc<UdpSocket>, resolver: Arc<Re
         }
         for _ in 0..if shared.draining.is_cancelled() { 0 } else { READ_AT_ONCE } {
             let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { break };
-            if shared.admits(client) && queue.push((client, buffer[..length].to_vec()), now) {
+            if !shared.admits(client) {
+                continue;
+            }
+            let pushed = queue.push((client, buffer[..length].to_vec()), now);
+            if pushed != Pushed::Queued {
+                shared.drops.count("queries over the queue limit", client);
+            }
+            if pushed == Pushed::Blocked {
                 queue.attach_filter(&*socket).ok();
             }
         }
         for (client, query) in queue.round() {
             match resolver.respond(query, client) {
-                Response::Ready(response) => send(&socket, response, client),
+                Response::Ready(response) => send(&shared, &socket, response, client),
                 Response::Pending(response) => {
-                    let socket = socket.clone();
-                    shared.tasks.spawn(async move { send(&socket, response.await, client) });
+                    let (tasks, shared, socket) = (&shared.tasks, shared.clone(), socket.clone());
+                    tasks.spawn(async move { send(&shared, &socket, response.await, client) });
                 }
             }
         }
@@ -76,9 +83,11 @@ async fn serve_udp(shared: Arc<Shared>, socket: Arc<UdpSocket>, resolver: Arc<Re
 }
 
 /// Never waits: a response that cannot be sent is lost, and the client retries.
-fn send(socket: &UdpSocket, response: Option<Vec<u8>>, client: SocketAddr) {
-    if let Some(response) = response {
-        rustix::net::sendto(socket, &response, rustix::net::SendFlags::DONTWAIT, &client).ok();
+fn send(shared: &Shared, socket: &UdpSocket, response: Option<Vec<u8>>, client: SocketAddr) {
+    if let Some(response) = response
+        && rustix::net::sendto(socket, &response, rustix::net::SendFlags::DONTWAIT, &client).is_err()
+    {
+        shared.drops.count("responses that could not be sent", client);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The node's DNS process, which is also the proxy behind the `kubernetes` Service.
 
 mod accept;
+mod drops;
 mod forwards;
 mod limits;
 mod listeners;

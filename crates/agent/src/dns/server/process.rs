@@ -14,13 +14,15 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio_util::task::TaskTracker;
 
 use super::shared::Shared;
-use super::{listeners, proxy};
+use super::{drops, listeners, proxy};
 use crate::dns::containers::Containers;
 use crate::dns::control::{self, Build, Connection};
-use crate::dns::sockets::{LOOPBACK_PROXY_PORT, Socket};
+use crate::dns::sockets::{LOOPBACK_PROXY_PORT, Socket, Transport};
 use crate::dns::state;
 
 const TICK: Duration = Duration::from_millis(250);
+/// Limits the lines in the agent's log.
+const REPORT_DROPS_EVERY: Duration = Duration::from_secs(10);
 /// A container that was being started when the agent died has no record yet, so one observation is not enough.
 const UNUSED_TICKS_MAX: u32 = 8;
 
@@ -68,9 +70,27 @@ async fn serve(data_dir: &Path) -> io::Result<()> {
     tokio::select! {
         () = accept_agents(&shared, &listener, &build, &agents) => {}
         () = until_unused(&shared, data_dir, inode, &agents) => {}
+        () = report_drops(&shared) => {}
         () = shared.tasks.wait() => {}
     }
+    shared.drops.publish(&shared.directory);
     Ok(())
+}
+
+/// Never returns.
+async fn report_drops(shared: &Shared) {
+    let by_kernel = || -> u64 {
+        let sockets = shared.sockets.lock();
+        let udp = sockets.iter().filter(|socket| socket.transport == Transport::Udp);
+        udp.map(|socket| u64::from(drops::by_kernel(&socket.fd))).sum()
+    };
+    let mut total = by_kernel();
+    loop {
+        tokio::time::sleep(REPORT_DROPS_EVERY).await;
+        let before = std::mem::replace(&mut total, by_kernel());
+        shared.drops.add("queries of a flood, in the kernel", total.saturating_sub(before), None);
+        shared.drops.publish(&shared.directory);
+    }
 }
 
 async fn accept_agents(shared: &Arc<Shared>, listener: &UnixListener, build: &Build, agents: &TaskTracker) {

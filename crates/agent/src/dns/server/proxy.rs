@@ -38,7 +38,9 @@ type Preferred = Mutex<Option<(ApiServer, Vec<ApiServer>)>>;
 /// Serves the socket until the server drains.
 pub fn start(shared: &Arc<Shared>, socket: Socket) -> io::Result<()> {
     let (limit, preferred) = (Limit::new(CONNECTIONS_EACH, CONNECTIONS_TOTAL), Arc::new(Preferred::default()));
-    accept::start(shared, socket, limit, move |shared, client, _| serve(shared, client, preferred.clone()))
+    accept::start(shared, socket, limit, "API connections over the limit", move |shared, client, _| {
+        serve(shared, client, preferred.clone())
+    })
 }
 
 /// Returns whether the proxy listens on the loopback address. While it does, nothing on the node can bind port 443 on all
@@ -117,4 +119,36 @@ fn keep_alive(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_tcp_keepidle(stream, KEEP_ALIVE)?;
     sockopt::set_tcp_keepintvl(stream, KEEP_ALIVE)?;
     sockopt::set_tcp_keepcnt(stream, 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::dns::state::{self, Config};
+
+    #[tokio::test]
+    async fn a_half_closed_connection_gets_its_response_after_every_timeout_has_passed() {
+        const HELLO: [u8; 9] = [TLS_HANDSHAKE, 3, 1, 0, 4, 1, 0, 0, 0];
+        let (directory, api) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let api_servers = vec![ApiServer { host: "127.0.0.1".to_owned(), port: api.local_addr().unwrap().port() }];
+        state::write(directory.path(), state::CONFIG, &Config { api_servers, ..Config::default() }).unwrap();
+        let socket = Socket::bind(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0), Transport::Tcp).unwrap();
+        let socket = Socket::adopt(socket.fd).unwrap();
+        let mut client = TcpStream::connect(socket.address).await.unwrap();
+        start(&Arc::new(Shared::new(directory.path().to_owned(), Vec::new())), socket).unwrap();
+
+        client.write_all(&HELLO).await.unwrap();
+        client.shutdown().await.unwrap();
+        let (mut server, mut request, mut response) = (api.accept().await.unwrap().0, Vec::new(), String::new());
+        server.write_all(b"early ").await.unwrap();
+        server.read_to_end(&mut request).await.unwrap();
+        // In real time, because the keepalive timer is the kernel's.
+        tokio::time::sleep(CONNECT_WITHIN.max(4 * KEEP_ALIVE) + Duration::from_secs(1)).await;
+        server.write_all(b"late").await.unwrap();
+        drop(server);
+        client.read_to_string(&mut response).await.unwrap();
+        assert_eq!((&request[..], &response[..]), (&HELLO[..], "early late"));
+    }
 }

@@ -9,12 +9,20 @@ use std::time::{Duration, Instant};
 use super::limits::client;
 
 /// A client with more queries than this waiting is flooding.
-const QUEUED_EACH: usize = 512;
-const QUEUED_TOTAL: usize = 8192;
+const QUEUED_EACH: usize = 4096;
+const QUEUED_TOTAL: usize = 16384;
 const BLOCK_FOR: Duration = Duration::from_secs(1);
 const BLOCKED_MAX: usize = 64;
 
 type Query = (SocketAddr, Vec<u8>);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Pushed {
+    Queued,
+    Dropped,
+    /// Dropped, and its client is blocked from now on.
+    Blocked,
+}
 
 #[derive(Default)]
 pub struct Queue {
@@ -26,25 +34,25 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Returns whether this query has got its client blocked.
-    pub fn push(&mut self, query: Query, now: Instant) -> bool {
+    pub fn push(&mut self, query: Query, now: Instant) -> Pushed {
         let client = client(query.0);
         if self.blocked.iter().any(|(blocked, _)| *blocked == client) {
-            return false;
+            return Pushed::Dropped;
         }
         if self.clients.get(&client).is_some_and(|queue| queue.len() >= QUEUED_EACH) {
             if self.blocked.len() == BLOCKED_MAX {
-                return false;
+                return Pushed::Dropped;
             }
             self.blocked.push_back((client, now + BLOCK_FOR));
-            return true;
+            return Pushed::Blocked;
         }
         // A client's first query always has room.
         if self.queued < QUEUED_TOTAL || !self.clients.contains_key(&client) {
             self.clients.entry(client).or_default().push_back(query);
             self.queued += 1;
+            return Pushed::Queued;
         }
-        false
+        Pushed::Dropped
     }
 
     /// Takes one query of each client.
@@ -104,7 +112,7 @@ mod tests {
     use super::*;
 
     fn flood(queue: &mut Queue, client: SocketAddr, now: Instant) -> usize {
-        (0..2 * QUEUED_EACH).filter(|_| queue.push((client, Vec::new()), now)).count()
+        (0..2 * QUEUED_EACH).filter(|_| queue.push((client, Vec::new()), now) == Pushed::Blocked).count()
     }
 
     #[test]

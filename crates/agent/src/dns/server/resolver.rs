@@ -15,7 +15,7 @@ use super::shared::Shared;
 use crate::dns::lookup::Scope;
 use crate::dns::message::Request;
 use crate::dns::sockets::Transport;
-use crate::dns::upstream::Upstream;
+use crate::dns::upstream::{Loopback, Upstream};
 
 /// `None`: nothing is sent.
 pub enum Response {
@@ -61,19 +61,23 @@ impl Resolver {
             Outcome::Complete(response, target) => Some((response, target)),
         };
         let Some(forward) = self.forwards.begin(client, &request.message.queries[0].name) else {
-            return Response::Ready(failure(&request));
+            return Response::Ready(over_limit(&self.shared, &request, client));
         };
-        let upstream = loaded.upstream.clone();
+        let (shared, upstream) = (self.shared.clone(), loaded.upstream.clone());
+        let loopback = if self.address.is_loopback() { Loopback::Shared } else { Loopback::Separate };
         let pending = async move {
             let exchange = async {
                 match partial {
                     None => upstream.forward(&request).await,
-                    Some((response, target)) => complete(&upstream, &request, response, &target).await,
+                    Some((response, target)) => complete(&upstream, &request, response, &target, loopback).await,
                 }
             };
-            let response = forward.evicted.run_until_cancelled(exchange).await.flatten();
+            let response = forward.evicted.run_until_cancelled(exchange).await;
             drop(forward);
-            response.or_else(|| failure(&request))
+            match response {
+                Some(response) => response.or_else(|| failure(&request)),
+                None => over_limit(&shared, &request, client),
+            }
         };
         Response::Pending(pending.boxed())
     }
@@ -81,9 +85,21 @@ impl Resolver {
 
 /// Stub resolvers do not follow a CNAME themselves. The code stays NOERROR even if the target lacks the type or does not exist:
 /// musl fails the whole lookup when either of its two queries gets NXDOMAIN.
-async fn complete(upstream: &Upstream, request: &Request, mut response: Message, target: &str) -> Option<Vec<u8>> {
-    response.answers.extend(upstream.resolve(target, request.message.queries[0].query_type).await?);
+async fn complete(
+    upstream: &Upstream,
+    request: &Request,
+    mut response: Message,
+    target: &str,
+    loopback: Loopback,
+) -> Option<Vec<u8>> {
+    response.answers.extend(upstream.resolve(target, request.message.queries[0].query_type, loopback).await?);
     request.encode(response)
+}
+
+/// Over UDP the query is dropped, so that the client retries after its timeout. After SERVFAIL it would retry at once, and give up.
+fn over_limit(shared: &Shared, request: &Request, client: SocketAddr) -> Option<Vec<u8>> {
+    shared.drops.count("queries over the forwarding limit", client);
+    if request.transport == Transport::Tcp { failure(request) } else { None }
 }
 
 fn failure(request: &Request) -> Option<Vec<u8>> {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::drops::Drops;
 use crate::dns::sockets::Socket;
 use crate::dns::state::{self, Config};
 use crate::dns::upstream::Upstream;
@@ -20,6 +21,7 @@ pub struct Shared {
     /// Cancelled when another server has taken over.
     pub draining: CancellationToken,
     pub tasks: TaskTracker,
+    pub drops: Drops,
     loaded: Mutex<Arc<Loaded>>,
 }
 
@@ -35,7 +37,7 @@ impl Shared {
     pub fn new(directory: PathBuf, sockets: Vec<Socket>) -> Shared {
         let loaded = Mutex::new(Arc::new(read(&directory, None)));
         let (draining, tasks) = (CancellationToken::new(), TaskTracker::new());
-        Shared { directory, sockets: Mutex::new(sockets), draining, tasks, loaded }
+        Shared { directory, sockets: Mutex::new(sockets), draining, tasks, drops: Drops::default(), loaded }
     }
 
     pub fn loaded(&self) -> Arc<Loaded> {
