@@ -18,6 +18,7 @@ pub mod reason;
 mod result;
 #[cfg(test)]
 mod tests;
+pub mod unsent_data;
 mod waiting;
 
 use proto::batch_v1::{Job, JobStatus};
@@ -88,6 +89,11 @@ fn with_lead(job: &Job, now: Instant, lead: Option<Cause>) -> Why {
                 lead.map(|lead| Cause { line: format!("failed earlier: {}", lead.line), ..lead }).unwrap_or_default()
             }
         },
+    };
+    let cause = match unsent_data::of_job(job) {
+        None => cause,
+        Some(loss) if cause.line.is_empty() => Cause::new(&loss.reason, &loss.message, unsent_data::LOST_STEP),
+        Some(loss) => Cause { line: format!("{}; {}", text::line(&cause.line, TEXT_MAX / 2), loss.message), ..cause },
     };
     Why {
         state: state(job, now),

@@ -5,7 +5,7 @@ use proto::batch_v1::{JobFailure, JobUsage};
 use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
 
 use super::waiting::NOMINATED;
-use super::{REASON_MAX, failure, reason};
+use super::{REASON_MAX, failure, reason, unsent_data};
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
 use crate::{condition, text};
@@ -66,6 +66,9 @@ pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>
     let bound = scheduled.and_then(|scheduled| time::opt(&scheduled.last_transition_time));
     if status.container_statuses.is_empty() {
         return (status.phase != "Running").then(|| (Wait::step(reason::NOT_STARTED, &spec.node_name), bound));
+    }
+    if let Some(unsent) = unsent_data::draining(status) {
+        return Some((Wait::obstacle(&unsent.reason, &unsent.message), time::opt(&unsent.last_transition_time)));
     }
     let sandbox = condition::find(&status.conditions, "PodReadyToStartContainers");
     if let Some(sandbox) = sandbox.filter(|it| !it.reason.is_empty()) {

@@ -3,7 +3,7 @@
 use proto::batch_v1::{Job, JobWaiting};
 
 use super::node::TROUBLES;
-use super::{Cause, RESUBMIT, command, describe_pods, pod_spec, queue, reason, running};
+use super::{Cause, RESUBMIT, command, describe_pods, pod_spec, queue, reason, running, unsent_data};
 use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
@@ -207,6 +207,10 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
         reason::FAILED_MOUNT => (format!("cannot mount a volume: {message}"), container_step(job, message)),
         reason::FAILED_SANDBOX => (message.to_owned(), container_step(job, message)),
         reason::CRASH_LOOP => (format!("waits to restart (CrashLoopBackOff) after {message}"), read_logs(job)),
+        unsent_data::DRAINING => (
+            format!("has exited, and waits for its data to be delivered: {message}"),
+            unsent_data::DRAINING_STEP.to_owned(),
+        ),
         reason::BACK_OFF => {
             let latest = Some(Cause::new("", message, read_logs(job))).filter(|_| !message.is_empty());
             return back_off(job, time::opt(&waiting.until), latest.or(lead));

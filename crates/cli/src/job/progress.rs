@@ -22,7 +22,7 @@ pub struct Progress {
     pub completions: String,
     /// Why the Job failed, waits or is suspended; empty when all is well.
     pub message: String,
-    /// Its Pods run without outputs of its dependencies.
+    /// Its Pods run without outputs of its dependencies, or have lost data that they sent.
     pub warning: Option<String>,
 }
 
@@ -36,7 +36,8 @@ impl Progress {
             Some(condition) => format!("{}: {line}", printable(&condition.reason)),
             None => line,
         };
-        let warning = condition::find(&status.conditions, dependency::OUTPUTS_CONDITION);
+        let warning = why::unsent_data::of_job(job)
+            .or_else(|| condition::find(&status.conditions, dependency::OUTPUTS_CONDITION));
         Progress {
             state,
             running,

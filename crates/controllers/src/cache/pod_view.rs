@@ -9,7 +9,7 @@ use std::sync::Arc;
 use api::job_state::INTERRUPTED;
 use api::kind::Kind;
 use api::proto::batch_v1::JobUsage;
-use api::proto::core_v1::{ContainerStatus, Pod, PodSpec, PodStatus, Toleration};
+use api::proto::core_v1::{ContainerStatus, Pod, PodCondition, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
 use api::resources::is_sidecar;
 use api::time::{self, Instant};
@@ -107,6 +107,8 @@ pub struct PodView {
     pub waits_since: Option<Instant>,
     /// How it or one of its containers has failed.
     pub failure: Option<Box<Failure>>,
+    /// Its condition `UnsentData`, if data that it sent was lost.
+    pub data_loss: Option<Box<PodCondition>>,
     /// What its finished containers have used.
     pub usage: JobUsage,
     /// The scheduler deleted it before it had finished, to make room for another Pod.
@@ -187,6 +189,7 @@ impl PodView {
             wait,
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
+            data_loss: why::unsent_data::of_pod(&status).cloned().map(Box::new),
             usage: why::pod::usage(&status),
             claims: pod_claims::of(&meta.name, &spec),
             address: PodAddress::of(&meta.labels, &spec, &status),

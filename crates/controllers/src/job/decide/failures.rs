@@ -1,4 +1,5 @@
-//! Keeps `status.failures` and `status.usage`. A Pod enters them in the Commit that counts it, and so exactly once.
+//! Keeps `status.failures`, `status.usage` and the condition `UnsentData`. A Pod enters them in the Commit that counts it, and so
+//! exactly once.
 
 use api::job_state::JobState;
 use api::proto::batch_v1::{JobFailure, JobStatus, JobUsage};
@@ -15,6 +16,9 @@ pub(super) fn count(status: &mut JobStatus, ended: &Ended<'_>, now: Instant) {
     let pod = ended.pod;
     if pod.usage != JobUsage::default() {
         why::pod::add_usage(status.usage.get_or_insert_default(), &pod.usage);
+    }
+    if let Some(loss) = &pod.data_loss {
+        why::unsent_data::record(status, &pod.name, loss, now);
     }
     let Some(failure) = ended.failure() else { return };
     let failure = JobFailure {

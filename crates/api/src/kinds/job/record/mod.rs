@@ -16,6 +16,7 @@ use super::state::{JobState, ended_at};
 use crate::indexes::Indexes;
 use crate::meta::{self, Object};
 use crate::time::{self, Instant};
+use crate::why::unsent_data;
 use crate::{condition, cron_run, dependency};
 
 /// The result of a Job that succeeded.
@@ -205,6 +206,8 @@ fn reduce_status(status: &JobStatus, now: Instant, cut: &mut Vec<&'static str>) 
     let deleted = condition::job(JobState::Failed.word(), true, CANCELLED, DELETED, now);
     let end = JobState::Complete.condition(status).or_else(|| JobState::Failed.condition(status)).unwrap_or(&deleted);
     let conditions = std::iter::once(end).chain(condition::find(&status.conditions, dependency::OUTPUTS_CONDITION));
+    let loss = condition::find(&status.conditions, unsent_data::CONDITION);
+    let conditions = conditions.chain(loss.filter(|loss| entry_len(*loss) <= unsent_data::ENCODED_MAX));
     // What the Pods waited for explains a missed deadline, and no other end.
     let is_late = end.reason == crate::why::reason::DEADLINE_EXCEEDED;
     let waiting = prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL, "status.waiting", cut).pop();
