@@ -138,7 +138,7 @@ test-chaos: rocksdb peers
 test-network: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_POLICY_ROUNDS=50 RAFTSMAN_SIDECAR_PODS=50 RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} cargo test --locked --workspace --test suites -- --nocapture sandbox::kills pod_network::traffic firewall::policy
+	RAFTSMAN_POLICY_ROUNDS=50 RAFTSMAN_SIDECAR_PODS=50 RAFTSMAN_DRAIN_JOBS=100 RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} cargo test --locked --workspace --test suites -- --nocapture sandbox::kills sandbox::drain pod_network::traffic firewall::policy
 
 test-cgroup2: rocksdb peers
 	cargo build --locked --workspace --bins

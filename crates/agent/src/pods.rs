@@ -17,14 +17,16 @@ use client::watch::{Batch, Event, WatchOptions};
 use client::{Client, Error, EventDraft};
 use futures::FutureExt;
 use proto::core_v1::Pod;
+use proto::meta_v1::ObjectMeta;
 use tokio::task::JoinSet;
 
 use crate::complaint::{Complaint, Throttle};
 use crate::log_spool::LogSpool;
 use crate::report::PodName;
 use crate::runtime;
+use crate::sandbox::{Drain, DrainState};
 use crate::shared::Shared;
-use crate::types::{NodeFacts, is_terminal, spec};
+use crate::types::{NodeFacts, Run, is_terminal, spec};
 use crate::worker::mailbox::{Mailbox, News};
 use crate::worker::{self, Finished};
 use ports::Ports;
@@ -428,6 +430,7 @@ async fn clear_away(shared: &Shared, uid: &str) {
         let cleared = match runtime::end(&*containers.runtime, uid, ORPHAN_GRACE).await {
             Ok(()) => {
                 spool_logs(shared, uid, LogSpool::release_pod).await;
+                drain_orphan(shared, uid).await;
                 containers.forget(uid).await
             }
             Err(error) => Err(error.into()),
@@ -437,6 +440,17 @@ async fn clear_away(shared: &Shared, uid: &str) {
             tracing::warn!(%error, "cannot clean up after a deleted Pod; retrying");
         }
         tokio::time::sleep(REMOVE_AGAIN).await;
+    }
+}
+
+/// For a Pod that was deleted while no agent ran. Any other has been drained by its worker.
+async fn drain_orphan(shared: &Shared, uid: &str) {
+    let containers = &shared.containers;
+    if containers.sandboxes.is_attached(uid) {
+        let metadata = Some(ObjectMeta { uid: uid.to_owned(), ..ObjectMeta::default() });
+        let runs = containers.runtime.recover(&Pod { metadata, ..Pod::default() }).await.unwrap_or_default();
+        let is_fenced = runs.iter().any(|(_, run)| matches!(run, Run::Exited(exit) if exit.is_fenced()));
+        Drain::run(&containers.sandboxes, uid, || is_fenced.then_some(DrainState::Fenced)).await;
     }
 }
 

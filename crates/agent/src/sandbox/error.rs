@@ -23,6 +23,8 @@ pub enum Error {
     Sysctl { path: String, source: io::Error },
     #[error("cannot {action} the Pod's {kind} namespace: {source}")]
     Namespace { action: &'static str, kind: &'static str, source: io::Error },
+    #[error("cannot check that the Pod's data was delivered (this needs the kernel module tcp_diag): {0}")]
+    Sockets(io::Error),
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
 }

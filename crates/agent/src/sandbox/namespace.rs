@@ -18,7 +18,11 @@ pub async fn on_own_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<
     result.await.map_err(io::Error::other)?
 }
 
-async fn in_network<T: Send + 'static>(namespace: PathBuf, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+/// Runs `work` in a network namespace.
+pub async fn in_network<T: Send + 'static>(
+    namespace: PathBuf,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
     on_own_thread(move || {
         setns(File::open(namespace)?, CloneFlags::CLONE_NEWNET)?;
         Ok(work())

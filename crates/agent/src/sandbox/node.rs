@@ -1,13 +1,18 @@
 //! The node-wide part of the providers: their background work, and their removal when `raftsman dev` ends.
 
 use std::future::pending;
+use std::time::{Duration, Instant};
 
 use client::Recorder;
 
+use super::drain::{Drain, State};
 use super::error::Error;
 use super::providers::Sandboxes;
 use crate::firewall;
 use crate::types::NodeNetwork;
+
+/// How long a shutdown waits for the Pods' unsent data.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Sandboxes {
     /// Keeps the DNS process running, which needs no API server. Never returns.
@@ -74,6 +79,10 @@ impl Sandboxes {
         if self.runtime.is_simulated() {
             return Ok(());
         }
+        let (began, attached) = (Instant::now(), self.network.pods());
+        let cut_off = || (began.elapsed() >= DRAIN_TIMEOUT).then_some(State::ShutDown);
+        let drains: Vec<_> = attached.iter().map(|uid| Drain::run(self, uid, cut_off)).collect();
+        futures::future::join_all(drains).await;
         self.dns.stop().await;
         self.volumes.unmount_all().await;
         let mut outcome = self.volumes.empty_memory().map_err(Error::from);

@@ -10,6 +10,7 @@ use pacing::Backoff;
 use proto::core_v1::{Container, Pod};
 use tokio::time::timeout;
 
+use super::drain::Drain;
 use super::error::Error;
 use super::namespace;
 use super::providers::Sandboxes;
@@ -130,6 +131,7 @@ impl Sandbox {
             return Ok(false);
         }
         (self.is_attached, self.is_admitted, self.is_ready) = (false, false, false);
+        Drain::forget(node, uid);
         let attachment = node.network.set_up(uid).await?;
         self.network = Network::Own(Box::new(attachment.clone()));
         namespace::set_sysctls(&attachment.namespace, sysctl::of_network(spec)).await?;

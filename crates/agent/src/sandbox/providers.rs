@@ -145,6 +145,13 @@ impl Sandboxes {
         Ok(self.volumes.recorded()?.into_iter().chain(self.network.pods()).chain(self.ipc.recorded()).collect())
     }
 
+    /// Frees the Pod's volumes ahead of the teardown. None of its containers may run.
+    pub async fn release_volumes(&self, pod_uid: &str) {
+        if let Err(error) = self.volumes.remove(pod_uid).await {
+            tracing::debug!(pod = pod_uid, %error, "cannot remove a Pod's volumes; the teardown tries again");
+        }
+    }
+
     /// Releases all that the Pod's sandbox holds, or whatever a crash has left of it. None of its containers may run.
     pub async fn tear_down(&self, pod_uid: &str) -> Result<(), Error> {
         self.runtime.release(pod_uid).await?;

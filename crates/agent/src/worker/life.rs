@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::why::unsent_data;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{Pod, PodCondition, PodStatus};
 
@@ -144,4 +145,5 @@ pub const TURNED_OUT: &str = "TerminationByKubelet";
 pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
-const OWN_CONDITIONS: [&str; 4] = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady"];
+const OWN_CONDITIONS: [&str; 5] =
+    ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", unsent_data::CONDITION];

@@ -4,7 +4,7 @@
 //!   mailbox (newest Pod) ──┐
 //!   ends of containers  ───┼──▶ decide ──▶ sandbox, start, stop ──▶ status, when it changed ──▶ sleep
 //!   time                ───┘
-//!                                  over: last status stored ──▶ deleted? remove the object ──▶ the worker ends
+//!                        over: drain ──▶ last status stored ──▶ deleted? remove the object ──▶ the worker ends
 //! ```
 //!
 //! What happened before this process began comes from the runtime's records, so a worker does not know whether it is the
@@ -14,6 +14,7 @@ mod archive;
 pub mod backoff;
 pub mod conditions;
 pub mod decide;
+mod drain;
 mod ephemeral;
 pub mod life;
 pub mod mailbox;
@@ -83,6 +84,8 @@ struct Worker {
     since: DateTime<Utc>,
     /// See [`Circumstances::stopping_since`].
     stopping_since: Option<Duration>,
+    /// When the last container had exited for good. The drain that follows does not count toward `activeDeadlineSeconds`.
+    exited_at: Option<DateTime<Utc>>,
     /// A hash of the status last reported: equal ones are not sent again.
     reported: Option<u64>,
     /// The API lacks the current status, although it may have been reported before.
@@ -131,6 +134,7 @@ pub async fn run(
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
         stopping_since: None,
+        exited_at: None,
         reported: None,
         must_report: false,
         is_accepted: started.is_some(),
@@ -167,6 +171,9 @@ impl Worker {
                 continue;
             }
             if plan.over {
+                if self.exited_at.is_none() && !self.shared.containers.runtime.is_simulated() {
+                    Box::pin(self.drain()).await;
+                }
                 if let Some(finished) = self.finish().await {
                     return finished;
                 }

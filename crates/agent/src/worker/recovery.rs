@@ -145,7 +145,7 @@ impl Worker {
     }
 
     /// Ends a Pod of which nothing runs with this phase, reason and message.
-    fn conclude(&mut self, outcome: PodStatus) {
+    pub(super) fn conclude(&mut self, outcome: PodStatus) {
         let status = self.pod.status.get_or_insert_default();
         (status.phase, status.reason, status.message) = (outcome.phase, outcome.reason, outcome.message);
         status.conditions.retain(|known| outcome.conditions.iter().all(|saved| saved.r#type != known.r#type));

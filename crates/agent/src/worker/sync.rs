@@ -72,7 +72,8 @@ impl Worker {
     /// Reports the status if it has changed, and returns the channel for the response.
     pub(super) fn report(&mut self, over: bool) -> Option<Receiver<Answer>> {
         self.metrics.set_running(self.lives.iter().filter(|life| life.is_running()).count());
-        let circumstances = self.circumstances(self.shared.renewals.standing());
+        let mut circumstances = self.circumstances(self.shared.renewals.standing());
+        circumstances.now = self.exited_at.unwrap_or(circumstances.now);
         let status = status::status(&self.pod, &self.lives, self.sandbox.status(), circumstances, over, &self.node);
         let mut hasher = DefaultHasher::new();
         status.encode_to_vec().hash(&mut hasher);

@@ -1,6 +1,7 @@
 //! The Pod sandbox on a node with the Pod network: what follows a Pod's network namespace, and what survives the agent.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod drain;
 mod kills;
 mod namespaces;
 mod restarts;

@@ -1,0 +1,155 @@
+//! Waits until the kernel has delivered what a Pod's processes left in their TCP sockets.
+//!
+//! On a host, a closed socket goes on sending after its process has exited. In a Pod it can only while the sandbox exists.
+
+mod progress;
+mod reset;
+mod sockets;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant, SystemTime};
+use std::{fs, io};
+
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
+use pacing::Backoff;
+use serde::{Deserialize, Serialize};
+use shim::clock::boot_ns;
+
+use super::error::Error;
+use super::namespace::in_network;
+use super::providers::Sandboxes;
+use crate::network;
+pub use progress::State;
+use progress::{Observation, Progress, STALL_TIMEOUT};
+use sockets::Closures;
+
+/// In the Pod's directory. Only a Pod that has had unsent data has it.
+const RECORD: &str = "drain.json";
+const POLL: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(500));
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    began: SystemTime,
+    progress: Progress,
+}
+
+pub struct Drain {
+    /// `None`: the Pod is on the host's network, or its sandbox is gone.
+    namespace: Option<PathBuf>,
+    path: Option<PathBuf>,
+    record: Record,
+    has_record: bool,
+    closures: Arc<OnceLock<Closures>>,
+    observed_at: Instant,
+    poll: Backoff,
+}
+
+impl Drain {
+    /// Begins, or resumes the drain of an earlier agent. None of the Pod's containers may run.
+    pub fn open(node: &Sandboxes, pod_uid: &str) -> Drain {
+        let path = record_path(node, pod_uid);
+        let saved: Option<Record> = path.as_ref().and_then(|path| serde_json::from_slice(&fs::read(path).ok()?).ok());
+        Drain {
+            namespace: node.network.attachment(pod_uid).map(|attachment| attachment.namespace),
+            path,
+            has_record: saved.is_some(),
+            record: saved.unwrap_or_else(|| Record { began: SystemTime::now(), progress: Progress::default() }),
+            closures: Arc::default(),
+            observed_at: Instant::now(),
+            poll: POLL,
+        }
+    }
+
+    /// For a Pod that restarts in a new sandbox, after a shutdown of its node.
+    pub(super) fn forget(node: &Sandboxes, pod_uid: &str) {
+        // Hardly any Pod has a record.
+        let _ = record_path(node, pod_uid).map(fs::remove_file);
+    }
+
+    pub fn began(&self) -> SystemTime {
+        self.record.began
+    }
+
+    pub fn progress(&self) -> &Progress {
+        &self.record.progress
+    }
+
+    /// Reads the sockets and resets those that have stalled, or with `cut_off` all. Returns the delay before the next call, or
+    /// `None` when the drain is over. An error ends it too. Not cancel-safe.
+    pub async fn step(&mut self, cut_off: Option<State>) -> Result<Option<Duration>, Error> {
+        let observed = match self.observe().await {
+            Ok(observed) => observed,
+            // Even without `sock_diag`, the counters show when the last socket has closed.
+            Err(_) if cut_off.is_none() && self.observed_at.elapsed() < STALL_TIMEOUT => {
+                return Ok(Some(self.poll.fail()));
+            }
+            Err(error) => return Err(Error::Sockets(error)),
+        };
+        self.observed_at = Instant::now();
+        let before = self.progress().clone();
+        let stalled = self.record.progress.update(observed, cut_off, Duration::from_nanos(boot_ns()));
+        if let Some(namespace) = self.namespace.clone().filter(|_| !stalled.is_empty())
+            && let Err(error) | Ok(Err(error)) = in_network(namespace, move || reset::reset(&stalled)).await
+        {
+            tracing::warn!(%error, "cannot send TCP resets for a finished Pod; the agent needs CAP_NET_RAW");
+        }
+        self.has_record |= self.progress().describe().is_some();
+        if self.has_record
+            && before != *self.progress()
+            && let Err(error) = self.save().await
+        {
+            tracing::debug!(%error, "cannot save the progress of a Pod's connections");
+        }
+        Ok(self.progress().is_draining().then(|| self.poll.fail()))
+    }
+
+    /// The whole drain of a Pod that has no worker. A loss is logged.
+    pub async fn run(node: &Sandboxes, pod_uid: &str, cut_off: impl Fn() -> Option<State>) {
+        let mut drain = Drain::open(node, pod_uid);
+        let loss = loop {
+            match drain.step(cut_off()).await {
+                Ok(Some(delay)) => tokio::time::sleep(delay).await,
+                Ok(None) => break drain.progress().describe().map(|(_, message)| message),
+                Err(error) => break Some(error.to_string()),
+            }
+        };
+        if let Some(loss) = loss {
+            tracing::warn!(pod = pod_uid, "{loss}");
+        }
+    }
+
+    async fn observe(&self) -> io::Result<Observation> {
+        let Some(namespace) = self.namespace.clone() else { return Ok(Observation::default()) };
+        let (closures, is_draining) = (self.closures.clone(), self.progress().is_draining());
+        let observe = move || -> io::Result<Observation> {
+            if !is_draining && !sockets::any_in_use() {
+                return Ok(Observation::default());
+            }
+            if closures.get().is_none() {
+                // The Pod's spec may have lowered the setting, or an older agent has created the namespace.
+                network::keep_orphaned_sockets();
+                let subscribed = Closures::subscribe()?;
+                closures.get_or_init(|| subscribed);
+            }
+            let open = sockets::list()?;
+            Ok(Observation { open, closed: closures.get().map(Closures::take).unwrap_or_default() })
+        };
+        match in_network(namespace, observe).await {
+            // The lease has outlived its namespace, as after a reboot.
+            Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOENT)) => {
+                Ok(Observation::default())
+            }
+            observed => observed?,
+        }
+    }
+
+    async fn save(&self) -> io::Result<()> {
+        let (Some(path), record) = (self.path.clone(), serde_json::to_vec(&self.record)?) else { return Ok(()) };
+        tokio::task::spawn_blocking(move || write_atomic(&path, record, DEFAULT_MODE, Durability::Unsynced)).await?
+    }
+}
+
+fn record_path(node: &Sandboxes, pod_uid: &str) -> Option<PathBuf> {
+    Some(node.runtime.directory(pod_uid)?.join(RECORD))
+}
