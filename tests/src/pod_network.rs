@@ -118,7 +118,8 @@ impl PodCluster {
     #[track_caller]
     pub fn leftovers(&self, node: &str) -> Vec<String> {
         let listed = self.on(node, "ip -brief link && ip route").ok();
-        let mut found: Vec<String> = listed.lines().filter(|line| line.contains("rmpod")).map(str::to_owned).collect();
+        let is_of_pod = |line: &&str| line.contains("rmpod") && !line.contains("rmpodprobe");
+        let mut found: Vec<String> = listed.lines().filter(is_of_pod).map(str::to_owned).collect();
         let directory = self.team.data_dir(node).join("agent/network/pods");
         found.extend(mounts_below(&directory).iter().map(|point| format!("mount {}", point.display())));
         let records = std::fs::read_dir(&directory).into_iter().flatten().flatten();

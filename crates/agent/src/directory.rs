@@ -5,6 +5,7 @@
 //! | `format` | the layout's version; missing in directories from before 0.2.0, which have version 1 |
 //! | `id` | random; tells this directory from an empty one at the same path |
 //! | `lease` | the last renewal of the node's Lease; see `shim::renewal` |
+//! | `network-problem` | for `raftsman doctor`; see `node::network_problem` |
 //! | `servers` | the API servers that the agent has learned of; may be missing |
 
 use std::fs::{self, DirBuilder};

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use client::{Client, Recorder};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
+use crate::connectivity;
 use crate::containers::Containers;
 use crate::events::Teller;
 use crate::log_spool::{LogSpool, Uploader};
@@ -34,7 +36,7 @@ pub async fn run(
     identity: &Identity,
     facts: NodeFacts,
     (containers, logs): (Containers, Arc<Uploader>),
-    watcher: Watcher,
+    (watcher, probes): (Watcher, connectivity::Config),
     (heartbeat, lease_file): (Heartbeat<'_>, &Path),
     token: &CancellationToken,
 ) -> NameInUse {
@@ -61,6 +63,8 @@ pub async fn run(
     let (events, node) = (shared.clone(), host.clone());
     let warn = move |reason: &'static str, message: &str| events.teller.node(&node, true, reason, message.to_owned());
     let follow_network = watcher.follow_network();
+    // In a task of its own, so that busy duties cannot make a probe time out.
+    let _probes = AbortOnDropHandle::new(tokio::spawn(connectivity::run(probes, host.clone(), shared.clone())));
     let duties = async {
         tokio::join!(
             reporter.run(client.clone()),

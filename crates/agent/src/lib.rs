@@ -18,6 +18,7 @@
 pub mod cdi;
 pub mod cluster_view;
 mod complaint;
+mod connectivity;
 mod conntrack;
 mod containers;
 pub mod directory;
@@ -63,8 +64,10 @@ use log_spool::{LogSpool, Uploader};
 use metrics::Metrics;
 use monitor::watcher::{Machine, Watcher};
 use node::Identity;
+use node::address_tracker::AddressTracker;
 use node::heartbeat::Heartbeat;
 use node::holder::{Claimant, NameInUse};
+use node::network_problem::ProblemFile;
 use node::shortage::Threshold;
 use runtime::process::ProcessRuntime;
 use runtime::simulated::SimulatedRuntime;
@@ -86,8 +89,10 @@ pub struct Config {
     pub nodes: Vec<String>,
     pub data_dir: PathBuf,
     pub runtime: RuntimeKind,
-    /// `None`: it is detected.
+    /// `None`: it is detected, and followed when it changes.
     pub node_ip: Option<IpAddr>,
+    /// Whether the node has joined with a token, so that its cluster may have other machines.
+    pub is_joined: bool,
     pub network: network::Options,
     pub dns: dns::Settings,
     pub containers: runtime::Settings,
@@ -149,15 +154,15 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let spool = LogSpool::new(&config.data_dir, config.log_spool_bytes, &mut config.metrics.lock());
     let logs = Arc::new(Uploader::new(client.clone(), spool));
     let (runtime, capacity) = open_runtime(&config, &machine)?;
-    let ip = node_ip(&config);
-    let sandboxes = Arc::new(sandboxes(&config, ip, runtime.clone(), &client).map_err(failed)?);
+    let address = AddressTracker::new(config.node_ip, &config.client.servers, config.is_joined);
+    let sandboxes = Arc::new(sandboxes(&config, address.current(), runtime.clone(), &client).map_err(failed)?);
     let host_roots = config.images.host_roots();
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
     let watcher = Watcher::new(machine, sandboxes.network_state());
     let identity = Identity {
         names: config.nodes.clone(),
-        ip: ip.to_string(),
+        ip: address.current().to_string(),
         capacity,
         allocatable,
         state: watcher.state(),
@@ -166,7 +171,8 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         host_roots,
     };
     let profiles = config.data_dir.join("seccomp");
-    let facts = NodeFacts { ip: identity.ip.clone(), runtime: runtime.name(), allocatable, profiles };
+    let facts = NodeFacts { ip: address.shared(), runtime: runtime.name(), allocatable, profiles };
+    let probes = connectivity::Config { address, state: watcher.sender(), file: ProblemFile::new(&config.data_dir) };
     let token = CancellationToken::new();
     let containers =
         Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
@@ -180,7 +186,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         // The receiver may have been dropped.
         let _ = config.ready.map(|ready| ready.send(()));
         let (services, lease) = ((containers, logs.clone()), (heartbeat, &*lease_file));
-        let replaced = duties::run(&client, &identity, facts, services, watcher, lease, &token).await;
+        let replaced = duties::run(&client, &identity, facts, services, (watcher, probes), lease, &token).await;
         directory::disown(&config.data_dir);
         Err(Error::from(replaced))
     };
@@ -237,14 +243,6 @@ fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
         runtime.check_overlay(&config.data_dir)?;
     }
     Ok(runtime.with_settings(config.containers))
-}
-
-fn node_ip(config: &Config) -> IpAddr {
-    let Some(address) = config.node_ip else { return node::address::detect(&config.client.servers) };
-    if !node::address::is_own(address) {
-        tracing::warn!(%address, "no network interface on this host has the --node-ip address");
-    }
-    address
 }
 
 /// Simulated nodes are short of nothing, and have no devices.

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use ipnet::Ipv4Net;
-use proto::core_v1::Node;
+use proto::core_v1::{Node, NodeCondition};
 use serde::{Deserialize, Serialize};
 
 /// The store key of [`Settings`]. Without it, the defaults apply.
@@ -15,6 +15,12 @@ pub const POD_NETWORK: &str = "PodNetwork";
 pub const UNAVAILABLE: &str = "NetworkUnavailable";
 /// The taint that follows from [`UNAVAILABLE`].
 pub const UNAVAILABLE_TAINT: &str = "node.kubernetes.io/network-unavailable";
+/// The condition of a node whose network probes fail, or whose address is missing. No taint follows from it.
+pub const DEGRADED: &str = "NetworkDegraded";
+/// The reason of [`DEGRADED`] on a node that reaches no other.
+pub const ISOLATED: &str = "NoPeerReachable";
+/// The TCP port on which a node's [`probe_address`] echoes.
+pub const PROBE_PORT: u16 = 20007;
 /// The name of the host end of every Pod's veth pair starts with this.
 pub const POD_LINK_PREFIX: &str = "rmpod";
 /// The device that carries Pod traffic between nodes.
@@ -149,6 +155,18 @@ pub fn overlaps(one: Ipv4Net, other: Ipv4Net) -> bool {
 /// The node's own address in its subnet, which is its Pods' default gateway.
 pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     nth(subnet, 1)
+}
+
+/// The address from which a node probes the Pod network. No release gives it to a Pod.
+pub fn probe_address(subnet: Ipv4Net) -> Ipv4Addr {
+    subnet.network()
+}
+
+/// The condition that says what is wrong with the node's network.
+pub fn problem(node: &Node) -> Option<&NodeCondition> {
+    let conditions = &node.status.as_ref()?.conditions;
+    let holding = |kind| crate::condition::find(conditions, kind).filter(|found| found.status == "True");
+    holding(UNAVAILABLE).or_else(|| holding(DEGRADED))
 }
 
 fn nth(range: Ipv4Net, offset: u32) -> Ipv4Addr {

@@ -46,7 +46,7 @@ const AGENT: Layers = &[
     &["shared"],
     &["health"],
     &["worker"],
-    &["pods", "requests", "monitor"],
+    &["pods", "requests", "monitor", "connectivity"],
     &["duties"],
 ];
 

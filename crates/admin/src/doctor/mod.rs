@@ -6,6 +6,7 @@
 mod ca_roots;
 mod cgroups;
 mod clock;
+mod connectivity;
 mod containers;
 mod disk;
 mod join;
@@ -136,6 +137,7 @@ fn examine(targets: &[Target], is_root: bool, runtime: RuntimeBinary) -> Vec<Che
             checks.extend(pod_network::judge(found, network.pod_network));
         }
     }
+    checks.extend(targets.iter().filter_map(|target| connectivity::check(&target.needs.data_dir)));
     checks.extend(ports::judge(&ports::gather(targets)));
     checks.extend(node.map(|node| ca_roots::judge(node, &ca_roots::gather())));
     checks.push(clock::judge(Utc::now(), clock::is_synchronized()));

@@ -1,6 +1,6 @@
 //! The Pod network's part of the report.
 
-use api::network::Settings;
+use api::network::{DEGRADED, Settings, UNAVAILABLE};
 use proto::raftsman_v1::NodeHealth;
 use serde::Serialize;
 
@@ -13,21 +13,21 @@ pub struct Network {
     nodes: usize,
     #[serde(skip)]
     pub on_host_network: Vec<String>,
-    /// Each node whose Pod network does not work, with the reason.
+    /// The reason and the message of a warning for each node with a network problem.
     #[serde(skip)]
-    pub problems: Vec<(String, String)>,
+    pub problems: Vec<(&'static str, String)>,
 }
 
 impl Network {
     /// `None` if the server did not send its settings.
     pub fn new(settings: &[u8], nodes: &[NodeHealth]) -> Option<Network> {
         let (on, off): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.pod_network);
-        let failed = on.iter().filter(|node| !node.network_problem.is_empty());
+        let failed = nodes.iter().filter(|node| !node.network_problem.is_empty());
         Some(Network {
             settings: serde_json::from_slice(settings).ok()?,
             nodes: on.len(),
             on_host_network: off.iter().map(|node| node.name.clone()).collect(),
-            problems: failed.map(|node| (node.name.clone(), node.network_problem.clone())).collect(),
+            problems: failed.map(warning).collect(),
         })
     }
 
@@ -44,4 +44,11 @@ impl Network {
         let (default, all) = (if pod_network { "on" } else { "off" }, self.nodes + self.on_host_network.len());
         format!("{default} by default, used by {} of {all} nodes; Pods {pod_cidr}, Services {service_cidr}", self.nodes)
     }
+}
+
+fn warning(NodeHealth { name, conditions, network_problem, .. }: &NodeHealth) -> (&'static str, String) {
+    if conditions.iter().any(|condition| condition == UNAVAILABLE) {
+        return (UNAVAILABLE, format!("the Pod network of node {name} does not work: {network_problem}"));
+    }
+    (DEGRADED, format!("the network of node {name} is degraded: {network_problem}"))
 }

@@ -266,7 +266,7 @@ impl Report {
         if !down.is_empty() {
             self.warning("NodeNotReady", format!("nodes that are not ready: {}", names(down)));
         }
-        let is_pressure = |condition: &String| condition != api::network::UNAVAILABLE;
+        let is_pressure = |condition: &String| !condition.starts_with("Network");
         let pressed = nodes.iter().filter(|node| node.ready && node.conditions.iter().any(is_pressure));
         let pressed: Vec<String> =
             pressed.map(|node| format!("{} ({})", node.name, node.conditions.join(", "))).collect();
@@ -278,8 +278,8 @@ impl Report {
 
     fn add_network(&mut self, network: Option<Network>) {
         let Some(network) = network else { return };
-        for (node, problem) in network.problems.iter().take(NAMES_MAX) {
-            self.warning("NetworkUnavailable", format!("the Pod network of node {node} does not work: {problem}"));
+        for (reason, message) in network.problems.iter().take(NAMES_MAX) {
+            self.warning(reason, message.clone());
         }
         if network.is_mixed() {
             let message = format!(

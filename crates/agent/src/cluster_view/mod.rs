@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use state::State;
 pub use variables::{API_HOST, service_variables};
-pub use view::{Address, Endpoint, Node, Port, Protocol, Service, Slice, View};
+pub use view::{Address, Endpoint, Node, Port, ProbePeer, Protocol, Service, Slice, View};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Each attempt on an old server makes the client fail over.

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use api::kinds::service::HEADLESS;
 use api::meta::{key_of, split_key};
+use api::network::probe_address;
 use proto::raftsman_v1::network_view_item::Value;
 use proto::raftsman_v1::{NetworkViewBackends, NetworkViewItem, NetworkViewPort, NetworkViewUpdate, ServiceView};
 
-use super::view::{Address, Endpoint, Node, Port, Protocol, Service, Slice, View};
+use super::view::{Address, Endpoint, Node, Port, ProbePeer, Protocol, Service, Slice, View};
 
 /// What one stream has received.
 #[derive(Default)]
@@ -54,7 +55,14 @@ impl State {
             Some(Value::Settings(settings)) => view.settings = serde_json::from_slice(&settings.json)?,
             Some(Value::Node(node)) => {
                 let parsed = node.address.parse().ok().zip(node.pod_cidr.parse().ok()).filter(|_| exists);
-                put(&mut view.nodes, key, parsed.map(|(address, pod_cidr)| Node { address, pod_cidr }));
+                let parsed = parsed.map(|(address, pod_cidr)| Node { address, pod_cidr });
+                let probed = parsed.filter(|_| node.answers_probes).map(|node| probe_address(node.pod_cidr));
+                let peer = probed.map(|address| ProbePeer { address, is_isolated: node.isolated });
+                put(&mut view.probe_peers, key.clone(), peer);
+                // A change of a node's health must not make every node compute its firewall again.
+                if view.nodes.get(&key) != parsed.as_ref() {
+                    put(&mut view.nodes, key, parsed);
+                }
             }
             Some(Value::Service(item)) => {
                 put(&mut view.services, key.clone(), exists.then(|| Arc::new(service(&key, item))));

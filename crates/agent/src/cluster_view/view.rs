@@ -14,6 +14,8 @@ pub struct View {
     pub settings: api::network::Settings,
     /// The nodes on the Pod network, by name.
     pub nodes: Arc<BTreeMap<String, Node>>,
+    /// Those of them that answer network probes.
+    pub probe_peers: Arc<BTreeMap<String, ProbePeer>>,
     /// By `namespace/name`. `default/kubernetes` and `kube-system/kube-dns` are always here, without endpoints.
     pub services: Arc<BTreeMap<String, Arc<Service>>>,
     /// By `namespace/name`.
@@ -26,6 +28,14 @@ pub struct View {
 pub struct Node {
     pub address: Ipv4Addr,
     pub pod_cidr: Ipv4Net,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbePeer {
+    /// Where it answers, on the Pod network.
+    pub address: Ipv4Addr,
+    /// Its own probes reach no node.
+    pub is_isolated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -57,7 +57,7 @@ impl Dns {
 
     /// Returns when the server has the current view and listens on the Pod network, or else on a loopback address, which is
     /// returned. `None`: it cannot listen there. Cancel-safe.
-    pub(super) async fn serve(&self, pod_network: Option<PodNetwork>) -> Result<Option<Ipv4Addr>, Error> {
+    pub(crate) async fn serve(&self, pod_network: Option<PodNetwork>) -> Result<Option<Ipv4Addr>, Error> {
         let (response, received) = oneshot::channel();
         self.requests.send(Request { pod_network, response }).await.map_err(|_| Error::ShuttingDown)?;
         received.await.map_err(|_| Error::ShuttingDown)?

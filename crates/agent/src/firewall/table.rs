@@ -63,6 +63,8 @@ pub(super) fn compute(
         ("$GATEWAY", settings.gateway.to_string()),
         ("$DNS_ADDRESS", view.settings.dns_address().to_string()),
         ("$API_ADDRESS", view.settings.api_address().to_string()),
+        ("$PROBE_ADDRESS", api::network::probe_address(settings.pod_cidr).to_string()),
+        ("$PROBE_PORT", api::network::PROBE_PORT.to_string()),
         ("$DNS_PORT", DNS_PORT.to_string()),
         ("$API_PORT", API_PROXY_PORT.to_string()),
     ];

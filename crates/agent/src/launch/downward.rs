@@ -37,7 +37,7 @@ pub fn field(path: &str, facts: &Facts) -> Result<String, String> {
         "metadata.uid" => of_metadata(|metadata| &metadata.uid),
         "spec.nodeName" => of_spec(|spec| &spec.node_name),
         "spec.serviceAccountName" => of_spec(|spec| &spec.service_account_name),
-        "status.hostIP" | "status.hostIPs" | "status.podIP" | "status.podIPs" => Some(facts.node.ip.clone()),
+        "status.hostIP" | "status.hostIPs" | "status.podIP" | "status.podIPs" => Some(facts.node.ip.get()),
         _ => return Err(format!("unsupported fieldPath: {path}")),
     };
     Ok(value.unwrap_or_default())

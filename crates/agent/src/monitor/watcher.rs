@@ -74,6 +74,10 @@ impl Watcher {
         self.state.subscribe()
     }
 
+    pub fn sender(&self) -> watch::Sender<State> {
+        self.state.clone()
+    }
+
     /// Copies each change of the Pod network's state into the node's.
     pub fn follow_network(&self) -> impl Future<Output = ()> + use<> {
         let (mut network, state) = (self.network.clone(), self.state.clone());

@@ -17,6 +17,7 @@ mod overlap;
 mod overlay;
 mod owner;
 mod preflight;
+mod probe_link;
 mod reconciler;
 mod repairs;
 mod rtnetlink;
@@ -39,6 +40,7 @@ use attachments::Attachments;
 pub use error::Error;
 pub use host::{check_host, check_kernel, reset, settings_in_place};
 pub use namespace::keep_orphaned_sockets;
+pub use probe_link::ProbeLink;
 use reconciler::Reconciler;
 pub use state::{Config, Mode, Options, State};
 
@@ -167,6 +169,12 @@ impl Network {
         let mut problems = self.problems.lock();
         problems.reported = problem;
         self.publish_problem(&problems);
+    }
+
+    /// The next pass moves the VXLAN device to this address.
+    pub async fn set_node_ip(self: &Arc<Self>, address: std::net::IpAddr) {
+        let network = self.clone();
+        blocking(move || network.reconciler.lock().set_node_ip(address)).await;
     }
 
     /// Removes everything that this agent has set up, for good.

@@ -156,6 +156,7 @@ pub fn sync_routes(
 
 /// Removes every link, route and address of the Pod network.
 pub fn remove(host: &mut Rtnetlink) -> Result<(), Error> {
+    super::probe_link::remove(host)?;
     veth::list(host)?.iter().try_for_each(|(_, link)| host.delete_link(link))?;
     host.own_routes()?.iter().try_for_each(|route| host.delete_route(route))?;
     sync_addresses(host, &[])?;

@@ -108,6 +108,10 @@ impl Reconciler {
         outcome
     }
 
+    pub fn set_node_ip(&mut self, address: IpAddr) {
+        (self.config.node_ip, self.synced) = (address, None);
+    }
+
     /// Detaches all Pods and removes the node's links and routes.
     pub fn shut_down(&mut self) -> Result<(), Error> {
         self.is_shut_down = true;

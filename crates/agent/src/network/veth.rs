@@ -159,7 +159,7 @@ fn route(address: Ipv4Addr, link: u32) -> Route {
 }
 
 /// Runs in the Pod's namespace.
-fn configure_pod_end(address: Ipv4Addr, gateway: Ipv4Addr) -> Result<(), Error> {
+pub fn configure_pod_end(address: Ipv4Addr, gateway: Ipv4Addr) -> Result<(), Error> {
     let mut pod = Rtnetlink::open()?;
     let link = pod.index(POD_END)?;
     sysctl::disable_ipv6(&mut pod, link, POD_END);

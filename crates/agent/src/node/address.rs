@@ -9,35 +9,58 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 ///
 /// A cluster whose servers are all given as `127.0.0.1` or `[::1]` has one machine, and stays on loopback.
 pub fn detect(server_urls: &[String]) -> IpAddr {
-    let mut servers: Vec<&str> =
-        server_urls.iter().map(|url| url.rsplit("://").next().unwrap_or(url).trim_end_matches('/')).collect();
-    // The list is shuffled, and the address should be the same after a restart.
-    servers.sort_unstable();
-    let is_local = |server: &&str| {
-        server.parse::<SocketAddr>().is_ok_and(|at| at.ip() == Ipv4Addr::LOCALHOST || at.ip() == Ipv6Addr::LOCALHOST)
-    };
-    let mut sources =
-        servers.iter().flat_map(|server| server.to_socket_addrs().into_iter().flatten()).filter_map(source);
-    if servers.iter().all(is_local) {
-        return sources.next().unwrap_or(Ipv4Addr::LOCALHOST.into());
+    if is_one_machine(server_urls) {
+        return sources(server_urls).first().copied().unwrap_or(Ipv4Addr::LOCALHOST.into());
     }
-    sources.find(is_routable).or_else(of_default_route).unwrap_or_else(|| {
+    toward(server_urls).first().copied().or_else(of_default_route).unwrap_or_else(|| {
         tracing::warn!("found no address that other nodes can reach, using 127.0.0.1; set --node-ip");
         Ipv4Addr::LOCALHOST.into()
     })
 }
 
+/// Whether all servers are given as `127.0.0.1` or `[::1]`.
+pub(super) fn is_one_machine(server_urls: &[String]) -> bool {
+    let is_local = |at: SocketAddr| at.ip() == Ipv4Addr::LOCALHOST || at.ip() == Ipv6Addr::LOCALHOST;
+    server_urls.iter().all(|url| authority(url).parse().is_ok_and(is_local))
+}
+
+/// The source addresses toward the servers that other machines can reach, the preferred first.
+pub(super) fn toward(server_urls: &[String]) -> Vec<IpAddr> {
+    sources(server_urls).into_iter().filter(is_routable).collect()
+}
+
+/// IPv4 comes first, because the Pod network needs it.
+fn sources(server_urls: &[String]) -> Vec<IpAddr> {
+    let mut servers: Vec<&str> = server_urls.iter().map(|url| authority(url)).collect();
+    // The list is shuffled, and the address should be the same after a restart.
+    servers.sort_unstable();
+    let resolved = servers.iter().flat_map(|server| server.to_socket_addrs().into_iter().flatten());
+    let mut sources: Vec<IpAddr> = resolved.filter_map(source).collect();
+    sources.sort_by_key(IpAddr::is_ipv6);
+    sources
+}
+
+fn authority(url: &str) -> &str {
+    url.rsplit("://").next().unwrap_or(url).trim_end_matches('/')
+}
+
 /// The address of the interface with the default route, or else the first that is not loopback, IPv4 before IPv6.
 pub fn of_this_machine() -> Option<IpAddr> {
     let any = || {
-        interface_addresses().into_iter().map(|(_, address)| address).filter(is_routable).min_by_key(IpAddr::is_ipv6)
+        // The gateway of the Pod network is on these two.
+        let is_uplink = |name: &str| ![api::network::VXLAN_DEVICE, "lo:raftsman"].contains(&name);
+        let uplinks = interface_addresses().into_iter().filter(|(name, _)| is_uplink(name));
+        uplinks.map(|(_, address)| address).filter(is_routable).min_by_key(IpAddr::is_ipv6)
     };
     of_default_route().or_else(any)
 }
 
 /// Whether an interface of this machine has the address.
 pub fn is_own(address: IpAddr) -> bool {
-    UdpSocket::bind((address, 0)).is_ok()
+    // With `ip_nonlocal_bind`, only the route lookup fails. Other errors, such as EMFILE, say nothing about the address.
+    let routed = UdpSocket::bind((address, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
+    let absent = [libc::EADDRNOTAVAIL, libc::ENETUNREACH, libc::EINVAL, libc::EAFNOSUPPORT];
+    !routed.is_err_and(|error| error.raw_os_error().is_some_and(|code| absent.contains(&code)))
 }
 
 /// Connecting a UDP socket only looks up the route. No packet is sent.

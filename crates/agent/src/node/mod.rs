@@ -1,11 +1,13 @@
 //! The Node objects that this process stands for: registered, kept Ready, and alive by their leases.
 
 pub mod address;
+pub(crate) mod address_tracker;
 pub mod capacity;
 pub mod eviction;
 pub(crate) mod heartbeat;
 pub mod holder;
 mod lease;
+pub mod network_problem;
 pub mod residents;
 pub mod shortage;
 pub mod state;
@@ -29,6 +31,7 @@ use state::State;
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub names: Vec<String>,
+    /// The address at the start. A later one is in `state`.
     pub ip: String,
     pub capacity: Capacity,
     /// What of it Pods may have.
@@ -70,10 +73,11 @@ impl Identity {
         };
         let features = api::node_features::DECLARED.iter().copied();
         let features: BTreeSet<&str> = features.chain(state.network.feature()).collect();
+        let ip = state.findings.address.map_or_else(|| self.ip.clone(), |ip| ip.to_string());
         NodeStatus {
             capacity: with_devices(self.capacity),
             allocatable: with_devices(self.allocatable),
-            addresses: vec![address("InternalIP", &self.ip), address("Hostname", name)],
+            addresses: vec![address("InternalIP", &ip), address("Hostname", name)],
             conditions: conditions(&state, now),
             node_info: Some(self.info()),
             images: self.host_roots.iter().map(|name| api::node_features::host_root(name)).collect(),
@@ -111,7 +115,7 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
     let pressures = state.pressures.iter();
     let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
     let ready = condition("Ready", true, ("Ready", "is posting ready status"), now);
-    state.network.condition(now).into_iter().chain(pressures).chain([ready]).collect()
+    state.findings.conditions(state.network.condition(now), now).into_iter().chain(pressures).chain([ready]).collect()
 }
 
 fn os_image(os_release: &str) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 
+use super::network_problem::Findings;
 use crate::network;
 
 /// What changes of a node while it runs.
@@ -13,6 +14,7 @@ pub struct State {
     pub devices: BTreeMap<String, usize>,
     pub pressures: [Pressure; 3],
     pub network: network::State,
+    pub findings: Findings,
 }
 
 /// One of the conditions by which a node says that it is short of something.
@@ -41,6 +43,6 @@ impl State {
     pub fn new(now: DateTime<Utc>) -> State {
         let pressure = |condition| Pressure { condition, holds: false, since: now };
         let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure"].map(pressure);
-        State { devices: BTreeMap::new(), pressures, network: network::State::default() }
+        State { devices: BTreeMap::new(), pressures, network: network::State::default(), findings: Findings::default() }
     }
 }

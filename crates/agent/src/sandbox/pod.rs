@@ -191,7 +191,7 @@ impl Sandbox {
     pub fn ip(&self, facts: &Facts<'_>) -> String {
         match &self.network {
             Network::Own(attachment) => attachment.address.to_string(),
-            Network::Host => facts.node.ip.clone(),
+            Network::Host => facts.node.ip.get(),
             Network::Undecided => facts.pod.status.as_ref().map(|status| status.pod_ip.clone()).unwrap_or_default(),
         }
     }

@@ -37,12 +37,12 @@ pub struct Config<'a> {
 pub struct Sandboxes {
     pub(super) node_name: String,
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) view: ClusterView,
+    pub view: ClusterView,
     pub(super) volumes: Volumes,
     pub(super) ipc: IpcNamespaces,
-    pub(super) network: Arc<Network>,
+    pub network: Arc<Network>,
     pub(super) firewall: Firewall,
-    pub(super) dns: Arc<Dns>,
+    pub dns: Arc<Dns>,
     /// Taken when the node's duties start. Simulated nodes have none.
     pub(super) subscriber: Mutex<Option<Subscriber>>,
     /// All of the node's Pods have been passed to [`Sandboxes::observe`].

@@ -8,7 +8,7 @@ mod run;
 
 pub use health::{Cause, Condemned, Health};
 pub use network::{Attachment, NodeNetwork, REPAIRED, VNI};
-pub use node::{Capacity, EVICTION_SIGNALS, NodeFacts, architecture, meminfo_bytes};
+pub use node::{Capacity, EVICTION_SIGNALS, NodeFacts, NodeIp, architecture, meminfo_bytes};
 pub use pod::{
     Member, Restart, Role, SERVICE_ACCOUNT_PATH, container_statuses, ephemeral, is_terminal, members, spec, uid,
 };

@@ -1,7 +1,10 @@
 //! Facts about the node that Pods run on.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
+
+use tokio::sync::watch;
 
 /// The kubelet's names of the resources that a node can run short of.
 pub const EVICTION_SIGNALS: [&str; 6] = [
@@ -17,13 +20,37 @@ pub const EVICTION_SIGNALS: [&str; 6] = [
 #[derive(Clone, Debug, Default)]
 pub struct NodeFacts {
     /// The node's address, and that of every Pod on the host's network.
-    pub ip: String,
+    pub ip: NodeIp,
     /// The runtime's name in container ids: `process://...`.
     pub runtime: &'static str,
     /// What the node gives to Pods: the limit of a container that sets none.
     pub allocatable: Capacity,
     /// The folder with the node's own filters of system calls.
     pub profiles: PathBuf,
+}
+
+/// The node's address, which can change. All clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct NodeIp(watch::Sender<String>);
+
+impl NodeIp {
+    pub fn get(&self) -> String {
+        self.0.borrow().clone()
+    }
+
+    pub fn set(&self, address: IpAddr) {
+        self.0.send_if_modified(|current| std::mem::replace(current, address.to_string()) != *current);
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<String> {
+        self.0.subscribe()
+    }
+}
+
+impl From<&str> for NodeIp {
+    fn from(address: &str) -> NodeIp {
+        NodeIp(watch::Sender::new(address.to_owned()))
+    }
 }
 
 /// A node's resources.

@@ -43,9 +43,10 @@ pub fn status(
         _ if over && (overdue.is_some() || is_fenced || before.reason == EVICTED) => "Failed".to_owned(),
         _ => context.phase().to_owned(),
     };
+    let host_ip = node.ip.get();
     let ip = match sandbox.address {
         Some(address) => address.to_string(),
-        None if sandbox.is_on_host => node.ip.clone(),
+        None if sandbox.is_on_host => host_ip.clone(),
         // A Pod that has ended keeps showing the address that it had.
         None => before.pod_ip.clone(),
     };
@@ -65,8 +66,8 @@ pub fn status(
         phase,
         reason,
         message,
-        host_ip: node.ip.clone(),
-        host_ips: vec![HostIp { ip: node.ip.clone() }],
+        host_ip: host_ip.clone(),
+        host_ips: vec![HostIp { ip: host_ip }],
         pod_ips: if ip.is_empty() { Vec::new() } else { vec![PodIp { ip: ip.clone() }] },
         pod_ip: ip,
         start_time: before.start_time.or_else(|| Some(to_time(circumstances.since))),

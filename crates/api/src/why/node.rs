@@ -1,8 +1,16 @@
 //! The conditions for which a node is tainted. The scheduler reports only "untolerated taint(s)", and tolerating these is no remedy.
 
-use proto::core_v1::Node;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crate::condition;
+use proto::core_v1::Node;
+use proto::raftsman_v1::JobExplanation;
+
+use crate::meta::Object;
+use crate::{condition, network, text};
+
+/// Bytes of a node's name and message. With the scheduler's message and all counts, it must fit into `status.waiting`.
+const QUOTE_MAX: usize = 280;
 
 /// A condition that keeps Pods off a node.
 pub(super) struct Trouble {
@@ -13,7 +21,7 @@ pub(super) struct Trouble {
     pub next_step: &'static str,
 }
 
-pub(super) const TROUBLES: [Trouble; 5] = [
+pub(super) const TROUBLES: [Trouble; 6] = [
     Trouble {
         condition: ("Ready", "Unknown"),
         words: "node(s) are unreachable",
@@ -23,6 +31,12 @@ pub(super) const TROUBLES: [Trouble; 5] = [
         condition: ("Ready", "False"),
         words: "node(s) are not ready",
         next_step: "Fix what the Ready condition in `kubectl describe nodes` reports.",
+    },
+    Trouble {
+        condition: (network::UNAVAILABLE, "True"),
+        words: "node(s) have no working Pod network",
+        next_step: "Fix what the NetworkUnavailable condition reports; `raftsman status` shows it for each node. The node \
+                    then takes Pods again by itself.",
     },
     Trouble {
         condition: ("DiskPressure", "True"),
@@ -43,30 +57,92 @@ pub(super) const TROUBLES: [Trouble; 5] = [
     },
 ];
 
-/// The number of nodes with each trouble. A node counts only for its first.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct TroubledNodes([usize; TROUBLES.len()]);
+/// For each trouble, the names of its nodes with their conditions' messages. A node counts only for its first. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct TroubledNodes(Arc<[BTreeMap<String, String>; TROUBLES.len()]>);
 
 impl TroubledNodes {
-    /// Counts the change of a node from `old` to `new`.
-    pub fn update(&mut self, old: Option<&Node>, new: Option<&Node>) {
-        if let Some(at) = old.and_then(trouble) {
-            self.0[at] = self.0[at].saturating_sub(1);
+    /// Records the change of a node from `old` to `new`. Returns whether that changes the quoted message.
+    pub fn update(&mut self, old: Option<&Node>, new: Option<&Node>) -> bool {
+        let (old, new) = (old.and_then(trouble), new.and_then(trouble));
+        if old == new {
+            return false;
         }
-        if let Some(at) = new.and_then(trouble) {
-            self.0[at] += 1;
+        let before = self.quote();
+        let nodes = Arc::make_mut(&mut self.0);
+        if let Some((at, name, _)) = old {
+            nodes[at].remove(name);
         }
+        if let Some((at, name, message)) = new {
+            nodes[at].insert(name.to_owned(), message.to_owned());
+        }
+        self.quote() != before
     }
 
     /// Sentences to append to a scheduler's message, each with a leading space.
     pub fn describe(&self) -> String {
-        let present = self.0.iter().zip(&TROUBLES).filter(|(count, _)| **count > 0);
-        present.map(|(count, trouble)| format!(" {count} {}.", trouble.words)).collect()
+        let present = self.0.iter().zip(&TROUBLES).filter(|(nodes, _)| !nodes.is_empty());
+        present.map(|(nodes, trouble)| format!(" {} {}.", nodes.len(), trouble.words)).chain(self.quote()).collect()
+    }
+
+    /// What one of the nodes reports. An unreachable node reports nothing.
+    fn quote(&self) -> Option<String> {
+        let mut reporting = self.0.iter().zip(&TROUBLES).filter(|(_, trouble)| trouble.condition.1 != "Unknown");
+        let (name, message) = reporting.find_map(|(nodes, _)| nodes.iter().find(|(_, message)| !message.is_empty()))?;
+        Some(format!(" Node {}.", quote(name, message)))
     }
 }
 
-fn trouble(node: &Node) -> Option<usize> {
+fn quote(node: &str, message: &str) -> String {
+    text::line(&format!("{node} reports: {}", message.trim_end_matches('.')), QUOTE_MAX)
+}
+
+/// The position in [`TROUBLES`], the node's name and the condition's message.
+fn trouble(node: &Node) -> Option<(usize, &str, &str)> {
     let conditions = &node.status.as_ref()?.conditions;
-    let holds = |(kind, status): (&str, &str)| condition::find(conditions, kind).is_some_and(|it| it.status == status);
-    TROUBLES.iter().position(|trouble| holds(trouble.condition))
+    TROUBLES.iter().enumerate().find_map(|(at, Trouble { condition: (kind, status), .. })| {
+        let found = condition::find(conditions, kind).filter(|found| found.status == *status)?;
+        Some((at, node.name(), found.message.as_str()))
+    })
+}
+
+/// Mentions the first network problem of these nodes, on which Pods of the Job run or have failed.
+pub fn add_network_problem(explained: &mut JobExplanation, mut nodes: impl Iterator<Item = Node>) {
+    let Some(quote) = nodes.find_map(|node| Some(quote(node.name(), &network::problem(&node)?.message))) else {
+        return;
+    };
+    let step = format!("{} If the Job uses the network, note that its node {quote}.", explained.next_step);
+    explained.next_step = step.trim_start().to_owned();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(name: &str, (kind, status): (&str, &str), message: &str) -> Node {
+        let conditions = serde_json::json!([{"type": kind, "status": status, "message": message}]);
+        let node = serde_json::json!({"metadata": {"name": name}, "status": {"conditions": conditions}});
+        proto::json::decode::<Node>(node.to_string().as_bytes()).unwrap().value
+    }
+
+    #[test]
+    fn every_condition_that_an_agent_reports_is_quoted_while_it_holds() {
+        for Trouble { condition, words, .. } in &TROUBLES[1..] {
+            let (mut nodes, troubled) = (TroubledNodes::default(), node("n1", *condition, "it is\nbroken"));
+            assert!(nodes.update(None, Some(&troubled)));
+            assert_eq!(nodes.describe(), format!(" 1 {words}. Node n1 reports: it is broken."));
+            assert!(nodes.update(Some(&troubled), None));
+            assert_eq!(nodes.describe(), "");
+        }
+    }
+
+    #[test]
+    fn the_longest_description_fits_into_the_status() {
+        let mut nodes = TroubledNodes::default();
+        for trouble in &TROUBLES {
+            nodes.update(None, Some(&node(&"n".repeat(253), trouble.condition, &"x".repeat(5000))));
+        }
+        let more_digits = 4 * TROUBLES.len();
+        assert!(super::super::pod::WAIT_MESSAGE_MAX + nodes.describe().len() + more_digits <= 1024);
+    }
 }

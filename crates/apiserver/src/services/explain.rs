@@ -3,7 +3,7 @@
 //! The wording and grouping are in [`api::why::explanation`]. This module chooses which logs to read, within bounds.
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +14,12 @@ use api::why::{failure, reason};
 use api::{job_record, text, time};
 use futures::StreamExt;
 use proto::batch_v1::{Job, JobFailure};
+use proto::core_v1::Node;
 use proto::raftsman_v1::{JobExplanation, LogRun, LogRunFilter};
 use tracing::Instrument;
 
 use crate::model::context::RequestContext;
-use crate::model::resource::{Target, pods};
+use crate::model::resource::{Target, pods, resource_of};
 use crate::registry::{Registry, StatusError};
 use crate::services::history;
 use crate::services::log_archive::{LogArchive, Runs};
@@ -26,6 +27,8 @@ use crate::services::queues::{self, Places};
 
 /// Logs that one request reads. Each group gets at least one.
 const LOGS_MAX: usize = 100;
+/// Running Pods whose nodes one request checks for network problems.
+const PODS_MAX: usize = 1000;
 const READS_AT_ONCE: usize = 16;
 const LINES: usize = 10;
 /// For listing the failed runs. After that, a node may still have the latest Pod of each group.
@@ -68,6 +71,9 @@ impl Explainer {
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {
             explained.state = record.result;
         }
+        if !explained.deleted && JobState::of(&job) != JobState::Complete {
+            api::why::node::add_network_problem(&mut explained, self.nodes_of(&job));
+        }
         if explained.deleted || api::queue::of_job(&job).is_none() || JobState::of(&job).is_finished() {
             return Ok(explained);
         }
@@ -80,6 +86,19 @@ impl Explainer {
             Ok(JobExplanation { queue: place, ..explained })
         })
         .await
+    }
+
+    /// The nodes on which Pods of the Job run, or have last failed.
+    fn nodes_of(&self, job: &Job) -> impl Iterator<Item = Node> {
+        let caches = &self.registry.caches;
+        // A long name is shortened in the names of its Pods.
+        let alike = caches.kind(pods()).prefixed(&api::meta::key_of(job.namespace(), api::meta::cut(job.name(), 40)));
+        let running = alike.iter().filter(|pod| pod.field("status.phase") == "Running").take(PODS_MAX);
+        let own = running.filter(|pod| pod.labels().values().any(|value| value == job.uid()));
+        let mut names: BTreeSet<String> = own.map(|pod| pod.field("spec.nodeName").to_owned()).collect();
+        names.extend(job.status.iter().flat_map(|status| &status.failures).map(|failure| failure.last_node.clone()));
+        let nodes = caches.kind(resource_of::<Node>());
+        names.into_iter().filter_map(move |name| nodes.get(&name)?.decode().downcast_ref::<Node>().cloned())
     }
 
     /// The error says why some or all logs are missing.

@@ -134,9 +134,8 @@ impl Reader<'_> {
 
 fn node_health(node: Node) -> NodeHealth {
     let pod_network = network::has_pod_network(&node);
+    let network_problem = network::problem(&node).map(|problem| problem.message.clone()).unwrap_or_default();
     let status = node.status.unwrap_or_default();
-    let failure = status.conditions.iter().find(|one| one.r#type == network::UNAVAILABLE && one.status == "True");
-    let network_problem = failure.map(|failure| failure.message.clone()).unwrap_or_default();
     let (ready, others): (Vec<_>, Vec<_>) = status.conditions.into_iter().partition(|one| one.r#type == "Ready");
     NodeHealth {
         name: node.metadata.unwrap_or_default().name,

@@ -26,13 +26,18 @@ impl Nodes {
         let (counts, pods, queue) = (troubled.clone(), informers.pods.clone(), queue.clone());
         informers.nodes.on_change(move |delta| {
             let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
-            counts.lock().update(old, new);
-            if problem(old) == problem(new) {
-                return;
+            let requeue = |node: &str| {
+                pods.visit_index(NODE, node, |pod| {
+                    pod.job_key().filter(|_| !pod.is_terminal()).into_iter().for_each(|key| queue.add(key));
+                });
+            };
+            // The Jobs with unscheduled Pods quote a node's message.
+            if counts.lock().update(old, new) {
+                requeue("");
             }
-            pods.visit_index(NODE, &delta.key, |pod| {
-                pod.job_key().filter(|_| !pod.is_terminal()).into_iter().for_each(|key| queue.add(key));
-            });
+            if problem(old) != problem(new) {
+                requeue(&delta.key);
+            }
         });
         Nodes { informer: informers.nodes.clone(), troubled }
     }
@@ -42,7 +47,7 @@ impl Nodes {
         let names: HashSet<&str> = bound.map(|pod| pod.node.as_str()).collect();
         let of = |name: &str| problem(self.informer.get_key(name).as_deref()).map(|reason| (name.to_owned(), reason));
         let reasons = names.into_iter().filter_map(of).collect();
-        NodeProblems { reasons, troubled: *self.troubled.lock() }
+        NodeProblems { reasons, troubled: self.troubled.lock().clone() }
     }
 }
 

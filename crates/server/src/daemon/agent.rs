@@ -49,6 +49,8 @@ pub struct NodeArgs {
     /// IP address of the node, and of Pods on its network [default: the source address toward the API servers, or else the address of the default route]
     #[arg(long, value_name = "IP", env = "RAFTSMAN_NODE_IP", value_parser = node_ip)]
     pub node_ip: Option<IpAddr>,
+    #[arg(skip)]
+    is_joined: bool,
     /// Container runtime
     #[arg(long, value_enum, env = "RAFTSMAN_RUNTIME", default_value = "process")]
     pub runtime: Runtime,
@@ -276,11 +278,7 @@ pub async fn run(mut args: AgentArgs, prepare: PrepareNode, components: &mut Com
     if let Some(membership) = membership {
         let (name, servers) = membership.establish().await?;
         (args.node.node_name, args.server, args.kubeconfig) = (Some(name), servers, Some(membership.kubeconfig()));
-        // It may have joined the server on its own machine, and other nodes must still reach its Pods.
-        let servers = remote::config(args.kubeconfig.as_deref(), args.server.clone())?.servers;
-        if args.node.node_ip.is_none() && agent::node::address::detect(&servers).is_loopback() {
-            args.node.node_ip = agent::node::address::of_this_machine();
-        }
+        args.node.is_joined = true;
         membership.supervise(components, lease_failed.clone()).await?;
     }
     let ready = remote::ready(args.kubeconfig.as_deref());
@@ -351,6 +349,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
             Runtime::Simulated => agent::RuntimeKind::Simulated,
         },
         node_ip: node.args.node_ip,
+        is_joined: node.args.is_joined,
         network,
         dns: node.args.dns.settings()?,
         containers: node.args.containers.settings(),

@@ -1,10 +1,12 @@
 //! The Pod network below the firewall: addresses, routes between nodes, and what happens when they cannot be set up.
 
+mod addresses;
 mod bad_input;
 mod coexistence;
 mod conflicts;
 mod lifecycle;
 mod repairs;
+mod probes;
 mod subnets;
 mod traffic;
 

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use api::condition;
 use api::kinds::endpoint_slice::{BY_MIRRORING, MANAGED_BY, SERVICE_NAME};
 use api::kinds::service::{PORTS_MAX, is_external_name};
 use api::meta::Object;
@@ -14,7 +15,17 @@ pub(super) fn node(node: &Node) -> Option<NetworkViewNode> {
     let pod_cidr = api::network::pod_cidr(node)?.to_string();
     let mut addresses = node.status.as_ref()?.addresses.iter().filter(|address| address.r#type == "InternalIP");
     let address = addresses.find_map(|address| address.address.parse::<Ipv4Addr>().ok())?;
-    Some(NetworkViewNode { address: address.to_string(), pod_cidr })
+    let conditions = &node.status.as_ref()?.conditions;
+    // Agents that do not probe, such as those of release 0.2.0, lack this condition.
+    let probed = condition::find(conditions, api::network::DEGRADED);
+    let is_up = condition::is_true(conditions, "Ready") && condition::is_false(conditions, api::network::UNAVAILABLE);
+    let isolated = probed.is_some_and(|probed| probed.reason == api::network::ISOLATED);
+    Some(NetworkViewNode {
+        address: address.to_string(),
+        pod_cidr,
+        answers_probes: is_up && probed.is_some(),
+        isolated,
+    })
 }
 
 /// `cluster_ip` replaces the spec's, which may not be routable.
@@ -79,4 +90,25 @@ fn backend(endpoint: &Endpoint) -> Option<NetworkViewBackend> {
 fn port(name: &str, protocol: &str, number: i32) -> Option<NetworkViewPort> {
     let port = u16::try_from(number).ok().filter(|port| *port > 0)?.into();
     Some(NetworkViewPort { name: name.to_owned(), protocol: protocol.to_owned(), port })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_ready_node_that_probes_is_probed() {
+        let answers = |statuses: &[&str]| {
+            let conditions = ["Ready", "NetworkUnavailable", "NetworkDegraded"].iter().zip(statuses);
+            let conditions: Vec<_> =
+                conditions.map(|(kind, status)| serde_json::json!({"type": kind, "status": status})).collect();
+            let status = serde_json::json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}], "conditions": conditions});
+            let object = serde_json::json!({"spec": {"podCIDR": "10.48.0.0/24"}, "status": status}).to_string();
+            node(&proto::json::decode::<Node>(object.as_bytes()).unwrap().value).unwrap().answers_probes
+        };
+        assert!(answers(&["True", "False", "False"]) && answers(&["True", "False", "True"]));
+        assert!(!answers(&["True", "False"]), "release 0.2.0");
+        assert!(!answers(&["True"]), "simulated");
+        assert!(!answers(&["Unknown", "False", "False"]) && !answers(&["True", "True", "True"]));
+    }
 }

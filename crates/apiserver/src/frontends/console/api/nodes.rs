@@ -37,7 +37,7 @@ impl Summary for NodeSummary {
         let status = node.status.take().unwrap_or_default();
         let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
         let problems = status.conditions.iter().filter(|one| {
-            one.status == "True" && (one.r#type.ends_with("Pressure") || one.r#type == "NetworkUnavailable")
+            one.status == "True" && (one.r#type.ends_with("Pressure") || one.r#type.starts_with("Network"))
         });
         let amounts = status.allocatable.iter();
         let amounts = amounts.filter_map(|(name, amount)| Some((name.clone(), Quantity::parse(&amount.string).ok()?)));
