@@ -69,6 +69,8 @@ pub struct Supervisor<'a> {
     /// The server is of another build, or lacks a socket.
     must_replace: bool,
     idle_check_at: Instant,
+    /// The network probes keep renewing this, which must not keep the loopback ports bound.
+    pod_network_until: Instant,
     /// Set once binding the loopback address has failed.
     bind_retry_at: Option<Instant>,
 }
@@ -105,6 +107,7 @@ impl<'a> Supervisor<'a> {
             server,
             must_replace,
             idle_check_at: Instant::now(),
+            pod_network_until: Instant::now(),
             bind_retry_at: None,
         }
     }
@@ -154,7 +157,8 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn serve(&mut self, pod_network: Option<PodNetwork>) -> Result<Option<Ipv4Addr>, Error> {
-        self.idle_check_at = Instant::now() + IDLE_AFTER;
+        let needed_until = if pod_network.is_some() { &mut self.pod_network_until } else { &mut self.idle_check_at };
+        *needed_until = Instant::now() + IDLE_AFTER;
         if pod_network.is_some() {
             self.config.pod_network = pod_network;
         } else if !self.settings.loopback {
@@ -277,6 +281,10 @@ impl<'a> Supervisor<'a> {
         self.idle_check_at = Instant::now() + IDLE_AFTER;
         let mut containers = Containers::new(self.data_dir);
         if tokio::task::spawn_blocking(move || containers.any_running()).await.unwrap_or(true) {
+            return;
+        }
+        if Instant::now() < self.pod_network_until {
+            self.must_replace |= self.config.loopback.take().is_some();
             return;
         }
         (self.config.loopback, self.config.pod_network, self.written_config) = (None, None, None);

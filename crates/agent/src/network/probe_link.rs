@@ -47,8 +47,8 @@ impl ProbeLink {
     /// Restores the link's route. Returns false if the link is gone, or is not what a new Pod would get.
     pub fn repair(&self) -> Result<bool, Error> {
         let mut host = Rtnetlink::open()?;
-        let is_up = host.link(NAME)?.is_some_and(|link| link.is_up && link.index == self.index);
-        if !is_up || pod_mtu(&mut host)? != self.mtu {
+        let found = host.link(NAME)?.filter(|link| link.is_up).map(|link| (link.index, link.mac));
+        if found != Some((self.index, Some(mac(self.node.gateway)))) || pod_mtu(&mut host)? != self.mtu {
             return Ok(false);
         }
         self.add_route(&mut host).map(|()| true)
@@ -62,6 +62,8 @@ impl ProbeLink {
 
     fn add_route(&self, host: &mut Rtnetlink) -> Result<(), Error> {
         let (address, source) = (probe_address(self.node.subnet), Some(self.node.gateway));
+        // `/proc/sys` may be read-only. If forwarding is then off, it is off for Pods too.
+        let _ = sysctl::ensure(&format!("ipv4/conf/{NAME}/forwarding"), "1");
         host.add_neighbour(Table::Arp, self.index, &Neighbour { address, mac: mac(address) })?;
         host.add_route(&Route { destination: address.into(), link: Some(self.index), source, ..Route::default() })
     }

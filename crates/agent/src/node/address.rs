@@ -24,9 +24,14 @@ pub(super) fn is_one_machine(server_urls: &[String]) -> bool {
     server_urls.iter().all(|url| authority(url).parse().is_ok_and(is_local))
 }
 
-/// The source addresses toward the servers that other machines can reach, the preferred first.
+/// The source addresses toward the servers that other machines can reach, the preferred first. If all servers are on this
+/// machine, that is the address of the default route.
 pub(super) fn toward(server_urls: &[String]) -> Vec<IpAddr> {
-    sources(server_urls).into_iter().filter(is_routable).collect()
+    let sources = sources(server_urls);
+    if sources.len() >= server_urls.len() && sources.iter().all(IpAddr::is_loopback) {
+        return Vec::from_iter(of_default_route());
+    }
+    sources.into_iter().filter(is_routable).collect()
 }
 
 /// IPv4 comes first, because the Pod network needs it.

@@ -179,9 +179,12 @@ impl Worker {
                 }
                 continue;
             }
-            let address = self.node.ip.subscribe();
+            let mut node_ip = self.node.ip.subscribe();
             self.report(false);
-            self.sleep(&plan, address).await;
+            tokio::select! {
+                () = self.sleep(&plan) => {}
+                _ = node_ip.changed() => {}
+            }
         }
     }
 
@@ -238,7 +241,7 @@ impl Worker {
         self.pod.metadata.as_ref().is_some_and(|metadata| metadata.deletion_timestamp.is_some())
     }
 
-    async fn sleep(&mut self, plan: &Plan, mut address: tokio::sync::watch::Receiver<String>) {
+    async fn sleep(&mut self, plan: &Plan) {
         let until = plan.wake_at.map(|at| (at - Utc::now()).to_std().unwrap_or_default());
         let alarm = async {
             match until {
@@ -253,7 +256,6 @@ impl Worker {
             news = self.mailbox.take() => self.hear(news),
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
-            Ok(()) = address.changed() => {}
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}
             upkeep = self.sandbox.keep(&facts), if !is_evicted => match upkeep {
