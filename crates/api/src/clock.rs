@@ -16,6 +16,16 @@ use chrono::{TimeDelta, Utc};
 
 use crate::time::Instant;
 
+/// The annotation of a node's Lease that says by how many seconds the node's clock is ahead of the cluster's.
+pub const OFFSET_ANNOTATION: &str = "raftsman.io/clock-offset-seconds";
+/// A recorded time that is further ahead than this comes from another clock than the present one.
+pub const SKEW_MAX: TimeDelta = TimeDelta::minutes(5);
+
+/// Whether something that has already happened is dated so far ahead that a clock is or was wrong.
+pub fn is_future(recorded: Instant, now: Instant) -> bool {
+    recorded - now > SKEW_MAX
+}
+
 pub struct Clock {
     /// This machine's time when the process began, and since when it counts. Who sets the machine's clock later changes nothing here.
     begun: (Instant, std::time::Instant),

@@ -42,8 +42,11 @@ pub enum Waste {
 /// In the order in which to remove them: layers that nobody has, with the time when they came, and images, with that of their
 /// last use. New layers go last: a pull that goes on fetches them again.
 pub fn order(layers: Vec<(Digest, SystemTime)>, mut images: Vec<(Digest, SystemTime)>, now: SystemTime) -> Vec<Waste> {
-    let is_old = |since: &SystemTime| now.duration_since(*since).is_ok_and(|age| age > PULLED_WITHIN);
-    images.sort_by_key(|(_, last_used)| *last_used);
+    // Such a date is from before the clock was set back.
+    let is_future = |at: &SystemTime| *at > now + PULLED_WITHIN;
+    let is_old =
+        |since: &SystemTime| is_future(since) || now.duration_since(*since).is_ok_and(|age| age > PULLED_WITHIN);
+    images.sort_by_key(|(_, last_used)| (!is_future(last_used), *last_used));
     let (old, new): (Vec<_>, Vec<_>) = layers.into_iter().partition(|(_, since)| is_old(since));
     let waste = |layers: Vec<(Digest, SystemTime)>| layers.into_iter().map(|(layer, _)| Waste::Layer(layer));
     waste(old).chain(images.into_iter().map(|(image, _)| Waste::Image(image))).chain(waste(new)).collect()
@@ -70,5 +73,7 @@ mod tests {
         let layer = |name| Waste::Layer(digest(name));
         let expected = [layer("old layer"), Waste::Image(digest("a")), Waste::Image(digest("b")), layer("new layer")];
         assert_eq!(order(layers, images, at(10_000)), expected);
+        let images = vec![(digest("recent"), at(9000)), (digest("future"), at(90_000))];
+        assert_eq!(order(Vec::new(), images, at(10_000))[0], Waste::Image(digest("future")));
     }
 }

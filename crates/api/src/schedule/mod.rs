@@ -78,10 +78,11 @@ pub fn zone(name: Option<&str>) -> Result<Zone, ScheduleError> {
     name.map_or(Ok(Zone::UTC), |name| tzdb::zone(name).ok_or_else(|| ScheduleError::Zone(name.to_string())))
 }
 
-/// Up to this time all times of the schedule are settled: started, or given up.
+/// Up to this time all times of the schedule are settled: started, or given up. It is before `lastScheduleTime` only after
+/// the clock was set back.
 pub fn settled(cron_job: &CronJob) -> Option<Instant> {
     let status = cron_job.status.as_ref();
-    let noted = status.and_then(|status| time::opt(&status.last_schedule_time).max(time::opt(&status.settled_time)));
+    let noted = status.and_then(|status| time::opt(&status.settled_time).or(time::opt(&status.last_schedule_time)));
     noted.or_else(|| cron_job.created_at())
 }
 

@@ -81,6 +81,12 @@ impl Agenda {
         self.add(key, now + delay);
     }
 
+    pub(super) fn wake_all(&mut self, now: Instant) {
+        for key in self.waiting.keys().chain(self.running.keys()).cloned().collect::<Vec<_>>() {
+            self.add(key, now);
+        }
+    }
+
     pub(super) fn forget(&mut self, key: &str) {
         self.failures.remove(key);
     }

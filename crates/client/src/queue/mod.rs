@@ -92,6 +92,11 @@ impl WorkQueue {
         self.change(|agenda, now| agenda.add_backoff(key.into(), now));
     }
 
+    /// Makes every waiting or running key due now.
+    pub fn wake_all(&self) {
+        self.change(Agenda::wake_all);
+    }
+
     /// The key succeeded: its next back-off starts small again.
     pub fn forget(&self, key: &str) {
         self.shared.agenda.lock().forget(key);

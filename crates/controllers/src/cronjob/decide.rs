@@ -10,9 +10,10 @@ use api::proto::batch_v1::{CronJob, CronJobCounts, CronJobSpec, CronJobStatus, J
 use api::proto::core_v1::ObjectReference;
 use api::proto::meta_v1::{DeleteOptions, Preconditions};
 use api::schedule::{self, Schedule, ScheduleError};
-use api::{cron_records, cron_run, cron_slot, job_summary, time};
+use api::{clock, cron_records, cron_run, cron_slot, job_summary, time};
 use chrono::{DateTime, TimeDelta, Utc};
 
+use super::clock_step::{self, Step};
 use super::due::{self, Due};
 use super::{history, slots};
 use crate::runtime::plan::{EventDraft, Plan, Write};
@@ -117,7 +118,8 @@ impl<'s> Decision<'s> {
             return;
         }
         let completed = job.status.as_ref().and_then(|status| time::opt(&status.completion_time));
-        if completed > time::opt(&self.status.last_successful_time) {
+        let is_past = |at: &DateTime<Utc>| !clock::is_future(*at, self.snapshot.now);
+        if completed.filter(is_past) > time::opt(&self.status.last_successful_time).filter(is_past) {
             self.status.last_successful_time = completed.map(time::to_time);
         }
     }
@@ -125,7 +127,7 @@ impl<'s> Decision<'s> {
     fn clear_history(&mut self) {
         let (successful, failed) = (self.spec.successful_jobs_history_limit, self.spec.failed_jobs_history_limit);
         let snapshot = self.snapshot;
-        for job in history::expired(&snapshot.jobs, successful, failed) {
+        for job in history::expired(&snapshot.jobs, successful, failed, snapshot.now) {
             if self.delete(job, "Background", None) {
                 self.remember(job);
             }
@@ -143,6 +145,9 @@ impl<'s> Decision<'s> {
             Ok(schedule) => schedule,
             Err(error) => return self.tell_unreadable(&error),
         };
+        if let Some(step) = clock_step::detect(cron_job, *now) {
+            return self.follow_clock(step);
+        }
         // With jitter, all is decided as if it were a little earlier.
         let now = *now - schedule::jitter(cron_job);
         let settled = schedule::settled(cron_job).unwrap_or(now);
@@ -163,6 +168,20 @@ impl<'s> Decision<'s> {
             Due { last_given_up: Some(_), .. } => "the starting deadline has passed",
             _ => "waiting for the next scheduled time",
         }
+    }
+
+    /// Writing the status causes the next reconcile, which starts what is due.
+    fn follow_clock(&mut self, step: Step) -> &'static str {
+        self.status.settled_time = None;
+        if let Step::Back(from) = step {
+            self.status.settled_time = Some(time::to_time(self.snapshot.now));
+            let from = time::rfc3339(from);
+            self.warn(
+                "ClockSetBack",
+                format!("The clock was set back from {from} or later; the schedule continues from the present time"),
+            );
+        }
+        "the clock has changed"
     }
 
     /// Settles `count` times up to `last` without a Job. `is_skipped`: because other runs still ran.
@@ -297,8 +316,13 @@ impl<'s> Decision<'s> {
     }
 
     fn count_start(&mut self, scheduled: DateTime<Utc>, is_late: bool) {
-        self.status.last_schedule_time = Some(time::to_time(scheduled));
-        self.status.settled_time = None;
+        if Some(scheduled) < time::opt(&self.status.last_schedule_time) {
+            // The clock was set back; see `clock_step`.
+            self.status.settled_time = Some(time::to_time(scheduled));
+        } else {
+            self.status.last_schedule_time = Some(time::to_time(scheduled));
+            self.status.settled_time = None;
+        }
         let counts = self.counts();
         counts.started = counts.started.saturating_add(1);
         counts.late = counts.late.saturating_add(is_late.into());
@@ -366,7 +390,7 @@ impl<'s> Decision<'s> {
 
     /// If anything is written, the CronJob is written too, under the resourceVersion that was seen.
     fn finish(mut self, why: &str) -> Plan {
-        cron_records::trim(&mut self.status.runs, self.snapshot.is_awaited);
+        cron_records::trim(&mut self.status.runs, self.snapshot.is_awaited, self.snapshot.now);
         let has_news = self.has_news();
         let Self { snapshot, status, mut plan, deletes, .. } = self;
         why.clone_into(&mut plan.why);

@@ -479,3 +479,33 @@ fn a_deadline_that_no_calendar_holds_is_none() {
         assert_eq!(plan(&cron_job, &[], 65).writes.len(), 2, "it starts, with a deadline of {seconds} s");
     }
 }
+
+#[test]
+fn runs_continue_after_the_clock_was_set_back_and_are_not_repeated_when_it_returns() {
+    let mut cron_job = running(every_minute(), 86_400, &[]);
+    spec(&mut cron_job).catch_up = Some("All".into());
+    let mut reconcile = |now| {
+        let plan = plan(&cron_job, &[], now);
+        cron_job = noted(&cron_job, &plan);
+        written(&plan).join("\n")
+    };
+    assert!(reconcile(30).contains("Warning ClockSetBack"));
+    assert!(reconcile(60).contains("create hello-30000001"));
+    assert!(reconcile(120).contains("create hello-30000002"));
+    assert!(!reconcile(86_460).contains("create"));
+    let returned = reconcile(86_460);
+    assert!(returned.contains("create hello-30001441") && !returned.contains("Warning"), "{returned}");
+}
+
+#[test]
+fn runs_that_are_dated_in_the_future_do_not_displace_new_ones() {
+    let cron_job = every_minute();
+    let complete = |name: &str, started| job(&cron_job, name, started, Some("Complete"));
+    let mut jobs: Vec<Job> = (0..25).map(|run| complete(&format!("early-{run}"), 86_400 + run)).collect();
+    jobs.push(complete("new", 10));
+    let plan = plan(&cron_job, &jobs, 30);
+    assert!(!written(&plan).contains(&"delete new".to_owned()));
+    let status = noted(&cron_job, &plan).status.unwrap();
+    assert_eq!(status.runs.last().unwrap().name, "new");
+    assert_eq!(time::opt(&status.last_successful_time), Some(at(15)));
+}

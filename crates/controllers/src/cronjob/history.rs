@@ -9,11 +9,16 @@ use std::sync::Arc;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::Job;
-use api::{cron_records, cron_slot, retry, time};
+use api::{clock, cron_records, cron_slot, retry, time};
 
 /// The finished Jobs beyond the limits, oldest start first. No limit: all are kept. Failed runs of backfills have a limit of
 /// their own, so that each can be inspected and retried.
-pub fn expired(jobs: &[Arc<Job>], successful_limit: Option<i32>, failed_limit: Option<i32>) -> Vec<&Job> {
+pub fn expired(
+    jobs: &[Arc<Job>],
+    successful_limit: Option<i32>,
+    failed_limit: Option<i32>,
+    now: time::Instant,
+) -> Vec<&Job> {
     let jobs = || jobs.iter().map(|job| &**job);
     let limit = |limit: Option<i32>| limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     let (mut complete, mut failed, mut failed_backfills) = (Vec::new(), Vec::new(), Vec::new());
@@ -29,9 +34,9 @@ pub fn expired(jobs: &[Arc<Job>], successful_limit: Option<i32>, failed_limit: O
     for job in jobs().filter(|job| !job.is_deleting() && JobState::of(job).is_finished()) {
         earlier.entry(retry::known_as(job)).or_default().push(job);
     }
-    let runs = beyond(complete, limit(successful_limit))
-        .chain(beyond(failed, limit(failed_limit)))
-        .chain(beyond(failed_backfills, cron_records::MANY));
+    let runs = beyond(complete, limit(successful_limit), now)
+        .chain(beyond(failed, limit(failed_limit), now))
+        .chain(beyond(failed_backfills, cron_records::MANY, now));
     let tries = runs.flat_map(|latest| {
         let earlier = earlier.remove(retry::known_as(latest)).unwrap_or_default();
         earlier.into_iter().filter(|job| job.name() != latest.name()).chain([latest])
@@ -39,11 +44,11 @@ pub fn expired(jobs: &[Arc<Job>], successful_limit: Option<i32>, failed_limit: O
     tries.collect()
 }
 
-fn beyond(mut jobs: Vec<&Job>, limit: usize) -> impl Iterator<Item = &Job> {
-    // Never started counts as newest; equal starts go by name.
+fn beyond(mut jobs: Vec<&Job>, limit: usize, now: time::Instant) -> impl Iterator<Item = &Job> {
+    // Never started counts as newest, and a start in the future as oldest; equal starts go by name.
     jobs.sort_by_key(|&job| {
         let started = job.status.as_ref().and_then(|status| time::opt(&status.start_time));
-        (started.is_none(), started, job.name())
+        (started.is_none(), started.filter(|at| !clock::is_future(*at, now)), started, job.name())
     });
     let surplus = jobs.len().saturating_sub(limit);
     jobs.into_iter().take(surplus)

@@ -13,6 +13,7 @@
 //! for that time is sent to the API server then, which makes it ready and commits it when the time has come. If anything of the
 //! CronJob changes in between, the group conflicts, and it is decided anew.
 
+mod clock_step;
 mod decide;
 mod due;
 mod history;

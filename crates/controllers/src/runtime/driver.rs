@@ -107,7 +107,12 @@ struct Committed {
 pub async fn run(driver: Driver, shutdown: CancellationToken) {
     let slots = Arc::new(Semaphore::new(COMMITS_MAX));
     let driver = Arc::new(driver);
-    shutdown.run_until_cancelled(driver.lead_or_follow(&slots)).await;
+    tokio::select! {
+        biased;
+        () = shutdown.cancelled() => {}
+        () = driver.lead_or_follow(&slots) => {}
+        () = driver.wake_after_clock_steps() => {}
+    }
     driver.queue.close();
     // When all slots are free, nothing is under way any more.
     let settled = slots.acquire_many(COMMITS_MAX as u32).await;
@@ -145,6 +150,20 @@ pub(crate) fn decide_on(
 }
 
 impl Driver {
+    /// Keys wait on the monotonic clock, so their delays are wrong after the time was set or the machine was suspended.
+    async fn wake_after_clock_steps(&self) {
+        const STEP_MIN: Duration = Duration::from_secs(5);
+        let mut before = (self.client.now(), Instant::now());
+        loop {
+            tokio::time::sleep(STEP_MIN).await;
+            let (expected, now) = (before.0 + before.1.elapsed(), self.client.now());
+            before = (now, Instant::now());
+            if now > expected + STEP_MIN || expected > now + STEP_MIN {
+                self.queue.wake_all();
+            }
+        }
+    }
+
     async fn lead_or_follow(self: &Arc<Self>, slots: &Arc<Semaphore>) {
         let mut fence = self.fence.clone();
         let mut standby = Standby::default();

@@ -50,9 +50,13 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, detailed: bool) {
 }
 
 /// Drops the oldest records and outputs beyond the limits. `is_awaited`: another CronJob depends on this one.
-pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool) {
+pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
     // Names break ties. Otherwise two Jobs that are recorded again and again could push each other out for ever.
-    runs.sort_by_cached_key(|run| time::opt(&run.finish_time).map(|finished| (finished, run.name.clone())));
+    // A record that is dated in the future is from before the clock was set back, so it counts as old.
+    runs.sort_by_cached_key(|run| {
+        time::opt(&run.finish_time)
+            .map(|finished| (!crate::clock::is_future(finished, now), finished, run.name.clone()))
+    });
     runs.reverse();
     let (mut manual, mut scheduled, mut bytes) = (MANY, if is_awaited { MANY } else { FEW }, SUMMARY_BYTES);
     runs.retain_mut(|run| {
@@ -146,7 +150,7 @@ mod tests {
         let mut status = CronJobStatus { last_schedule_time: Some(time::to_time(at(300_000))), ..Default::default() };
         for job in jobs {
             remember(&mut status.runs, &job, detailed);
-            trim(&mut status.runs, is_awaited);
+            trim(&mut status.runs, is_awaited, time::Instant::MAX_UTC);
         }
         let metadata = ObjectMeta { name: "extract".into(), ..Default::default() };
         CronJob { metadata: Some(metadata), spec: None, status: Some(status) }

@@ -102,9 +102,15 @@ impl Dispatcher {
     }
 
     async fn tick(&mut self) -> Result<(), Error> {
+        let now = self.registry.now();
+        // The clock was set back.
+        if api::clock::is_future(self.next_late_check, now) {
+            self.next_late_check = now;
+            self.receivers.values_mut().for_each(|receiver| receiver.queue.retry_now(now));
+        }
         // These are taken before the outbox is read, so that every `missed` event of theirs is known when they are checked.
-        let cron_jobs = (self.registry.now() >= self.next_late_check)
-            .then(|| cache_of::<CronJob>(&self.registry.caches).view("", 0).objects);
+        let cron_jobs =
+            (now >= self.next_late_check).then(|| cache_of::<CronJob>(&self.registry.caches).view("", 0).objects);
         // An event is written together with its object, so there is none while the cache stands still.
         let has_changed = cron_jobs.is_some() || self.registry.caches.revision() > self.outbox.revision();
         let new = if has_changed { self.outbox.read_new(&self.registry).await? } else { Vec::new() };

@@ -10,7 +10,8 @@ use api::proto::batch_v1::{JobBackOff, JobStatus};
 use api::time::{self, Instant};
 use chrono::TimeDelta;
 
-const DELAYS: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
+const DELAY_MAX: Duration = Duration::from_secs(600);
+const DELAYS: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(10), DELAY_MAX);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct BackOff {
@@ -27,7 +28,8 @@ impl BackOff {
     /// One more Pod has failed, at this moment.
     pub(super) fn fail(&mut self, at: Option<Instant>) {
         self.failures = self.failures.saturating_add(1);
-        self.until = self.until.max(at.and_then(|at| end(self.failures, at)));
+        let earlier = self.until.filter(|until| at.is_none_or(|at| is_possible(*until, at)));
+        self.until = earlier.max(at.and_then(|at| end(self.failures, at)));
     }
 
     pub(super) fn write(&self, status: &mut JobStatus) {
@@ -52,7 +54,12 @@ fn end(failures: i32, failed_at: Instant) -> Option<Instant> {
 }
 
 fn left(until: Instant, now: Instant) -> Option<Duration> {
-    (until - now).to_std().ok().filter(|left| !left.is_zero())
+    (until - now).to_std().ok().filter(|left| !left.is_zero() && is_possible(until, now))
+}
+
+/// False for a wait that began before the clock was set back.
+fn is_possible(until: Instant, now: Instant) -> bool {
+    !api::clock::is_future(until, now + DELAY_MAX)
 }
 
 #[cfg(test)]
@@ -95,5 +102,14 @@ mod tests {
         assert_eq!(BackOff::of(&status), back_off);
         BackOff::default().write(&mut status);
         assert_eq!(status.back_off, None);
+    }
+
+    #[test]
+    fn a_wait_from_before_the_clock_was_set_back_is_over() {
+        let (mut back_off, now) = (BackOff::default(), Instant::UNIX_EPOCH);
+        back_off.fail(Some(now + TimeDelta::days(1)));
+        assert_eq!(back_off.left(now), None);
+        back_off.fail(Some(now));
+        assert_eq!(back_off.left(now), Some(Duration::from_secs(20)));
     }
 }

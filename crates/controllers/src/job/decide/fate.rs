@@ -11,9 +11,9 @@
 use std::sync::Arc;
 
 use api::indexes::is_indexed;
-use api::job_gang;
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
+use api::{clock, job_gang};
 
 use super::policy;
 use crate::cache::pod_view::{Phase, PodView};
@@ -36,6 +36,8 @@ pub(super) struct Pods<'a> {
 pub(super) struct Ended<'a> {
     pub pod: &'a PodView,
     pub outcome: Outcome,
+    /// `None` if it is unknown, or comes from a wrong clock.
+    finished: Option<Instant>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +60,7 @@ pub(super) struct Failure {
 }
 
 impl<'a> Pods<'a> {
-    pub(super) fn of(pods: &'a [Arc<PodView>], spec: &JobSpec) -> Pods<'a> {
+    pub(super) fn of(pods: &'a [Arc<PodView>], spec: &JobSpec, now: Instant) -> Pods<'a> {
         let mut sorted = Pods::default();
         for pod in pods {
             let leaves = pod.deletion.is_some() && !pod.is_terminal();
@@ -73,6 +75,13 @@ impl<'a> Pods<'a> {
                 (false, false) if !leaves => sorted.strays.push(pod),
                 _ => sorted.leaving.push(pod),
             }
+        }
+        for ended in &mut sorted.ended {
+            // The node's clock dates the end. One that is a day ahead must not delay the retry by a day.
+            let created = ended.pod.created;
+            ended.finished.take_if(|at| {
+                clock::is_future(*at, now) || created.is_some_and(|created| clock::is_future(created, *at))
+            });
         }
         // At the same moment the failure came first: a success ends the back-off.
         sorted.ended.sort_by_key(|ended| (ended.at(), ended.outcome == Outcome::Succeeded));
@@ -128,12 +137,12 @@ impl<'a> Ended<'a> {
         } else {
             Outcome::Failed(failure(pod, spec))
         };
-        Ended { pod, outcome }
+        Ended { pod, outcome, finished: pod.finished }
     }
 
     /// When it ended, as far as that is known.
     pub(super) fn at(&self) -> Option<Instant> {
-        self.pod.finished.or(self.pod.created)
+        self.finished.or(self.pod.created)
     }
 
     pub(super) fn failure(&self) -> Option<&Failure> {

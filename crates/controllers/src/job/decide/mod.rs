@@ -156,7 +156,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if !knows_mode(spec) {
         return Decision { plan: unknown_mode(job), needs: Needs::default() };
     }
-    let mut pods = Pods::of(&snapshot.pods, spec);
+    let mut pods = Pods::of(&snapshot.pods, spec, snapshot.now);
     if api::restore::is_paused(api::meta::Object::meta(&*snapshot.job), spec.suspend) {
         pods.void_unknown_results();
     }
