@@ -1,7 +1,8 @@
 //! Finds out whether a connection broke because the server rejected the client certificate.
 //!
 //! In TLS 1.3 the client finishes its handshake before the server has checked the certificate. The server's alert is then
-//! often lost, and the client sees only a broken pipe. So the client repeats the server's check.
+//! often lost, and the client sees only a broken pipe. So the client repeats the server's check. That cannot know of a retired
+//! CA, so it also repeats the handshake.
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
+use transport::handshake::Probe;
 
 use crate::config::{Config, Identity};
 
@@ -38,4 +40,11 @@ impl ClientCertificate {
             _ => None,
         }
     }
+}
+
+/// The alert with which the server at `url` rejects the client certificate.
+pub(crate) async fn rejection(config: &Config, url: &str) -> Option<rustls::Error> {
+    let (Identity::Certificate { certificate, key }, None) = (&config.identity, &config.line) else { return None };
+    let probe = Probe { ca: config.ca.as_deref()?, certificate, key, server_name: config.server_name.as_deref() };
+    probe.rejection(url).await
 }

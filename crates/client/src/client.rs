@@ -4,6 +4,7 @@
 //! `async fn` is compiled again in every crate that awaits it.
 
 use std::marker::PhantomData;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -98,6 +99,7 @@ impl Client {
 
     /// Starts discovery once a server has answered. The first caller waits for it, because a command may exit next.
     async fn discover(&self) {
+        self.servers.has_responded.store(true, Ordering::Relaxed);
         if self.discovery.as_ref().is_some_and(|started| started.set(()).is_ok()) {
             let answered = CancellationToken::new();
             tokio::spawn(discovery::run(Arc::downgrade(&self.servers), answered.clone()));
@@ -105,7 +107,7 @@ impl Client {
         }
     }
 
-    /// The time as the API servers have it. Who has a claim hears it whenever he renews that.
+    /// The cluster's time, as of the last response. Servers before 0.3.0 send it only to a leader.
     pub fn now(&self) -> Instant {
         self.servers.clock.now()
     }
@@ -240,7 +242,7 @@ impl Client {
                 let asked = self.servers.clock.own();
                 match grpc.unary(request, path.clone(), BytesCodec).await {
                     Ok(answer) => break (asked, answer),
-                    Err(status) => throttled.wait(self.failed(server, status)).await?,
+                    Err(status) => throttled.wait(self.diagnose(server, status).await).await?,
                 }
             };
             if let Some(told) =
@@ -280,12 +282,22 @@ impl Client {
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
                 match grpc.server_streaming(request, path.clone(), BytesCodec).await {
                     Ok(answer) => break answer.into_inner(),
-                    Err(status) => throttled.wait(self.failed(server, status)).await?,
+                    Err(status) => throttled.wait(self.diagnose(server, status).await).await?,
                 }
             };
             self.discover().await;
             Ok(answers)
         })
+    }
+
+    /// Like [`Client::failed`], and asks why the server has closed the connection. Later calls skip that, to fail over at once.
+    async fn diagnose(&self, server: &Server, status: tonic::Status) -> Error {
+        let error = self.failed(server, status);
+        if !error.is_broken() || self.servers.has_responded.load(Ordering::Relaxed) {
+            return error;
+        }
+        let alert = Box::pin(crate::certificate::rejection(&self.servers.config(), &server.url)).await;
+        error.with_cause(alert.map(|alert| alert.to_string()))
     }
 
     fn failed(&self, server: &Server, status: tonic::Status) -> Error {

@@ -96,12 +96,22 @@ impl Error {
     }
 
     /// Adds what is wrong with the client certificate, if anything, to the error of a connection that broke.
-    pub(crate) fn explained_by(mut self, certificate: &ClientCertificate) -> Error {
-        if !self.is_unsent()
-            && let Error::Transport { status, .. } = &mut self
-            && let Some(problem) = certificate.problem()
+    pub(crate) fn explained_by(self, certificate: &ClientCertificate) -> Error {
+        let problem = self.is_broken().then(|| certificate.problem()).flatten();
+        self.with_cause(problem.map(|problem| format!("invalid client certificate: {problem}")))
+    }
+
+    /// A connection was made, but the call got no response.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_unreachable() && !self.is_unsent()
+    }
+
+    /// Appends `cause` to the text of a transport error that does not name it yet.
+    pub(crate) fn with_cause(mut self, cause: Option<String>) -> Error {
+        if let Error::Transport { status, .. } = &mut self
+            && let Some(cause) = cause.filter(|cause| !describe(status).contains(cause))
         {
-            let message = format!("{}; invalid client certificate: {problem}", describe(status));
+            let message = format!("{}; {cause}", describe(status));
             **status = tonic::Status::new(status.code(), message);
         }
         self

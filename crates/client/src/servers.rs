@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use api::clock::Clock;
@@ -89,6 +90,8 @@ pub(crate) struct Servers {
     changed: watch::Sender<()>,
     /// Goes by what they say.
     pub(crate) clock: Clock,
+    /// Whether any call has succeeded.
+    pub(crate) has_responded: AtomicBool,
 }
 
 struct State {
@@ -112,7 +115,12 @@ impl Servers {
             let preferred = cached.first().filter(|url| !config.servers.contains(url));
             state.current = preferred.and_then(|url| state.position(url)).unwrap_or(0);
         }
-        Ok(Servers { state: Mutex::new(state), changed: watch::Sender::new(()), clock: Clock::default() })
+        Ok(Servers {
+            state: Mutex::new(state),
+            changed: watch::Sender::new(()),
+            clock: Clock::default(),
+            has_responded: AtomicBool::new(false),
+        })
     }
 
     pub(crate) fn config(&self) -> Config {

@@ -89,7 +89,7 @@ impl Display for Failure {
 
 /// Explains a TLS error. It goes by rustls' text, because HTTP/2 passes on only the text of an error.
 fn certificate_problem(error: &str) -> Option<String> {
-    const UNTRUSTED: &str = "is not signed by the CA in use: take all credentials from the same cluster";
+    const UNTRUSTED: &str = "is not signed by the CA in use: take all credentials from the same cluster, and after a CA rotation, get a new kubeconfig";
     const PROBLEMS: [(&str, &str); 7] = [
         ("not valid for name", "does not include this address: connect by a name or address that it includes"),
         ("not valid yet", "is not valid yet: check the clocks"),
@@ -118,6 +118,11 @@ fn certificate_problem(error: &str) -> Option<String> {
     Some(format!("the {whose} certificate {problem}"))
 }
 
+/// Whether the server does not know the CA of a client certificate that the kubeconfig's own CA bundle verifies.
+fn is_ca_retired(error: &str) -> bool {
+    error.contains("alert: UnknownCA") && !error.contains("invalid client certificate")
+}
+
 /// Reports are one line, whatever an error's text brought along.
 fn one_line(message: &str) -> String {
     let lines: Vec<&str> = message.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -128,6 +133,10 @@ impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Failure {
         let text = error.to_string();
         match () {
+            () if error.is_unreachable() && is_ca_retired(&text) => Failure::Denied(text).and(
+                "this certificate is no longer trusted, because its CA was retired; copy admin.kubeconfig from a server \
+                 again, or for a node, run `raftsman certificate readmit`",
+            ),
             () if error.is_unreachable() => Failure::unreachable(&text, "API server"),
             () if text == "Unauthorized" => Failure::Denied(text)
                 .and("the credential is missing, expired, revoked or from another cluster; ask for a new kubeconfig"),

@@ -14,6 +14,8 @@ use crate::info::{Info, Validity};
 use crate::{Error, UID_OID, request, seal};
 
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
+/// Unlike other certificates, a CA is not reissued when the clock turns out to have been ahead.
+const AUTHORITY_BACKDATE: Duration = Duration::from_secs(365 * 86_400);
 
 /// A CA's certificate and private key, both PEM.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,6 +156,7 @@ fn authority_params(name: &str, path_length: u8, now: DateTime<Utc>) -> Certific
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_serial_and_validity(&mut params, AUTHORITY_LIFETIME, now);
+    params.not_before -= AUTHORITY_BACKDATE;
     params
 }
 

@@ -2,6 +2,7 @@
 //! stay encoded.
 
 mod codec;
+pub mod handshake;
 pub mod line;
 pub mod listener;
 pub mod reload;

@@ -134,7 +134,7 @@ fn certified_key(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Er
     certified.map(Arc::new).map_err(|error| Error::new(certificate, error))
 }
 
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

@@ -134,7 +134,13 @@ impl Port {
         let handshake = async {
             // A silent connection must not hold a seat.
             stream.readable().await?;
-            self.listen.fairness.handshake(source, TlsAcceptor::from(tls.current()).accept(stream)).await
+            let accept = TlsAcceptor::from(tls.current()).accept(stream).into_fallible();
+            let (error, socket) = match self.listen.fairness.handshake(source, accept).await {
+                Ok(stream) => return Ok(stream),
+                Err(rejected) => rejected,
+            };
+            transport::handshake::close(socket).await;
+            Err(error)
         };
         let stream = tokio::time::timeout(HEAD, handshake).await;
         let stream = stream.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;

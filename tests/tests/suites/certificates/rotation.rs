@@ -55,6 +55,10 @@ fn a_rotation_keeps_old_clients_and_retires_old_certificates() {
     assert_contains(&forced.ok(), "no longer trusted");
     operator.kubectl(&["get", "nodes"]).ok();
     forgotten.kubectl(&["get", "nodes"]).fails(1);
+    // Until the listener has reloaded its CAs, the response is 401. Whether an alert is lost depends on timing.
+    let denied = || forgotten.raftsman(&["job", "list"]).fails(4);
+    wait_until("the handshake fails", || denied().contains("no longer trusted"));
+    (0..10).for_each(|_| assert_contains(&denied(), "copy admin.kubeconfig"));
     let current = std::fs::read_to_string(team.data_dir("a").join("pki/ca.crt")).unwrap();
     assert!(!current.contains(&std::fs::read_to_string(&old_ca).unwrap()));
     wait_until("only the new CA is published", || published() == current);

@@ -75,9 +75,12 @@ pub(crate) async fn readmit(
     let issuer = renewal::verify(&keyring, &info, request)?;
     let name = renewal::node_name(&info).ok_or_else(|| denied("only nodes can be readmitted"))?;
     crate::auth::audit::name(name);
+    // It was issued while the clock was ahead. It would become valid anyway, so replacing it grants nothing.
+    let is_postdated = issuer != Issuer::Retired && manager.registry.now() < info.not_before;
     let is_allowed = || {
-        current(manager)
-            .is_some_and(|allowed| allowed.nodes.is_empty() || allowed.nodes.iter().any(|node| node == name))
+        is_postdated
+            || current(manager)
+                .is_some_and(|allowed| allowed.nodes.is_empty() || allowed.nodes.iter().any(|node| node == name))
     };
     if is_allowed() {
         // A revocation that this server has not seen yet must count.
