@@ -31,4 +31,5 @@ pub use services::advertiser::Advertisement;
 pub use services::{certificates, encryption, join, log_archive, network, status};
 pub use storage::api_servers::ENDPOINTS;
 pub use storage::client::StoreEndpoint;
+pub use storage::client::clock::ClusterClock;
 pub use storage::job_record;

@@ -120,6 +120,8 @@ pub struct Ready {
     pub address: SocketAddr,
     /// The way to it within this process.
     pub inside: Inside,
+    /// The median of the members' clocks.
+    pub clock: clock::ClusterClock,
 }
 
 /// Why an API server cannot run; each text names the file or flag, and what to do.
@@ -203,7 +205,7 @@ pub async fn run(
         fairness,
         console_build: config.console.build,
     });
-    let ready = Ready { address, inside: Inside::of(&port) };
+    let ready = Ready { address, inside: Inside::of(&port), clock: registry.committer.storage().into() };
     let draining = registry.caches.draining.clone();
     let stop = async move {
         shutdown.await;

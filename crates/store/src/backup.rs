@@ -111,6 +111,11 @@ pub fn verify(path: &Path) -> Result<Info, BackupError> {
     read.map(|manifest| info(&manifest)).map_err(|error| BackupError::snapshot(path, error))
 }
 
+/// The revision in the header of a backup. The rest is neither read nor verified.
+pub fn revision(backup: impl io::Read) -> io::Result<i64> {
+    archive::revision(backup)
+}
+
 /// Makes the backup `to` of the store directory `dir`, whose member does not run: with everything in its log, so also
 /// with writes that the group had not acknowledged yet. The directory stays as it is.
 pub async fn salvage(dir: &Path, to: &mut fs::File) -> Result<(), BackupError> {

@@ -59,11 +59,14 @@ async fn resolve(location: Location, s3: &S3Flags) -> Result<Location, Failure> 
     if entries.is_empty() && matches!(&location, Location::S3(url) if url.file_name().is_some()) {
         return Ok(location);
     }
-    match newest_of_each_cluster(&entries)[..] {
+    match newest_of_each_cluster(&location, &entries, s3).await?[..] {
         [] => Err(Failure::Failed(format!("{location} contains no scheduled snapshot; specify a snapshot file"))),
         [name] => {
             let newest = location.join(name);
             eprintln!("Using the newest of {} snapshot(s): {newest}", entries.len());
+            if entries.iter().any(|entry| entry.name > name) {
+                eprintln!("Others have a later date but an older revision, so a server's clock was wrong.");
+            }
             Ok(newest)
         }
         ref names => {
@@ -78,10 +81,22 @@ async fn resolve(location: Location, s3: &S3Flags) -> Result<Location, Failure> 
     }
 }
 
-/// `entries` are oldest first, and the result is newest first.
-fn newest_of_each_cluster(entries: &[Entry]) -> Vec<Name> {
-    let newest: BTreeMap<u64, Name> = entries.iter().map(|entry| (entry.name.cluster, entry.name)).collect();
-    let mut names: Vec<Name> = newest.into_values().collect();
+/// The snapshots with the highest revision. `entries` are sorted by date, and the result has the latest date first.
+async fn newest_of_each_cluster(location: &Location, entries: &[Entry], s3: &S3Flags) -> Result<Vec<Name>, Error> {
+    let names: Vec<Name> = entries.iter().rev().map(|entry| entry.name).collect();
+    let revisions = backup::revision::read(location, names.clone(), s3).await?;
+    let mut newest = BTreeMap::new();
+    for (name, revision) in names.into_iter().zip(revisions) {
+        match (newest.get(&name.cluster), revision) {
+            (Some(_), Err(error)) => eprintln!("Warning: {error}; assuming that it is as old as its name says"),
+            (Some((highest, _)), Ok(revision)) if revision <= *highest => {}
+            // If the latest by date is unreadable, choosing it reports that, instead of silently restoring less.
+            (_, revision) => {
+                newest.insert(name.cluster, (revision.unwrap_or(i64::MAX), name));
+            }
+        }
+    }
+    let mut names: Vec<Name> = newest.into_values().map(|(_, name)| name).collect();
     names.sort_by(|a, b| b.cmp(a));
-    names
+    Ok(names)
 }

@@ -203,5 +203,6 @@ fn certificate(kind: &str, owner: &str, name: &str, info: &pki::Info) -> Certifi
 fn newest_snapshot(data_dir: &Path) -> Option<(DateTime<Utc>, PathBuf)> {
     let paths = std::fs::read_dir(data_dir.join("snapshots")).ok()?.flatten().map(|entry| entry.path());
     let snapshots = paths.filter(|path| path.extension().is_some_and(|extension| extension == "snap"));
-    snapshots.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?.into(), path))).max()
+    let newest = snapshots.max_by_key(|path| std::fs::File::open(path).and_then(store::backup::revision).ok())?;
+    Some((newest.metadata().ok()?.modified().ok()?.into(), newest))
 }

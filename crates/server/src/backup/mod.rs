@@ -4,6 +4,7 @@ mod credentials;
 pub(crate) mod directory;
 pub mod location;
 pub mod name;
+pub mod revision;
 pub mod s3;
 pub mod status;
 

@@ -73,7 +73,10 @@ pub struct Summary {
 /// Summarizes the values under [`PREFIX`].
 pub fn summarize(values: &[impl AsRef<[u8]>], now: DateTime<Utc>) -> Summary {
     let records: Vec<Record> = values.iter().filter_map(|value| Record::decode(value.as_ref())).collect();
-    let last = records.iter().filter_map(|record| record.last.clone()).max_by_key(|taken| (taken.time, !taken.local));
+    let last = records
+        .iter()
+        .filter_map(|record| record.last.clone())
+        .max_by_key(|taken| (taken.revision, taken.time, !taken.local));
     // No server has this destination any more: nobody tried it, although another destination was served later.
     let is_retired =
         |record: &Record| record.is_overdue(now) && last.as_ref().is_some_and(|last| last.time >= record.next);
@@ -84,6 +87,12 @@ pub fn summarize(values: &[impl AsRef<[u8]>], now: DateTime<Utc>) -> Summary {
     for record in active {
         if let Some(Failed { time, server, error }) = &record.failure {
             warnings.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
+        }
+        if let Some(taken) = record.last.as_ref().filter(|taken| api::clock::is_future(taken.time, now)) {
+            warnings.push(format!(
+                "the snapshot {} is dated in the future, so its age is unknown; check the clock of {}",
+                taken.location, taken.server
+            ));
         }
         if record.is_overdue(now) {
             warnings.push(format!(
@@ -152,5 +161,14 @@ mod tests {
         let failing = Record { failure, next: hour(10), ..record(1, false) };
         let warnings = summary(&[failing, record(9, true)], 9).warnings;
         assert_eq!(warnings, ["the scheduled snapshot on b failed at 1970-01-01T09:00:00Z: no route"]);
+    }
+
+    #[test]
+    fn a_snapshot_that_is_dated_in_the_future_is_reported_and_is_not_the_last() {
+        let mut later = record(2, false);
+        later.last.as_mut().unwrap().revision = 2;
+        let summary = summary(&[record(25, false), later.clone()], 2);
+        assert_eq!(summary.last, later.last);
+        assert!(summary.warnings[0].contains("dated in the future"));
     }
 }

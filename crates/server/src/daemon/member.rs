@@ -103,7 +103,7 @@ impl Member {
             max_cluster_version: self.max_cluster_version,
             metrics: metrics.plane.clone(),
         };
-        let inside = server.start(components, self.api).await?.inside;
+        let apiserver::Ready { inside, clock, .. } = server.start(components, self.api).await?;
 
         let kubeconfig = files.as_ref().map(|files| files.path("control-plane.kubeconfig"));
         let remote = remote::config(kubeconfig.as_deref(), vec![url])?;
@@ -124,7 +124,7 @@ impl Member {
             ::scheduler::Config { client, holder, prefer, settings, metrics: metrics.plane.clone(), ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
-            snapshots::start(components, settings, &name, home, &metrics.plane).await?;
+            snapshots::start(components, settings, &name, home, clock, &metrics.plane).await?;
         }
         Ok(inside)
     }

@@ -5,11 +5,11 @@
 //! no time. Then this machine's clock counts.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api::clock::{Clock, ahead};
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::cluster_client::ClusterClient;
@@ -24,6 +24,30 @@ const SOON: Duration = Duration::from_millis(200);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long somebody waits for the first answers.
 const KNOWN_WITHIN: Duration = Duration::from_secs(2);
+
+/// The cluster's time, for other components in the API server's process.
+#[derive(Clone, Debug)]
+pub struct ClusterClock(Weak<Storage>);
+
+impl From<&Arc<Storage>> for ClusterClock {
+    fn from(storage: &Arc<Storage>) -> Self {
+        ClusterClock(Arc::downgrade(storage))
+    }
+}
+
+impl ClusterClock {
+    /// This machine's time, until most members have responded.
+    pub fn now(&self) -> DateTime<Utc> {
+        self.0.upgrade().and_then(|storage| storage.told_time()).unwrap_or_else(Utc::now)
+    }
+
+    /// Waits briefly for those responses.
+    pub async fn known(&self) {
+        if let Some(storage) = self.0.upgrade() {
+            known(&storage).await;
+        }
+    }
+}
 
 /// Asks for ever.
 pub(crate) async fn run(storage: Arc<Storage>) {

@@ -33,6 +33,7 @@ pub async fn start(
     settings: Settings,
     name: &str,
     store: Line,
+    clock: apiserver::ClusterClock,
     registry: &apiserver::SharedRegistry,
 ) -> Result<(), Failure> {
     let (server, registry) = (name.to_owned(), registry.clone());
@@ -41,7 +42,7 @@ pub async fn start(
             tokio::time::sleep(ADOPTION_POLL).await;
         }
         let metrics = metrics::Metrics::register(&mut registry.lock());
-        schedule::Schedule::new(settings, server, store, metrics).run().await;
+        schedule::Schedule::new(settings, server, store, clock, metrics).run().await;
     };
     let run = |started: oneshot::Sender<()>, stop| async move {
         let _heard = started.send(());

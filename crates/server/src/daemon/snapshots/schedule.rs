@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use apiserver::ClusterClock;
+use chrono::{DateTime, Utc};
 use tonic::Code;
 use tracing::Instrument;
 use transport::Line;
@@ -22,14 +23,13 @@ const POLL: Duration = Duration::from_secs(1);
 const RETRY_FIRST: Duration = Duration::from_secs(3);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 const KEYRING_WAIT: Duration = Duration::from_secs(60);
-/// A recorded time that is further ahead than this comes from a wrong clock.
-const CLOCK_SKEW_MAX: TimeDelta = TimeDelta::minutes(5);
 
 pub struct Schedule {
     settings: Settings,
     server: String,
     store: Line,
     keys: Keys,
+    clock: ClusterClock,
     metrics: Metrics,
 }
 
@@ -42,21 +42,22 @@ enum Progress {
 
 /// Whether the latest scheduled time still needs a snapshot. Earlier times that were missed need none of their own.
 fn is_due(last: Option<DateTime<Utc>>, scheduled: DateTime<Utc>, now: DateTime<Utc>) -> bool {
-    last.is_none_or(|last| last < scheduled || last > now + CLOCK_SKEW_MAX)
+    last.is_none_or(|last| last < scheduled || api::clock::is_future(last, now))
 }
 
 impl Schedule {
-    pub fn new(settings: Settings, server: String, store: Line, metrics: Metrics) -> Schedule {
+    pub fn new(settings: Settings, server: String, store: Line, clock: ClusterClock, metrics: Metrics) -> Schedule {
         let keys = Keys::new(store.clone(), &settings.destination_id);
-        Schedule { settings, server, store, keys, metrics }
+        Schedule { settings, server, store, keys, clock, metrics }
     }
 
     pub async fn run(self) {
         self.wait_for_keyring().await;
+        self.clock.known().await;
         let (mut done, mut retry) = (None, RETRY_FIRST);
         loop {
             let mut pause = SLEEP_MAX;
-            let latest = self.settings.schedule.latest(Utc::now());
+            let latest = self.settings.schedule.latest(self.clock.now());
             if let Some(scheduled) = latest.filter(|_| latest != done) {
                 let span = tracing::info_span!("snapshot", scheduled = %status::timestamp(scheduled));
                 match self.serve(scheduled).instrument(span).await {
@@ -69,7 +70,7 @@ impl Schedule {
                 }
             }
             let next = latest.and_then(|latest| self.settings.schedule.next_after(latest));
-            let until_next = next.map_or(SLEEP_MAX, |next| (next - Utc::now()).to_std().unwrap_or_default());
+            let until_next = next.map_or(SLEEP_MAX, |next| (next - self.clock.now()).to_std().unwrap_or_default());
             // After a failure the others go first, also if the next time has come.
             let least = if latest == done { Duration::ZERO } else { POLL };
             tokio::time::sleep(pause.min(until_next).max(least)).await;
@@ -97,7 +98,7 @@ impl Schedule {
         let state = self.keys.read().await?;
         let last = state.record.as_ref().and_then(|record| record.last.as_ref());
         last.inspect(|last| self.metrics.set_last(last));
-        if !is_due(last.map(|last| last.scheduled), scheduled, Utc::now()) {
+        if !is_due(last.map(|last| last.scheduled), scheduled, self.clock.now()) {
             return Ok(Progress::Done);
         }
         let claim = match self.keys.claim(&state, &self.server).await {
@@ -118,11 +119,11 @@ impl Schedule {
     }
 
     async fn take_and_record(&self, state: &State, name: Name) -> Result<(), Error> {
-        let taken = take::take(&self.settings, &self.store, name, &self.server).await;
+        let taken = take::take(&self.settings, &self.store, name, &self.server, self.clock.now()).await;
         // Also after a failure, because a lower --snapshot-retention may be the way to make room.
         let pruned = take::prune(&self.settings, name).await;
         let previous = state.record.as_ref().and_then(|record| record.last.clone());
-        let now = Utc::now();
+        let now = self.clock.now();
         let failed = |error: &Error| Failed { time: now, server: self.server.clone(), error: error.to_string() };
         let record = Record {
             version: status::VERSION,
@@ -146,6 +147,8 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
+    use chrono::TimeDelta;
+
     use super::*;
 
     #[test]

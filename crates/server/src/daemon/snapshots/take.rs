@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{SnapshotRequest, StatusRequest};
 use tokio::io::AsyncWriteExt;
@@ -17,7 +17,7 @@ use crate::backup::location::Location;
 use crate::backup::name::{self, Name};
 use crate::backup::s3::Bucket;
 use crate::backup::status::Taken;
-use crate::backup::{self, directory};
+use crate::backup::{self, directory, revision};
 
 /// Ends an attempt that hangs, for example on a network file system, so that another server can try.
 const TIMEOUT: Duration = Duration::from_secs(3600);
@@ -47,8 +47,13 @@ async fn bounded<T>(settings: &Settings, work: impl Future<Output = Result<T, Er
 }
 
 /// Takes a snapshot of `store`. It gets its name only when it is complete and verified.
-pub async fn take(settings: &Settings, store: &Line, name: Name, server: &str) -> Result<Taken, Error> {
-    let time = Utc::now();
+pub async fn take(
+    settings: &Settings,
+    store: &Line,
+    name: Name,
+    server: &str,
+    time: DateTime<Utc>,
+) -> Result<Taken, Error> {
     let data_dir = &settings.data_dir;
     let written = bounded(settings, async {
         match &settings.destination {
@@ -79,7 +84,21 @@ pub async fn take(settings: &Settings, store: &Line, name: Name, server: &str) -
 pub async fn prune(settings: &Settings, current: Name) -> Result<(), Error> {
     bounded(settings, async {
         let present = settings.destination.list(&settings.s3).await?;
-        let expired = name::expired(present.iter().map(|entry| entry.name), current, settings.retention);
+        let mut own: Vec<Name> = present.into_iter().map(|entry| entry.name).collect();
+        own.retain(|name| name.cluster == current.cluster);
+        let expired = if own.iter().all(|name| *name <= current) {
+            name::expired(own, current, settings.retention)
+        } else {
+            // A clock is or was wrong, so the names do not give the order. What cannot be read is kept.
+            let revisions = revision::read(&settings.destination, own.clone(), &settings.s3).await?;
+            let mut known: Vec<_> = revisions
+                .into_iter()
+                .zip(own)
+                .filter_map(|(read, name)| Some((read.ok()?, name <= current, name)))
+                .collect();
+            known.sort();
+            known.into_iter().rev().skip(settings.retention).map(|(.., name)| name).collect()
+        };
         Ok(settings.destination.delete(&expired, &settings.s3).await?)
     })
     .await

@@ -106,19 +106,10 @@ pub fn read(
     let file = File::open(path)?;
     let size = file.metadata()?.len();
     let mut reader = Summed { file, hash: Sha256::new() };
-    let magic: [u8; 16] = reader.array()?;
-    if &magic != MAGIC {
-        return Err(damaged("not a raftsman snapshot"));
-    }
-    let length = u32::from_be_bytes(reader.array()?);
-    if length > MANIFEST_BYTES_MAX {
-        return Err(damaged("its file list is damaged"));
-    }
-    let sealed = reader.take(length as usize)?;
-    let manifest = manifest::unseal(&sealed).ok_or_else(|| damaged("its file list is damaged"))?;
+    let (manifest, head) = read_head(&mut reader)?;
     marker::check_format(manifest.format).map_err(|unknown| io::Error::new(io::ErrorKind::Unsupported, unknown))?;
     let manifest = manifest::check_files(manifest)?;
-    let content = content_size(MAGIC.len() + 4 + sealed.len(), &manifest);
+    let content = content_size(head, &manifest);
     let whole = padded(content) + SUM_BYTES as u64;
     if size != whole {
         return Err(damaged(format!("it has {size} bytes instead of {whole}: it is truncated or is a different file")));
@@ -145,13 +136,33 @@ pub fn read(
     }
 }
 
+/// The revision of a backup. It reads no further than the manifest.
+pub fn revision(file: impl Read) -> io::Result<i64> {
+    Ok(read_head(&mut Summed { file, hash: Sha256::new() })?.0.revision)
+}
+
+/// The manifest, and the number of bytes up to its end.
+fn read_head(reader: &mut Summed<impl Read>) -> io::Result<(pb::SnapshotManifest, usize)> {
+    let magic: [u8; 16] = reader.array()?;
+    if &magic != MAGIC {
+        return Err(damaged("not a raftsman snapshot"));
+    }
+    let length = u32::from_be_bytes(reader.array()?);
+    if length > MANIFEST_BYTES_MAX {
+        return Err(damaged("its file list is damaged"));
+    }
+    let sealed = reader.take(length as usize)?;
+    let manifest = manifest::unseal(&sealed).ok_or_else(|| damaged("its file list is damaged"))?;
+    Ok((manifest, MAGIC.len() + 4 + sealed.len()))
+}
+
 /// Reads a file and sums what was read.
-struct Summed {
-    file: File,
+struct Summed<R> {
+    file: R,
     hash: Sha256,
 }
 
-impl Summed {
+impl<R: Read> Summed<R> {
     fn take(&mut self, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let read = (&mut self.file).take(length as u64).read_to_end(&mut bytes)?;
