@@ -11,8 +11,8 @@ use exit_code::Failure;
 use proto::raftsman_v1::ClusterStatus;
 use server::known_members::{self, KnownMember};
 
-use super::StatusArgs;
 use super::report::{Certificate, Facts};
+use super::{StatusArgs, clocks};
 
 const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
 /// For the requests that follow a response, which the server answers from its cache.
@@ -80,6 +80,7 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
     };
     let responses = futures::future::join_all(members.iter().map(ask)).await;
     if let Some(status) = responses.iter().flatten().max_by_key(|status| status.quorum) {
+        facts.skewed_clocks = clocks::skewed(status, Utc::now());
         (facts.cluster, facts.source) = (Some(status.clone()), Some("store".to_owned()));
         return Ok(());
     }
@@ -96,6 +97,7 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
 
 async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
     let status = best_status(client).await?;
+    facts.skewed_clocks = clocks::skewed(&status, Utc::now());
     facts.source = Some(client.server().url.to_string());
     let (certificates, tenancy, servers) =
         tokio::join!(detail(client.list_certificates()), detail(client.tenancy_warnings("")), detail(client.servers()));

@@ -3,6 +3,7 @@
 //! `gather` asks the API server, else the store, and reads this machine's files. `report` decides what is wrong, and `render`
 //! prints it.
 
+mod clocks;
 mod gather;
 mod network;
 mod render;
@@ -10,7 +11,7 @@ mod report;
 
 use std::path::PathBuf;
 
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use clap::{Args, ValueEnum};
 use cli::AdminConnection;
 use cli::print::{self, Format};
@@ -59,7 +60,9 @@ enum Output {
 
 pub async fn run(args: StatusArgs) -> Result<(), Failure> {
     let (facts, failure) = gather::gather(&args).await?;
-    let now = Utc::now();
+    // The dates in the report are the cluster's, and this machine's clock may be the wrong one.
+    let time = facts.cluster.as_ref().map(|cluster| cluster.time).filter(|time| *time > 0);
+    let now = time.and_then(|time| DateTime::from_timestamp(time, 0)).unwrap_or_else(Utc::now);
     let report = Report::new(facts, now);
     let value = || serde_json::to_value(&report).map_err(Failure::failed);
     match args.output {

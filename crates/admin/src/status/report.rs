@@ -25,6 +25,8 @@ pub struct Facts {
     /// If no member responds: those that were tried, each with its error.
     pub silent_members: Vec<(KnownMember, String)>,
     pub is_dev: bool,
+    /// The machine whose clock counts as right, and those that differ.
+    pub skewed_clocks: Option<(String, Vec<String>)>,
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<CaRotation>,
     pub tenancy: Vec<String>,
@@ -146,6 +148,11 @@ impl Report {
                 report.add_nothing(facts.local_snapshot);
                 report.add_silent_members(facts.silent_members);
             }
+        }
+        if let Some((reference, wrong)) = facts.skewed_clocks {
+            let message =
+                format!("clocks that differ from that of {reference}: {}; synchronize them with NTP", names(wrong));
+            report.warning("ClockSkew", message);
         }
         report.add_certificates(facts.certificates, now);
         report.ca_rotation = facts.ca_rotation.map(|rotation| match &rotation.waiting_for[..] {

@@ -106,7 +106,7 @@ impl LeaseKeeper {
             let lease = stored.get(&node.name);
             let seen = Observation { lease, is_unreachable: node.is_unreachable, now, boot };
             if node.may_write(judge(&self.claimant, node.history, seen), seen, renewed) {
-                groups.push(node.renewal(&self.claimant, lease, now));
+                groups.push(node.renewal(&self.claimant, lease, now, self.client.now()));
             }
         }
         if groups.len() < self.nodes.len() {
@@ -189,14 +189,22 @@ impl Kept {
     }
 
     /// Replaces `stored`, or creates the Lease.
-    fn renewal(&self, claimant: &Claimant, stored: Option<&Lease>, now: DateTime<Utc>) -> Group {
+    fn renewal(
+        &self,
+        claimant: &Claimant,
+        stored: Option<&Lease>,
+        now: DateTime<Utc>,
+        cluster_time: DateTime<Utc>,
+    ) -> Group {
+        let mut annotations = claimant.annotations();
+        annotations.insert(api::clock::OFFSET_ANNOTATION.to_owned(), (now - cluster_time).num_seconds().to_string());
         let read = stored.and_then(|lease| lease.metadata.as_ref());
         let lease = Lease {
             metadata: Some(ObjectMeta {
                 namespace: NAMESPACE.to_owned(),
                 name: self.name.clone(),
                 resource_version: read.map(|read| read.resource_version.clone()).unwrap_or_default(),
-                annotations: claimant.annotations(),
+                annotations,
                 owner_references: self.owner.iter().cloned().collect(),
                 ..ObjectMeta::default()
             }),

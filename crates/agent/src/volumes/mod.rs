@@ -34,7 +34,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chrono::{TimeDelta, Utc};
+use chrono::TimeDelta;
 use client::{Client, Recorder};
 use images::tree;
 use pacing::Backoff;
@@ -307,7 +307,7 @@ impl Volumes {
         let mut tokens = BTreeMap::new();
         for asked in files::tokens(volume) {
             let before = fs::read_to_string(folder.join(content::CURRENT).join(&asked.path)).unwrap_or_default();
-            let token = if token::is_fresh(&before, Utc::now()) {
+            let token = if token::is_fresh(&before, self.client.now()) {
                 before
             } else {
                 let account = &spec(facts.pod).service_account_name;

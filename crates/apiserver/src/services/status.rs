@@ -3,13 +3,16 @@
 //! Everything is read from one member of the store with serializable reads, not from the cache. So it works without a quorum,
 //! and the CLI can run the same code against the store while no API server responds.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::kind::Kind;
+use api::meta::Object;
 use api::network::{self, SETTINGS_KEY, Settings};
 use api::status::StatusError;
 use bytes::Bytes;
 use prost::Message;
+use proto::coordination_v1::Lease;
 use proto::core_v1::Node;
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -55,16 +58,26 @@ async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
     let responding = members.iter().filter(|member| member.server.is_some());
     let newest = responding.max_by_key(|member| (member.has_quorum(), member.health.revision));
     let store = Reader(newest.and_then(|member| member.server.as_ref()));
-    let (nodes, encryption, recovery_key, snapshots, network) = tokio::join!(
+    let (nodes, encryption, recovery_key, snapshots, network, node_clocks) = tokio::join!(
         store.nodes(),
         store.encryption(),
         store.recovery_key(),
         store.under(SNAPSHOT_RECORDS),
-        store.network_settings()
+        store.network_settings(),
+        store.node_clocks()
     );
+    // Nodes measure their offset from the cluster's time, which only an API server knows.
+    let node_clocks = node_clocks.ok().filter(|_| storage.told_time().is_some()).unwrap_or_default();
+    let ready = nodes.iter().flatten().filter(|node| node.ready == "True");
 
     let mut status = ClusterStatus {
         quorum: members.iter().any(members::Member::has_quorum),
+        time: storage.clock.now().timestamp(),
+        member_clock_offsets: members
+            .iter()
+            .filter_map(|one| Some((one.health.name.clone(), one.clock_offset?)))
+            .collect(),
+        node_clock_offsets: ready.filter_map(|node| Some((node.name.clone(), *node_clocks.get(&node.name)?))).collect(),
         members: members.into_iter().map(|member| member.health).collect(),
         ..ClusterStatus::default()
     };
@@ -89,6 +102,15 @@ impl Reader<'_> {
         let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Node::INFO, "");
         let decode = |kv: &KeyValue| Node::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok();
         Ok(self.under(&prefix).await?.iter().filter_map(decode).map(node_health).collect())
+    }
+
+    async fn node_clocks(&self) -> Result<BTreeMap<String, i64>, StatusError> {
+        let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Lease::INFO, "kube-node-lease");
+        let offset = |kv: &KeyValue| {
+            let lease = Lease::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok()?;
+            Some((lease.name().to_owned(), lease.annotation(api::clock::OFFSET_ANNOTATION)?.parse().ok()?))
+        };
+        Ok(self.under(&prefix).await?.iter().filter_map(offset).collect())
     }
 
     async fn network_settings(&self) -> Result<Vec<u8>, StatusError> {

@@ -21,15 +21,6 @@ impl Service {
     pub(super) fn new(registry: &Arc<Registry>) -> Self {
         Service(Elections::new(registry.caches.clone(), registry.committer.clone()))
     }
-
-    /// Who leads is told the time, for he decides by it.
-    fn timed<T>(&self, answer: T) -> Response<T> {
-        let mut answer = Response::new(answer);
-        if let Some(now) = self.0.storage.told_time() {
-            answer.metadata_mut().insert(proto::TIME_HEADER, now.timestamp_micros().into());
-        }
-        answer
-    }
 }
 
 #[tonic::async_trait]
@@ -37,12 +28,12 @@ impl ElectionService for Service {
     type WatchStream = BoxStream<'static, Result<ElectionWatchResponse, Status>>;
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimResponse>, Status> {
-        self.0.claim(request.get_ref()).await.map(|answer| self.timed(answer)).map_err(grpc)
+        self.0.claim(request.get_ref()).await.map(|answer| Response::new(answer)).map_err(grpc)
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
         match self.0.renew(request.get_ref()).await {
-            Ok(answer) => Ok(self.timed(answer)),
+            Ok(answer) => Ok(Response::new(answer)),
             Err(RenewError::Read(error)) => Err(grpc(error)),
             Err(RenewError::Lease(status)) => Err(status),
         }

@@ -142,7 +142,11 @@ async fn enter(State(registry): State<Arc<Registry>>, request: Request<Body>, ne
             // Health and reflection are open to everybody.
             let limit = if parts.uri.path().starts_with("/grpc.") { QUESTION } else { MESSAGE_MAX };
             let body = compression::decompressed(&mut parts.headers, body, limit);
-            grpc_status::correct_too_large(next.run(Request::from_parts(parts, body)).await, limit)
+            let mut response = next.run(Request::from_parts(parts, body)).await;
+            if let Some(now) = registry.committer.storage().told_time() {
+                response.headers_mut().insert(proto::TIME_HEADER, now.timestamp_micros().into());
+            }
+            grpc_status::correct_too_large(response, limit)
         }
         Err(error) => grpc(error).into_http(),
     }

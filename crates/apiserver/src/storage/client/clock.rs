@@ -76,6 +76,12 @@ pub(crate) async fn known(storage: &Storage) {
     let _ = timeout(KNOWN_WITHIN, is_known.wait_for(|is_known| *is_known)).await;
 }
 
+/// By how many seconds a member's clock is ahead of the cluster's.
+pub(super) async fn offset(storage: &Storage, member: &StoreServer) -> Option<i64> {
+    let cluster = (storage.clock.now() - storage.clock.own()).num_microseconds()?;
+    Some((ask(&storage.clock, member, cluster).await? - cluster) / 1_000_000)
+}
+
 /// By how many microseconds a member's clock is ahead.
 async fn ask(clock: &Clock, member: &StoreServer, believed: i64) -> Option<i64> {
     let asked = clock.own();

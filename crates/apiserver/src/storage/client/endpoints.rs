@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use transport::Line;
+use transport::handshake::Probe;
 use transport::reload::Reloading;
 
 /// A member that does not answer within this is not there.
@@ -129,6 +130,14 @@ impl Endpoints {
     pub(super) fn reach(&self, url: &str) -> Result<StoreServer, ConnectError> {
         let known = self.known.read().servers.iter().find(|server| *server.url == *url).cloned();
         known.map_or_else(|| server(url, &self.config), Ok)
+    }
+
+    /// Why the TLS handshake with `url` fails.
+    pub(super) async fn rejection(&self, url: &str) -> Option<String> {
+        let read = |path: &Option<PathBuf>| std::fs::read(path.as_ref()?).ok();
+        let (ca, certificate, key) = (read(&self.config.ca)?, read(&self.config.cert)?, read(&self.config.key)?);
+        let probe = Probe { ca: &ca, certificate: &certificate, key: &key, server_name: None };
+        probe.rejection(url).await.map(|error| error.to_string())
     }
 
     pub(super) fn all(&self) -> Vec<StoreServer> {

@@ -21,6 +21,8 @@ pub(crate) struct Member {
     pub health: MemberHealth,
     /// The connection to it; `None` if it does not respond.
     pub server: Option<StoreServer>,
+    /// How many seconds its clock is ahead.
+    pub clock_offset: Option<i64>,
     /// The alarms that it reports, its own and those of others.
     errors: Vec<String>,
 }
@@ -49,7 +51,7 @@ pub(crate) async fn probe(storage: &Storage) -> Result<Vec<Member>, Status> {
             Some(url) => storage.endpoints.reach(url).map_err(|error| error.to_string()),
             None => Err("it has not published a client URL".to_owned()),
         };
-        probe_one(member, server)
+        probe_one(storage, member, server)
     });
     let mut members = join_all(probes).await;
     // A member that is down may still have an alarm.
@@ -88,7 +90,7 @@ async fn list(server: StoreServer) -> Result<(StoreServer, pb::MemberListRespons
     }
 }
 
-async fn probe_one(member: pb::Member, server: Result<StoreServer, String>) -> Member {
+async fn probe_one(storage: &Storage, member: pb::Member, server: Result<StoreServer, String>) -> Member {
     let role = match () {
         () if member.name.is_empty() => "unstarted",
         () if member.is_learner => "learner",
@@ -106,10 +108,23 @@ async fn probe_one(member: pb::Member, server: Result<StoreServer, String>) -> M
         Ok(server) => ask(server, member.is_learner, &mut health).await,
         Err(error) => Err(error.clone()),
     };
-    match asked {
-        Ok(errors) => Member { health, server: server.ok(), errors },
-        Err(error) => Member { health: MemberHealth { error, ..health }, server: None, errors: Vec::new() },
+    match asked.and_then(|errors| Ok((errors, server?))) {
+        Ok((errors, server)) => {
+            let clock_offset = super::clock::offset(storage, &server).await;
+            Member { health, server: Some(server), clock_offset, errors }
+        }
+        Err(error) => {
+            let error = date_problem(storage, &member.peer_urls).await.unwrap_or(error);
+            Member { health: MemberHealth { error, ..health }, server: None, clock_offset: None, errors: Vec::new() }
+        }
     }
+}
+
+/// A member whose clock makes certificates invalid gets no quorum, and then serves only its peer port.
+async fn date_problem(storage: &Storage, peer_urls: &[String]) -> Option<String> {
+    let error = storage.endpoints.rejection(peer_urls.first()?).await?;
+    let is_about_dates = ["expired", "not valid yet"].iter().any(|text| error.to_lowercase().contains(text));
+    is_about_dates.then(|| format!("{error}; check its clock"))
 }
 
 /// Fills in what the member says about itself, and returns its list of errors.
