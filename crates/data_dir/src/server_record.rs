@@ -34,6 +34,23 @@ pub struct Record {
     pub attempt: String,
     /// The cluster's response, until the join is complete.
     pub admission: Option<Admission>,
+    #[serde(default)]
+    pub address_source: AddressSource,
+}
+
+/// Where the advertised address came from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AddressSource {
+    /// Release 0.2.0 recorded it.
+    #[default]
+    Unknown,
+    /// A flag named it, and this machine did not have it, as behind NAT.
+    External,
+    /// This machine had it, and a flag named it or may have.
+    Flag,
+    /// The server chose it, in place of `previous` if that was lost.
+    Detected { previous: Option<std::net::IpAddr> },
 }
 
 /// The values of the flags of the same names.
@@ -62,7 +79,15 @@ pub struct Admission {
 impl Record {
     pub fn new(origin: Origin, settings: Settings) -> Record {
         let attempt = hex::encode(pki::seal::random::<32>());
-        Record { format: FORMAT, origin, complete: false, settings, attempt, admission: None }
+        Record {
+            format: FORMAT,
+            origin,
+            complete: false,
+            settings,
+            attempt,
+            admission: None,
+            address_source: AddressSource::Unknown,
+        }
     }
 
     pub fn read(data_dir: &Path) -> Result<Option<Record>, Failure> {

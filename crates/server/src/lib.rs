@@ -6,6 +6,7 @@
 pub mod backup;
 mod daemon;
 
+pub use daemon::address_change::Advertised;
 pub use daemon::agent::{AgentArgs, PrepareNode};
 pub use daemon::apiserver::{ApiserverArgs, StoreFlags, endpoint};
 pub use daemon::config::Config;

@@ -142,7 +142,7 @@ const BENCH: Layers = &[
 ];
 
 const DATA_DIR: Layers = &[
-    &["error", "groups", "join_token", "location", "recovery_key", "sec1"],
+    &["error", "groups", "join_token", "location", "owner", "recovery_key", "sec1"],
     &["files", "kubeconfig"],
     &["credentials", "server_record", "token"],
     &["member", "renew"],
@@ -158,7 +158,7 @@ const DAEMON: Layers = &[
     &["components", "flags", "host_name", "needs", "process", "ready", "restart", "sizes"],
     &["dns", "history", "network", "pod_defaults", "registries", "scheduler_flags", "version"],
     &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
-    &["metrics", "requests"],
+    &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],
     &["controllers", "group", "log_archive", "renewal", "scheduler"],
     &["apiserver", "store"],

@@ -214,7 +214,14 @@ mod tests {
     const GIB: i64 = 1 << 30;
 
     fn store() -> Needs {
-        Needs { data_dir: "/data".into(), listeners: Vec::new(), store_quota: Some(0), node: None, join: None }
+        Needs {
+            data_dir: "/data".into(),
+            listeners: Vec::new(),
+            store_quota: Some(0),
+            node: None,
+            join: None,
+            lost_address: None,
+        }
     }
 
     fn volume(free: i64, all: i64, free_inodes: i64, inodes: i64) -> Volume {

@@ -126,6 +126,10 @@ fn examine(targets: &[Target], is_root: bool, runtime: RuntimeBinary) -> Vec<Che
     }
     for target in targets {
         let needs = &target.needs;
+        checks.extend(needs.lost_address.as_ref().map(|lost| match lost.is_certain {
+            true => Check::failure("address", &lost.problem, &lost.fix),
+            false => Check::warning("address", &lost.problem, &lost.fix),
+        }));
         let scratch = Scratch::create(&needs.data_dir);
         let place = scratch.as_ref().map(Scratch::path);
         checks.extend(disk::judge(needs, &disk::gather(needs, place)));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use client::Client;
 use data_dir::member::MemberFiles;
+use data_dir::server_record::Record;
 use exit_code::Failure;
 use proto::raftsman_v1::ClusterStatus;
 use server::known_members::{self, KnownMember};
@@ -55,6 +56,7 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
         };
         let Err(error) = asked else { return Ok((facts, None)) };
         facts.api_error = Some(error.to_string());
+        facts.lost_address = data_dir.as_deref().and_then(lost_address);
         failure = Some(error);
     } else {
         facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
@@ -149,6 +151,11 @@ async fn detail<T>(request: impl Future<Output = Result<T, client::Error>>) -> R
 
 fn noted<T>(unavailable: &mut BTreeMap<String, String>, section: &str, result: Result<T, String>) -> Option<T> {
     result.map_err(|error| unavailable.insert(section.to_owned(), error)).ok()
+}
+
+fn lost_address(data_dir: &Path) -> Option<String> {
+    let lost = server::Advertised::of(&Record::read(data_dir).ok()??, data_dir)?.lost()?;
+    Some(format!("{}; {}", lost.problem, lost.fix))
 }
 
 /// The server's data directory, if the kubeconfig is the one in it.

@@ -22,6 +22,8 @@ pub struct Facts {
     pub source: Option<String>,
     pub cluster: Option<ClusterStatus>,
     pub api_error: Option<String>,
+    /// Why the server on this machine cannot be reached, if its address is gone.
+    pub lost_address: Option<String>,
     /// If no member responds: those that were tried, each with its error.
     pub silent_members: Vec<(KnownMember, String)>,
     pub is_dev: bool,
@@ -134,6 +136,7 @@ impl Report {
         if let Some(error) = facts.api_error {
             report.error("APIUnavailable", format!("cannot use the API: {error}"));
         }
+        facts.lost_address.into_iter().for_each(|message| report.error("AddressLost", message));
         let has_api = report.source.as_ref().is_some_and(|source| source != "store");
         if !has_api {
             let why = report.unavailable.remove("api").unwrap_or_else(|| "the API could not be used".to_owned());

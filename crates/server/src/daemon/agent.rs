@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use super::components::Components;
 use super::flags::Common;
-use super::host_name::host_name;
+use super::host_name::{self, host_name};
 use super::join::flags::JoinFlags;
 use super::join::node::{self as joined, Membership};
 use super::metrics::Metrics;
@@ -43,7 +43,7 @@ const EVICTION_HARD: &str =
 /// Flags of the node itself, which `dev` has too.
 #[derive(Clone, Debug, Args)]
 pub struct NodeArgs {
-    /// Name of the node [default: the hostname]
+    /// Name of the node [default: the name in its certificate or from its last start, or else the hostname]
     #[arg(long, value_name = "NAME", env = "RAFTSMAN_NODE_NAME")]
     pub node_name: Option<String>,
     /// IP address of the node, and of Pods on its network [default: the source address toward the API servers, or else the address of the default route]
@@ -180,6 +180,13 @@ impl NodeArgs {
         }
     }
 
+    /// Sets the name, and records it for the next start: the flag's, else the last start's, else `default`.
+    pub fn keep_name(&mut self, data_dir: &Path, default: String) -> Result<(), Failure> {
+        self.node_name.get_or_insert_with(|| host_name::recorded(data_dir).unwrap_or(default));
+        host_name::record(data_dir, &self.name()?);
+        Ok(())
+    }
+
     /// The names of all nodes that this process is.
     pub fn names(&self) -> Result<Vec<String>, Failure> {
         let name = self.name()?;
@@ -239,6 +246,7 @@ impl AgentArgs {
             data_dir: self.data_dir.clone(),
             listeners: Listener::all([("--listen-metrics", self.listen_metrics.clone())]),
             store_quota: None,
+            lost_address: None,
             node: self.node.needs(EVICTION_HARD)?,
             join: self.membership()?.and(self.join.needs(Kind::Agent)).filter(|_| !joined::has_joined(&self.data_dir)),
         })
@@ -280,6 +288,9 @@ pub async fn run(mut args: AgentArgs, prepare: PrepareNode, components: &mut Com
         (args.node.node_name, args.server, args.kubeconfig) = (Some(name), servers, Some(membership.kubeconfig()));
         args.node.is_joined = true;
         membership.supervise(components, lease_failed.clone()).await?;
+    } else {
+        args.node.node_name = args.node.node_name.or_else(|| host_name::of_kubeconfig(args.kubeconfig.as_deref()?));
+        args.node.keep_name(&args.data_dir, host_name()?)?;
     }
     let ready = remote::ready(args.kubeconfig.as_deref());
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;

@@ -19,7 +19,7 @@ use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
 use super::renewal::CertificateFlags;
 use super::requests::RequestFlags;
-use super::{data_lock, dev_console, listen};
+use super::{data_lock, dev_console, host_name, listen};
 
 #[derive(Clone, Debug, Args)]
 pub struct DevArgs {
@@ -85,6 +85,7 @@ impl DevArgs {
             store_quota: Some(0),
             node: self.node.needs(EVICTION_HARD)?.map(|node| super::needs::NodeNeeds { pod_network, ..node }),
             join: None,
+            lost_address: None,
         })
     }
 }
@@ -96,6 +97,7 @@ pub async fn run(mut args: DevArgs, prepare: PrepareNode, components: &mut Compo
     let data = args.data_dir()?;
     components.hold(data_lock::lock(&data)?);
     let files = cluster::ensure_dev(&data, Utc::now())?;
+    args.node.keep_name(&data, host_name::of_dev(files.folder())?)?;
     let log_archive = args.log_archive.config(Some(&data), &args.s3, Some(&files))?;
     let api = listen::bind("--listen-api", &args.listen_api, true).await?;
     let client = listen::bind("--listen-client", &args.listen_client, true).await?;

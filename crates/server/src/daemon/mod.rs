@@ -7,6 +7,7 @@
 //!
 //! A component never knows which command started it: it gets a config, its listener and a signal to stop.
 
+pub mod address_change;
 pub mod agent;
 pub mod apiserver;
 mod bound_store;

@@ -20,6 +20,16 @@ pub struct Needs {
     pub node: Option<NodeNeeds>,
     /// `None`: the daemon does not join a cluster, or already has.
     pub join: Option<JoinNeeds>,
+    pub lost_address: Option<LostAddress>,
+}
+
+/// A server's advertised address that its machine does not have.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LostAddress {
+    pub problem: String,
+    pub fix: String,
+    /// False if the machine may never have had it, as behind NAT.
+    pub is_certain: bool,
 }
 
 /// An address that the daemon listens on.

@@ -2,8 +2,10 @@
 
 use clap::Args;
 use data_dir::member::MemberFiles;
+use data_dir::server_record::AddressSource;
 use exit_code::Failure;
 
+use super::address_change::Advertised;
 use super::apiserver::StoreFlags;
 use super::components::Components;
 use super::controllers::ControllerFlags;
@@ -80,6 +82,14 @@ impl ServerArgs {
         })
     }
 
+    fn advertised(&self, managed: Option<&Managed>) -> Option<Advertised> {
+        if let Some(managed) = managed {
+            return managed.advertised();
+        }
+        let address = self.group.peer_host().ok()??.trim_matches(['[', ']']).parse().ok()?;
+        Some(Advertised { address, source: AddressSource::Unknown, name: None, data_dir: self.group.data_dir.clone() })
+    }
+
     /// Binds the ports of a manually configured server.
     async fn bind(&self, files: Option<&MemberFiles>) -> Result<Ports, Failure> {
         let api = listen::bind("--listen-api", &self.api_address(), !self.group.insecure).await?;
@@ -98,11 +108,20 @@ impl ServerArgs {
     }
 
     pub fn needs(&self) -> Result<Needs, Failure> {
-        if let Some(managed) = self.plan()? {
+        let managed = self.plan()?;
+        let lost_address = self.advertised(managed.as_ref()).and_then(|advertised| advertised.lost());
+        if let Some(managed) = managed {
             let mut listeners = managed.listeners();
             listeners.extend(Listener::all([("--listen-metrics", self.listen_metrics.clone())]));
             let (data_dir, store_quota) = (self.group.data_dir.clone(), Some(self.group.quota_backend_bytes));
-            return Ok(Needs { data_dir, listeners, store_quota, node: None, join: managed.join_needs() });
+            return Ok(Needs {
+                data_dir,
+                listeners,
+                store_quota,
+                node: None,
+                join: managed.join_needs(),
+                lost_address,
+            });
         }
         let mut listeners = Listener::all([
             ("--listen-api", Some(self.api_address())),
@@ -115,7 +134,14 @@ impl ServerArgs {
             self.group.refuse_with_foreign_store()?;
         }
         let store_quota = has_store.then_some(self.group.quota_backend_bytes);
-        Ok(Needs { data_dir: self.group.data_dir.clone(), listeners, store_quota, node: None, join: None })
+        Ok(Needs {
+            data_dir: self.group.data_dir.clone(),
+            listeners,
+            store_quota,
+            node: None,
+            join: None,
+            lost_address,
+        })
     }
 }
 
@@ -132,6 +158,9 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
     let log_archive = args.log_archive.config(Some(&data_dir), &args.snapshots.s3, files.as_ref())?;
     components.hold(data_lock::lock(&data_dir)?);
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
+    if let Some(advertised) = args.advertised(managed.as_ref()) {
+        advertised.watch(components).await?;
+    }
     // Last, because a join changes the cluster.
     let Ports { api, advertise_api, store } = match &mut managed {
         Some(managed) => managed.prepare(&args.group, args.certificates.settings()).await?,

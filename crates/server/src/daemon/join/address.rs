@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use api::browser::is_loopback;
-use data_dir::server_record::Settings;
+use data_dir::server_record::{AddressSource, Record, Settings};
 use exit_code::Failure;
 
 /// The flags that [`Settings`] remembers.
@@ -86,6 +86,21 @@ pub fn resolve(
     })
 }
 
+/// Where the resolved `address` came from.
+pub fn source(given: &Given, last: Option<&Record>, address: &str) -> AddressSource {
+    let before = last.filter(|last| last.settings.advertise_address == address).map(|last| last.address_source);
+    let mut listeners = [&given.listen_peer, &given.listen_api, &given.listen_client].into_iter().flatten();
+    let is_given = given.advertise_address.is_some()
+        || listeners.any(|listen| listen.starts_with(&format!("{}:", bracketed(address))));
+    match before {
+        None if !is_given => AddressSource::Detected { previous: None },
+        Some(detected @ AddressSource::Detected { .. }) if !is_given => detected,
+        _ if address.parse().is_ok_and(agent::node::address::is_own) => AddressSource::Flag,
+        Some(AddressSource::Detected { .. }) => AddressSource::Flag,
+        before => before.unwrap_or(AddressSource::External),
+    }
+}
+
 fn port(address: &str) -> Option<u16> {
     address.rsplit_once(':')?.1.parse().ok()
 }
@@ -145,6 +160,28 @@ mod tests {
         assert_eq!(host("A.example").as_deref(), Ok("a.example"));
         for text in ["", "0.0.0.0", "10.0.0.256", "10.0.0.1:6443", "https://a", "a b"] {
             assert!(host(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_an_address_that_no_flag_has_named_counts_as_detected() {
+        use AddressSource::{Detected, External, Flag, Unknown};
+        let (own, absent, detected) = ("127.0.0.1", "203.0.113.9", Detected { previous: None });
+        for (address, has_flag, before, expected) in [
+            (own, false, None, detected),
+            (absent, false, Some(detected), detected),
+            (absent, true, Some(detected), Flag),
+            (own, true, None, Flag),
+            (absent, false, Some(Flag), Flag),
+            (absent, true, None, External),
+            (absent, false, Some(Unknown), Unknown),
+            (own, false, Some(Unknown), Flag),
+        ] {
+            let flag = Given { advertise_address: Some(address.into()), ..Given::default() };
+            let record = Record::new(data_dir::server_record::Origin::Init, settings(&flag, None));
+            let last = before.map(|address_source| Record { address_source, ..record });
+            let given = if has_flag { flag } else { Given::default() };
+            assert_eq!(source(&given, last.as_ref(), address), expected, "{address} {has_flag} {before:?}");
         }
     }
 }

@@ -26,13 +26,14 @@ use super::flags::{self, JoinFlags};
 use super::init::InitFlags;
 use super::pinned::{self, Joiner};
 use super::plan::{self, Found, Intent};
+use crate::daemon::address_change::{Advertised, UPDATE_CLIENTS};
 use crate::daemon::bound_store::Store;
 use crate::daemon::group::GroupFlags;
 use crate::daemon::host_name::host_name;
 use crate::daemon::listen::{self, Bound};
 use crate::daemon::member::MemberStore;
 use crate::daemon::needs::{JoinNeeds, Listener};
-use crate::daemon::remote;
+use crate::daemon::{known_members, remote};
 
 /// How long a server that is already admitted waits for the cluster's confirmation. The cluster may need it for a quorum.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
@@ -110,13 +111,15 @@ impl ManagedFlags {
         };
         // Before anything changes in the cluster.
         group.tune(&mut store::Config::default())?;
-        let last = found.record.as_ref().filter(|_| found.is_committed()).map(|record| &record.settings);
+        let (given, committed) = (self.given(context)?, found.record.as_ref().filter(|_| found.is_committed()));
+        let last = committed.map(|record| &record.settings);
         let name = || match origin {
             Origin::Existing => Ok(managed::open(&files)?.host.name),
             _ => host_name(),
         };
         let urls = if origin == Origin::Join { &self.join.urls[..] } else { &[] };
-        let settings = address::resolve(&self.given(context)?, last, name, || address::detect(urls))?;
+        let settings = address::resolve(&given, last, name, || address::detect(urls))?;
+        let address_source = address::source(&given, committed, &settings.advertise_address);
         let last = last.filter(|_| found.record.as_ref().is_some_and(|record| record.complete)).cloned();
         if let Some(last) = last.as_ref().filter(|last| last.name != settings.name) {
             let (directory, name) = (data_dir.display(), &last.name);
@@ -127,10 +130,13 @@ impl ManagedFlags {
         if let Some(problem) = api::names::dns_subdomain(&settings.name).first().filter(|_| !found.has_store) {
             return Err(Failure::Usage(format!("invalid --name {:?}: {problem}", settings.name)));
         }
-        let record = match found.record {
-            Some(record) => Record { origin, settings, ..record },
-            None => Record::new(origin, settings),
+        let mut record = match found.record {
+            Some(record) => Record { origin, settings, address_source, ..record },
+            None => Record { address_source, ..Record::new(origin, settings) },
         };
+        if let Some((address, source)) = Advertised::of(&record, &data_dir).and_then(|old| old.successor()) {
+            (record.settings.advertise_address, record.address_source) = (address.to_string(), source);
+        }
         Ok(Some(Managed { flags: self.clone(), data_dir, files, record, last }))
     }
 
@@ -156,6 +162,10 @@ impl ManagedFlags {
 impl Managed {
     pub fn name(&self) -> &str {
         &self.record.settings.name
+    }
+
+    pub fn advertised(&self) -> Option<Advertised> {
+        Advertised::of(&self.record, &self.data_dir)
     }
 
     pub fn listeners(&self) -> Vec<Listener> {
@@ -243,15 +253,22 @@ impl Managed {
 
     fn warn_about_address(&self) {
         let Settings { name, advertise_address, listen_peer, .. } = &self.record.settings;
-        if self.last.is_none() && advertise_address.parse().is_ok_and(|ip| !::agent::node::address::is_own(ip)) {
+        let is_new = self.last.as_ref().is_none_or(|last| last.advertise_address != *advertise_address);
+        if is_new && advertise_address.parse().is_ok_and(|ip| !::agent::node::address::is_own(ip)) {
             tracing::warn!("no network interface on this host has the --advertise-address {advertise_address}");
         }
         if let Some(last) = &self.last
             && (last.advertise_address != *advertise_address || last.listen_peer != *listen_peer)
         {
+            let advice = match known_members::read(&self.data_dir).len() {
+                1 => UPDATE_CLIENTS.to_owned(),
+                _ => format!(
+                    "unless it is the only server, the others cannot reach it: return to the old address, or remove it \
+                     (raftsman member remove {name}) and join with an empty --data-dir"
+                ),
+            };
             tracing::warn!(
-                "this server's address has changed from {}; unless it is the only server, the others cannot reach it: \
-                 return to that address, or remove it (raftsman member remove {name}) and join with an empty --data-dir",
+                "this server's address has changed from {} to {advertise_address}; {advice}",
                 last.advertise_address
             );
         }
