@@ -1,5 +1,6 @@
 //! `raftsman image list|pull|import|remove`: the images on this node. The agent may run meanwhile, or not.
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use chrono::{DateTime, Utc};
 use clap::{Args, Subcommand};
 use cli::print::{self, Format, Output, Table};
 use data_dir::default_data_dir;
+use data_dir::owner::Owner;
 use exit_code::Failure;
 use images::credentials::Keyring;
 use images::name::Name;
@@ -15,6 +17,7 @@ use images::{Images, Listed};
 use indicatif::DecimalBytes;
 use serde_json::json;
 use server::RegistryArgs;
+use tempfile::NamedTempFile;
 
 use crate::runtime_binary::RuntimeBinary;
 
@@ -85,12 +88,16 @@ pub struct RemoveArgs {
 }
 
 impl Node {
-    /// The agent's part of the data directory.
+    /// The agent's part of the data directory. Root becomes the user of a rootless agent, which unpacks layers differently.
     fn agent(self) -> Result<PathBuf, Failure> {
         // That of the service comes first: where there is one, it runs the node.
         let usual = USUAL.map(PathBuf::from).into_iter().chain(default_data_dir().ok()).collect();
         let agent = self.data_dir.map_or_else(|| with_agent(usual), Ok)?.join("agent");
         agent::directory::check_format(&agent).map_err(Failure::failed)?;
+        if let Some(owner) = Owner::other_than_root(&agent) {
+            eprintln!("Running as user {}, who owns {}.", owner.uid, agent.display());
+            owner.switch_to()?;
+        }
         Ok(agent)
     }
 
@@ -145,8 +152,14 @@ async fn run(command: ImageCommand, runtime: RuntimeBinary) -> Result<(), Failur
             Ok(())
         }
         ImageCommand::Import(args) => {
+            let archive = args.file.is_file().then(|| File::open(&args.file).ok()).flatten();
             let images = args.node.open(RegistryArgs::default(), runtime)?;
-            let names = images.import(&args.file, args.name.as_ref()).await;
+            // The agent's user may be unable to open what root could.
+            let copy = archive.filter(|_| File::open(&args.file).is_err()).map(temporary_copy).transpose();
+            let copy = copy
+                .map_err(|error| Failure::Failed(format!("cannot copy {} to TMPDIR: {error}", args.file.display())))?;
+            let path = copy.as_ref().map_or(args.file.as_path(), NamedTempFile::path);
+            let names = images.import(path, args.name.as_ref()).await;
             let names = names.map_err(|problem| Failure::Failed(format!("{}: {problem}", args.file.display())))?;
             names.iter().for_each(|name| println!("{name}"));
             Ok(())
@@ -157,6 +170,11 @@ async fn run(command: ImageCommand, runtime: RuntimeBinary) -> Result<(), Failur
             args.names.iter().try_for_each(remove).map_err(Failure::Failed)
         }
     }
+}
+
+fn temporary_copy(mut file: File) -> std::io::Result<NamedTempFile> {
+    let mut copy = NamedTempFile::new()?;
+    std::io::copy(&mut file, &mut copy).map(|_| copy)
 }
 
 fn list(args: ListArgs, runtime: RuntimeBinary) -> Result<(), Failure> {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use atomic_file::{parent, sync_dir};
 use clap::{Args, Subcommand};
 use cli::print::{self, Format, Output, Table};
+use data_dir::owner::{self, Owner};
 use exit_code::Failure;
 use proto::etcdserverpb::SnapshotRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -89,7 +90,13 @@ async fn save(args: &SaveArgs) -> Result<Info, Failure> {
     let wrong = |error: std::io::Error| Failure::Failed(format!("{}: {error}", path.display()));
     let mut file = begin(path).map_err(wrong)?;
     match &args.data_dir {
-        Some(dir) => backup::salvage(&dir.join("store"), file.as_file_mut()).await.map_err(Failure::failed)?,
+        Some(dir) => {
+            let store = dir.join("store");
+            owner::require_readable(dir)?;
+            // Opening the Raft log creates files.
+            Owner::other_than_root(&store).map_or(Ok(()), Owner::own_new_files)?;
+            backup::salvage(&store, file.as_file_mut()).await.map_err(Failure::failed)?;
+        }
         None => {
             let session = args.store.open().await?;
             let mut client = MaintenanceClient::new(session.channel).max_decoding_message_size(usize::MAX);

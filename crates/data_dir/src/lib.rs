@@ -23,6 +23,7 @@ pub mod kubeconfig;
 mod location;
 pub mod managed;
 pub mod member;
+pub mod owner;
 pub mod recovery_key;
 pub mod renew;
 mod sec1;

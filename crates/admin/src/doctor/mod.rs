@@ -11,6 +11,7 @@ mod containers;
 mod disk;
 mod join;
 mod kernel;
+mod owner;
 mod pod_network;
 mod ports;
 mod report;
@@ -130,6 +131,7 @@ fn examine(targets: &[Target], is_root: bool, runtime: RuntimeBinary) -> Vec<Che
             true => Check::failure("address", &lost.problem, &lost.fix),
             false => Check::warning("address", &lost.problem, &lost.fix),
         }));
+        checks.extend(owner::check(&needs.data_dir));
         let scratch = Scratch::create(&needs.data_dir);
         let place = scratch.as_ref().map(Scratch::path);
         checks.extend(disk::judge(needs, &disk::gather(needs, place)));

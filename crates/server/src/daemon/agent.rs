@@ -282,6 +282,7 @@ pub async fn run(mut args: AgentArgs, prepare: PrepareNode, components: &mut Com
     args.node.check()?;
     agent::directory::check_format(&args.data_dir.join("agent")).map_err(Failure::failed)?;
     let (membership, lease_failed) = (args.membership()?, Arc::new(Notify::new()));
+    data_lock::require_own_node(&args.data_dir)?;
     components.hold(data_lock::lock(&args.data_dir)?);
     if let Some(membership) = membership {
         let (name, servers) = membership.establish().await?;

@@ -1,6 +1,7 @@
 //! Which daemon to run, and its settings.
 
 use clap::{Command, FromArgMatches, Subcommand};
+use data_dir::owner::Owner;
 
 use super::agent::AgentArgs;
 use super::apiserver::ApiserverArgs;
@@ -44,5 +45,17 @@ impl Config {
             Config::Scheduler(args) => &args.common,
         };
         common.log_format
+    }
+
+    /// If root runs a server on another user's store, gives its new files to that user. Call it before starting any thread.
+    pub fn keep_owner(&self) -> Result<(), data_dir::owner::Error> {
+        let group = match self {
+            Config::Server(args) => &args.group,
+            Config::Store(args) => &args.group,
+            _ => return Ok(()),
+        };
+        let store = group.data_dir.join("store");
+        Owner::other_than_root(if store.exists() { &store } else { &group.data_dir })
+            .map_or(Ok(()), Owner::own_new_files)
     }
 }

@@ -5,6 +5,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use data_dir::files;
+use data_dir::owner::{self, Owner};
 use exit_code::Failure;
 
 use super::needs::DOCTOR;
@@ -15,8 +16,23 @@ pub fn lock(directory: &Path) -> Result<File, Failure> {
     let store = directory.join("store");
     store::migrate::check(&store).map_err(Failure::failed)?;
     let held = take(directory)?;
+    owner::require_readable(directory)?;
     store::migrate::run(&store).map_err(Failure::failed)?;
     Ok(held)
+}
+
+/// Refuses to run a node as root in the directory of a rootless one, which could not use or remove what root's containers leave.
+/// A directory in which root has already run stays usable.
+pub fn require_own_node(directory: &Path) -> Result<(), Failure> {
+    match Owner::other_than_root(&directory.join("agent")) {
+        Some(owner) if owner.foreign_files(directory).next().is_none() => Err(Failure::Failed(format!(
+            "{} belongs to user {}, who could not use it after root; run this as that user, choose another --data-dir, or {}",
+            directory.display(),
+            owner.uid,
+            Owner::of_this_process().chown_advice(directory)
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn take(directory: &Path) -> Result<File, Failure> {

@@ -95,6 +95,7 @@ pub async fn run(mut args: DevArgs, prepare: PrepareNode, components: &mut Compo
     args.node.network.pod_network = network.pod_network;
     args.node.check()?;
     let data = args.data_dir()?;
+    data_lock::require_own_node(&data)?;
     components.hold(data_lock::lock(&data)?);
     let files = cluster::ensure_dev(&data, Utc::now())?;
     args.node.keep_name(&data, host_name::of_dev(files.folder())?)?;

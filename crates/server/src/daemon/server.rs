@@ -32,7 +32,7 @@ pub struct ServerArgs {
     #[command(flatten)]
     managed: ManagedFlags,
     #[command(flatten)]
-    group: GroupFlags,
+    pub(super) group: GroupFlags,
     /// Address to serve the REST and gRPC APIs on [default: 0.0.0.0:6443; 127.0.0.1:6443 with --insecure]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API")]
     listen_api: Option<String>,
@@ -74,12 +74,16 @@ impl ServerArgs {
 
     /// `None`: the flags configure this server manually.
     fn plan(&self) -> Result<Option<Managed>, Failure> {
-        self.managed.plan(&Context {
+        let plan = self.managed.plan(&Context {
             group: &self.group,
             listen_api: self.listen_api.as_ref(),
             advertise_api: self.advertise_api.as_ref(),
             has_external_store: !self.store.store_endpoints.is_empty(),
-        })
+        });
+        if plan.is_err() {
+            data_dir::owner::require_readable(&self.group.data_dir)?;
+        }
+        plan
     }
 
     fn advertised(&self, managed: Option<&Managed>) -> Option<Advertised> {

@@ -15,7 +15,7 @@ pub struct StoreArgs {
     #[command(flatten)]
     pub common: Common,
     #[command(flatten)]
-    group: GroupFlags,
+    pub(super) group: GroupFlags,
 }
 
 pub async fn run(args: StoreArgs, components: &mut Components) -> Result<Ready, Failure> {

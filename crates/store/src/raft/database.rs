@@ -69,6 +69,7 @@ pub fn scan(db: &DB, family: &ColumnFamily) -> Result<(), rocksdb::Error> {
 /// RocksDB's error as an `io::Error`, its text kept.
 pub fn io_error(error: rocksdb::Error) -> io::Error {
     let kind = match error.kind() {
+        _ if is_denied(&error) => io::ErrorKind::PermissionDenied,
         rocksdb::ErrorKind::Corruption => io::ErrorKind::InvalidData,
         _ => io::ErrorKind::Other,
     };
@@ -84,4 +85,9 @@ pub fn is_locked(error: &rocksdb::Error) -> bool {
 /// Whether a file that must be there is not.
 pub fn is_missing(error: &rocksdb::Error) -> bool {
     error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No such file")
+}
+
+/// Whether a file may not be opened. RocksDB reports that as corruption if the manifest names the file.
+pub fn is_denied(error: &rocksdb::Error) -> bool {
+    ["Permission denied", "Operation not permitted"].iter().any(|text| error.as_ref().contains(text))
 }

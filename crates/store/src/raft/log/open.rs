@@ -34,6 +34,7 @@ impl From<rocksdb::Error> for OpenError {
         }
         match error.kind() {
             rocksdb::ErrorKind::IOError if !database::is_missing(&error) => Self::Io(database::io_error(error)),
+            _ if database::is_denied(&error) => Self::Io(database::io_error(error)),
             _ => Self::Damaged(error.into_string()),
         }
     }
