@@ -1,12 +1,15 @@
 //! The keys and credentials that a restore finds in a snapshot, and what it drops without the recovery key.
 
+use std::collections::BTreeSet;
+
 use api::meta::Object;
 use apiserver::auth::UserToken;
 use apiserver::encryption::{self, DataKeys};
 use apiserver::join::record::{self as join, JoinToken};
 use chrono::{DateTime, Utc};
 use pki::seal::ClusterKey;
-use proto::core_v1::{Node, Secret, ServiceAccount};
+use proto::core_v1::{Node, Pod, Secret, ServiceAccount};
+use proto::rbac_v1::{ClusterRoleBinding, RoleBinding, Subject};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use store::backup::Edit;
@@ -68,12 +71,23 @@ pub struct Inventory {
     has_skipped_cas: bool,
     credentials: Credentials,
     lost_secrets: Vec<String>,
+    /// The ServiceAccounts that a Pod or a binding names.
+    used_accounts: BTreeSet<String>,
 }
 
 impl Inventory {
     pub fn new(mode: Mode, now: DateTime<Utc>) -> Inventory {
-        let (credentials, lost_secrets) = Default::default();
-        Inventory { mode, now, keyring: None, data_keys: None, has_skipped_cas: false, credentials, lost_secrets }
+        let (credentials, lost_secrets, used_accounts) = Default::default();
+        Inventory {
+            mode,
+            now,
+            keyring: None,
+            data_keys: None,
+            has_skipped_cas: false,
+            credentials,
+            lost_secrets,
+            used_accounts,
+        }
     }
 
     pub fn is_managed(&self) -> bool {
@@ -131,8 +145,22 @@ impl Inventory {
             self.credentials.nodes.push(node.name().to_owned());
         } else if let Ok(Some(account)) = decode::<ServiceAccount>(key.as_bytes(), value) {
             self.credentials.service_accounts.push(account.key());
+        } else if let Ok(Some(pod)) = decode::<Pod>(key.as_bytes(), value) {
+            self.used_accounts
+                .extend(pod.spec.iter().map(|spec| format!("{}/{}", pod.namespace(), spec.service_account_name)));
+        } else if let Ok(Some(binding)) = decode::<RoleBinding>(key.as_bytes(), value) {
+            self.note_subjects(&binding.subjects, binding.namespace());
+        } else if let Ok(Some(binding)) = decode::<ClusterRoleBinding>(key.as_bytes(), value) {
+            self.note_subjects(&binding.subjects, "");
         } else if let Some(name) = key.strip_prefix(SECRETS).filter(|_| self.is_token_secret(key, value)) {
             self.credentials.service_account_token_secrets.push(name.to_owned());
+        }
+    }
+
+    fn note_subjects(&mut self, subjects: &[Subject], namespace: &str) {
+        for subject in subjects.iter().filter(|subject| subject.kind == "ServiceAccount") {
+            let namespace = if subject.namespace.is_empty() { namespace } else { &subject.namespace };
+            self.used_accounts.insert(format!("{namespace}/{}", subject.name));
         }
     }
 
@@ -148,6 +176,8 @@ impl Inventory {
         let has_new_ca = self.has_new_ca();
         let credentials = &mut self.credentials;
         credentials.user_tokens.sort_by(|a, b| (&a.subject, &a.id).cmp(&(&b.subject, &b.id)));
+        // Issued tokens leave no record, and every namespace has this account.
+        credentials.service_accounts.retain(|key| !key.ends_with("/default") || self.used_accounts.contains(key));
         // The certificate of a node from `pki create` does not depend on its Node.
         if has_new_ca || (self.keyring.is_none() && !self.has_skipped_cas) {
             credentials.nodes.clear();
@@ -175,7 +205,7 @@ impl Inventory {
                 service_account_token_secrets,
             ),
             section(
-                "Unexpired tokens of ServiceAccounts",
+                "ServiceAccounts that may have unexpired tokens",
                 "kubectl delete serviceaccount -n NAMESPACE NAME",
                 service_accounts,
             ),

@@ -169,6 +169,7 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
         warn(&["the server runs with --insecure, so every caller without a token is an administrator".to_owned()]);
     }
     if let Some((_, namespace)) = grant {
+        warn_of_admin_tokens(client, &args.name).await;
         warn_of_tenancy(client, namespace).await;
     }
     Ok(())
@@ -287,6 +288,21 @@ async fn report(client: &Client, token: &UserToken, is_new: bool, path: &std::pa
     }
     if path != std::path::Path::new("-") {
         eprintln!("Wrote {0}. Use it with: export KUBECONFIG={0}", path.display());
+    }
+}
+
+/// A role only adds permissions, so giving one does not demote an administrator.
+async fn warn_of_admin_tokens(client: &Client, user: &str) {
+    let tokens = client.user_tokens(ListUserTokensRequest { user: user.to_owned(), sha256: String::new() }).await;
+    for UserToken { id, groups, expires, .. } in tokens.into_iter().flatten() {
+        if groups.iter().any(|group| group == ADMIN_GROUP)
+            && api::time::opt(&expires).is_none_or(|at| client.now() < at)
+        {
+            warn(&[format!(
+                "{user} is still an administrator, because token {id} is in {ADMIN_GROUP}; to demote the user, run `raftsman \
+                 user revoke {user} --token {id}` and repeat this command"
+            )]);
+        }
     }
 }
 

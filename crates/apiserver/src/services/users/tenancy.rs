@@ -55,18 +55,20 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
             named("node", &exposed)
         ));
     }
-    let uses_host_network = match nodes.is_empty() {
-        true => !crate::storage::network::settings(&registry.caches).pod_network,
-        false => !nodes.iter().all(|node| has_pod_network(node)),
-    };
+    let is_on = crate::storage::network::settings(&registry.caches).pod_network;
+    let on_host: Vec<&str> =
+        nodes.iter().filter(|node| uses_host_network(node, is_on)).map(|node| node.name()).collect();
+    let uses_host_network = if nodes.is_empty() { !is_on } else { !on_host.is_empty() };
     let has_tenants =
         !tenants.is_empty() || !exposed.is_empty() || namespaces.iter().any(|namespace| enforces(namespace));
     if uses_host_network && has_tenants {
-        // A node may get the flag later, and an agent of release 0.1 does not report it.
-        let other_case = if exposed.is_empty() { "; nor would it on a node with --image-root '*=/'" } else { "" };
+        let advice = match is_on {
+            true => format!("on {}, run a current agent as root, with the Pod network on", named("node", &on_host)),
+            false => "start a server with --pod-network".to_owned(),
+        };
         warnings.push(format!(
             "Pod Security baseline does not separate tenants on the host network: Pods can reach each other's ports and the \
-             services on their node's loopback interface{other_case}; start a server with --pod-network"
+             services on their node's loopback interface; {advice}"
         ));
     }
     Ok(warnings)
@@ -87,8 +89,12 @@ fn runs_host_root(node: &CachedObject) -> bool {
     status.is_some_and(|status| status.images.iter().any(is_host_root))
 }
 
-fn has_pod_network(node: &CachedObject) -> bool {
-    node.decode().downcast::<Node>().is_some_and(|node| api::network::has_pod_network(&node))
+/// A simulated node has no network, so it stands for the cluster's default, `is_on`.
+fn uses_host_network(node: &CachedObject, is_on: bool) -> bool {
+    let Some(node) = node.decode().downcast::<Node>() else { return true };
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    let is_simulated = info.is_some_and(|info| info.container_runtime_version.starts_with("simulated"));
+    if is_simulated { !is_on } else { !api::network::has_pod_network(&node) }
 }
 
 /// `node a`, or `nodes a, b, c, d, e and 3 more`.
