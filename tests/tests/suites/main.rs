@@ -64,6 +64,7 @@ mod kubectl;
 mod laptop;
 mod leadership;
 mod logs;
+mod machines;
 mod manual;
 mod members;
 mod metrics;

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,6 +10,8 @@ use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::store_client::block_on;
+
+use crate::machines::clock_shift;
 
 /// Waits until a command succeeds; what it printed. Members may be too young to be changed.
 fn done(mut run: impl FnMut() -> Ran) -> String {
@@ -149,30 +150,6 @@ fn who_must_not_come_in_does_not_and_the_group_goes_on() {
     group.launch_as(d, "existing", &[], &[]);
     group.wait_ready(d);
     assert_eq!(get(&group, d), "1");
-}
-
-/// A library that shifts a process's wall clock, to be preloaded; the monotonic clocks stay.
-fn clock_shift(folder: &std::path::Path) -> PathBuf {
-    let source = folder.join("clock.c");
-    let text = r#"
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdlib.h>
-#include <sys/time.h>
-#include <time.h>
-int clock_gettime(clockid_t id, struct timespec *at) {
-    static int (*real)(clockid_t, struct timespec *);
-    if (!real) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
-    int code = real(id, at);
-    const char *shift = getenv("CLOCK_SHIFT");
-    if (shift && id == CLOCK_REALTIME) at->tv_sec += atol(shift);
-    return code;
-}
-"#;
-    std::fs::write(&source, text).unwrap();
-    let library = folder.join("clock.so");
-    Ran::run(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl")).ok();
-    library
 }
 
 #[test]

@@ -277,3 +277,24 @@ fn tokens_and_revocations_reach_every_server() {
     admin.kubectl("frank", "--context raftsman-b get jobs").ok();
     admin.run_as(&admin.file("frank"), "job list").ok();
 }
+
+#[test]
+fn a_role_for_an_administrator_says_how_to_demote() {
+    let admin = Admin::of(Cluster::shared("demoted"));
+    admin.add("demoted --admin");
+    let said = admin.add("demoted -n team-demoted --role view");
+    let advice = said.lines().find(|line| line.contains("still an administrator")).expect(&said);
+    admin.run(advice.split('`').nth(1).unwrap().strip_prefix("raftsman ").unwrap()).ok();
+    assert!(!admin.add("demoted -n team-demoted --role view").contains("system:masters"));
+    admin.kubectl("demoted", "get nodes").fails(1);
+}
+
+#[test]
+fn simulated_nodes_cause_no_advice_to_turn_the_pod_network_on() {
+    let mut team = tests::team::Team::prepare(Default::default());
+    team.init("a", &["--pod-network"]);
+    team.join_agent("n1", &["--runtime", "simulated"]);
+    team.admin().wait_for_condition("node", "n1", "Ready", seconds(60));
+    let said = Admin::of(team.admin()).add("fay -n team --role edit");
+    assert!(!said.contains("host network"), "{said}");
+}

@@ -10,11 +10,11 @@ use super::report::Check;
 
 const NAME: &str = "file-owner";
 
-/// `None` if the directory is missing, or its daemon runs as root.
+/// `None` if the directory cannot be listed, or its daemon runs as root.
 pub fn check(data_dir: &Path) -> Option<Check> {
     // The first start creates `lock`, and nothing replaces it.
     let users = [Some(Owner::of_this_process()), Owner::of(&data_dir.join("lock")), Owner::of(&data_dir.join("store"))];
-    let owner = users.into_iter().flatten().find(|owner| owner.uid != 0 && data_dir.exists())?;
+    let owner = users.into_iter().flatten().find(|owner| owner.uid != 0 && data_dir.read_dir().is_ok())?;
     let prevents_start = |path: &Path, file: &Metadata| {
         let is_in = |part: &str| path.starts_with(data_dir.join(part));
         let granted = if file.gid() == owner.gid { file.mode() >> 3 } else { file.mode() };

@@ -244,3 +244,34 @@ impl Inventory {
 fn section(title: &str, revoke: &str, items: &[String]) -> String {
     if items.is_empty() { String::new() } else { format!("\n  {title} (`{revoke}`):\n    {}", items.join(", ")) }
 }
+
+#[cfg(test)]
+mod tests {
+    use api::storage::{DEFAULT_PREFIX, range_prefix, wrap};
+    use proto::core_v1::PodSpec;
+    use proto::meta_v1::ObjectMeta;
+
+    use super::*;
+
+    fn visit<K: api::kind::Kind>(inventory: &mut Inventory, object: K) {
+        let value = wrap(&K::INFO.api_version(), K::INFO.kind, &object.encode_to_vec());
+        inventory.visit(range_prefix(DEFAULT_PREFIX, K::INFO, "").as_bytes(), &value);
+    }
+
+    #[test]
+    fn an_unused_default_account_is_not_listed() {
+        let named = |namespace: &str, name: &str| {
+            Some(ObjectMeta { namespace: namespace.into(), name: name.into(), ..Default::default() })
+        };
+        let mut inventory = Inventory::new(Mode::Found(None), DateTime::UNIX_EPOCH);
+        let spec = Some(PodSpec { service_account_name: "default".into(), ..Default::default() });
+        visit(&mut inventory, Pod { metadata: named("busy", "pod"), spec, ..Default::default() });
+        let subjects = vec![Subject { kind: "ServiceAccount".into(), name: "default".into(), ..Default::default() }];
+        visit(&mut inventory, RoleBinding { metadata: named("bound", "edit"), subjects, ..Default::default() });
+        for (namespace, name) in [("bound", "default"), ("busy", "default"), ("idle", "ci"), ("idle", "default")] {
+            visit(&mut inventory, ServiceAccount { metadata: named(namespace, name), ..Default::default() });
+        }
+        inventory.finish();
+        assert_eq!(inventory.credentials.service_accounts, ["bound/default", "busy/default", "idle/ci"]);
+    }
+}

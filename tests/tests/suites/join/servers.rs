@@ -119,7 +119,10 @@ fn later_starts_need_the_cluster_key_but_no_flags() {
 
     team.kill("b");
     std::fs::remove_dir_all(team.data_dir("b").join("store")).unwrap();
-    assert_has(&team.fails("b", &["server"], 1), &["store is missing", "member remove b"]);
+    assert_has(
+        &team.fails("b", &["server"], 1),
+        &["store is missing", "Unless the cluster was restored", "member remove b"],
+    );
 }
 
 #[test]

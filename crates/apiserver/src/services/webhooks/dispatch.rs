@@ -106,7 +106,10 @@ impl Dispatcher {
         // The clock was set back.
         if api::clock::is_future(self.next_late_check, now) {
             self.next_late_check = now;
-            self.receivers.values_mut().for_each(|receiver| receiver.queue.retry_now(now));
+            for receiver in self.receivers.values_mut() {
+                receiver.queue.unpause();
+                receiver.queue.retry_now(now);
+            }
         }
         // These are taken before the outbox is read, so that every `missed` event of theirs is known when they are checked.
         let cron_jobs =

@@ -84,8 +84,7 @@ pub fn origin(intent: Intent, found: &Found, data_dir: &Path, files: &MemberFile
     match (record.origin, intent) {
         _ if record.complete && !found.has_store => refuse(format!(
             "{directory}/store is missing or empty; restore a snapshot, or move all of {directory} away and join again \
-             with an empty --data-dir. Unless the cluster was restored since, `raftsman member list` still shows {}: remove \
-             it first",
+             with an empty --data-dir. Unless the cluster was restored since, first run `raftsman member remove {}`",
             record.settings.name
         )),
         (Origin::Join, Intent::Init) if found.is_committed() || found.has_cluster_key => {
