@@ -28,7 +28,7 @@ impl ElectionService for Service {
     type WatchStream = BoxStream<'static, Result<ElectionWatchResponse, Status>>;
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimResponse>, Status> {
-        self.0.claim(request.get_ref()).await.map(|answer| Response::new(answer)).map_err(grpc)
+        self.0.claim(request.get_ref()).await.map(Response::new).map_err(grpc)
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
