@@ -17,7 +17,12 @@ tools="$RAFTSMAN_CACHE/cargo-deb-$cargo_deb"
 version=$("$raftsman" --version | cut -d' ' -f2)
 name="raftsman-$version-$(uname -m)-linux"
 # Every file gets the commit's time, so that the same executable gives the same packages.
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
+if [ -e .git ]; then
+  SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+elif [ -z "${SOURCE_DATE_EPOCH:-}" ]; then
+  echo "dist.sh: this is not a Git checkout; set SOURCE_DATE_EPOCH to get reproducible packages" >&2
+  SOURCE_DATE_EPOCH=$(date +%s)
+fi
 export SOURCE_DATE_EPOCH
 
 work=$(mktemp -d)
@@ -38,6 +43,9 @@ if [ -f "$raftsman.debug" ]; then
   pack "$name-debug.tar.gz" "$work/debug"
 fi
 CARGO_TARGET_DIR="$work" "$tools/bin/cargo-deb" --quiet --locked --package raftsman --no-build --no-strip --output "$work/out/" >/dev/null
+# The Debian version of a pre-release contains a ~, which GitHub would replace in the file's name after it has been summed.
+deb=$(basename "$work"/out/*.deb)
+[[ $deb != *'~'* ]] || mv "$work/out/$deb" "$work/out/${deb//\~/-}"
 (cd "$work/out" && sha256sum raftsman* >SHA256SUMS)
 
 mkdir -p "$out"

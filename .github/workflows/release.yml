@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 builds the packages for both architectures and attaches them to a draft release.
+# A tag such as v0.2.0 runs CI, builds the packages for both architectures and attaches them to a draft release.
 name: Release
 
 on:
@@ -9,6 +9,9 @@ permissions:
   contents: read
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
   build:
     strategy:
       matrix:
@@ -31,6 +34,8 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Let Git read the checkout, which another user owns
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make dist
       - name: Install the package and run a Job
         run: |
@@ -45,7 +50,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: build
+    needs: [ci, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -57,6 +62,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+          PRERELEASE: ${{ contains(github.ref_name, '-') }}
         run: |
           sha256sum raftsman* >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." raftsman* SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --draft --prerelease="$PRERELEASE" --verify-tag --notes "See CHANGELOG.md." raftsman* SHA256SUMS
