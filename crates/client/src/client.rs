@@ -32,8 +32,6 @@ use crate::{discovery, foreign, reload, wire};
 
 /// A list of 10,000 Pods is one message; the server bounds what it sends.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// How long a call that is no stream may take.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the first successful call waits for the list of servers.
 const DISCOVERY_WAIT: Duration = Duration::from_secs(1);
 
@@ -44,7 +42,7 @@ const DISCOVERY_WAIT: Duration = Duration::from_secs(1);
 /// write of a controller carries a precondition.
 #[derive(Clone)]
 pub struct Client {
-    servers: Arc<Servers>,
+    pub(crate) servers: Arc<Servers>,
     /// Set when discovery has started. `None`: the client keeps to the configured servers.
     discovery: Option<Arc<OnceLock<()>>>,
 }
@@ -236,7 +234,8 @@ impl Client {
             let mut throttled = Throttled::default();
             let (asked, answer) = loop {
                 let mut request = tonic::Request::new(message.clone());
-                request.set_timeout(CALL_TIMEOUT);
+                request.set_timeout(server.call_timeout);
+                request.extensions_mut().insert(transport::line::ResponseTimeout(server.call_timeout));
                 server.authorize(&mut request);
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
                 let asked = self.servers.clock.own();

@@ -1,6 +1,7 @@
 //! Reading what a container printed, and the log archive.
 
 use http::uri::PathAndQuery;
+use prost::Message;
 use proto::raftsman_v1::{
     ListLogRunsRequest, ListLogRunsResponse, LogRun, LogUpload, LogUploadResult, OutputChunk, OutputRequest,
     PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest, UploadLogsRequest,
@@ -52,7 +53,8 @@ impl Client {
 
     async fn upload_to(&self, server: &Server, request: &UploadLogsRequest) -> Result<Vec<LogUploadResult>, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.LogArchiveService/Upload");
-        let UploadLogsResponse { results } = self.call_on(server, path, request.clone()).await?;
+        let server = server.for_upload(&self.servers.config(), request.encoded_len())?;
+        let UploadLogsResponse { results } = self.call_on(&server, path, request.clone()).await?;
         if results.len() == request.uploads.len() {
             return Ok(results);
         }

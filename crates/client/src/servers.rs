@@ -27,6 +27,12 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// lasts.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(4);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a call that is no stream may take.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Only a backstop: the server and the keep-alive end an upload that makes no progress.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+const UPLOAD_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(60);
+const SMALL_UPLOAD_BYTES: usize = 128 << 10;
 /// HTTP/2's default window of 64 KiB would make a list of 10,000 Pods wait for many round trips.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
@@ -40,6 +46,7 @@ pub struct Server {
     pub authorization: Option<MetadataValue<Ascii>>,
     /// The latest revision up to which it has promised to move our watches. Locked while it is asked.
     pub(crate) progress: Arc<tokio::sync::Mutex<i64>>,
+    pub(crate) call_timeout: Duration,
     superseded: CancellationToken,
 }
 
@@ -56,7 +63,18 @@ impl Server {
             None => Line::Network(endpoint(config, url)?.connect_lazy()),
         };
         let (progress, superseded) = (Arc::default(), CancellationToken::new());
-        Ok(Server { url: url.into(), line, authorization, progress, superseded })
+        Ok(Server { url: url.into(), line, authorization, progress, call_timeout: CALL_TIMEOUT, superseded })
+    }
+
+    /// This server, for an upload over a link that may be slow. A large one gets its own connection, because keep-alive pings and
+    /// Lease renewals would wait behind it.
+    pub(crate) fn for_upload(&self, config: &Config, bytes: usize) -> Result<Server, Error> {
+        let mut server = Server { call_timeout: UPLOAD_TIMEOUT, ..self.clone() };
+        if bytes > SMALL_UPLOAD_BYTES && config.line.is_none() {
+            let endpoint = endpoint(config, &self.url)?.keep_alive_timeout(UPLOAD_KEEP_ALIVE_TIMEOUT);
+            server.line = Line::Network(endpoint.connect_lazy());
+        }
+        Ok(server)
     }
 
     /// Returns when the client makes no more calls on this connection: its credentials have changed, or the server has

@@ -18,6 +18,10 @@ use crate::reload::Reloading;
 /// A server that has not begun to answer within this has a fault.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
+/// A request extension that changes how long a server in this process has to respond.
+#[derive(Clone, Copy)]
+pub struct ResponseTimeout(pub Duration);
+
 /// How calls reach a server. Clients of gRPC services take it in place of a [`Channel`].
 #[derive(Clone)]
 pub enum Line {
@@ -59,6 +63,7 @@ impl Service<Request<Body>> for Line {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let limit = request.extensions().get::<ResponseTimeout>().map_or(ANSWER_WITHIN, |timeout| timeout.0);
         let answer = match self {
             Line::Network(channel) => {
                 let answer = channel.call(request);
@@ -79,7 +84,7 @@ impl Service<Request<Body>> for Line {
         };
         // As behind a connection: the work goes on while the caller does something else, and ends when he has gone.
         let answer = AbortOnDropHandle::new(tokio::spawn(answer));
-        Box::pin(async { Ok(tokio::time::timeout(ANSWER_WITHIN, answer).await??) })
+        Box::pin(async move { Ok(tokio::time::timeout(limit, answer).await??) })
     }
 }
 

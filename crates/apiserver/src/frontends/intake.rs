@@ -79,6 +79,8 @@ pub(crate) struct Intake {
     most: usize,
     /// A body must have come within this time.
     within: Duration,
+    /// Whether that time restarts with each frame of data.
+    restarts: bool,
 }
 
 /// One caller's limit within an [`Intake`].
@@ -116,15 +118,20 @@ impl Held {
 
 impl Intake {
     pub fn new(most: usize, within: Duration) -> Self {
-        Intake { sum: Usage::default(), most, within }
+        Intake { sum: Usage::default(), most, within, restarts: false }
+    }
+
+    /// Limits only the time without progress.
+    pub fn for_slow_links(self) -> Self {
+        Intake { restarts: true, ..self }
     }
 
     /// Bounds a request's body for as long as the second value lives.
     pub fn bound<B>(&self, body: B, allowance: Option<Allowance>) -> (Bounded<B>, Arc<Held>) {
         let of_caller = allowance.map(|allowance| (allowance.usage.add(0), allowance));
         let held = Arc::new(Held { of_all: self.sum.add(0), most: self.most, of_caller });
-        let (ahead, within) = (VecDeque::new(), self.within);
-        (Bounded { body, held: Arc::downgrade(&held), within, late: None, ahead, has_ended: false }, held)
+        let (ahead, within, restarts) = (VecDeque::new(), self.within, self.restarts);
+        (Bounded { body, held: Arc::downgrade(&held), within, restarts, late: None, ahead, has_ended: false }, held)
     }
 }
 
@@ -133,6 +140,7 @@ pub(crate) struct Bounded<B> {
     body: B,
     held: Weak<Held>,
     within: Duration,
+    restarts: bool,
     /// Made when the body is first waited for: most are there at once.
     late: Option<Pin<Box<Sleep>>>,
     /// Frames that [`Bounded::read_ahead`] has received.
@@ -204,6 +212,9 @@ where
             return Poll::Ready(Some(Err(Refused::from(status::failure(408, "Timeout", text)).into())));
         };
         let length = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()).map_or(0, Bytes::len);
+        if self.restarts && length > 0 {
+            self.late = None;
+        }
         if let Some(Err(error)) = self.held.upgrade().filter(|_| length > 0).map(|held| held.grow(length)) {
             return Poll::Ready(Some(Err(Refused::from(error).into())));
         }
@@ -259,6 +270,20 @@ mod tests {
         drop(held);
         let waited = tokio::time::timeout(Duration::from_millis(200), body.frame()).await;
         assert!(waited.is_err(), "a request that is being answered may send for ever");
+    }
+
+    #[tokio::test]
+    async fn a_slow_link_is_given_up_only_when_it_stalls() {
+        let (sender, frames) = futures::channel::mpsc::unbounded::<Result<_, Infallible>>();
+        let intake = Intake::new(9, Duration::from_millis(50)).for_slow_links();
+        let (mut body, _held) = intake.bound(StreamBody::new(frames), None);
+        for _ in 0..4 {
+            assert!(futures::poll!(body.frame()).is_pending());
+            tokio::time::sleep(Duration::from_millis(30)).await;
+            sender.unbounded_send(Ok(Frame::data(Bytes::from_static(b"x")))).unwrap();
+            body.frame().await.unwrap().unwrap();
+        }
+        assert_eq!(code(&*body.frame().await.unwrap().unwrap_err()), 408);
     }
 
     #[tokio::test]

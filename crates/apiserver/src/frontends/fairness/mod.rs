@@ -131,7 +131,7 @@ impl Fairness {
             node_leases: level("node-leases", 16, 128),
             node_status: level("node-status", 16, 128),
             node_logs: level("node-logs", 16, 128),
-            log_intake: Intake::new(64 << 20, BODY_TIMEOUT),
+            log_intake: Intake::new(64 << 20, BODY_TIMEOUT).for_slow_links(),
             handshakes: Seats::new(HANDSHAKES, Gauge::default(), Gauge::default()),
         }
     }
