@@ -1,28 +1,24 @@
 //! The HTTP client for services outside the cluster: registries, S3 and webhook receivers.
 
+mod proxy;
 mod trust;
 
-use std::net::IpAddr;
 use std::time::Duration;
 
+pub use proxy::is_loopback;
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Url};
+use reqwest::{Client, ClientBuilder};
 pub use trust::{CaError, NO_ROOTS, Trust};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The kernel closes a connection whose peer takes no data for this long.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub enum Proxy {
-    /// As `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+    /// As `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say. Loopback addresses are always direct.
     FromEnvironment,
     Direct,
-}
-
-impl Proxy {
-    /// A proxy cannot reach this host's loopback addresses.
-    pub fn for_url(url: &Url) -> Proxy {
-        if url.host_str().is_some_and(is_loopback) { Proxy::Direct } else { Proxy::FromEnvironment }
-    }
 }
 
 /// The client follows no redirects, which could leak credentials. It uses HTTP/1, so parallel downloads have their own
@@ -33,25 +29,12 @@ pub fn builder(trust: &Trust, proxy: Proxy) -> ClientBuilder {
         .http1_only()
         .redirect(Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_user_timeout(SEND_TIMEOUT)
         .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")));
     match proxy {
-        Proxy::FromEnvironment => builder,
+        Proxy::FromEnvironment => {
+            builder.proxy(reqwest::Proxy::custom(|url| proxy::choose(url, |name| std::env::var(name).ok())))
+        }
         Proxy::Direct => builder.no_proxy(),
-    }
-}
-
-/// Whether `host` is `localhost` or a loopback address, with or without brackets. Names are not resolved.
-pub fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_literal_loopback_hosts_count() {
-        assert_eq!(["localhost", "127.1.2.3", "::1", "[::1]"].map(is_loopback), [true; 4]);
-        assert_eq!(["", "localhost.example", "127.0.0.1.example", "0.0.0.0", "[::]"].map(is_loopback), [false; 5]);
     }
 }

@@ -25,13 +25,12 @@ pub enum CaError {
     Invalid { error: rustls::Error, added: usize },
 }
 
-/// Trusted CAs. The default has none.
+/// Trusted certificates. The default has none. Each is a CA, and is also accepted as a server's own certificate, such as the one
+/// that `openssl req -x509` makes.
 #[derive(Debug, Default)]
 pub struct Trust {
     system: Vec<CertificateDer<'static>>,
     added: Vec<CertificateDer<'static>>,
-    /// Accepts an added CA certificate as a server's own certificate. `openssl req -x509` makes such certificates.
-    pub accepts_self_signed: bool,
 }
 
 impl Trust {
@@ -76,7 +75,7 @@ impl Trust {
         Verifier {
             algorithms: provider.signature_verification_algorithms,
             web_pki: WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()), provider).build().ok(),
-            self_signed: if self.accepts_self_signed { self.added.clone() } else { Vec::new() },
+            trusted: [self.system.as_slice(), &self.added].concat(),
         }
     }
 }
@@ -86,7 +85,7 @@ struct Verifier {
     /// `None`: there is no root at all, and every certificate is rejected.
     web_pki: Option<Arc<WebPkiServerVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
-    self_signed: Vec<CertificateDer<'static>>,
+    trusted: Vec<CertificateDer<'static>>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -100,9 +99,9 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, rustls::Error> {
         let web_pki = self.web_pki.as_ref().ok_or_else(|| rustls::Error::General(NO_ROOTS.to_owned()))?;
         match web_pki.verify_server_cert(certificate, chain, name, ocsp, now) {
-            // An expired certificate has an error of its own, and stays rejected.
-            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_)))
-                if self.self_signed.contains(certificate) =>
+            // webpki checks the dates first, and they have errors of their own.
+            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
+                if self.trusted.contains(certificate) =>
             {
                 verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
                 Ok(ServerCertVerified::assertion())
@@ -139,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_self_signed_ca_certificate_needs_the_option_and_the_right_name() {
+    fn a_self_signed_ca_certificate_needs_the_right_name() {
         let mut params = rcgen::CertificateParams::new(["a.example".to_owned()]).unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let own = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
@@ -151,8 +150,27 @@ mod tests {
         assert!(verify(&trust, "a.example").unwrap_err().to_string().ends_with(NO_ROOTS));
         let bundle = own.pem() + "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         assert!(matches!(trust.add_pem(&bundle), Err(CaError::Invalid { added: 1, .. })));
-        assert!(verify(&trust, "a.example").is_err());
-        trust.accepts_self_signed = true;
         assert!(verify(&trust, "a.example").is_ok() && verify(&trust, "b.example").is_err());
+    }
+
+    #[test]
+    fn a_servers_own_certificate_counts_only_if_it_is_trusted_and_current() {
+        let key = || rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(["a.example".to_owned()]).unwrap();
+        let issuer = rcgen::Issuer::new(params.clone(), key());
+        params.distinguished_name.push(rcgen::DnType::CommonName, "server");
+        (params.not_before, params.not_after) = (rcgen::date_time_ymd(2000, 1, 1), rcgen::date_time_ymd(2010, 1, 1));
+        let issued = params.signed_by(&key(), &issuer).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let [self_signed, other] = [key(), key()].map(|key| params.self_signed(&key).unwrap());
+        for own in [issued, self_signed] {
+            let accepts = |trusted: &rcgen::Certificate, name: &str, year: u64| {
+                let trust = Trust { system: vec![trusted.der().clone()], ..Trust::default() };
+                let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs((year - 1970) * 365 * 86_400));
+                trust.verifier().verify_server_cert(own.der(), &[], &name.try_into().unwrap(), &[], now).is_ok()
+            };
+            assert_eq!([1995, 2005, 2015].map(|year| accepts(&own, "a.example", year)), [false, true, false]);
+            assert!(!accepts(&own, "b.example", 2005) && !accepts(&other, "a.example", 2005));
+        }
     }
 }

@@ -93,8 +93,6 @@ pub struct Http {
 impl Http {
     pub fn new(authorities: &[PathBuf]) -> Result<Http, String> {
         let mut trust = Trust::system();
-        // Most private registries have such a certificate.
-        trust.accepts_self_signed = true;
         for file in authorities {
             trust.add_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
         }

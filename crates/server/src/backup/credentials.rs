@@ -20,7 +20,9 @@ pub struct Credentials {
 /// No message contains a value.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("no S3 credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-credentials-file")]
+    #[error(
+        "no S3 credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-credentials-file or --s3-auth"
+    )]
     Missing,
     #[error("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set; set both")]
     Incomplete,
@@ -45,10 +47,14 @@ pub fn load(file: Option<&Path>, variable: impl Fn(&str) -> Option<String>) -> R
         }
         _ => return Err(Error::Incomplete),
     };
-    // The signer panics on what cannot be an HTTP header.
-    let values = [&credentials.key_id, &credentials.secret].into_iter().chain(&credentials.token);
+    check([&credentials.key_id, &credentials.secret].into_iter().chain(&credentials.token))?;
+    Ok(credentials)
+}
+
+/// The signer panics on what cannot be an HTTP header.
+pub fn check<'a>(values: impl Iterator<Item = &'a String>) -> Result<(), Error> {
     let is_printable = values.flat_map(|value| value.bytes()).all(|byte| byte.is_ascii_graphic());
-    if is_printable { Ok(credentials) } else { Err(Error::Characters) }
+    if is_printable { Ok(()) } else { Err(Error::Characters) }
 }
 
 fn read(path: &Path, profile: &str) -> Result<Credentials, Error> {

@@ -3,6 +3,7 @@
 mod credentials;
 pub(crate) mod directory;
 pub mod location;
+pub(crate) mod mounts;
 pub mod name;
 pub mod revision;
 pub mod s3;
@@ -27,6 +28,8 @@ pub enum Error {
     S3 { verb: &'static str, url: String, reason: String },
     #[error("{url} does not exist, and no scheduled snapshot has that prefix")]
     NoSuchObject { url: String },
+    #[error("{} is in /etc/fstab but is not mounted; mount it, or change --snapshot-destination", point.display())]
+    NotMounted { point: PathBuf },
     #[error(transparent)]
     Credentials(#[from] credentials::Error),
     #[error("{0}")]

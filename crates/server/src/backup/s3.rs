@@ -1,106 +1,46 @@
 //! Snapshots in a bucket of S3 or a compatible service. The log archive uses the same settings.
 
+mod flags;
+mod role;
+mod service;
+mod transfer;
+
 use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use http_client::{CaError, Proxy, Trust};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{HttpClient, HttpConnector};
+use http_client::Proxy;
+use object_store::aws::{self, AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider};
+use object_store::client::HttpClient;
 use object_store::path::Path as Key;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
-use reqwest::Url;
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider};
 use sha2::{Digest, Sha256};
 
+pub use self::flags::S3Flags;
+use self::flags::{Auth, Checksum, is_label, variable};
+use self::service::Service;
+use self::transfer::Connector;
 use super::name::Name;
 use super::{Entry, Error, credentials};
 
 /// Larger snapshots are uploaded in parts of this size. S3 allows 10,000 parts.
 const PART_BYTES: u64 = 8 << 20;
-/// The longest wait for a response or its next bytes. It includes sending one part.
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRIES: usize = 3;
-/// An error includes the response's body, which can be a whole web page.
-const REASON_CHARS_MAX: usize = 500;
-
-#[derive(Clone, Debug, Default, clap::Args)]
-pub struct S3Flags {
-    /// URL of an S3-compatible service [default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3]
-    #[arg(long, value_name = "URL", env = "RAFTSMAN_S3_ENDPOINT")]
-    s3_endpoint: Option<String>,
-    /// Region of the S3 bucket [default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1]
-    #[arg(long, value_name = "REGION", env = "RAFTSMAN_S3_REGION")]
-    s3_region: Option<String>,
-    /// S3 credentials in the format of ~/.aws/credentials [default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
-    /// AWS_SHARED_CREDENTIALS_FILE, or ~/.aws/credentials]
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_S3_CREDENTIALS_FILE")]
-    s3_credentials_file: Option<PathBuf>,
-    /// CA certificates to trust for the S3 service, in addition to the system's [default: AWS_CA_BUNDLE]
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_S3_CA")]
-    s3_ca: Option<PathBuf>,
-}
-
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
-}
-
-impl S3Flags {
-    /// `None` for Amazon S3.
-    pub fn endpoint(&self) -> Result<Option<Url>, Error> {
-        let from_environment = || ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"].into_iter().find_map(variable);
-        let Some(text) = self.s3_endpoint.clone().or_else(from_environment) else { return Ok(None) };
-        let is_usable = |url: &Url| {
-            let is_plain = url.username().is_empty() && url.password().is_none() && url.query().is_none();
-            let is_uri = url.as_str().parse::<http::Uri>().is_ok() && url.fragment().is_none();
-            matches!(url.scheme(), "http" | "https") && is_plain && is_uri
-        };
-        let invalid = "invalid --s3-endpoint: expected https://HOST[:PORT] or http://HOST[:PORT], without credentials";
-        Url::parse(&text).ok().filter(is_usable).map(Some).ok_or_else(|| Error::Setting(invalid.to_owned()))
-    }
-
-    /// Checks the flags that need no file.
-    pub fn check(&self) -> Result<(), Error> {
-        self.endpoint().and(self.region()).map(drop)
-    }
-
-    fn region(&self) -> Result<String, Error> {
-        let from_environment = || ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(variable);
-        let region = self.s3_region.clone().or_else(from_environment).unwrap_or_else(|| "us-east-1".to_owned());
-        if !is_label(&region) {
-            return Err(Error::Setting(format!("invalid --s3-region {region:?}: expected a name such as eu-west-1")));
-        }
-        Ok(region)
-    }
-
-    fn http_client(&self, endpoint: Option<&Url>) -> Result<reqwest::Client, Error> {
-        let is_tls = endpoint.is_none_or(|url| url.scheme() == "https");
-        let mut trust = if is_tls { Trust::system() } else { Trust::default() };
-        if let Some(path) = self.s3_ca.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)) {
-            match trust.add_file(&path) {
-                Ok(()) | Err(CaError::Invalid { added: 1.., .. }) => {}
-                Err(CaError::Unreadable(error)) => {
-                    return Err(Error::Setting(format!("cannot read --s3-ca {}: {error}", path.display())));
-                }
-                Err(_) => {
-                    return Err(Error::Setting(format!("--s3-ca {} contains no PEM certificate", path.display())));
-                }
-            }
-        }
-        let proxy = endpoint.map_or(Proxy::FromEnvironment, Proxy::for_url);
-        let built = http_client::builder(&trust, proxy).read_timeout(READ_TIMEOUT).build();
-        built.map_err(|error| Error::Setting(format!("cannot create the S3 client: {error}")))
-    }
-}
-
-fn is_label(text: &str) -> bool {
-    text.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
-}
+/// Words in an error, in lower case, and what to do about it.
+const HINTS: [(&str, &str); 7] = [
+    ("not valid for name", "the certificate needs the endpoint's host as a subjectAltName"),
+    ("unknownissuer", "pass the certificate of the service or its CA with --s3-ca"),
+    ("causedasendentity", "pass the certificate of the service with --s3-ca"),
+    ("content-md5", "try another --s3-checksum"),
+    ("x-amz-checksum", "try another --s3-checksum"),
+    ("virtual host", "try --s3-addressing virtual"),
+    ("pathstyle", "try --s3-addressing virtual"),
+];
 
 /// An object or a prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +71,17 @@ impl S3Url {
     }
 
     fn error(&self, verb: &'static str, error: &object_store::Error) -> Error {
-        Error::S3 { verb, url: self.to_string(), reason: reason(error) }
+        let is_denied = matches!(error, object_store::Error::PermissionDenied { .. });
+        let hint = match verb {
+            "upload" if is_denied => {
+                "; check the permissions, and set --s3-sse if the bucket policy requires encryption"
+            }
+            "delete" if is_denied => {
+                "; allow s3:DeleteObject, or raise --snapshot-retention to outlast the bucket's lock"
+            }
+            _ => "",
+        };
+        Error::S3 { verb, url: self.to_string(), reason: reason(error) + hint }
     }
 }
 
@@ -142,28 +92,24 @@ impl fmt::Display for S3Url {
     }
 }
 
-/// S3's error code and message if it responded, and otherwise the innermost cause.
+/// The cause of an error, without credentials, and what to do about it.
 pub(crate) fn reason(error: &object_store::Error) -> String {
-    let text = error.to_string();
-    let element = |name: &str| text.split_once(&format!("<{name}>"))?.1.split_once('<').map(|(value, _)| value);
-    // The rest of the body is left out, because a signature error repeats the request with its session token.
-    let reason = match (element("Code"), element("Message")) {
-        (Some(code), Some(message)) => format!("{code}: {message}"),
-        (Some(code), None) => code.to_owned(),
-        _ => {
-            let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
-            causes.last().map_or_else(String::new, ToString::to_string)
-        }
-    };
-    reason.chars().map(|char| if char.is_control() { ' ' } else { char }).take(REASON_CHARS_MAX).collect()
+    let cause = transfer::cause(error);
+    match HINTS.iter().find(|(words, _)| cause.to_lowercase().contains(words)) {
+        Some((_, hint)) => format!("{cause}; {hint}"),
+        None => cause,
+    }
 }
 
-#[derive(Debug)]
-struct Connector(reqwest::Client);
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+fn credential_provider(flags: &S3Flags) -> Result<AwsCredentialProvider, Error> {
+    match flags.s3_auth {
+        Auth::InstanceRole => role::of_instance(flags),
+        Auth::WebIdentity => role::of_web_identity(flags),
+        Auth::Keys => {
+            let keys = credentials::load(flags.s3_credentials_file.as_deref(), variable)?;
+            let keys = AwsCredential { key_id: keys.key_id, secret_key: keys.secret, token: keys.token };
+            Ok(Arc::new(StaticCredentialProvider::new(keys)))
+        }
     }
 }
 
@@ -173,21 +119,38 @@ pub struct Bucket(AmazonS3);
 impl Bucket {
     /// Reads the credentials, so each use sees the current ones. Makes no request.
     pub fn open(url: &S3Url, flags: &S3Flags) -> Result<Bucket, Error> {
-        let endpoint = flags.endpoint()?;
-        let credentials = credentials::load(flags.s3_credentials_file.as_deref(), variable)?;
+        Bucket::open_with_timeout(url, flags, transfer::STALL_MAX)
+    }
+
+    /// A request fails after `stall` without progress, and is not retried later than that.
+    pub(crate) fn open_with_timeout(url: &S3Url, flags: &S3Flags, stall: Duration) -> Result<Bucket, Error> {
+        flags.check()?;
+        let endpoint = flags.bucket_url(&url.bucket)?;
+        let service = Service {
+            credentials: credential_provider(flags)?,
+            client: flags.http_client(&endpoint, Proxy::FromEnvironment)?,
+            region: flags.region()?,
+            sends_md5: flags.s3_checksum == Checksum::Md5,
+            stall,
+        };
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(&url.bucket)
-            .with_region(flags.region()?)
-            .with_access_key_id(credentials.key_id)
-            .with_secret_access_key(credentials.secret)
+            // This only means that the endpoint includes the bucket.
+            .with_virtual_hosted_style_request(true)
+            .with_endpoint(endpoint)
+            // `Service` signs. Without credentials, the builder would default to the metadata service.
+            .with_skip_signature(true)
+            .with_credentials(service.credentials.clone())
             .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig { max_retries: RETRIES, ..RetryConfig::default() })
-            .with_http_connector(Connector(flags.http_client(endpoint.as_ref())?));
-        if let Some(token) = credentials.token {
-            builder = builder.with_token(token);
+            .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: stall, ..RetryConfig::default() })
+            .with_http_connector(Connector(HttpClient::new(service)));
+        if flags.s3_checksum == Checksum::Sha256 {
+            builder = builder.with_checksum_algorithm(aws::Checksum::SHA256);
         }
-        if let Some(endpoint) = endpoint {
-            builder = builder.with_endpoint(endpoint);
+        for (name, value) in [("server_side_encryption", &flags.s3_sse), ("sse_kms_key_id", &flags.s3_sse_kms_key_id)] {
+            if let Some(value) = value {
+                builder = builder.with_config(name.parse().expect("object_store has this setting"), value);
+            }
         }
         builder.build().map(Bucket).map_err(|error| url.error("open", &error))
     }
@@ -254,8 +217,11 @@ impl Bucket {
         })
         .await?;
         if stored.finalize() != sent.finalize() {
-            self.delete(url).await?;
-            let reason = "the stored object differed from what was sent, and has been deleted".to_owned();
+            let outcome = match self.0.delete(&url.key).await {
+                Ok(()) => "has been deleted".to_owned(),
+                Err(error) => format!("cannot be deleted: {}", reason(&error)),
+            };
+            let reason = format!("the stored object differed from what was sent, and {outcome}");
             return Err(Error::S3 { verb: "upload", url: url.to_string(), reason });
         }
         Ok(())

@@ -103,8 +103,8 @@ impl apiserver::log_archive::Bucket for Prefix {
         format!("{:.32x}", Sha256::digest(format!("{endpoint} {}", self.url)))
     }
 
-    fn open(&self) -> std::io::Result<Arc<dyn ObjectStore>> {
-        Ok(Bucket::open(&self.url, &self.flags).map_err(std::io::Error::other)?.below(&self.url))
+    fn open(&self, stall: Duration) -> std::io::Result<Arc<dyn ObjectStore>> {
+        Ok(Bucket::open_with_timeout(&self.url, &self.flags, stall).map_err(std::io::Error::other)?.below(&self.url))
     }
 
     fn describe(&self, error: &object_store::Error) -> String {

@@ -1,17 +1,22 @@
-//! One S3 bucket on a loopback port, with the requests that `object_store` makes and switches for faults.
+//! One S3 bucket on a loopback port, with the requests that `object_store` makes and switches for faults. It requires
+//! checksums, as with Object Lock. The same port serves as the metadata service and STS.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use axum::Router;
-use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, Query, State};
-use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
+use axum::body::{Body, Bytes};
+use axum::extract::{Query, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, TryStreamExt, stream};
 
 const KEY_ID: &str = "AKIDFORTESTS";
 pub const SECRET: &str = "secret-for-tests";
+pub const ROLE_TOKEN: &str = "session-for-tests";
 /// Small, so that listings take several requests.
 const PAGE: usize = 4;
 
@@ -23,6 +28,12 @@ pub struct Contents {
     pub parts: BTreeMap<(String, u32), Bytes>,
     pub denies: bool,
     pub corrupts: bool,
+    /// Keys with this prefix cannot be deleted.
+    pub locked: Option<String>,
+    pub bytes_per_second: Option<u32>,
+    /// The name of the instance role.
+    pub role: &'static str,
+    pub requests: Vec<Parts>,
 }
 
 pub struct Bucket {
@@ -38,7 +49,7 @@ impl Bucket {
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let contents = Arc::<Mutex<Contents>>::default();
-        let router = Router::new().fallback(serve).layer(DefaultBodyLimit::disable()).with_state(contents.clone());
+        let router = Router::new().fallback(serve).with_state(contents.clone());
         runtime.spawn(axum::serve(listener, router).into_future());
         let credentials = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&credentials, format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n"))
@@ -57,27 +68,73 @@ impl Bucket {
     }
 }
 
-async fn serve(
-    State(contents): State<Arc<Mutex<Contents>>>,
-    Query(query): Query<BTreeMap<String, String>>,
-    method: Method,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Response {
+async fn serve(State(contents): State<Arc<Mutex<Contents>>>, head: Parts, body: Body) -> Response {
+    contents.lock().unwrap().requests.push(head.clone());
+    let rate = contents.lock().unwrap().bytes_per_second;
+    let Ok(body) = axum::body::to_bytes(throttle(body, rate), usize::MAX).await else {
+        return error(StatusCode::BAD_REQUEST, "IncompleteBody");
+    };
     let mut contents = contents.lock().unwrap();
+    if let Some(text) = issue_credentials(&contents, head.uri.path()).filter(|_| !contents.denies) {
+        return text.into_response();
+    }
+    serve_s3(&mut contents, head, body).map(|body| throttle(body, rate))
+}
+
+fn throttle(body: Body, bytes_per_second: Option<u32>) -> Body {
+    let Some(rate) = bytes_per_second else { return body };
+    let slowly = move |bytes: Bytes| {
+        stream::iter(bytes.chunks(16 << 10).map(<[u8]>::to_vec).collect::<Vec<_>>()).then(move |chunk| async move {
+            tokio::time::sleep(Duration::from_secs(chunk.len() as u64) / rate).await;
+            Ok::<_, axum::Error>(chunk)
+        })
+    };
+    Body::from_stream(body.into_data_stream().map_ok(slowly).try_flatten())
+}
+
+fn issue_credentials(contents: &Contents, path: &str) -> Option<String> {
+    let fields = |token| {
+        [
+            ("AccessKeyId", KEY_ID),
+            ("SecretAccessKey", SECRET),
+            (token, ROLE_TOKEN),
+            ("Expiration", "2100-01-01T00:00:00Z"),
+        ]
+    };
+    let element = |(name, value): (&str, &str)| format!("<{name}>{value}</{name}>");
+    Some(match path {
+        "/latest/api/token" => "AQAE-_==".to_owned(),
+        "/latest/meta-data/iam/security-credentials/" => contents.role.to_owned(),
+        "/latest/meta-data/iam/security-credentials/backup" => {
+            serde_json::to_string(&BTreeMap::from(fields("Token"))).unwrap()
+        }
+        "/sts" => ["Credentials", "AssumeRoleWithWebIdentityResult", "R"]
+            .into_iter()
+            .fold(fields("SessionToken").map(element).concat(), |xml, name| element((name, &xml))),
+        _ => return None,
+    })
+}
+
+fn serve_s3(contents: &mut Contents, Parts { method, uri, headers, .. }: Parts, body: Bytes) -> Response {
+    let Query(query) = Query::<BTreeMap<String, String>>::try_from_uri(&uri).unwrap();
     let signature = headers.get(header::AUTHORIZATION).map_or("", |value| value.to_str().unwrap());
     if contents.denies || !signature.contains(&format!("Credential={KEY_ID}/")) {
         return error(StatusCode::FORBIDDEN, "AccessDenied");
     }
-    let Some(key) = uri.path().strip_prefix("/backups").map(|key| key.trim_start_matches('/').to_owned()) else {
+    if method == Method::PUT && !["content-md5", "x-amz-checksum-sha256"].iter().any(|name| signature.contains(name)) {
+        return error(StatusCode::BAD_REQUEST, "Content-MD5 is required");
+    }
+    let root = if headers[header::HOST].as_bytes().starts_with(b"backups.") { "" } else { "/backups" };
+    let Some(key) = uri.path().strip_prefix(root).map(|key| key.trim_start_matches('/').to_owned()) else {
         return error(StatusCode::NOT_FOUND, "NoSuchBucket");
     };
     let respond = |body: Vec<u8>| {
-        ([(header::ETAG, "\"1\""), (header::LAST_MODIFIED, "Thu, 01 Jan 2026 00:00:00 GMT")], body).into_response()
+        let length = [(header::CONTENT_LENGTH, body.len())];
+        (length, [(header::ETAG, "\"1\""), (header::LAST_MODIFIED, "Thu, 01 Jan 2026 00:00:00 GMT")], body)
+            .into_response()
     };
     match (method, query.get("partNumber")) {
-        (Method::GET, _) if key.is_empty() => respond(list(&contents, &query).into()),
+        (Method::GET, _) if key.is_empty() => respond(list(contents, &query).into()),
         (Method::GET, _) => match (contents.objects.get(&key), headers.get(header::RANGE)) {
             (None, _) => error(StatusCode::NOT_FOUND, "NoSuchKey"),
             (Some(bytes), None) => respond(bytes.clone()),
@@ -102,6 +159,9 @@ async fn serve(
                 contents.parts.extract_if(.., |(of, _), _| *of == key).map(|(_, part)| part).collect();
             contents.store(key, parts.concat());
             respond("<R><ETag>1</ETag></R>".into())
+        }
+        (Method::DELETE, _) if contents.locked.as_ref().is_some_and(|prefix| key.starts_with(prefix)) => {
+            error(StatusCode::FORBIDDEN, "AccessDenied")
         }
         (Method::DELETE, _) => {
             contents.objects.remove(&key);

@@ -5,6 +5,7 @@
 pub(crate) mod bucket;
 mod recovery;
 mod schedule;
+mod services;
 
 use std::path::Path;
 use std::process::Command;

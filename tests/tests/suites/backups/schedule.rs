@@ -30,7 +30,15 @@ fn yearly(flags: &[&str]) -> Members {
 #[test]
 fn a_bucket_keeps_the_last_times_whoever_wrote_them() {
     let bucket = Bucket::start();
-    let foreign = ["prod/notes.txt", "prod/raftsman-00000000000000aa-20200101T000000Z.snap", "raftsman.snap"];
+    let foreign = [
+        "prod/notes.txt",
+        "prod/raftsman-00000000000000aa-20200101T000000Z.snap",
+        "raftsman.snap",
+        "prod/",
+        "prod//notes.txt",
+        "prod/../a",
+        "prod/a\u{1}",
+    ];
     bucket.contents().objects.extend(foreign.map(|key| (key.to_owned(), b"foreign".to_vec())));
     let flags = ["--snapshot-schedule", "@every 1s", "--snapshot-retention", "5", "--snapshot-destination", URL];
     let server_flags = strings(&[&flags[..], &bucket.flags()].concat());

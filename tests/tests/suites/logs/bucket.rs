@@ -1,5 +1,6 @@
 //! The log archive in S3. `make test-s3` sets `RAFTSMAN_WEED` to run this against SeaweedFS instead of the in-process bucket.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
@@ -93,4 +94,60 @@ fn jobs_finish_while_the_bucket_is_down_and_their_logs_follow() {
     assert_eq!(site.job_logs(&["during", "--tail=2"]).ok(), "20000\nduring\n");
     site.client.delete("namespace", "team");
     until(|| count("deleted", "namespace"), |deleted| *deleted >= 2);
+}
+
+fn archiving_to(bucket: &Bucket) -> (Cluster, Site) {
+    let flags = ["--log-archive=s3://backups/logs", "--log-archive-retention=3650d"];
+    let cluster = Cluster::start(&[&flags[..], &bucket.flags()].concat());
+    let site = Site::new(tests::cluster::Client::at(&cluster.data(), "team"));
+    site.client.create_namespace();
+    (cluster, site)
+}
+
+#[test]
+fn foreign_and_locked_objects_stay_and_stop_nothing() {
+    let bucket = Bucket::start();
+    let (_cluster, site) = archiving_to(&bucket);
+    site.submit("many", "echo hello", r#""completions": 10, "parallelism": 10"#);
+    let keys = || bucket.contents().objects.keys().cloned().collect::<BTreeSet<_>>();
+    let first = until(keys, |keys| keys.len() == 10).pop_first().unwrap();
+    site.wait("many", "Complete");
+    site.delete("many");
+    let mut kept = BTreeSet::from([format!("{first}/"), format!("{first}.bak")]);
+    for (end, _) in first.match_indices('/') {
+        kept.extend(["", "/a", "notes.txt", "a/b/c", "../a", "a\u{1}"].map(|name| format!("{}/{name}", &first[..end])));
+    }
+    bucket.contents().objects.extend(kept.iter().map(|key| (key.clone(), b"foreign".to_vec())));
+    assert_eq!(site.job_logs(&["many"]).ok().matches("hello").count(), 10);
+
+    bucket.contents().locked = Some(first.clone());
+    kept.insert(first);
+    site.client.delete("namespace", "team");
+    until(keys, |keys| *keys == kept);
+}
+
+#[test]
+fn a_log_crosses_a_slow_link_once_in_each_direction() {
+    let bucket = Bucket::start();
+    let (_cluster, site) = archiving_to(&bucket);
+    // Longer than the 30 s of an API call.
+    bucket.contents().bytes_per_second = Some(30_000);
+    site.submit("large", "head -c 1000000 /dev/urandom | base64 -w 4000", "");
+    site.wait("large", "Complete");
+    let live = site.job_logs(&["large"]).ok();
+    site.delete("large");
+    until(|| bucket.contents().uploads.len(), |count| *count > 0);
+
+    bucket.contents().bytes_per_second = Some(80_000);
+    let count = |method: &str| {
+        let contents = bucket.contents();
+        let whole =
+            contents.requests.iter().filter(|head| head.uri.query().is_none() && !head.headers.contains_key("range"));
+        whole.filter(|head| head.method == method).count()
+    };
+    // The node serves the log until it has the acknowledgement.
+    while count("GET") == 0 && count("PUT") == 1 {
+        assert!(site.job_logs(&["large"]).ok() == live);
+    }
+    assert_eq!((count("PUT"), count("GET")), (1, 1));
 }

@@ -39,8 +39,8 @@ pub enum Backend {
 pub trait Bucket: Debug + Send + Sync {
     /// Equal on the servers that share it.
     fn id(&self) -> String;
-    /// A client with the current credentials. Blocking.
-    fn open(&self) -> std::io::Result<Arc<dyn ObjectStore>>;
+    /// A client with the current credentials, whose requests fail after `stall` without progress. Blocking.
+    fn open(&self, stall: Duration) -> std::io::Result<Arc<dyn ObjectStore>>;
     /// The cause of an error, without credentials.
     fn describe(&self, error: &object_store::Error) -> String;
 }
@@ -50,6 +50,6 @@ pub type PeerError = Box<dyn std::error::Error + Send + Sync>;
 /// Calls `LogPeerService` on other servers.
 pub trait Peers: Debug + Send + Sync {
     fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>>;
-    /// `None`: that server does not store the run.
+    /// `None`: that server does not store the run. Fails if the connection stalls, and has no other time limit.
     fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>>;
 }

@@ -9,11 +9,13 @@
 
 use api::log_run::has_failed;
 use api::names;
+use object_store::path::Path as Key;
 use proto::raftsman_v1::{LogRun, LogRunFilter};
 use sha2::{Digest, Sha256};
 
 const FAILED: &str = "failed";
 const OK: &str = "ok";
+const HASH_BYTES: usize = 12;
 const REASON_BYTES_MAX: usize = 128;
 
 /// Identifies a run within its Job, whether it has ended or not.
@@ -44,12 +46,20 @@ pub fn select<'a>(object: &'a str, filter: &LogRunFilter) -> Option<&'a str> {
     is_selected.then_some(key)
 }
 
+/// The name of the object, if a server has stored it there. Other objects are never read, counted or deleted.
+pub fn of_log(location: &Key) -> Option<&str> {
+    let [_, namespace, job, object] = location.as_ref().split('/').collect::<Vec<_>>()[..] else { return None };
+    let (_, node) = select(object, &LogRunFilter::default())?.rsplit_once('_')?;
+    let is_hash = hex::decode(node).is_ok_and(|hash| hash.len() == HASH_BYTES);
+    (is_hash && [namespace, job].iter().all(|uid| uuid::Uuid::try_parse(uid).is_ok())).then_some(object)
+}
+
 fn index(index: Option<u32>) -> String {
     index.map_or_else(|| "x".to_owned(), |index| format!("{index:010}"))
 }
 
 fn hash(name: &str) -> String {
-    hex::encode(&Sha256::digest(name)[..12])
+    hex::encode(&Sha256::digest(name)[..HASH_BYTES])
 }
 
 pub fn is_uid(text: &str) -> bool {
@@ -102,6 +112,18 @@ mod tests {
         assert_eq!(select("notes.txt", &LogRunFilter::default()), None);
         assert!(key(&run()) < key(&LogRun { index: Some(10), ..run() }));
         assert_ne!(key(&run()), key(&LogRun { node: "n2".into(), ..run() }));
+    }
+
+    #[test]
+    fn copies_and_other_files_are_not_logs() {
+        let is_log = |key: &str| {
+            let key = key.replace("UID", &uuid::Uuid::nil().to_string()).replace("LOG", &object(&run()));
+            of_log(&key.into()).is_some()
+        };
+        assert!(is_log("c/UID/UID/LOG"));
+        for key in ["c/saved/UID/LOG", "c/UID/UID/old/LOG", "c/UID/UID/LOG.gz", "c/UID/UID/a_b_c_d_e_f_0a.ok"] {
+            assert!(!is_log(key), "{key}");
+        }
     }
 
     #[test]

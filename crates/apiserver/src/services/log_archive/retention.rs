@@ -10,13 +10,14 @@ use std::time::Duration;
 use api::status::StatusError;
 use api::time::Instant;
 use futures::TryStreamExt;
-use futures::stream::FuturesUnordered;
+use futures::stream::{BoxStream, FuturesUnordered};
 use object_store::ObjectMeta;
 use object_store::path::Path as Key;
 use parking_lot::Mutex;
 
 use super::config::Config;
 use super::metrics::Metrics;
+use super::name;
 use super::sources::cluster_prefix;
 use super::store::{self, Store, charge};
 use crate::registry::Registry;
@@ -25,6 +26,8 @@ use crate::services::reconciler::Reconciler;
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// The least time between two sweeps.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The same after the bucket has refused a deletion, because a lock lasts for days.
+const PAUSE_WHEN_LOCKED: Duration = Duration::from_secs(300);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 const DELETIONS_AT_ONCE: usize = 8;
 
@@ -54,9 +57,10 @@ pub async fn run(registry: &Registry, config: &Config, store: &Store, metrics: &
     loop {
         namespaces.mark_unchanged();
         let started = tokio::time::Instant::now();
+        let refusal = Mutex::new(None);
         let pass = async {
             let Ok(cluster) = cluster_prefix(registry) else { return Ok(()) };
-            let sweep = Sweep { registry, config, store, metrics, cluster };
+            let sweep = Sweep { registry, config, store, metrics, cluster, refusal: &refusal };
             sweep.delete_namespaces().await?;
             if is_full || started >= due {
                 (due, is_full) = (started, false);
@@ -66,6 +70,10 @@ pub async fn run(registry: &Registry, config: &Config, store: &Store, metrics: &
         };
         if reconciler.attempt(pass).await.is_none() {
             continue;
+        }
+        if let Some(error) = refusal.into_inner() {
+            tracing::warn!(%error, "keeping archived logs that are locked, or that need s3:DeleteObject");
+            tokio::time::sleep(PAUSE_WHEN_LOCKED.min(interval)).await;
         }
         // A large archive that stays full must not keep a CPU busy.
         tokio::time::sleep(PAUSE.max(started.elapsed() * 2)).await;
@@ -83,6 +91,8 @@ struct Sweep<'a> {
     store: &'a Store,
     metrics: &'a Metrics,
     cluster: Key,
+    /// The last deletion that the bucket has refused. The sweep continues with the other objects.
+    refusal: &'a Mutex<Option<store::Error>>,
 }
 
 impl Sweep<'_> {
@@ -127,7 +137,7 @@ impl Sweep<'_> {
         self.adjust(|current| current.saturating_sub(before) + bytes);
         let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(()) };
         for (namespace, job, mut left) in choose(&usages, excess) {
-            let objects = self.store.client().await?.list(Some(&self.cluster.clone().join(namespace).join(job)));
+            let objects = self.logs(&self.cluster.clone().join(namespace).join(job)).await?;
             let mut objects: Vec<_> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
             objects.sort_by_key(|object| std::cmp::Reverse(object.last_modified));
             while let Some(oldest) = objects.pop().filter(|_| left > 0) {
@@ -137,24 +147,38 @@ impl Sweep<'_> {
         Ok(())
     }
 
-    /// Deletes the objects under `prefix` for which `decide` returns a reason, and returns their size.
+    async fn logs(&self, prefix: &Key) -> Result<BoxStream<'static, object_store::Result<ObjectMeta>>, Error> {
+        let objects = self.store.client().await?.list(Some(prefix));
+        Ok(Box::pin(objects.try_filter(|object| std::future::ready(name::of_log(&object.location).is_some()))))
+    }
+
+    /// Deletes the logs under `prefix` for which `decide` returns a reason, and returns their size.
     async fn visit(&self, prefix: &Key, decide: impl Fn(&ObjectMeta) -> Option<&'static str>) -> Result<u64, Error> {
-        let mut objects = self.store.client().await?.list(Some(prefix));
+        let mut objects = self.logs(prefix).await?;
         let (mut deletions, mut bytes) = (FuturesUnordered::new(), 0);
         while let Some(object) = objects.try_next().await.map_err(|error| self.store.error(&error))? {
             let Some(reason) = decide(&object) else { continue };
-            bytes += charge(object.size);
             deletions.push(self.delete(object, reason));
             if deletions.len() == DELETIONS_AT_ONCE {
-                while deletions.try_next().await?.is_some() {}
+                while let Some(freed) = deletions.try_next().await? {
+                    bytes += freed;
+                }
             }
         }
-        while deletions.try_next().await?.is_some() {}
+        while let Some(freed) = deletions.try_next().await? {
+            bytes += freed;
+        }
         Ok(bytes)
     }
 
     async fn delete(&self, object: ObjectMeta, reason: &'static str) -> Result<u64, store::Error> {
-        self.store.delete(&object.location).await?;
+        match self.store.delete(&object.location).await {
+            Err(error @ store::Error::Undeletable(_)) => {
+                *self.refusal.lock() = Some(error);
+                return Ok(0);
+            }
+            deleted => deleted?,
+        }
         self.metrics.deleted(reason).inc();
         self.adjust(|bytes| bytes.saturating_sub(charge(object.size)));
         Ok(charge(object.size))

@@ -21,7 +21,7 @@ use crate::model::context::RequestContext;
 use crate::model::resource::{Target, pods};
 use crate::registry::Registry;
 
-const PEER_TIMEOUT: Duration = Duration::from_secs(15);
+const PEER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Every node retries while the store is down.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Objects that are being fetched at once.
@@ -110,7 +110,12 @@ impl LogArchive {
     /// A page from each directory or bucket. One that cannot be read yields a warning.
     pub(super) async fn list_stored(&self, request: &PeerLogListRequest) -> Vec<PeerLogListResponse> {
         let locations = self.other_locations().await;
-        let others = locations.iter().map(|holders| self.ask(holders, |peers, url| peers.list(url, request.clone())));
+        let others = locations.iter().map(|holders| {
+            self.ask(holders, |peers, url| {
+                let page = tokio::time::timeout(PEER_LIST_TIMEOUT, peers.list(url, request.clone()));
+                Box::pin(async move { page.await? })
+            })
+        });
         let (own, others) = tokio::join!(self.list_own(request), future::join_all(others));
         let warn =
             |error: StatusError| PeerLogListResponse { warnings: vec![error.message().into()], ..Default::default() };
@@ -154,11 +159,11 @@ impl LogArchive {
         for Holder { name, url, .. } in holders {
             let outcome = match self.config.peers.as_deref() {
                 // This server would ask itself.
-                _ if *url == self.config.url => Ok(Err("it has this server's URL; set --advertise-api".into())),
-                Some(peers) => tokio::time::timeout(PEER_TIMEOUT, call(peers, url)).await,
-                None => Ok(Err("this server has no control-plane.kubeconfig".into())),
+                _ if *url == self.config.url => Err("it has this server's URL; set --advertise-api".into()),
+                Some(peers) => call(peers, url).await,
+                None => Err("this server has no control-plane.kubeconfig".into()),
             };
-            match outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            match outcome {
                 Ok(response) => return Ok(response),
                 Err(error) => tracing::warn!(server = name, url, %error, "cannot read the log archive of a server"),
             }

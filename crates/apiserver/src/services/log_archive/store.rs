@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, Notify, OnceCell};
 use super::config::Backend;
 use super::name;
 
-/// For one request, with its retries.
+/// For one operation on a directory, and for a request to a bucket that makes no progress.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A bucket's credentials are read again after this.
 const REOPEN_AFTER: Duration = Duration::from_secs(60);
@@ -40,6 +40,8 @@ pub enum Error {
     Open(#[from] io::Error),
     #[error("the log archive failed: {0}")]
     Request(String),
+    #[error("the bucket refused a deletion: {0}")]
+    Undeletable(String),
     #[error("the log archive did not respond within {} s", TIMEOUT.as_secs())]
     Timeout,
     #[error("the archived log {0} is damaged")]
@@ -109,7 +111,7 @@ impl Store {
         let backend = self.backend.clone();
         let client = blocking(move || match backend {
             Backend::Directory(dir) => open_directory(dir),
-            Backend::Bucket(bucket) => bucket.open(),
+            Backend::Bucket(bucket) => bucket.open(TIMEOUT),
         })
         .await?;
         *current = Some((client.clone(), Instant::now()));
@@ -123,9 +125,17 @@ impl Store {
         })
     }
 
+    /// A bucket's client has its own timeouts, which allow for a slow link.
+    async fn bounded<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        match self.backend {
+            Backend::Directory(_) => tokio::time::timeout(TIMEOUT, work).await.map_err(|_| Error::Timeout),
+            Backend::Bucket(_) => Ok(work.await),
+        }
+    }
+
     /// `None`: there is no such object.
     async fn request<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<Option<T>, Error> {
-        match tokio::time::timeout(TIMEOUT, request).await.map_err(|_| Error::Timeout)? {
+        match self.bounded(request).await? {
             Ok(response) => Ok(Some(response)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.error(&error)),
@@ -143,14 +153,20 @@ impl Store {
     /// Returns when the object is durable.
     pub async fn put(&self, job: &Key, run: &LogRun, object: Bytes) -> Result<(), Error> {
         let (client, key, bytes) = (self.client().await?, job.clone().join(name::object(run)), object.len() as u64);
-        let stored = tokio::time::timeout(TIMEOUT, client.put(&key, object.into())).await;
-        stored.map_err(|_| Error::Timeout)?.map_err(|error| self.error(&error))?;
+        self.bounded(client.put(&key, object.into())).await?.map_err(|error| self.error(&error))?;
         self.bytes.fetch_add(charge(bytes), Ordering::Relaxed);
         Ok(())
     }
 
     pub async fn delete(&self, key: &Key) -> Result<(), Error> {
-        self.request(self.client().await?.delete(key)).await.map(drop)
+        match (self.bounded(self.client().await?.delete(key)).await?, &self.backend) {
+            (Ok(()) | Err(object_store::Error::NotFound { .. }), _) => Ok(()),
+            // Services refuse a locked object with 400, 403, 405 or 409. `object_store` has the status only in its text.
+            (Err(error), Backend::Bucket(bucket)) if error.to_string().contains("status code: 40") => {
+                Err(Error::Undeletable(bucket.describe(&error)))
+            }
+            (Err(error), _) => Err(self.error(&error)),
+        }
     }
 
     /// The object of a run, if it is here.
@@ -173,9 +189,9 @@ impl Store {
         let limit = request.limit.max(1) as usize;
         // Only the first keys are kept, however many objects the Job has.
         let (mut objects, mut first) = (client.list(Some(job)), std::collections::BTreeMap::new());
-        while let Some(object) = tokio::time::timeout(TIMEOUT, objects.next()).await.map_err(|_| Error::Timeout)? {
+        while let Some(object) = self.bounded(objects.next()).await? {
             let location = object.map_err(|error| self.error(&error))?.location;
-            let key = location.filename().and_then(|object| name::select(object, &filter));
+            let key = name::of_log(&location).and_then(|object| name::select(object, &filter));
             if let Some(key) = key.filter(|key| *key > request.after.as_str()).map(str::to_owned) {
                 first.insert(key, location);
             }

@@ -21,7 +21,7 @@ use crate::model::resource::{Target, pods};
 use crate::services::history;
 
 const WRITES_AT_ONCE: usize = 16;
-/// No write starts later, so that the response comes before the agent's timeout.
+/// No write starts later, so that the response comes before the timeout of older agents.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(15);
 
 enum Refusal {

@@ -60,7 +60,7 @@ impl Sender {
             parse_ca(&webhook.settings.ca).unwrap_or_default()
         };
         let client =
-            http_client::builder(&trust, Proxy::for_url(&url)).timeout(TIMEOUT).build().map_err(Failure::new)?;
+            http_client::builder(&trust, Proxy::FromEnvironment).timeout(TIMEOUT).build().map_err(Failure::new)?;
         Ok(Sender { client, url, credentials, settings: webhook.settings.clone() })
     }
 

@@ -55,27 +55,29 @@ pub async fn take(
     time: DateTime<Utc>,
 ) -> Result<Taken, Error> {
     let data_dir = &settings.data_dir;
-    let written = bounded(settings, async {
-        match &settings.destination {
-            Location::Path(path) => {
+    let (Saved { bytes, revision }, local) = match &settings.destination {
+        Location::Path(path) => {
+            let written = bounded(settings, async {
+                backup::mounts::require(path, data_dir).await?;
                 let local = directory::prepare(path).await?;
                 let file = directory::begin(path, name.cluster).await?;
                 let saved = save(store, file.as_file(), path, data_dir).await?;
                 directory::publish(file, path, name).await?;
                 Ok((saved, local))
-            }
-            Location::S3(url) => {
-                let bucket = Bucket::open(url, &settings.s3)?;
-                // An unreachable bucket then costs no snapshot.
-                bucket.list(url).await?;
-                let file = tempfile::tempfile_in(data_dir).map_err(backup::Error::file("write to", data_dir))?;
-                let saved = save(store, &file, data_dir, data_dir).await?;
-                bucket.upload(&file, saved.bytes, &url.join(name)).await?;
-                Ok((saved, false))
-            }
+            });
+            written.await?
         }
-    });
-    let (Saved { bytes, revision }, local) = written.await?;
+        Location::S3(url) => {
+            let bucket = Bucket::open(url, &settings.s3)?;
+            // An unreachable bucket then costs no snapshot.
+            bucket.list(url).await?;
+            let file = tempfile::tempfile_in(data_dir).map_err(backup::Error::file("write to", data_dir))?;
+            let saved = bounded(settings, save(store, &file, data_dir, data_dir)).await?;
+            // This may take any time while it makes progress.
+            bucket.upload(&file, saved.bytes, &url.join(name)).await?;
+            (saved, false)
+        }
+    };
     let location = settings.destination.join(name).to_string();
     Ok(Taken { scheduled: name.scheduled, time, location, server: server.to_owned(), bytes, revision, local })
 }
