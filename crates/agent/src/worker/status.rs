@@ -227,8 +227,7 @@ impl Context<'_> {
             None => match &life.blocked {
                 Some(blocked) if !blocked.reason.is_empty() => waiting(&blocked.reason, blocked.message.clone()),
                 _ if member.role == Role::Ephemeral => waiting("ContainerCreating", String::new()),
-                _ if self.has_init() && member.role == Role::Main => waiting("PodInitializing", String::new()),
-                _ if self.has_init() && member.index > 0 => waiting("PodInitializing", String::new()),
+                _ if self.has_init() => waiting("PodInitializing", String::new()),
                 _ => waiting("ContainerCreating", String::new()),
             },
         }

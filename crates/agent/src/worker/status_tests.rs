@@ -148,6 +148,15 @@ fn init_containers_are_told_by_name() {
 }
 
 #[test]
+fn every_container_of_a_pod_with_init_containers_waits_with_pod_initializing() {
+    for (first, expected) in [(Life::default(), 3), (running(), 2), (exited(1), 2)] {
+        let status = of(&pod("Never", &["i", "j"], &["a"]), &[first, Life::default(), Life::default()], false);
+        let waiting = container_statuses(&status).filter_map(|it| it.state.as_ref()?.waiting.as_ref());
+        assert_eq!(waiting.map(|it| it.reason.as_str()).collect::<Vec<_>>(), vec!["PodInitializing"; expected]);
+    }
+}
+
+#[test]
 fn the_deadline_and_a_deletion_before_the_start_fail_the_pod() {
     let mut late = pod("Always", &[], &["a"]);
     late.spec.as_mut().unwrap().active_deadline_seconds = Some(9);
