@@ -11,16 +11,19 @@
 //!
 //! The first process is a child of the shim, not of this program. A shim that dies closes the gate; then the program never runs.
 
+use std::cell::Cell;
 use std::error::Error;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::rc::Rc;
 
 use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 
+use crate::mounts::DevVolume;
 use crate::program::{self, CannotRun};
 use crate::terminal::{self, own_stream};
 use crate::{filter, first, user};
@@ -37,7 +40,7 @@ pub const STATE: &str = "state";
 pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<u8, String> {
     // SAFETY: the shim opened it for this program alone.
     let mut answer = unsafe { File::from_raw_fd(told) };
-    let made = make(dir, AtTheGate { gate, told, terminal: None, is_rootless: false });
+    let made = make(dir, AtTheGate { gate, told, terminal: None, is_rootless: false, dev: Rc::default() });
     let text = match &made {
         Ok(pid) => format!("{pid}\n"),
         Err(error) => error.clone(),
@@ -58,7 +61,7 @@ fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<i32, String> {
     let with_terminal = spec.process().as_ref().is_some_and(|process| process.terminal() == Some(true));
     let terminal = with_terminal.then(UnixStream::pair).transpose().map_err(|error| error.to_string())?;
     at_the_gate.terminal = terminal.as_ref().map(|(own_end, its_end)| [own_end, its_end].map(AsRawFd::as_raw_fd));
-    let pid = first::make(dir, spec, at_the_gate)?;
+    let pid = first::make(dir, spec, at_the_gate.clone())?;
     if let Some((own_end, its_end)) = terminal {
         drop(its_end);
         terminal::attend(dir, pid, owner, own_end, &[at_the_gate.gate, at_the_gate.told])?;
@@ -102,7 +105,7 @@ pub fn whole(error: &dyn Error) -> String {
 }
 
 /// The last step of the container's first process.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct AtTheGate {
     gate: RawFd,
     told: RawFd,
@@ -110,6 +113,7 @@ pub struct AtTheGate {
     terminal: Option<[RawFd; 2]>,
     /// Of a pause container: it is in a user namespace. It has no `/proc` in which to look that up.
     is_rootless: bool,
+    pub dev: Rc<Cell<Option<DevVolume>>>,
 }
 
 impl Executor for AtTheGate {
@@ -143,6 +147,9 @@ impl Executor for AtTheGate {
     /// The first step that is ours. Hooks come later, and may run programs of the image. What can't be run is told when it is run, as a
     /// container engine tells it.
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
+        self.dev.take().map_or(Ok(()), |dev| dev.attach(spec)).map_err(|error| {
+            ExecutorValidationError::ArgValidationError(format!("cannot mount a volume at /dev: {}", whole(&*error)))
+        })?;
         filter::load(spec).map_err(ExecutorValidationError::ArgValidationError)
     }
 

@@ -5,6 +5,8 @@
 //! The kernel looks for the place of a mount within the root, and gives a descriptor of it. The mount goes there, whatever becomes of the
 //! path. So another container that is writing a volume can't put a link in the way that leads to the node's files.
 
+mod dev;
+
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs::File;
@@ -24,6 +26,7 @@ use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat};
 use crate::create::{annotation, whole};
 use crate::groups;
 use crate::root::open;
+pub use dev::DevVolume;
 
 /// The option of a mount with the path in its source that is mounted instead of all of it.
 const INSIDE: &str = "inside=";
@@ -54,6 +57,7 @@ impl Mounts {
     /// Takes them out of what libcontainer gets.
     pub fn take(spec: &mut Spec) -> Mounts {
         let mounts = spec.mounts_mut().take().unwrap_or_default();
+        dev::adjust(spec, &mounts);
         let working_dir = spec.process().as_ref().map(|process| process.cwd().clone()).unwrap_or_default();
         let devices = spec.linux().iter().flat_map(|linux| linux.devices().iter().flatten());
         let devices = devices.map(LinuxDevice::path).map(PathBuf::as_path).chain([Path::new("/dev/null")]);
@@ -74,8 +78,8 @@ impl Mounts {
         Mounts { mounts, shown, working_dir, kept, image_volumes, is_read_only, cgroup }
     }
 
-    /// For the container's first process.
-    pub fn mount(&self, root: &Path) -> Result<(), String> {
+    /// For the container's first process. A volume at `/dev` is returned, to be attached later.
+    pub fn mount(&self, root: &Path) -> Result<Option<DevVolume>, String> {
         // Through a link they would be mounted elsewhere. libcontainer would then hide and protect the wrong files of `/proc`, and make devices
         // among the node's files.
         if let Some(name) = ["dev", "proc", "sys"].iter().find(|name| root.join(name).is_symlink()) {
@@ -84,18 +88,23 @@ impl Mounts {
         let namespaces = Namespaces::try_from(Some(&self.shown)).map_err(|error| whole(&error))?;
         namespaces.apply_namespaces(|_| true).map_err(|error| whole(&error))?;
         let root = open(root)?;
-        place(&root, &self.working_dir, true).map_err(|error| {
-            format!("cannot create the working directory {}: {}", self.working_dir.display(), whole(&*error))
-        })?;
         for path in &self.image_volumes {
             self.image_volume(&root, path)
                 .map_err(|error| format!("cannot set up the image's VOLUME {}: {}", path.display(), whole(&*error)))?;
         }
-        self.mounts.iter().try_for_each(|mount| {
-            let (source, target) = (mount.source().as_deref().unwrap_or(Path::new("")), mount.destination());
-            self.mount_one(&root, mount, source)
-                .map_err(|error| format!("error mounting {source:?} to rootfs at {target:?}: {}", whole(&*error)))
-        })
+        let failed = |mount: &Mount, error: Box<dyn Error>| {
+            format!("error mounting {:?} to rootfs at {:?}: {}", source(mount), mount.destination(), whole(&*error))
+        };
+        for mount in self.mounts.iter().filter(|mount| !dev::is_volume(mount)) {
+            self.mount_one(&root, mount).map_err(|error| failed(mount, error))?;
+        }
+        // After the mounts, so that a read-only volume refuses it.
+        place(&root, &self.working_dir, true).map_err(|error| {
+            format!("cannot create the working directory {}: {}", self.working_dir.display(), whole(&*error))
+        })?;
+        let Some(mount) = self.mounts.iter().rfind(|mount| dev::is_volume(mount)) else { return Ok(None) };
+        let volume = detached(mount).and_then(|volume| DevVolume::new(volume, &root, &self.mounts));
+        volume.map(Some).map_err(|error| failed(mount, error))
     }
 
     /// Creates a `VOLUME` of the image. As a mount of its own, it stays writable when the root becomes read-only.
@@ -125,37 +134,49 @@ impl Mounts {
         Ok(create_syscall().mount_setattr(top.as_fd(), Path::new(""), flags, &attributes, size_of::<MountAttr>())?)
     }
 
-    fn mount_one(&self, root: &File, mount: &Mount, source: &Path) -> Result<(), Box<dyn Error>> {
+    fn mount_one(&self, root: &File, mount: &Mount) -> Result<(), Box<dyn Error>> {
         if mount.typ().as_deref() == Some("cgroup") {
             return self.mount_cgroups(root, mount);
         }
-        let (options, target) = (parse_mount(mount)?, mount.destination());
-        let (new, place) = if is_bind(mount) {
-            let found = part_of_node(source, &options.data)?;
-            let is_folder = is_folder(&found)?;
-            let place = place(root, target, is_folder)?;
-            let is_place = |path: &&PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &place));
-            if is_folder && let Some(kept) = self.kept.iter().find(is_place) {
-                return Err(format!("the mount would hide {}", kept.display()).into());
-            }
-            let below = mount.options().iter().flatten().any(|option| option == "rbind");
-            (copy(&found, below)?, place)
-        } else {
-            (file_system(mount, source, &options.data)?, place(root, target, true)?)
-        };
-        let calls = create_syscall();
-        let own = attributes(options.flags.bits());
-        // The kernel sets a way of noting access times only if the one before is taken back.
-        let attr_clr = if own & linux::MOUNT_ATTR__ATIME == 0 { 0 } else { linux::MOUNT_ATTR__ATIME };
-        let own = (own != 0).then_some(MountAttr { attr_set: own, attr_clr, propagation: 0, userns_fd: 0 });
-        for (attributes, below) in [(own, 0), (options.rec_attr, linux::AT_RECURSIVE)] {
-            if let Some(attributes) = attributes {
-                let flags = linux::AT_EMPTY_PATH | below;
-                calls.mount_setattr(new.as_fd(), Path::new(""), flags, &attributes, size_of::<MountAttr>())?;
-            }
+        let new = detached(mount)?;
+        let is_folder = is_folder(&new)?;
+        let place = place(root, mount.destination(), is_folder)?;
+        let is_place = |path: &&PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &place));
+        if is_bind(mount)
+            && is_folder
+            && let Some(kept) = self.kept.iter().find(is_place)
+        {
+            return Err(format!("the mount would hide {}", kept.display()).into());
         }
         Ok(attach(&new, &place)?)
     }
+}
+
+fn source(mount: &Mount) -> &Path {
+    mount.source().as_deref().unwrap_or(Path::new(""))
+}
+
+/// Creates the mount with its attributes, without attaching it.
+fn detached(mount: &Mount) -> Result<OwnedFd, Box<dyn Error>> {
+    let options = parse_mount(mount)?;
+    let new = if is_bind(mount) {
+        let below = mount.options().iter().flatten().any(|option| option == "rbind");
+        copy(&part_of_node(source(mount), &options.data)?, below)?
+    } else {
+        file_system(mount, source(mount), &options.data)?
+    };
+    let calls = create_syscall();
+    let own = attributes(options.flags.bits());
+    // The kernel sets a way of noting access times only if the one before is taken back.
+    let attr_clr = if own & linux::MOUNT_ATTR__ATIME == 0 { 0 } else { linux::MOUNT_ATTR__ATIME };
+    let own = (own != 0).then_some(MountAttr { attr_set: own, attr_clr, propagation: 0, userns_fd: 0 });
+    for (attributes, below) in [(own, 0), (options.rec_attr, linux::AT_RECURSIVE)] {
+        if let Some(attributes) = attributes {
+            let flags = linux::AT_EMPTY_PATH | below;
+            calls.mount_setattr(new.as_fd(), Path::new(""), flags, &attributes, size_of::<MountAttr>())?;
+        }
+    }
+    Ok(new)
 }
 
 fn attach(mount: &OwnedFd, place: &OwnedFd) -> Result<(), SyscallError> {
@@ -192,6 +213,9 @@ fn make_place(
             match made {
                 // Another container of the Pod was faster, in a volume that both have.
                 Err(Errno::EEXIST) => {}
+                Err(Errno::EROFS) => {
+                    return Err(format!("{target:?} does not exist, and is not created in a read-only volume").into());
+                }
                 made => made?,
             }
             find(root, &target, IN_ROOT)?

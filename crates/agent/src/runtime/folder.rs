@@ -42,7 +42,6 @@ pub fn fill(
     let files: Vec<_> = launch.files.iter().filter(|(target, _)| !is_mounted(target)).collect();
     let files =
         files.into_iter().map(|(target, text)| own_files::write(dir, target, text)).collect::<io::Result<Vec<_>>>()?;
-    make_working_dir(&launch)?;
     launch.mounts.extend(files);
     if !launch.termination_message_path.is_empty() {
         let source = dir.join(LAST_WORDS);
@@ -118,26 +117,4 @@ fn fit_to_normal_user(launch: &mut Launch) -> io::Result<()> {
     }
     launch.user.groups.clear();
     Ok(())
-}
-
-/// A working directory that is missing is made, as container engines do. In the image `raftsman-runtime` makes it; a volume that is
-/// mounted over it later would hide that.
-fn make_working_dir(launch: &Launch) -> io::Result<()> {
-    let covering = launch.mounts.iter().filter_map(|mount| {
-        let rest = Path::new(&launch.cwd).strip_prefix(&mount.target).ok()?;
-        Some((mount, rest))
-    });
-    match covering.min_by_key(|(_, rest)| rest.components().count()) {
-        Some((mount, rest))
-            if mount.access == Access::ReadWrite && mount.inside.is_empty() && !rest.as_os_str().is_empty() =>
-        {
-            // What a container has left in the volume must not lead out of it.
-            let made = pathrs::Root::open(&mount.source)
-                .and_then(|root| root.mkdir_all(rest, &fs::Permissions::from_mode(0o755)));
-            made.map(|_| ()).map_err(|error| {
-                io::Error::other(format!("cannot create the working directory {}: {error}", launch.cwd))
-            })
-        }
-        _ => Ok(()),
-    }
 }
