@@ -13,6 +13,15 @@ pub const NEVER_FITS: &str = "It would not fit even if the nodes were empty.";
 /// The reason for a node that has free resources, but holds them for a reservation or a nominated Pod.
 pub const RESERVED_FOR_OTHERS: &str = "node(s) were reserved for other pods";
 
+/// Part of the message of a Pod whose bound volumes have no node in common.
+pub const CLAIMS_APART: &str = "No node reaches all of its claims, so it can never start.";
+/// Part of the message of a Pod whose ephemeral volume has no claim yet.
+pub const CLAIM_AWAITED: &str = "waiting for ephemeral volume controller to create the persistentvolumeclaim";
+/// Follows the name of the node that a claim confines the Pod to.
+pub const CORDONED: &str = ", which is cordoned";
+/// Follows the name of a node whose disk is shared with volumes.
+pub const FULL_OF_VOLUMES: &str = "is short of disk space and holds the volumes of";
+
 const RESERVED: &str = "Reserved node ";
 const START_KNOWN: &str = "expected to start by ";
 

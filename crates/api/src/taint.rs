@@ -8,6 +8,7 @@ pub const PREFER_NO_SCHEDULE: &str = "PreferNoSchedule";
 
 /// The taint that `kubectl cordon` implies: a Pod that tolerates it may run on an unschedulable node.
 pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
 
 /// A toleration permits a taint when effect, key and value agree; an empty effect agrees with each effect, an empty
 /// key with operator `Exists` with each key, and `Exists` with each value.

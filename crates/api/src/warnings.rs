@@ -5,6 +5,7 @@
 mod add_ons;
 mod hosts;
 mod missing;
+mod mounts;
 mod nodes;
 mod references;
 
@@ -67,6 +68,7 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, warnings: &mut Vec<String>
     for (name, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         for (i, container) in containers.iter().enumerate() {
             self::container(container, &at.child(name).index(i), warnings);
+            mounts::check(spec, container, &at.child(name).index(i), warnings);
         }
     }
     without_selector(spec, at, warnings);

@@ -18,6 +18,7 @@ use crate::pace::Pace;
 use crate::pass::round::Round;
 use crate::pass::{PASS_LIMIT, Refusal};
 use crate::placement::diagnosis;
+use crate::placement::full_disk::FullDisk;
 use crate::placement::volume_needs::VolumeNeeds;
 use crate::reservations::{self, Reservations};
 use crate::settings::Settings;
@@ -64,6 +65,7 @@ struct Explanation {
     /// The text with [`NEVER_FITS`], if that is true.
     never_fits: Option<Arc<str>>,
     is_about_claims: bool,
+    full_disk: Option<Arc<FullDisk>>,
 }
 
 /// The reports of one pass.
@@ -75,6 +77,8 @@ struct Batch<'a, 'r> {
     by_queue: HashMap<QueueId, Option<Explanation>>,
     /// For classes that have room on no node, by [`crate::model::class::Class::needs_id`].
     by_needs: HashMap<usize, Option<Explanation>>,
+    /// By the same key.
+    full_disks: HashMap<usize, Option<Arc<FullDisk>>>,
 }
 
 impl Reporter {
@@ -95,8 +99,8 @@ impl Reporter {
         let elapsed = self.refilled_at.replace(now).map_or(0.0, |at| (now - at).as_seconds_f64().max(0.0));
         self.spent = (self.spent - elapsed * if is_idle { RATE_IDLE } else { RATE_BUSY }).max(0.0);
         let never_fits_after = settings.reserve_after.or(Settings::default().reserve_after).unwrap_or_default();
-        let (by_queue, by_needs) = Default::default();
-        let mut batch = Batch { round, reservations, never_fits_after, by_queue, by_needs };
+        let (by_queue, by_needs, full_disks) = Default::default();
+        let mut batch = Batch { round, reservations, never_fits_after, by_queue, by_needs, full_disks };
         self.report_due(&mut batch);
         self.report_new(&mut batch, is_idle);
         self.sweep(&mut batch);
@@ -255,6 +259,9 @@ impl Batch<'_, '_> {
         if let Some(reservation) = self.reservations.describe(pod, &self.round.trial) {
             return (format!("{} {reservation}", explanation.text).into(), None);
         }
+        if let Some(disk) = &explanation.full_disk {
+            return (format!("{} {}", explanation.text, disk.describe(pod.namespace())).into(), None);
+        }
         let Some(never_fits) = &explanation.never_fits else { return (Arc::clone(&explanation.text), None) };
         // The Job controller returns a Job's quota when it reads this. Other Pods start with Kubernetes' exact text.
         let from = pod.created + self.never_fits_after;
@@ -270,7 +277,11 @@ impl Batch<'_, '_> {
             return known.clone();
         }
         let head = self.round.pending.head(queue)?.clone();
-        let explanation = if head.gang.is_some() { self.explain_gang(queue) } else { self.explain_pod(&head) };
+        let mut explanation = if head.gang.is_some() { self.explain_gang(queue) } else { self.explain_pod(&head) };
+        if let Some(explanation) = explanation.as_mut().filter(|it| it.never_fits.is_none() && !it.is_about_claims) {
+            let find = || FullDisk::find(&head.class, &self.round.trial).map(Arc::new);
+            explanation.full_disk = self.full_disks.entry(head.class.needs_id()).or_insert_with(find).clone();
+        }
         self.by_queue.insert(queue, explanation.clone());
         explanation
     }
@@ -287,17 +298,24 @@ impl Batch<'_, '_> {
         if VolumeNeeds::of(&pod.class.claims, trial).is_err() {
             return Some(Explanation::new(trial.explain(pod)?.into(), false, true));
         }
+        let claims = trial.describe_claims(pod);
         if trial.has_room(pod) {
-            return Some(Explanation::new(trial.explain(pod)?.into(), false, false));
+            return Some(Explanation::new((trial.explain(pod)? + &claims).into(), false, false));
         }
         let explain =
             || Some(Explanation::new(trial.explain(pod)?.into(), diagnosis::never_fits(&pod.class, trial), false));
-        self.by_needs.entry(pod.class.needs_id()).or_insert_with(explain).clone()
+        let shared = self.by_needs.entry(pod.class.needs_id()).or_insert_with(explain).as_ref()?;
+        Some(Explanation::new(format!("{}{claims}", shared.text).into(), shared.never_fits.is_some(), false))
     }
 }
 
 impl Explanation {
     fn new(text: Arc<str>, never_fits: bool, is_about_claims: bool) -> Self {
-        Self { never_fits: never_fits.then(|| format!("{text} {NEVER_FITS}").into()), text, is_about_claims }
+        Self {
+            never_fits: never_fits.then(|| format!("{text} {NEVER_FITS}").into()),
+            text,
+            is_about_claims,
+            full_disk: None,
+        }
     }
 }

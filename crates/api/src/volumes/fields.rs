@@ -36,6 +36,19 @@ pub const BETA_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class
 /// The field by which an agent selects the volumes that it must delete.
 pub const DELETION_NODE_FIELD: &str = "status.deletion.node";
 
+/// The annotation of a Pod that says why the claim of one of its ephemeral volumes was rejected.
+pub const CLAIM_ERROR: &str = "raftsman.io/claim-error";
+
+/// The type of the condition by which a node asks for the release of a failed Pod's ephemeral volume.
+pub fn pressure_condition(volume: &str) -> String {
+    format!("disk-pressure.raftsman.io/{volume}")
+}
+
+/// Whether the reclaim policy gives up the volume's data with its claim.
+pub fn is_disposable(volume: &PersistentVolume) -> bool {
+    volume.spec.as_ref().is_some_and(|spec| spec.persistent_volume_reclaim_policy == DELETE)
+}
+
 /// The claim that a volume of this Pod uses, if any.
 pub fn claim_name<'a>(pod_name: &str, volume: &'a Volume) -> Option<Cow<'a, str>> {
     let source = volume.volume_source.as_ref()?;

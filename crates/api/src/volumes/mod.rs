@@ -13,6 +13,7 @@ mod backend;
 mod binding;
 mod class;
 mod fields;
+pub mod mount;
 pub mod nfs;
 
 pub use access::{IN_USE_BY, InUse, Sharing, check_access, grant, is_single_pod, needs_grant, sharing};

@@ -210,6 +210,22 @@ fn a_preemption_is_reported_until_the_next_admission() {
 }
 
 #[test]
+fn the_remedy_for_a_claim_depends_on_its_node() {
+    let affinity = "0/2 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity";
+    for (rest, expected) in [
+        (", 1 node(s) were unschedulable. Claim \"a\" is on node n1, which is cordoned.".to_owned(), "uncordon n1`"),
+        (", 1 Insufficient cpu. Claim \"a\" is on node n1.".to_owned(), "request for cpu"),
+        (format!(". {}", crate::placement::CLAIMS_APART), "claims on one node"),
+        (format!(". Node n1 {} 1 claim(s).", crate::placement::FULL_OF_VOLUMES), "kubectl get pv`"),
+        (".".to_owned(), "kubectl describe pvc"),
+    ] {
+        let waiting = json!({"reason": "Unschedulable", "message": format!("{affinity}{rest}"), "pods": 1});
+        let why = of(&job(json!({}), json!({"active": 1, "waiting": waiting})), NOW);
+        assert!(why.next_step.contains(expected), "{why:?}");
+    }
+}
+
+#[test]
 fn gangs_and_reservations_change_the_remedy() {
     let why = |spec: Value, end: &str| {
         let message = format!("0/2 nodes are available: 2 Insufficient cpu. {end}");

@@ -257,13 +257,8 @@ fn placement_step(job: &Job, message: &str) -> String {
 }
 
 fn scheduling_step(job: &Job, message: &str) -> String {
-    let namespace = job.namespace();
-    if let Some(claim) = missing(message, "persistentvolumeclaim") {
-        format!("Create the PersistentVolumeClaim {claim} in the namespace {namespace}.")
-    } else if let Some(class) = missing(message, "storageclass.storage.k8s.io") {
-        format!("Create the StorageClass: `raftsman storage-class create {class} --local`.")
-    } else if message.to_lowercase().contains("persistent") {
-        format!("Check the Pod's claims and their volumes: `kubectl describe pvc -n {namespace}`.")
+    if let Some(step) = volume_step(job, message) {
+        step
     } else if message.contains("no nodes available") {
         "Add a node: run `raftsman agent` on a machine. `raftsman node list` shows it when it has joined.".to_owned()
     } else {
@@ -271,6 +266,37 @@ fn scheduling_step(job: &Job, message: &str) -> String {
         let steps = steps.into_iter().flatten().take(STEPS_MAX).collect::<Vec<_>>().join(" For other nodes: ");
         if steps.is_empty() { "Check the nodes: `raftsman node list -o wide`.".to_owned() } else { steps }
     }
+}
+
+/// The remedy, if claims or volumes are what keeps the Pod from every node.
+fn volume_step(job: &Job, message: &str) -> Option<String> {
+    let namespace = job.namespace();
+    // The other nodes cannot reach the volume, but what matters is why its own node refuses.
+    let is_node_at_fault =
+        || message.contains("PersistentVolume's node affinity") && node_steps(job, message).iter().any(Option::is_some);
+    Some(if let Some(claim) = missing(message, "persistentvolumeclaim") {
+        format!("Create the PersistentVolumeClaim {claim} in the namespace {namespace}.")
+    } else if let Some(class) = missing(message, "storageclass.storage.k8s.io") {
+        format!("Create the StorageClass: `raftsman storage-class create {class} --local`.")
+    } else if message.contains(placement::CLAIMS_APART) {
+        format!("Copy the data into claims on one node, or into claims of a shared storage class, {RESUBMIT}.")
+    } else if let Some((before, _)) = message.split_once(placement::CORDONED) {
+        let node = before.rsplit(' ').next()?;
+        format!("The Pod must run where its volume is: `raftsman node uncordon {node}`.")
+    } else if message.contains("exceeded quota") {
+        format!(
+            "It starts when other claims are released. Delete those that you no longer need (`kubectl get pvc -n \
+             {namespace}`), or have an administrator raise the ResourceQuota."
+        )
+    } else if message.contains(placement::FULL_OF_VOLUMES) {
+        "Free disk space on that node. Delete the claims that you no longer need, and the data of those with the \
+         reclaim policy Retain: see `kubectl get pv`."
+            .to_owned()
+    } else if message.to_lowercase().contains("persistent") && !is_node_at_fault() {
+        format!("Check the Pod's claims and their volumes: `kubectl describe pvc -n {namespace}`.")
+    } else {
+        return None;
+    })
 }
 
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
@@ -390,6 +416,8 @@ pub(super) fn container_step(job: &Job, message: &str) -> String {
         format!("Create the ConfigMap: `kubectl create configmap {name} -n {namespace} --from-literal=KEY=VALUE`.")
     } else if message.contains("couldn't find key") || message.contains("references non-existent") {
         "Add the key to the Secret or ConfigMap.".to_owned()
+    } else if message.contains("failed to prepare subPath") || message.contains("in a read-only volume") {
+        format!("The Pod starts when that path is usable in the volume. Otherwise correct the mount {RESUBMIT}.")
     } else if message.contains("ErrImage") || message.contains(reason::IMAGE_PULL) {
         image_step()
     } else {

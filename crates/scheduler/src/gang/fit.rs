@@ -150,7 +150,7 @@ fn explain(trial: &mut Trial, quorum: &Quorum, placed: usize) -> Option<String> 
     let next = quorum.pods.iter().find(|pod| !trial.is_placed(&pod.uid))?;
     let key = &quorum.topology_key;
     let why = match trial.find(next) {
-        None => trial.explain(next)?,
+        None => trial.explain(next)? + &trial.describe_claims(next),
         Some(_) if !key.is_empty() && trial.offers().all(|(_, _, offer)| !offer.labels.contains_key(key)) => {
             diagnosis::everywhere(&format!("no node has the label {key:?}, which is the gang's topology key"), trial)
         }

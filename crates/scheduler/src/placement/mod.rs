@@ -4,6 +4,7 @@ pub mod backfill;
 pub mod diagnosis;
 mod domains;
 pub mod filter;
+pub mod full_disk;
 mod ranking;
 pub mod reserve;
 pub mod score;

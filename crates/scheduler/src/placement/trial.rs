@@ -186,6 +186,11 @@ impl<'a> Trial<'a> {
         Constraints::of(pod, self.cluster, &mut self.topology, self.now).ok()?.best(&mut ranking)
     }
 
+    /// See [`VolumeNeeds::describe`].
+    pub fn describe_claims(&self, pod: &WaitingPod) -> String {
+        VolumeNeeds::of(&pod.class.claims, self).map(|needs| needs.describe(self)).unwrap_or_default()
+    }
+
     /// Why the Pod fits no node. `None` if it does fit, or waits only for a volume binding that is being committed.
     pub fn explain(&mut self, pod: &WaitingPod) -> Option<String> {
         match VolumeNeeds::of(&pod.class.claims, self.cluster) {

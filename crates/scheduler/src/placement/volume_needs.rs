@@ -9,6 +9,7 @@
 use std::borrow::Cow;
 
 use api::meta::Object;
+use api::placement::{CLAIM_AWAITED, CLAIMS_APART, CORDONED};
 use api::proto::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use api::volumes::{self, Backend, Binding, Provisioner, Sharing};
 
@@ -20,6 +21,8 @@ use crate::state::storage::{Storage, Users};
 
 /// Keeps a group within etcd's limit. The volume controller binds any further claims once the Pod has its node.
 const BINDINGS_MAX: usize = 32;
+/// How many claims a message names.
+pub const NAMES_MAX: usize = 3;
 
 const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
 const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match PersistentVolume's node affinity");
@@ -42,8 +45,8 @@ pub enum Blocked {
 pub struct VolumeNeeds<'a> {
     /// The bound volumes that only some nodes can reach.
     pinned: Vec<&'a PersistentVolume>,
-    /// The exclusive claims that are in use.
-    in_use: Vec<(Sharing, &'a Users)>,
+    /// The exclusive claims that are in use, by name.
+    in_use: Vec<(&'a str, Sharing, &'a Users)>,
     unbound: Vec<Unbound<'a>>,
 }
 
@@ -77,7 +80,7 @@ impl<'a> VolumeNeeds<'a> {
             }
             let sharing = volumes::sharing(claim);
             let users = storage.users(&used.key).filter(|_| sharing != Sharing::ManyNodes);
-            needs.in_use.extend(users.map(|users| (sharing, users)));
+            needs.in_use.extend(users.map(|users| (claim.name(), sharing, users)));
         }
         Ok(needs)
     }
@@ -87,7 +90,7 @@ impl<'a> VolumeNeeds<'a> {
         if !self.pinned.iter().all(|volume| volumes::admits_named(volume, name, &offer.labels)) {
             return Some(AFFINITY);
         }
-        for (sharing, users) in &self.in_use {
+        for (_, sharing, users) in &self.in_use {
             if *sharing == Sharing::OnePod {
                 return Some(ONE_POD);
             }
@@ -96,6 +99,28 @@ impl<'a> VolumeNeeds<'a> {
             }
         }
         self.choose(name, offer).is_none().then_some(Cow::Borrowed(NO_VOLUME))
+    }
+
+    /// Sentences that name the nodes to which the claims confine the Pod, each with a leading space.
+    pub fn describe(&self, cluster: &Cluster) -> String {
+        let reaching = |pinned: &[&PersistentVolume]| -> Vec<NodeIndex> {
+            let nodes = cluster.offers().filter(|(_, node, offer)| {
+                pinned.iter().all(|volume| volumes::admits_named(volume, &node.name, &offer.labels))
+            });
+            nodes.map(|(index, ..)| index).collect()
+        };
+        let claim = |volume: &'a PersistentVolume| volumes::claim_ref(volume).map_or("", |claim| claim.name.as_str());
+        let mut places: Vec<_> = self.pinned.iter().map(|&it| (reaching(&[it]), claim(it), "is")).collect();
+        let is_apart =
+            places.len() > 1 && places.iter().all(|it| !it.0.is_empty()) && reaching(&self.pinned).is_empty();
+        places.extend(self.in_use.iter().map(|(name, _, users)| (users.keys().copied().collect(), *name, "is in use")));
+        // One claim stands for all that have the same nodes.
+        places.sort();
+        places.dedup_by(|a, b| a.0 == b.0);
+        let sentences = places.iter().take(NAMES_MAX);
+        let sentences =
+            sentences.map(|(nodes, claim, verb)| format!(" Claim {claim:?} {verb} on {}.", names(nodes, cluster)));
+        sentences.chain(is_apart.then(|| format!(" {CLAIMS_APART}"))).collect()
     }
 
     /// The bindings to commit together with the Pod's own, on a node to which there is no objection.
@@ -128,12 +153,25 @@ impl<'a> VolumeNeeds<'a> {
     }
 }
 
+fn names(nodes: &[NodeIndex], cluster: &Cluster) -> String {
+    let mut nodes: Vec<_> = nodes.iter().map(|index| cluster.node(*index)).collect();
+    nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    match nodes[..] {
+        [] => "no node: none matches the nodeAffinity of its volume".to_owned(),
+        [node] if node.offer.as_ref().is_some_and(|offer| offer.unschedulable) => {
+            format!("node {}{CORDONED}", node.name)
+        }
+        [node] => format!("node {}", node.name),
+        [first, ..] => format!("node {} and {} more", first.name, nodes.len() - 1),
+    }
+}
+
 fn usable_claim<'a>(used: &ClaimUse, storage: &'a Storage) -> Result<&'a PersistentVolumeClaim, Blocked> {
     let name = api::meta::split_key(&used.key).1;
     let problem = match (storage.claim(&used.key), &used.owner_uid) {
         (None, None) => format!("persistentvolumeclaim \"{name}\" not found; create it in the Pod's namespace"),
         (None, Some(_)) => {
-            format!("waiting for ephemeral volume controller to create the persistentvolumeclaim \"{name}\"")
+            format!("{CLAIM_AWAITED} \"{name}\"")
         }
         (Some(claim), Some(uid)) if claim.controller().is_none_or(|owner| owner.uid != *uid) => format!(
             "persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner); delete the claim, or rename \
@@ -159,13 +197,21 @@ fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result
             let summary = if is_immediate { UNBOUND } else { NO_VOLUME };
             Err(Blocked::Because(format!("{summary}: persistentvolumeclaim \"{}\": {obstacle}", claim.name())))
         }
-        _ if is_immediate => Err(unbound_immediate(claim)),
+        _ if is_immediate => Err(unbound_immediate(claim, storage)),
         provisioner => Ok(Unbound { claim, matches, provisioner: provisioner.ok() }),
     }
 }
 
-fn unbound_immediate(claim: &PersistentVolumeClaim) -> Blocked {
-    Blocked::Because(format!("{UNBOUND}: see `kubectl describe pvc -n {} {}`", claim.namespace(), claim.name()))
+fn unbound_immediate(claim: &PersistentVolumeClaim, storage: &Storage) -> Blocked {
+    let (name, wanted) = (claim.name(), volumes::volume_name(claim));
+    let problem = match storage.volume(wanted).map(|volume| volumes::check_match(volume, claim)) {
+        Some(Err(mismatch)) => format!("persistentvolumeclaim {name:?} cannot bind to volume {wanted:?}: {mismatch}"),
+        None if !wanted.is_empty() => {
+            format!("persistentvolumeclaim {name:?}: volume {wanted:?} does not exist; create it")
+        }
+        _ => format!("see `kubectl describe pvc -n {} {name}`", claim.namespace()),
+    };
+    Blocked::Because(format!("{UNBOUND}: {problem}"))
 }
 
 fn bound_volume<'a>(claim: &PersistentVolumeClaim, cluster: &'a Cluster) -> Result<&'a PersistentVolume, Blocked> {
@@ -178,7 +224,7 @@ fn bound_volume<'a>(claim: &PersistentVolumeClaim, cluster: &'a Cluster) -> Resu
             )),
             // The informer of the volumes is behind that of the claims, or the claim is about to become Lost.
             _ if claim.annotation(volumes::BIND_COMPLETED).is_some() => Blocked::Briefly,
-            _ => unbound_immediate(claim),
+            _ => unbound_immediate(claim, cluster.storage()),
         });
     };
     match volumes::backend(volume) {

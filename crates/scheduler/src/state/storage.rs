@@ -128,6 +128,10 @@ impl Storage {
         self.volumes.get(name).map(Arc::as_ref)
     }
 
+    pub fn volumes(&self) -> impl Iterator<Item = &PersistentVolume> {
+        self.volumes.values().map(Arc::as_ref)
+    }
+
     /// The volumes that a claim can still be bound to.
     pub fn unbound_volumes(&self) -> impl Iterator<Item = &PersistentVolume> {
         self.unbound.values().map(Arc::as_ref).filter(|volume| !self.is_binding(volume.uid()))

@@ -9,6 +9,7 @@ use api::volumes::{self, Binding};
 use chrono::TimeDelta;
 
 use crate::pass::Pass;
+use crate::placement::full_disk::FullDisk;
 use crate::placement::trial::Trial;
 use crate::testing::{ROOMY, World, decide, node, now, world};
 
@@ -166,6 +167,39 @@ fn a_blocked_pod_is_told_what_to_do() {
     scene.step();
     scene.world.cluster.node_gone("n1");
     scene.assert_refuses("is on node n1, which has been deleted");
+}
+
+/// The last Pod waits while the claims `c` and `d` are being bound on `n1` and `n2`. Then `n1` gets this spec.
+fn after_binding(claims: &[&str], node_spec: &str) -> Scene {
+    let scene = Scene::new(vec![user("a", &["c"]), user("b", &["d"]), user("z", claims)]);
+    let mut scene = scene.claim("c", "local", "ReadWriteOnce").claim("d", "local", "ReadWriteOnce");
+    assert_eq!(scene.step(), ["a -> n1 +pvc-c", "b -> n2 +pvc-d"]);
+    let spec = parse::<Node>(&format!("{{'spec':{{{node_spec}}}}}")).spec;
+    scene.world.cluster.node_changed(&Node { spec, ..node_with("n1", api::node_features::PERSISTENT_VOLUMES) });
+    scene
+}
+
+#[test]
+fn the_message_names_each_claim_and_its_node() {
+    after_binding(&["c", "d"], "")
+        .assert_refuses(r#"Claim "c" is on node n1. Claim "d" is on node n2. No node reaches all"#);
+    after_binding(&["c"], "'unschedulable':true").assert_refuses(r#"Claim "c" is on node n1, which is cordoned."#);
+    let mut full = after_binding(&["c"], "'taints':[{'key':'node.kubernetes.io/disk-pressure','effect':'NoSchedule'}]");
+    full.assert_refuses("Node n1 is short of disk space and holds the volumes of 1 claim(s), including c.");
+    let disk = FullDisk::find(&Default::default(), &full.world.cluster).unwrap();
+    assert!(disk.describe("other").ends_with("1 claim(s) in other namespaces."));
+}
+
+#[test]
+fn the_message_says_why_a_claim_does_not_get_the_volume_that_it_names() {
+    for (volume, expected) in [("v", r#""v": storageClassName does not match"#), ("w", r#""w" does not exist"#)] {
+        let mut scene =
+            Scene::new(vec![user("a", &["c"])]).claim("c", "local", "ReadWriteOnce").static_volume("v", "n1");
+        let mut claim = scene.world.cluster.storage().claim("ns/c").unwrap().clone();
+        claim.spec.as_mut().unwrap().volume_name = volume.into();
+        scene.world.cluster.storage_mut().claim_changed("ns/c", Some(Arc::new(claim)));
+        scene.assert_refuses(expected);
+    }
 }
 
 #[test]

@@ -41,6 +41,7 @@ fn an_unknown_class_waits_for_the_command_in_its_warning(team: &Team) {
     assert_eq!(client.get("pod", "reader")["spec"]["nodeName"], "n2");
     client.create(&pod("elsewhere", "data", "true", &on("n1")));
     client.wait_for_event("elsewhere", "1 node(s) didn't match PersistentVolume's node affinity");
+    client.wait_for_event("elsewhere", "is on node n2");
 
     let retaining = [&command[..], &["--retain"]].concat();
     assert_has(&team.raftsman(&retaining).fails(1), "add --replace");
