@@ -1,7 +1,11 @@
 //! What controllers keep of a Pod's claims.
 
+use std::sync::Arc;
+
+use api::placement::CLAIM_AWAITED;
 use api::proto::core_v1::{PersistentVolumeClaimTemplate, PodSpec};
 use api::volumes;
+use api::why::pod::Wait;
 
 /// A claim that a Pod mounts.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,4 +23,12 @@ pub fn of(pod_name: &str, spec: &PodSpec) -> Box<[PodClaim]> {
         Some(PodClaim { name, template: ephemeral.and_then(|it| it.volume_claim_template.clone()).map(Box::new) })
     });
     claims.collect()
+}
+
+/// The scheduler knows only that an ephemeral claim is missing. `error` says why.
+pub fn explain(wait: Arc<Wait>, error: Option<&String>) -> Arc<Wait> {
+    match error {
+        Some(error) if wait.message.contains(CLAIM_AWAITED) => Arc::new(Wait::obstacle(&wait.reason, error)),
+        _ => wait,
+    }
 }

@@ -71,6 +71,8 @@ pub struct PodView {
     pub tolerations: Arc<Vec<Toleration>>,
     /// The PersistentVolumeClaims that it mounts.
     pub claims: Box<[PodClaim]>,
+    /// It has the annotation [`api::volumes::CLAIM_ERROR`].
+    pub has_claim_error: bool,
     /// Without that of its index, for in all others the Pods of a Job are alike.
     pub labels: Arc<BTreeMap<String, String>>,
     /// What it is in an Indexed Job.
@@ -178,6 +180,7 @@ impl PodView {
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
         let (wait, waits_since) = wait(&spec, &status, is_tracked).unzip();
+        let claim_error = meta.annotations.get(api::volumes::CLAIM_ERROR);
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
         let scheduled = condition::find(&status.conditions, "PodScheduled").filter(|_| spec.node_name.is_empty());
         PodView {
@@ -186,7 +189,8 @@ impl PodView {
             never_fits: scheduled.is_some_and(|scheduled| placement::never_fits(&scheduled.message)),
             is_nominated: !status.nominated_node_name.is_empty(),
             gang_min_count: spec.gang.as_ref().map_or(0, |gang| gang.min_count),
-            wait,
+            wait: wait.map(|wait| pod_claims::explain(wait, claim_error)),
+            has_claim_error: claim_error.is_some(),
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
             data_loss: why::unsent_data::of_pod(&status).cloned().map(Box::new),

@@ -15,6 +15,7 @@ use api::taint;
 use api::volumes::{self, BIND_COMPLETED, Binding, CLAIM_PROTECTION, Obstacle, Provisioner};
 
 use super::observe::{World, can_serve};
+use super::release;
 use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
 /// Events expire, so the reason why a claim waits is recorded again at this interval.
@@ -35,6 +36,9 @@ pub fn decide(claim: &PersistentVolumeClaim, world: &impl World) -> Plan {
         let mut protected = claim.clone();
         meta::add_finalizer(protected.metadata.get_or_insert_default(), CLAIM_PROTECTION);
         return write(Write::update(protected), "restoring its finalizer");
+    }
+    if let Some(plan) = release::decide(claim, world) {
+        return plan;
     }
     if name.is_empty() {
         return find_volume(claim, world);

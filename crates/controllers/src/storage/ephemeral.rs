@@ -6,8 +6,10 @@ use api::kind::Kind;
 use api::meta::{Object, key_of};
 use api::proto::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, Pod};
 use api::proto::meta_v1::{ObjectMeta, OwnerReference};
+use api::volumes;
 
 use super::observe::World;
+use super::release;
 use crate::cache::pod_view::PodView;
 use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
@@ -38,6 +40,21 @@ pub fn decide(pod: &PodView, world: &impl World) -> Plan {
         plan.preconditions.push(Precondition::seen(Pod::INFO, &any_version));
     }
     plan
+}
+
+/// For a Pod whose claims the API has rejected. `error` is set once that has lasted. `None`: no quota stands in their way.
+pub fn after_rejection(pod: &PodView, error: Option<&str>, world: &impl World) -> Option<Plan> {
+    if let Some(error) = error.filter(|_| !pod.has_claim_error) {
+        let writes = vec![Write::annotate(Pod::INFO, &pod.seen(), volumes::CLAIM_ERROR, error)];
+        return Some(Plan { writes, requeue_after: Some(Duration::ZERO), ..Plan::nothing("its claims are rejected") });
+    }
+    let missing = pod.claims.iter().filter(|it| world.claim(&key_of(&pod.namespace, &it.name)).is_none());
+    let mut wanted: Vec<_> = missing.filter_map(|it| Some(claim(pod, &it.name, it.template.as_deref()?))).collect();
+    let default_class = volumes::default_class(&world.classes()).map(|class| class.name().to_owned());
+    for claim in wanted.iter_mut().filter(|claim| volumes::claim_class(claim).is_none()) {
+        claim.spec.get_or_insert_default().storage_class_name.clone_from(&default_class);
+    }
+    release::for_quota(pod, &wanted, world)
 }
 
 fn claim(pod: &PodView, name: &str, template: &PersistentVolumeClaimTemplate) -> PersistentVolumeClaim {

@@ -2,9 +2,9 @@
 //!
 //! | Controller | Key | Does |
 //! |---|---|---|
-//! | [`Claims`] | a PersistentVolumeClaim | binds and provisions, sets the default class and the status, protects it while in use |
+//! | [`Claims`] | a PersistentVolumeClaim | binds and provisions, sets the default class and the status, protects it while in use, releases an ephemeral one |
 //! | [`Volumes`] | a PersistentVolume | sets the phase, grants exclusive use, reclaims it |
-//! | [`EphemeralClaims`] | a Pod | creates the claims of its ephemeral volumes |
+//! | [`EphemeralClaims`] | a Pod | creates the claims of its ephemeral volumes, and makes room for them in quotas |
 //!
 //! The scheduler binds a `WaitForFirstConsumer` claim together with its first Pod. Every binding writes the claim and the
 //! volume in one group, conditional on both versions, so two binders cannot both succeed.
@@ -12,19 +12,24 @@
 mod claim;
 mod ephemeral;
 mod observe;
+mod release;
 mod volume;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use api::kind::Kind;
 use api::meta::Object;
-use api::proto::core_v1::{Node, PersistentVolume};
+use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use api::proto::meta_v1::Status;
 use api::volumes;
 use chrono::{DateTime, Utc};
 use client::informer::Delta;
 use client::{EventDraft, WorkQueue};
+use parking_lot::Mutex;
 
-use crate::cache::informers::Informers;
+use crate::cache::informers::{Informers, NODE};
 use crate::cache::pod_view::PodView;
 use crate::cache::storage_informers::{CLAIM, PHASE, VOLUME, claim_keys};
 use crate::runtime::driver::Controller;
@@ -32,6 +37,9 @@ use crate::runtime::footing::Footing;
 use crate::runtime::plan::Plan;
 use crate::runtime::rejected::Rejected;
 use observe::{Informed, World};
+
+/// How many Pods retry their rejected claims when a quota may have room. The others wait for their back-off.
+const RETRIES_MAX: usize = 16;
 
 pub struct Claims(Informed);
 
@@ -54,6 +62,8 @@ impl Claims {
         on_node_change(informers, move || naming(""));
         let add = queue.clone();
         on_user_change(informers, move |key| add.add(key));
+        let add = queue.clone();
+        on_leftover_change(informers, move |key| add.add(key));
         informers.claims.on_change(move |delta| queue.add(&*delta.key));
         Claims(Informed(Arc::clone(informers)))
     }
@@ -114,10 +124,23 @@ impl Controller for Volumes {
     }
 }
 
-pub struct EphemeralClaims(Informed);
+pub struct EphemeralClaims {
+    world: Informed,
+    /// The keys of the Pods whose claims are rejected.
+    blocked: Arc<Mutex<BTreeSet<String>>>,
+}
 
 impl EphemeralClaims {
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
+        let blocked = Arc::<Mutex<BTreeSet<String>>>::default();
+        let (waiting, add) = (blocked.clone(), queue.clone());
+        let retry_namespace = move |key: &str| {
+            let prefix = format!("{}/", api::meta::split_key(key).0);
+            let waiting = waiting.lock();
+            let keys = waiting.range(prefix.clone()..).take_while(|key| key.starts_with(&prefix));
+            keys.take(RETRIES_MAX).for_each(|key| add.add(key.as_str()));
+        };
+        on_leftover_change(informers, retry_namespace.clone());
         let has_ephemeral = |pod: &PodView| pod.claims.iter().any(|claim| claim.template.is_some());
         let add = move |pod: &PodView| {
             if has_ephemeral(pod) {
@@ -128,6 +151,7 @@ impl EphemeralClaims {
         informers.claims.on_change(move |delta| {
             if delta.new.is_none() {
                 pods.visit_index(CLAIM, &delta.key, |pod| add_user(pod));
+                retry_namespace(&delta.key);
             }
         });
         informers.pods.on_change(move |delta| {
@@ -136,19 +160,27 @@ impl EphemeralClaims {
                 add(pod);
             }
         });
-        EphemeralClaims(Informed(Arc::clone(informers)))
+        EphemeralClaims { world: Informed(Arc::clone(informers)), blocked }
     }
 }
 
 impl Controller for EphemeralClaims {
     /// The Pod needs all of its claims, so none is left out.
-    fn plan(&self, key: &str, _now: DateTime<Utc>, _rejected: &Rejected) -> Plan {
-        let pod = self.0.0.pods.get_key(key);
-        pod.map_or_else(|| Plan::nothing("it is gone"), |pod| ephemeral::decide(&pod, &self.0))
+    fn plan(&self, key: &str, _now: DateTime<Utc>, rejected: &Rejected) -> Plan {
+        self.blocked.lock().remove(key);
+        let Some(pod) = self.world.pod(key) else { return Plan::nothing("it is gone") };
+        let plan = ephemeral::decide(&pod, &self.world);
+        if plan.writes.is_empty() || rejected.allows_create(PersistentVolumeClaim::INFO) {
+            return plan;
+        }
+        self.blocked.lock().insert(key.to_owned());
+        // The next reconcile takes the Pod out of `blocked` if this retry succeeds.
+        let retry = Plan { requeue_after: Some(Duration::ZERO), ..plan };
+        ephemeral::after_rejection(&pod, rejected.create_error(), &self.world).unwrap_or(retry)
     }
 
     fn refused(&self, key: &str, status: &Status, _creating: bool) -> Option<EventDraft> {
-        let pod = self.0.0.pods.get_key(key)?;
+        let pod = self.world.pod(key)?;
         Some(EventDraft::warning(pod.reference(), "FailedBinding", format!("ephemeral volume: {}", status.message)))
     }
 }
@@ -163,6 +195,25 @@ fn on_user_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync + 
         if old.map(|pod| &pod.uid) != new.map(|pod| &pod.uid) {
             old.into_iter().chain(new).flat_map(|pod| claim_keys(pod)).for_each(|key| changed(&key));
         }
+    });
+}
+
+/// Calls `changed` with the key of each claim that may have become due for release.
+fn on_leftover_change(informers: &Informers, changed: impl Fn(&str) + Clone + Send + Sync + 'static) {
+    let of_pod = move |pod: &Arc<PodView>| {
+        pod.claims.iter().for_each(|claim| changed(&api::meta::key_of(&pod.namespace, &claim.name)));
+    };
+    let (pods, of_resident) = (informers.pods.clone(), of_pod.clone());
+    informers.nodes.on_change(move |delta| {
+        let [old, new] = [&delta.old, &delta.new].map(|node| node.as_deref().is_some_and(observe::has_disk_pressure));
+        if new && !old {
+            pods.visit_index(NODE, &delta.key, &of_resident);
+        }
+    });
+    informers.pods.on_change(move |delta| match (&delta.old, &delta.new) {
+        (_, Some(pod)) if pod.is_terminal() => of_pod(pod),
+        (Some(pod), None) => of_pod(pod),
+        _ => {}
     });
 }
 
@@ -192,6 +243,8 @@ fn on_node_change(informers: &Informers, changed: impl Fn() + Send + Sync + 'sta
 
 #[cfg(test)]
 mod model_tests;
+#[cfg(test)]
+mod release_tests;
 #[cfg(test)]
 mod scenario_tests;
 #[cfg(test)]

@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use api::meta::Object;
 use api::node_features::PERSISTENT_VOLUMES;
-use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, ResourceQuota};
 use api::proto::storage_v1::StorageClass;
 use api::volumes;
 
-use crate::cache::informers::Informers;
+use crate::cache::informers::{Informers, NAMESPACE};
 use crate::cache::pod_view::PodView;
 use crate::cache::storage_informers::{CLAIM, FREE, STATIC};
 
 pub trait World {
     fn claim(&self, key: &str) -> Option<Arc<PersistentVolumeClaim>>;
+    fn claims_in(&self, namespace: &str) -> Vec<Arc<PersistentVolumeClaim>>;
+    fn quotas(&self, namespace: &str) -> Vec<Arc<ResourceQuota>>;
+    fn pod(&self, key: &str) -> Option<Arc<PodView>>;
     fn volume(&self, name: &str) -> Option<Arc<PersistentVolume>>;
     /// At least the volumes that are reserved for the claim, and the free ones of its class.
     fn candidates(&self, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>>;
@@ -53,12 +56,28 @@ pub fn can_serve(node: &Node) -> bool {
     })
 }
 
+pub fn has_disk_pressure(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| api::condition::is_true(&status.conditions, "DiskPressure"))
+}
+
 /// The world as the informers know it.
 pub struct Informed(pub Arc<Informers>);
 
 impl World for Informed {
     fn claim(&self, key: &str) -> Option<Arc<PersistentVolumeClaim>> {
         self.0.claims.get_key(key)
+    }
+
+    fn claims_in(&self, namespace: &str) -> Vec<Arc<PersistentVolumeClaim>> {
+        self.0.claims.by_index(NAMESPACE, namespace)
+    }
+
+    fn quotas(&self, namespace: &str) -> Vec<Arc<ResourceQuota>> {
+        self.0.policies.quotas(namespace)
+    }
+
+    fn pod(&self, key: &str) -> Option<Arc<PodView>> {
+        self.0.pods.get_key(key)
     }
 
     fn volume(&self, name: &str) -> Option<Arc<PersistentVolume>> {

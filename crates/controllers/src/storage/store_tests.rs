@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use api::kind::{self, Kind};
 use api::meta::{self, Object};
-use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, VolumeDeletion, VolumeDirectory};
+use api::proto::core_v1::{
+    Node, PersistentVolume, PersistentVolumeClaim, Pod, ResourceQuota, VolumeDeletion, VolumeDirectory,
+};
 use api::proto::meta_v1::ObjectMeta;
 use api::proto::raftsman_v1::object::Object as Any;
 use api::proto::raftsman_v1::write::Op;
@@ -28,6 +30,7 @@ pub struct Store {
     pub classes: Table<StorageClass>,
     pub nodes: Table<Node>,
     pub pods: Table<PodView>,
+    pub quotas: Vec<Arc<ResourceQuota>>,
     pub events: Vec<String>,
     pub now: Instant,
     revision: u64,
@@ -237,7 +240,9 @@ impl Store {
             }
             Op::Delete(delete) => {
                 let version = delete.options.clone()?.preconditions?.resource_version.unwrap_or_default();
-                change(&mut self.volumes, &delete.name, &version, revision, mark_deleted)
+                let key = meta::key_of(&delete.namespace, &delete.name);
+                change(&mut self.volumes, &key, &version, revision, mark_deleted)
+                    .or_else(|| change(&mut self.claims, &key, &version, revision, mark_deleted))
             }
             other => panic!("{other:?}"),
         }
@@ -275,6 +280,18 @@ impl Store {
 impl World for Store {
     fn claim(&self, key: &str) -> Option<Arc<PersistentVolumeClaim>> {
         self.claims.get(key).cloned()
+    }
+
+    fn claims_in(&self, _: &str) -> Vec<Arc<PersistentVolumeClaim>> {
+        self.claims.values().cloned().collect()
+    }
+
+    fn quotas(&self, _: &str) -> Vec<Arc<ResourceQuota>> {
+        self.quotas.clone()
+    }
+
+    fn pod(&self, key: &str) -> Option<Arc<PodView>> {
+        self.pods.get(meta::split_key(key).1).cloned()
     }
 
     fn volume(&self, name: &str) -> Option<Arc<PersistentVolume>> {
