@@ -138,7 +138,61 @@ fn no_link_in_a_volume_leads_to_the_node() {
     }]);
     client.create(&pod);
     client.wait_for_event("p", "failed to prepare subPath");
+    client.wait_for_event("p", "leads through a symlink that is absolute");
     client.wait_for("pod", "p", seconds(60), |pod| waiting(pod)["reason"] == "CreateContainerConfigError");
+}
+
+#[test]
+fn a_secret_can_be_mounted_inside_a_config_map() {
+    let client = Cluster::shared("nested");
+    client.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}, "data": {"a": "1"}}));
+    client.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"b": "2"}}));
+    let volumes = json!([{"name": "m", "configMap": {"name": "m"}}, {"name": "s", "secret": {"secretName": "s"}}]);
+    let mounts = json!([{"name": "s", "mountPath": "/srv/tls"}, {"name": "m", "mountPath": "/srv"}]);
+    client.create(&pod("p", "cat /srv/a /srv/tls/b", volumes, mounts));
+    assert_eq!(client.output("p"), "12");
+}
+
+/// A temporary directory stands in for the node's `/dev`.
+#[test]
+fn a_volume_at_dev_is_live_and_is_not_altered() {
+    let (client, dev) = (Cluster::shared("dev-mount"), tempfile::tempdir().unwrap());
+    let in_dev = |script: &str| Ran::run(Command::new("sh").args(["-ec", script]).current_dir(dev.path())).ok();
+    in_dev("chmod 755 .; mkdir pts shm; echo kept > ptmx");
+    let list = || in_dev("find . -mindepth 1 ! -name late -printf '%p %y %m %s %C@\\n' | sort");
+    let (before, volumes) = (list(), json!([{"name": "dev", "hostPath": {"path": dev.path()}}]));
+    let script =
+        "touch /dev/shm/own; timeout 180 sh -c 'until [ -e /dev/late ]; do sleep 0.2; done'; cat /dev/ptmx /dev/late
+        echo admin=$(( 0x$(grep CapPrm /proc/$$/status | cut -f2) >> 21 & 1 ))";
+    let cases = [
+        ("plain", json!({}), 0),
+        ("closed", json!({"allowPrivilegeEscalation": false}), 0),
+        ("user", json!({"runAsUser": 1000, "allowPrivilegeEscalation": false}), 0),
+        ("privileged", json!({"privileged": true}), 1),
+    ];
+    for (name, context, _) in &cases {
+        let mounts = json!([{"name": "dev", "mountPath": "/dev", "readOnly": *name == "closed"}]);
+        let mut pod = pod(name, script, volumes.clone(), mounts);
+        pod["spec"]["containers"][0]["securityContext"] = context.clone();
+        pod["spec"]["containers"][0]["tty"] = (*name == "user").into();
+        client.create(&pod);
+        client.wait_for_pod(name, "Running");
+    }
+    assert_eq!(client.kubectl(&["exec", "plain", "--", "cat", "/dev/ptmx"]).ok(), "kept\n");
+    in_dev("touch late");
+    for (name, _, admin) in cases {
+        assert_eq!(client.output(name).replace('\r', ""), format!("kept\nadmin={admin}\n"), "{name}");
+    }
+    let nested = json!([{"name": "dev", "mountPath": "/dev"}, {"name": "dev", "mountPath": "/dev/new"}]);
+    client.create(&pod("nested", "true", volumes.clone(), nested));
+    client.wait_for_event("nested", "it has no mount point");
+    client.delete("pod", "nested");
+    assert!(Path::new("/dev/net/tun").exists(), "this test needs a device in a directory");
+    let mut part = pod("part", "cat /dev/net/ptmx", volumes, json!([{"name": "dev", "mountPath": "/dev/net"}]));
+    part["spec"]["containers"][0]["securityContext"] = json!({"privileged": true});
+    client.create(&part);
+    assert_eq!(client.output("part"), "kept\n");
+    assert_eq!(list(), before);
 }
 
 #[test]

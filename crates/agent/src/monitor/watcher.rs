@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  look ──▶ State ──▶ the Node's capacity and conditions ──▶ taints, so that no Pod comes
-//!   └─ short of something ──▶ unused images go ──▶ logs of exited containers go ──▶ still short ──▶ one Pod goes
+//!   └─ short of something ──▶ unused images, failed Pods' ephemeral volumes, old logs go ──▶ still short ──▶ one Pod goes
 //! ```
 
 use std::collections::{BTreeMap, HashMap};
@@ -29,6 +29,7 @@ use crate::node::state::{Pressure, State};
 use crate::runtime::Usage;
 use crate::shared::Shared;
 use crate::types::StartId;
+use crate::volumes::Releaser;
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// So long after the node was last short its condition stays, so that Pods do not come and go with each gigabyte. As with a
@@ -96,8 +97,13 @@ impl Watcher {
         shared.renewals.first_list().await;
         // The first look could not reclaim anything yet, so its verdict on the disk must not last.
         self.short_at.remove(Signal::Disk.condition());
+        let (mut releaser, mut deletions) = (shared.containers.sandboxes.volumes.releaser(node), 0);
         loop {
-            let short = self.reclaim(node, shared).await;
+            let short = self.reclaim(node, shared, &mut releaser).await;
+            // If deleting a volume has ended the shortage, its cause is gone, and Pods need not wait.
+            if std::mem::replace(&mut deletions, releaser.deletions()) != deletions {
+                self.short_at.remove(Signal::Disk.condition());
+            }
             self.note(&short);
             let pressures = self.state.borrow().pressures;
             for (now, _) in pressures.iter().zip(told).filter(|(now, before)| now.holds != before.holds) {
@@ -127,12 +133,12 @@ impl Watcher {
 
     /// Frees what can be freed without an eviction, and returns what is short after that. A shortage that ends here never
     /// becomes a condition, so the node keeps taking Pods.
-    async fn reclaim(&self, node: &str, shared: &Shared) -> Vec<Shortage> {
+    async fn reclaim(&self, node: &str, shared: &Shared, releaser: &mut Releaser<'_>) -> Vec<Shortage> {
         let short = self.shortages();
-        if !short.iter().any(|shortage| shortage.signal.condition() == Signal::Disk.condition()) {
-            return short;
+        let is_disk_short = short.iter().any(|shortage| shortage.signal.condition() == Signal::Disk.condition());
+        if is_disk_short {
+            shared.containers.images.clean_up().await;
         }
-        shared.containers.images.clean_up().await;
         let device = |path: &Path| std::fs::metadata(path).map(|about| about.dev()).ok();
         let is_one_disk = device(&self.machine.data) == device(&self.machine.images);
         let logs_help = |shortage: &Shortage| match shortage.signal {
@@ -140,6 +146,13 @@ impl Watcher {
             Signal::ImageDisk | Signal::ImageInodes => is_one_disk,
             Signal::Memory | Signal::Pids => false,
         };
+        // A shortage of memory cannot wait. Volumes may be on other disks, so they are checked even if this one has room.
+        if short.iter().all(|shortage| shortage.signal != Signal::Memory) {
+            releaser.pass(&|| is_disk_short && self.shortages().iter().any(logs_help)).await;
+        }
+        if !is_disk_short {
+            return short;
+        }
         let (of_disk, others): (Vec<_>, Vec<_>) = self.shortages().into_iter().partition(logs_help);
         if of_disk.is_empty() {
             return others;
@@ -228,7 +241,7 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
         }
         let volumes = match signal {
             Signal::Memory | Signal::Pids => 0,
-            _ => number(of_files(containers.sandboxes.volume_size(&uid).await)),
+            _ => number(of_files(containers.sandboxes.volumes.evictable_size(&pod).await)),
         };
         if !used.is_empty() {
             candidates.push(Candidate { pod, containers: used, volumes });

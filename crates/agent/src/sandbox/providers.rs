@@ -38,7 +38,7 @@ pub struct Sandboxes {
     pub(super) node_name: String,
     pub(super) runtime: Arc<dyn Runtime>,
     pub view: ClusterView,
-    pub(super) volumes: Volumes,
+    pub(crate) volumes: Volumes,
     pub(super) ipc: IpcNamespaces,
     pub network: Arc<Network>,
     pub(super) firewall: Firewall,

@@ -45,7 +45,9 @@ pub fn write(volume: &Path, files: &Files, group: Option<u32>, boot: &str) -> io
     names.extend([CURRENT, &name]);
     for entry in fs::read_dir(volume)? {
         let entry = entry?;
-        if entry.file_name().to_str().is_none_or(|name| !names.contains(name)) {
+        // Removing a mount point would detach the mount in the container.
+        let is_mount_point = entry.file_type()?.is_dir() && !entry.file_name().as_encoded_bytes().starts_with(b"..");
+        if !is_mount_point && entry.file_name().to_str().is_none_or(|name| !names.contains(name)) {
             remove(&entry.path())?;
         }
     }
@@ -132,6 +134,9 @@ mod tests {
         write(path, &files(&[("a", "2"), ("b", "")]), None, "").unwrap();
         assert_eq!((names(path), read("a").unwrap()), (vec!["a".into(), "b".into()], "2".into()));
         assert_eq!(fs::read_dir(path).unwrap().count(), 4, "of the old ones nothing is left");
+        fs::create_dir(path.join("mount-point")).unwrap();
+        write(path, &files(&[]), None, "").unwrap();
+        assert_eq!(names(path), ["mount-point"]);
     }
 
     #[test]

@@ -9,19 +9,21 @@ use proto::core_v1::HostPathVolumeSource;
 use tokio::sync::oneshot;
 
 /// The result of [`prepare`], when it comes.
-pub type Check = oneshot::Receiver<Result<(), String>>;
+pub type Check = oneshot::Receiver<Result<bool, String>>;
 
 /// Runs [`prepare`] on a thread of its own. The path may be on a mount that hangs, and a thread of tokio's pool would then be
 /// lost to other Pods and hold up the agent's exit.
-pub fn check(source: &HostPathVolumeSource) -> Check {
+pub fn check(source: &HostPathVolumeSource, is_writable: bool) -> Check {
     let (source, (sender, receiver)) = (source.clone(), oneshot::channel());
     // A failure to spawn closes the channel.
-    let _ = std::thread::Builder::new().spawn(move || sender.send(prepare(&source)));
+    let _ = std::thread::Builder::new().spawn(move || sender.send(prepare(&source, is_writable)));
     receiver
 }
 
 /// Checks that the place is what the Pod expects, and makes it where that is asked for. Errors are in a kubelet's words.
-pub fn prepare(source: &HostPathVolumeSource) -> Result<(), String> {
+///
+/// Returns `false` if a path without a type is missing and stays so, because the Pod only reads it.
+pub fn prepare(source: &HostPathVolumeSource, is_writable: bool) -> Result<bool, String> {
     let (path, kind) = (Path::new(&source.path), source.r#type.as_deref().unwrap_or_default());
     let failed = |error: io::Error| format!("{}: {error}", path.display());
     let about = match fs::metadata(path) {
@@ -30,15 +32,16 @@ pub fn prepare(source: &HostPathVolumeSource) -> Result<(), String> {
         Err(error) => return Err(failed(error)),
     };
     let expected = match (kind, about) {
+        ("", None) if !is_writable => return Ok(false),
         // Container engines make what is missing where nothing is asked for.
         ("" | "DirectoryOrCreate", None) => {
-            return DirBuilder::new().recursive(true).mode(0o755).create(path).map_err(failed);
+            return DirBuilder::new().recursive(true).mode(0o755).create(path).map(|()| true).map_err(failed);
         }
         ("FileOrCreate", None) => {
             OpenOptions::new().create_new(true).write(true).open(path).map_err(failed)?;
-            return fs::set_permissions(path, Permissions::from_mode(0o644)).map_err(failed);
+            return fs::set_permissions(path, Permissions::from_mode(0o644)).map(|()| true).map_err(failed);
         }
-        ("", Some(_)) => return Ok(()),
+        ("", Some(_)) => return Ok(true),
         (_, None) => return Err(format!("hostPath {} doesn't exist", path.display())),
         ("Directory" | "DirectoryOrCreate", _) => ("Directory", "directory"),
         ("File" | "FileOrCreate", _) => ("File", "file"),
@@ -48,7 +51,7 @@ pub fn prepare(source: &HostPathVolumeSource) -> Result<(), String> {
         (other, _) => return Err(format!("{other} is an invalid volume type")),
     };
     match about.map_or("", kind_of) {
-        found if found == expected.0 => Ok(()),
+        found if found == expected.0 => Ok(true),
         found => {
             let path = path.display();
             Err(format!("hostPath type check failed: {path} is not a {}, it's a {found}", expected.1))
@@ -76,7 +79,8 @@ mod tests {
         let scene = tempfile::tempdir().unwrap();
         let of = |name: &str, kind: &str| {
             let path = scene.path().join(name).display().to_string();
-            prepare(&HostPathVolumeSource { path, r#type: Some(kind.into()) })
+            prepare(&HostPathVolumeSource { path, r#type: Some(kind.into()) }, true)
+                .map(|exists| assert!(exists))
                 .map_err(|error| error.replace(&scene.path().display().to_string(), ""))
         };
         let _socket = std::os::unix::net::UnixListener::bind(scene.path().join("socket")).unwrap();
@@ -97,6 +101,6 @@ mod tests {
             assert_eq!(of(name, kind), expected.map_err(str::to_owned), "{name} {kind}");
         }
         let null = HostPathVolumeSource { path: "/dev/null".into(), r#type: Some("CharDevice".into()) };
-        assert_eq!(prepare(&null), Ok(()));
+        assert_eq!(prepare(&null, false), Ok(true));
     }
 }

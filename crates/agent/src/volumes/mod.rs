@@ -15,6 +15,7 @@
 //! ConfigMaps and Secrets are read again now and then. A watch for each would be newer by seconds, but most Jobs end before
 //! anything changes, and the API server would hold a stream for every name on every node.
 
+mod container;
 mod content;
 mod driver;
 mod files;
@@ -44,16 +45,15 @@ use tokio::time::Instant;
 
 use crate::folders;
 use crate::launch::downward::Facts;
-use crate::launch::{CannotLaunch, Mount};
 use crate::memory::Memory;
 use crate::runtime::RuntimeError;
 use crate::sources;
 use crate::types::{spec, uid};
 use files::{File, Given};
 use folder::Medium;
+pub use persistent::Releaser;
 use persistent::{Progress, Storage};
 pub use subprocess::{COMMAND as HELPER_COMMAND, run_helper};
-use subprocess::{Call, Request};
 
 /// How old the files of a running Pod may be, and how long a folder may be larger than it should. Kubernetes takes up to a minute.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
@@ -91,6 +91,8 @@ pub struct Upkeep {
     looks: BTreeMap<String, JoinHandle<bool>>,
     /// The same for places of the node.
     host_paths: BTreeMap<String, host_path::Check>,
+    /// The read-only hostPath volumes whose path did not exist at set-up.
+    missing: BTreeSet<String>,
     persistent: Progress,
 }
 
@@ -160,41 +162,6 @@ impl Volumes {
         references.map(read).collect()
     }
 
-    /// What a container sees of its Pod's volumes, which must be there. `env` has the container's variables.
-    pub async fn mounts(
-        &self,
-        pod: &Pod,
-        container: &Container,
-        env: &[(String, String)],
-        upkeep: &Upkeep,
-    ) -> Result<Vec<Mount>, CannotLaunch> {
-        let own = self.folder.join(uid(pod));
-        let mounts = mounts::mounts(pod, container, &own, &upkeep.persistent.available, env)?;
-        for mount in mounts.iter().filter(|mount| !mount.inside.is_empty()) {
-            let (volume, inside) = (mount.source.clone(), mount.inside.clone());
-            let created = if volume.starts_with(&own) {
-                Some(sub_path::make(&volume, &inside).map_err(driver::Error::at(&volume)))
-            } else {
-                Call::<()>::start(&Request::CreateSubPath { volume, inside }).within(subprocess::TIMEOUT).await
-            };
-            let detail = match created {
-                Some(Ok(())) => continue,
-                Some(Err(error)) => {
-                    // What exactly is wrong would tell of the node's files.
-                    tracing::debug!(%error, inside = mount.inside, "cannot mount a subPath");
-                    ""
-                }
-                None => ": the volume does not respond",
-            };
-            let message = format!(
-                "failed to prepare subPath for volumeMount at {:?} of container {:?}{detail}",
-                mount.target, container.name
-            );
-            return Err(CannotLaunch { reason: "CreateContainerConfigError", message });
-        }
-        Ok(mounts)
-    }
-
     /// Keeps a Pod's files as new as what they come from. Ends only when a folder has become too large, with the reason why the Pod
     /// is evicted. Cancel-safe.
     pub async fn keep(&self, facts: &Facts<'_>, upkeep: &mut Upkeep) -> String {
@@ -256,6 +223,21 @@ impl Volumes {
         tokio::task::spawn_blocking(work).await.expect("looking at files does not panic")
     }
 
+    /// The same with its ephemeral volumes in the data directory: what its eviction can free.
+    pub async fn evictable_size(&self, pod: &Pod) -> tree::Size {
+        let (own, directories) = (self.size(uid(pod)).await, self.storage.ephemeral_directories(pod));
+        let add = |sum: tree::Size, directory: PathBuf| {
+            let more = tree::size(&directory, u64::MAX);
+            tree::Size { bytes: sum.bytes + more.bytes, files: sum.files + more.files }
+        };
+        let work = move || directories.into_iter().fold(own, add);
+        tokio::task::spawn_blocking(work).await.expect("looking at files does not panic")
+    }
+
+    pub fn releaser<'a>(&'a self, node: &'a str) -> Releaser<'a> {
+        Releaser::new(&self.storage, node)
+    }
+
     /// Removes what all Pods have in memory. No container may run.
     pub fn empty_memory(&self) -> Result<(), RuntimeError> {
         self.recorded()?.into_iter().try_for_each(|uid| {
@@ -277,13 +259,20 @@ impl Volumes {
     async fn set_up(&self, volume: &Volume, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), String> {
         let source = volume.volume_source.clone().unwrap_or_default();
         if let Some(host_path) = &source.host_path {
-            let check = upkeep.host_paths.entry(volume.name.clone()).or_insert_with(|| host_path::check(host_path));
+            let is_writable = api::volumes::mount::is_writable(spec(facts.pod), &volume.name, "");
+            let check = upkeep
+                .host_paths
+                .entry(volume.name.clone())
+                .or_insert_with(|| host_path::check(host_path, is_writable));
             let Ok(prepared) = tokio::time::timeout(subprocess::TIMEOUT, check).await else {
                 let (path, limit) = (&host_path.path, subprocess::TIMEOUT.as_secs());
                 return Err(format!("context deadline exceeded: hostPath {path} did not respond within {limit} s"));
             };
             upkeep.host_paths.remove(&volume.name);
-            return prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)));
+            if !prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)))? {
+                upkeep.missing.insert(volume.name.clone());
+            }
+            return Ok(());
         }
         let folder = self.folder.join(uid(facts.pod)).join(&volume.name);
         let medium = match (&source.empty_dir, files::projected(&source)) {

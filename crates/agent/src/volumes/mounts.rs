@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
+use api::volumes::mount::{self, check_target};
 use proto::core_v1::{Container, Pod, Volume, VolumeMount};
 
 use super::files::is_made_of_files;
@@ -12,15 +13,15 @@ use crate::launch::expand::expand;
 use crate::launch::{Access, CannotLaunch, Mount};
 use crate::types::{CANNOT_RUN, spec};
 
-/// All mounts, in an order in which none hides another. `pod_folder` is where the Pod's own volumes lie, `env` has the
+/// All mounts with their volumes, in an order in which none hides another. `pod_folder` is where the Pod's own volumes lie, `env` has the
 /// container's variables.
-pub fn mounts(
-    pod: &Pod,
+pub fn mounts<'a>(
+    pod: &'a Pod,
     container: &Container,
     pod_folder: &Path,
     persistent: &BTreeMap<String, Available>,
     env: &[(String, String)],
-) -> Result<Vec<Mount>, CannotLaunch> {
+) -> Result<Vec<(&'a Volume, Mount)>, CannotLaunch> {
     let config_error = |message| CannotLaunch { reason: "CreateContainerConfigError", message };
     let mut mounts = Vec::with_capacity(container.volume_mounts.len());
     for asked in &container.volume_mounts {
@@ -31,16 +32,17 @@ pub fn mounts(
             return Err(config_error(format!("volume {:?} is not mounted yet", asked.name)));
         }
         let is_read_only = available.map_or_else(|| is_made_of_files(volume), |available| available.is_read_only);
-        mounts.push(Mount {
+        let mount = Mount {
             source: available.map_or_else(|| source(volume, pod_folder), |available| available.path.clone()),
             inside: inside(asked, env).map_err(config_error)?,
             target: target(asked)?,
             access: access(asked, is_read_only),
             options: available.map(|available| available.options.clone()).unwrap_or_default(),
             follows_node: asked.mount_propagation.as_deref().is_some_and(|how| how != "None"),
-        });
+        };
+        mounts.push((volume, mount));
     }
-    mounts.sort_by_key(|mount| Path::new(&mount.target).components().count());
+    mounts.sort_by_key(|(_, mount)| Path::new(&mount.target).components().count());
     Ok(mounts)
 }
 
@@ -84,27 +86,13 @@ fn inside(asked: &VolumeMount, env: &[(String, String)]) -> Result<String, Strin
     Ok(inside)
 }
 
-/// The absolute path in the container. Errors are those of container engines, for its root and the kernel's files are not to be
-/// covered.
+/// The absolute path in the container.
 fn target(asked: &VolumeMount) -> Result<String, CannotLaunch> {
-    let mut target = PathBuf::from("/");
-    for part in Path::new(&asked.mount_path).components() {
-        match part {
-            Component::Normal(name) => target.push(name),
-            Component::ParentDir => drop(target.pop()),
-            _ => {}
-        }
-    }
-    let cannot = |why: &str| {
+    let target = mount::target(asked);
+    check_target(&target).map_err(|why| {
         let message = format!("error mounting volume {:?} to rootfs at {target:?}: {why}", asked.name);
         CannotLaunch { reason: CANNOT_RUN, message }
-    };
-    if target == Path::new("/") {
-        return Err(cannot("mountpoint is on the top of rootfs"));
-    }
-    if target.starts_with("/proc") {
-        return Err(cannot(&format!("{target:?} cannot be mounted because it is inside /proc")));
-    }
+    })?;
     Ok(target.display().to_string())
 }
 
@@ -130,7 +118,8 @@ mod tests {
         let env =
             [("NAME", "p-1"), ("UP", ".."), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let container = Container { volume_mounts, ..Container::default() };
-        mounts(&pod, &container, Path::new("/data"), &BTreeMap::new(), &env).map_err(|error| error.message)
+        let mounts = mounts(&pod, &container, Path::new("/data"), &BTreeMap::new(), &env);
+        Ok(mounts.map_err(|error| error.message)?.into_iter().map(|(_, mount)| mount).collect())
     }
 
     #[test]

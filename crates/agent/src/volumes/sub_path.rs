@@ -13,8 +13,40 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat, openat2};
 use nix::sys::stat::{Mode, fchmod, fstat, mkdirat};
 
+/// The texts reveal nothing about the node's files outside the volume.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum Error {
+    #[error("it does not exist, and is not created in a read-only volume")]
+    Missing,
+    #[error("it leads through a dangling symlink")]
+    Dangling,
+    #[error("it leads through a symlink that is absolute or leaves the volume")]
+    Escapes,
+    #[error("{}", .0.desc())]
+    Other(Errno),
+}
+
+/// Checks that `inside` can be mounted.
+pub fn prepare(volume: &Path, inside: &str, may_create: bool) -> Result<(), Error> {
+    let root = || open(volume, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty());
+    let find = |path: &Path| beneath(root()?, path).map(drop);
+    let is_dangling = |path: &Path| {
+        let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC);
+        find(path).is_err()
+            && root().and_then(|root| openat2(root, path, how.resolve(ResolveFlag::RESOLVE_BENEATH))).is_ok()
+    };
+    let result = if may_create { make(volume, inside) } else { find(Path::new(inside)) };
+    result.map_err(|errno| match errno {
+        Errno::ENOENT if Path::new(inside).ancestors().any(is_dangling) => Error::Dangling,
+        Errno::ENOENT if !may_create => Error::Missing,
+        Errno::EROFS => Error::Missing,
+        Errno::EXDEV => Error::Escapes,
+        other => Error::Other(other),
+    })
+}
+
 /// Makes the folders that are missing on the way to `inside`, each as open as the volume itself.
-pub fn make(volume: &Path, inside: &str) -> Result<(), Errno> {
+fn make(volume: &Path, inside: &str) -> Result<(), Errno> {
     let volume = open(volume, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?;
     let mode = Mode::from_bits_truncate(fstat(&volume)?.st_mode);
     let mut way = PathBuf::new();
@@ -88,6 +120,14 @@ mod tests {
         for inside in ["absolute", "absolute/x", "upwards/x", "../x", "a/../../x", "dangling/x", "file/x"] {
             assert!(make(&volume, inside).is_err(), "{inside}");
         }
+        for may_create in [false, true] {
+            assert_eq!(prepare(&volume, "inside/c", may_create), Ok(()));
+            assert_eq!(prepare(&volume, "absolute/x", may_create), Err(Error::Escapes));
+            assert_eq!(prepare(&volume, "dangling/x", may_create), Err(Error::Dangling));
+            assert_eq!(prepare(&volume, "file/x", may_create), Err(Error::Other(Errno::ENOTDIR)));
+        }
+        assert_eq!(prepare(&volume, "inside/new/x", false), Err(Error::Missing));
+        assert!(!volume.join("a/new").exists());
         assert_eq!(fs::read_dir(scene.path()).unwrap().count(), 1, "nothing was made outside");
     }
 }

@@ -37,14 +37,17 @@ pub enum Request {
     /// Returns [`driver::Mounted`].
     Mount(MountRequest),
     Unmount(PathBuf),
-    CreateSubPath {
+    PrepareSubPath {
         volume: PathBuf,
         inside: String,
+        may_create: bool,
     },
     CheckDeletion(Directory),
     Delete(Directory),
     /// Returns the [`directory::Marker`] of every volume in a root.
     List(PathBuf),
+    /// Returns the [`driver::Disk`] of a root.
+    Inspect(PathBuf),
 }
 
 /// A request in progress. Dropping it kills the helper.
@@ -103,7 +106,11 @@ pub fn run_helper() -> ExitCode {
         let _ = killpg(Pid::this(), Signal::SIGKILL);
     });
     // Other Pods may use a directory as soon as it exists, so it has to be created with its final mode.
-    umask(if matches!(request, Request::CreateSubPath { .. }) { Mode::empty() } else { Mode::S_IWGRP | Mode::S_IWOTH });
+    umask(if matches!(request, Request::PrepareSubPath { .. }) {
+        Mode::empty()
+    } else {
+        Mode::S_IWGRP | Mode::S_IWOTH
+    });
     let response = execute(request).map_err(|error| error.to_string());
     let mut stdout = io::stdout();
     match serde_json::to_writer(&mut stdout, &response).map_err(io::Error::from).and_then(|()| stdout.flush()) {
@@ -119,11 +126,12 @@ fn execute(request: Request) -> Result<Value, Error> {
     match request {
         Request::Mount(request) => driver::mount(&request).and_then(json),
         Request::Unmount(mount_point) => driver::unmount(&mount_point).and_then(json),
-        Request::CreateSubPath { volume, inside } => {
-            sub_path::make(&volume, &inside).map_err(Error::at(&volume)).and_then(json)
+        Request::PrepareSubPath { volume, inside, may_create } => {
+            sub_path::prepare(&volume, &inside, may_create).map_err(Error::from).and_then(json)
         }
         Request::CheckDeletion(directory) => directory.check_deletion().and_then(json),
         Request::Delete(directory) => directory.delete().and_then(json),
         Request::List(root) => directory::list(&root).and_then(json),
+        Request::Inspect(root) => driver::inspect(&root).and_then(json),
     }
 }

@@ -3,9 +3,11 @@
 
 mod crashes;
 mod disks;
+mod ephemeral;
 mod faults;
 mod pods;
 mod postgres;
+mod read_only;
 mod restore;
 
 use std::path::{Path, PathBuf};
@@ -54,6 +56,21 @@ fn pod_on(node: &str, name: &str, claim: &str, script: &str) -> Value {
     let mut pod = pod(name, claim, script);
     pod["spec"]["nodeName"] = node.into();
     pod
+}
+
+/// A Job with the name and spec of this Pod.
+fn job(pod: &Value, completions: u32) -> Value {
+    let spec = json!({"completions": completions, "parallelism": 1, "template": {"spec": pod["spec"]}});
+    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": pod["metadata"], "spec": spec})
+}
+
+#[track_caller]
+fn wait_for_why(client: &Client, job: &str, expected: &str) {
+    client.wait_for("job", job, seconds(90), |job| {
+        job["status"]["waiting"]["message"].as_str().is_some_and(|message| message.contains(expected))
+    });
+    let why = client.raftsman(&["job", "why", job]).ok();
+    assert!(why.contains(expected), "{why}");
 }
 
 /// Creates the Pod, and returns its log once it has succeeded.

@@ -19,7 +19,7 @@ fn node(client: &Client) -> String {
 }
 
 /// Creates a PersistentVolume with these fields in its spec, and the claim `name` for it.
-fn static_claim(client: &Client, name: &str, mut spec: Value) {
+pub fn static_claim(client: &Client, name: &str, mut spec: Value) {
     spec["capacity"] = json!({"storage": "1Mi"});
     spec["accessModes"] = json!(["ReadWriteOnce"]);
     spec["claimRef"] = json!({"namespace": client.namespace, "name": name});
@@ -83,12 +83,14 @@ fn an_ephemeral_volume_is_deleted_with_its_pod_and_is_never_somebody_elses_claim
     let client = Cluster::shared("ephemeral");
     let template = json!({"spec": claim("", None, "ReadWriteOnce")["spec"]});
     let ephemeral = |name: &str| {
-        let mut pod = pod_on(&node(&client), name, "", "echo scratch > /srv/file; cat /srv/file");
+        let mut pod = pod_on(&node(&client), name, "", "echo scratch > /srv/file; cat /srv/file; false");
         pod["spec"]["volumes"] = json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": template}}]);
         pod
     };
     create_all(&client, [claim("other-data", None, "ReadWriteOnce"), ephemeral("other")]);
-    assert_eq!(run(&client, &ephemeral("own")), "scratch\n");
+    client.create(&ephemeral("own"));
+    client.wait_for_pod("own", "Failed");
+    assert_eq!(client.logs("own", None).unwrap(), "scratch\n");
     client.wait_for_event("other", "was not created for this Pod");
     let (volume, data) = volume_of(&client, "own-data");
     client.kubectl(&["delete", "pods", "--all"]).ok();

@@ -82,7 +82,7 @@ impl Directory {
     }
 
     /// Returns the directory that containers see. Creates the volume only if it was never initialized.
-    pub fn open(&self) -> Result<PathBuf, Error> {
+    pub fn open(&self, is_written: bool) -> Result<PathBuf, Error> {
         if self.root_kind == RootKind::Shared {
             self.require_root()?;
         }
@@ -100,8 +100,11 @@ impl Directory {
             _ => return Err(Error::DataMissing { path: data }),
         }
         let current = self.updated(marker.clone());
-        if current != marker {
+        if is_written && current != marker {
             write_marker(&path, &current).map_err(Error::at(&path))?;
+        } else if (&current.volume, &current.node) != (&marker.volume, &marker.node) {
+            // An adopted directory would still be reported as orphaned. A reader's file system may refuse this.
+            let _ = write_marker(&path, &current);
         }
         if !self.is_initialized {
             // An earlier attempt may have been killed between its rename and this.

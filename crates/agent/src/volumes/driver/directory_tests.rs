@@ -25,7 +25,7 @@ fn volume(root: &Path, root_kind: RootKind) -> Directory {
 /// A local volume that holds the file `kept`.
 fn initialized(root: &Path) -> Directory {
     let new = volume(root, RootKind::Local);
-    fs::write(new.open().unwrap().join("kept"), "x").unwrap();
+    fs::write(new.open(true).unwrap().join("kept"), "x").unwrap();
     Directory { is_initialized: true, is_root_known: true, ..new }
 }
 
@@ -33,11 +33,11 @@ fn initialized(root: &Path) -> Directory {
 fn a_volume_is_created_once_and_found_again_after_a_restore() {
     let root = tempfile::tempdir().unwrap();
     let directory = initialized(root.path());
-    assert!(volume(root.path(), RootKind::Local).open().unwrap().join("kept").exists());
+    assert!(volume(root.path(), RootKind::Local).open(true).unwrap().join("kept").exists());
     assert_eq!(list(root.path()).unwrap().iter().map(|marker| &*marker.claim).collect::<Vec<_>>(), ["team/data"]);
     for missing in ["pvc-a/data", "pvc-a"] {
         fs::remove_dir_all(root.path().join(missing)).unwrap();
-        assert!(matches!(directory.open(), Err(Error::DataMissing { .. })), "{missing}");
+        assert!(matches!(directory.open(true), Err(Error::DataMissing { .. })), "{missing}");
         assert!(!root.path().join(missing).exists());
     }
     assert!(matches!(directory.check_deletion(), Err(Error::DataMissing { .. })));
@@ -49,12 +49,12 @@ fn nothing_is_created_or_reported_as_deleted_where_the_mount_is_missing() {
     let shared = volume(root.path(), RootKind::Shared);
     let local = Directory { is_root_known: true, ..volume(root.path(), RootKind::Local) };
     for directory in [&shared, &local, &volume(&root.path().join("absent"), RootKind::Local)] {
-        assert!(directory.open().is_err(), "{directory:?}");
+        assert!(directory.open(true).is_err(), "{directory:?}");
     }
     assert!(shared.delete().is_err() && local.delete().is_err());
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
     fs::write(root.path().join(SHARED_ROOT_MARKER), "").unwrap();
-    shared.open().unwrap();
+    shared.open(true).unwrap();
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_directory_is_neither_used_nor_deleted_because_of_its_name() {
         let directory = initialized(root.path());
         let path = root.path().join("pvc-a").join(MARKER);
         marker.map_or_else(|| fs::remove_file(&path), |text| fs::write(&path, text)).unwrap();
-        assert!(volume(root.path(), RootKind::Local).open().is_err(), "{marker:?}");
+        assert!(volume(root.path(), RootKind::Local).open(true).is_err(), "{marker:?}");
         assert!(directory.check_deletion().is_err() && directory.delete().is_err(), "{marker:?}");
         assert!(root.path().join("pvc-a/data/kept").exists());
     }
@@ -75,8 +75,8 @@ fn an_earlier_claim_gets_no_access_to_the_data_of_a_later_one() {
     let root = tempfile::tempdir().unwrap();
     let earlier = initialized(root.path());
     let later = Directory { claim_uid: "b".into(), ..earlier.clone() };
-    later.open().unwrap();
-    assert!(matches!(earlier.open(), Err(Error::Superseded { .. })));
+    later.open(true).unwrap();
+    assert!(matches!(earlier.open(true), Err(Error::Superseded { .. })));
     assert!(matches!(earlier.delete(), Err(Error::Superseded { .. })));
     // A claim that was bound and deleted without ever being mounted.
     Directory { claim_uid: "c".into(), ..later }.delete().unwrap();
@@ -95,9 +95,19 @@ fn an_interrupted_deletion_exposes_nothing_and_is_completed() {
             &|| fs::remove_dir(&path),
         ];
         interrupted[..steps].iter().for_each(|step| step().unwrap());
-        assert_eq!(directory.open().is_ok(), steps == 0, "after {steps} steps");
+        assert_eq!(directory.open(true).is_ok(), steps == 0, "after {steps} steps");
         directory.delete().unwrap();
         let left: Vec<_> = fs::read_dir(root.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, [LOCAL_ROOT_MARKER], "after {steps} steps");
+    }
+}
+
+#[test]
+fn a_reader_leaves_the_marker_alone() {
+    let root = tempfile::tempdir().unwrap();
+    let rebound = Directory { claim_uid: "b".into(), ..initialized(root.path()) };
+    for (is_written, expected) in [(false, "a"), (true, "ab")] {
+        rebound.open(is_written).unwrap();
+        assert_eq!(list(root.path()).unwrap()[0].claim_uids.concat(), expected);
     }
 }

@@ -40,6 +40,8 @@ pub enum Error {
     NotDirectory(PathBuf),
     #[error("{0}")]
     HostPath(String),
+    #[error(transparent)]
+    SubPath(#[from] crate::volumes::sub_path::Error),
     #[error("invalid NFS server {0:?}: expected a host name or an IP address")]
     InvalidServer(String),
     #[error("this node's agent is rootless and cannot mount NFS; mount the export on the node and use a shared class")]

@@ -18,6 +18,7 @@ pub mod ownership;
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -54,6 +55,8 @@ pub struct MountRequest {
     pub mount_point: PathBuf,
     pub fs_group: Option<FsGroup>,
     pub is_read_only: bool,
+    /// Whether the Pod is meant to write to the volume.
+    pub is_written: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,10 +72,12 @@ pub struct Mounted {
 /// Makes the volume available on this node.
 pub fn mount(request: &MountRequest) -> Result<Mounted, Error> {
     let path = match &request.driver {
-        Driver::Directory(directory) => directory.open()?,
+        Driver::Directory(directory) => directory.open(request.is_written)?,
         Driver::HostPath { path, kind } => {
             let source = HostPathVolumeSource { path: path.clone(), r#type: kind.clone() };
-            host_path::prepare(&source).map_err(Error::HostPath)?;
+            if !host_path::prepare(&source, request.is_written).map_err(Error::HostPath)? {
+                return Err(Error::PathMissing(path.into()));
+            }
             path.into()
         }
         Driver::Local(path) => match fs::metadata(path) {
@@ -101,6 +106,20 @@ pub fn unmount(mount_point: &Path) -> Result<(), Error> {
             Err(error) => return Err(Error::at(mount_point)(error)),
         }
     }
+}
+
+/// The file system of a storage root.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Disk {
+    pub device: u64,
+    /// Less than 10% of its bytes or 5% of its inodes are free: the default thresholds for the agent's own disk.
+    pub is_short: bool,
+}
+
+pub fn inspect(root: &Path) -> Result<Disk, Error> {
+    let disk = nix::sys::statvfs::statvfs(root).map_err(Error::at(root))?;
+    let is_short = disk.blocks_available() < disk.blocks() / 10 || disk.files_available() < disk.files() / 20;
+    Ok(Disk { device: fs::metadata(root).map_err(Error::at(root))?.dev(), is_short })
 }
 
 /// The volume itself and the mounts below it, which containers see too.

@@ -32,10 +32,20 @@ pub struct Attachment {
     /// The claim is ReadWriteOncePod.
     pub is_exclusive: bool,
     pub is_read_only: bool,
+    /// The claim has only the access mode ReadOnlyMany. That binds the agent, but as in Kubernetes, not the containers.
+    #[serde(default)]
+    pub is_for_readers: bool,
     /// The `mountOptions` of a volume that is a directory of the node.
     pub options: Vec<String>,
     /// The first set-up is complete. Later ones only check the volume, and need no API server.
     pub is_set_up: bool,
+}
+
+impl Attachment {
+    /// Whether the agent must not change the volume, however it is mounted.
+    pub fn is_protected(&self) -> bool {
+        self.is_read_only || self.is_for_readers
+    }
 }
 
 pub type PodAttachments = BTreeMap<String, Attachment>;
@@ -151,6 +161,7 @@ mod tests {
             claim_uid: claim.into(),
             is_exclusive: true,
             is_read_only: false,
+            is_for_readers: false,
             options: Vec::new(),
             is_set_up: false,
         };

@@ -9,6 +9,7 @@
 mod attachment;
 mod error;
 mod orphans;
+mod pressure;
 mod reclaim;
 mod resolve;
 mod roots;
@@ -16,6 +17,7 @@ mod set_up;
 
 use client::Recorder;
 
+pub use pressure::Releaser;
 pub use resolve::is_persistent;
 pub use set_up::{Available, Progress, Storage};
 

@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::volumes::{self, Backend, DELETION_NODE_FIELD};
@@ -155,6 +156,7 @@ impl<'a> Reclaimer<'a> {
             volume = self.update(volume, |deletion| deletion.started = true).await?;
         }
         Call::<()>::start(&Request::Delete(directory.clone())).response().await?;
+        self.storage.deletions.fetch_add(1, Ordering::Relaxed);
         tracing::info!(path = %directory.root.join(&directory.id).display(), "deleted the data of a released volume");
         self.update(volume, |deletion| deletion.done = true).await?;
         Ok(())

@@ -66,6 +66,7 @@ pub async fn resolve(
         claim_uid: claim_metadata.uid,
         is_exclusive: volumes::is_single_pod(&claim),
         is_read_only: found.is_read_only || source.persistent_volume_claim.is_some_and(|source| source.read_only),
+        is_for_readers: volumes::claim_modes(&claim) == [volumes::READ_ONLY_MANY],
         ..found
     })
 }
@@ -79,8 +80,11 @@ fn of_volume(volume: &PersistentVolume, name: &str, node: &str) -> Result<Attach
     let unsupported = |reason: String| Error::Unsupported { name: name.to_owned(), reason };
     let backend = volumes::backend(volume).map_err(|reason| unsupported(reason.to_string()))?;
     let spec = volume.spec.clone().unwrap_or_default();
+    let options = spec.mount_options.iter().flat_map(|option| option.split(',')).map(str::trim);
+    let options: Vec<String> = options.filter(|option| !DEFAULT_OPTIONS.contains(option)).map(str::to_owned).collect();
+    let has_ro = options.iter().any(|option| option == "ro");
     let driver = match backend {
-        Backend::Nfs(nfs) => return Ok(attachment(nfs_driver(nfs, spec.mount_options), nfs.read_only)),
+        Backend::Nfs(nfs) => return Ok(attachment(nfs_driver(nfs, spec.mount_options), has_ro || nfs.read_only)),
         Backend::Local { node: holder, .. } if holder != node => {
             return Err(Error::OtherNode { name: name.to_owned(), node: holder.to_owned() });
         }
@@ -90,10 +94,8 @@ fn of_volume(volume: &PersistentVolume, name: &str, node: &str) -> Result<Attach
         Backend::HostPath(source) => Driver::HostPath { path: source.path.clone(), kind: source.r#type.clone() },
         Backend::StaticLocal(source) => Driver::Local(source.path.clone().into()),
     };
-    let options = spec.mount_options.iter().flat_map(|option| option.split(',')).map(str::trim);
-    let options: Vec<String> = options.filter(|option| !DEFAULT_OPTIONS.contains(option)).map(str::to_owned).collect();
     let csi = spec.persistent_volume_source.and_then(|source| source.csi);
-    let is_read_only = options.iter().any(|option| option == "ro") || csi.is_some_and(|csi| csi.read_only);
+    let is_read_only = has_ro || csi.is_some_and(|csi| csi.read_only);
     Ok(Attachment { options, ..attachment(driver, is_read_only) })
 }
 
@@ -114,6 +116,7 @@ fn attachment(driver: Driver, is_read_only: bool) -> Attachment {
         claim_uid: String::new(),
         is_exclusive: false,
         is_read_only,
+        is_for_readers: false,
         options: Vec::new(),
         is_set_up: false,
     }

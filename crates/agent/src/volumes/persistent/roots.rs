@@ -38,6 +38,10 @@ impl Roots {
         self.known.lock().iter().map(|root| self.data.join(root)).collect()
     }
 
+    pub fn data(&self) -> &Path {
+        &self.data
+    }
+
     /// Adds what only this node knows to the result of [`directory`].
     pub fn locate(&self, directory: &Directory) -> Directory {
         let is_root_known = self.known.lock().contains(&directory.root);

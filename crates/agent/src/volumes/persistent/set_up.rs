@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use api::volumes::mount;
 use client::{Client, EventDraft, Recorder};
 use proto::core_v1::{PersistentVolume, Pod, Volume, VolumeDirectory};
 use tokio::time::Instant;
@@ -33,6 +35,8 @@ pub struct Storage {
     pub(super) attachments: Attachments,
     pub(super) roots: Roots,
     pub(super) recorder: OnceLock<Recorder>,
+    /// How many volumes this agent has deleted.
+    pub(super) deletions: AtomicU64,
 }
 
 /// A volume that containers can bind-mount.
@@ -40,6 +44,8 @@ pub struct Storage {
 pub struct Available {
     pub path: PathBuf,
     pub is_read_only: bool,
+    /// See [`Attachment::is_protected`].
+    pub is_protected: bool,
     pub options: Vec<String>,
     /// See [`Mounted::sync`].
     pub sync: Vec<PathBuf>,
@@ -66,7 +72,7 @@ impl Storage {
     pub fn open(data: &Path, client: Client) -> io::Result<Storage> {
         let data = std::path::absolute(data)?;
         let (attachments, roots) = (Attachments::open(&data)?, Roots::open(&data)?);
-        Ok(Storage { client, attachments, roots, recorder: OnceLock::new() })
+        Ok(Storage { client, attachments, roots, recorder: OnceLock::new(), deletions: AtomicU64::new(0) })
     }
 
     /// Makes the Pod's persistent volumes available, or checks that they still are. An error names the volume. Cancel-safe.
@@ -118,14 +124,19 @@ impl Storage {
         progress: &mut Progress,
     ) -> Result<(), Error> {
         let mut attachment = attachments[name].clone();
-        let fs_group = self.fs_group(pod, &attachment);
+        // A Pod may name one claim in several volumes.
+        let is_written = attachments.iter().any(|(alias, other)| {
+            let is_same = alias == name || (!other.claim_uid.is_empty() && other.claim_uid == attachment.claim_uid);
+            is_same && !other.is_protected() && mount::is_writable(spec(pod), alias, "")
+        });
+        let fs_group = self.fs_group(pod, &attachment).filter(|_| is_written);
         let call = progress.calls.entry(name.to_owned()).or_insert_with(|| {
             let driver = match &attachment.driver {
                 Driver::Directory(directory) => Driver::Directory(self.roots.locate(directory)),
                 other => other.clone(),
             };
             let (mount_point, is_read_only) = (self.attachments.mount_point(uid(pod), name), attachment.is_read_only);
-            Call::start(&Request::Mount(MountRequest { driver, mount_point, fs_group, is_read_only }))
+            Call::start(&Request::Mount(MountRequest { driver, mount_point, fs_group, is_read_only, is_written }))
         });
         let Some(mounted) = call.within(subprocess::TIMEOUT).await else {
             return Err(if fs_group.is_some() { Error::SlowOwnership } else { Error::NoResponse });
@@ -138,13 +149,14 @@ impl Storage {
                 self.report_initialized(directory, &path).await?;
                 directory.is_initialized = true;
             }
-            self.warn_of_limits(pod, name, &attachment, ownership_error);
+            self.warn_of_limits(pod, name, &attachment, is_written, ownership_error);
             attachment.is_set_up = true;
             attachments.insert(name.to_owned(), attachment.clone());
             self.attachments.store(uid(pod), attachments).map_err(|(_, error)| error)?;
         }
         let (options, is_read_only) = (bind_options(&attachment).0, attachment.is_read_only);
-        progress.available.insert(name.to_owned(), Available { path, is_read_only, options, sync });
+        let is_protected = attachment.is_protected();
+        progress.available.insert(name.to_owned(), Available { path, is_read_only, is_protected, options, sync });
         Ok(())
     }
 
@@ -186,7 +198,14 @@ impl Storage {
     }
 
     /// Records an event for whatever the Pod asks for and does not get.
-    fn warn_of_limits(&self, pod: &Pod, name: &str, attachment: &Attachment, ownership_error: Option<String>) {
+    fn warn_of_limits(
+        &self,
+        pod: &Pod,
+        name: &str,
+        attachment: &Attachment,
+        is_written: bool,
+        ownership_error: Option<String>,
+    ) {
         let warn = |reason: &str, problem: String| {
             let message = format!("Volume {name:?}: {problem}");
             self.record(EventDraft::warning(api::meta::object_reference(pod), reason, message));
@@ -196,7 +215,9 @@ impl Storage {
             warn("MountOptionsIgnored", format!("{ignored} has no effect on a directory; set it on the node's mount"));
         }
         let Some(FsGroup { gid, .. }) = requested_group(pod, attachment) else { return };
-        let problem = if !nix::unistd::geteuid().is_root() {
+        let problem = if !is_written {
+            Some("all of its mounts are readOnly, or its claim is ReadOnlyMany".to_owned())
+        } else if !nix::unistd::geteuid().is_root() {
             Some("this node's agent is rootless".to_owned())
         } else if self.is_in_use(pod, attachment) {
             Some("another Pod has the volume mounted".to_owned())
@@ -210,7 +231,7 @@ impl Storage {
         }
     }
 
-    pub(super) fn record(&self, event: EventDraft) {
+    pub fn record(&self, event: EventDraft) {
         if let Some(recorder) = self.recorder.get() {
             recorder.record(event);
         }
