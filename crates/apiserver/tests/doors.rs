@@ -279,6 +279,8 @@ async fn a_request_with_a_token_may_have_any_origin() {
         let headers = [("origin", "http://localhost"), ("authorization", authorization)];
         assert_eq!(send(guarded.server, "GET", "/api/v1/pods", &headers, "").await.code, code, "{authorization}");
     }
+    let proxied = [("origin", "https://evil.example"), ("authorization", "Bearer admin"), ("x-forwarded-for", "::1")];
+    assert_eq!(send(guarded.server, "GET", "/api/v1/pods", &proxied, "").await.code, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]

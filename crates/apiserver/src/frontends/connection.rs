@@ -223,9 +223,9 @@ impl Port {
     {
         let (mut head, body) = request.into_parts();
         let credential = credential(&mut head, visitor);
-        if credential.authorization.is_some() {
+        if credential.authorization.is_some() && !head.headers.contains_key("x-forwarded-for") {
             // Some WebSocket libraries always send an origin. A foreign page has no token, and a wrong one never falls back
-            // to the browser's cookie or certificate.
+            // to the browser's cookie or certificate. But a proxy, such as `kubectl proxy`, may have added the token.
             head.headers.remove(http::header::ORIGIN);
         }
         let is_open = self.listen.everybody || self.listen.tls.is_none();
