@@ -14,7 +14,7 @@ use walkdir::{DirEntry, WalkDir};
 pub enum Error {
     #[error("cannot act as user {uid}, who owns the data directory: {source}; run this as that user")]
     Switch { uid: u32, source: Errno },
-    #[error("cannot open {}: {source}; run this as the user who owns it, or {fix}", path.display())]
+    #[error("cannot open {}: {source}; {fix}", path.display())]
     Unreadable { path: PathBuf, source: io::Error, fix: String },
 }
 
@@ -92,7 +92,11 @@ pub fn require_readable(data_dir: &Path) -> Result<(), Error> {
     let store = walk(&data_dir.join("store"), STORE_DEPTH).filter(is_needed).map(DirEntry::into_path);
     for path in [data_dir.join("pki/ca.crt")].into_iter().chain(store) {
         if let Some(source) = File::open(&path).err().filter(|error| error.kind() == ErrorKind::PermissionDenied) {
-            return Err(Error::Unreadable { path, source, fix: Owner::of_this_process().chown_advice(data_dir) });
+            let fix = match Owner::of(data_dir).filter(|owner| owner.uid == Owner::of_this_process().uid) {
+                Some(owner) => owner.chown_advice(data_dir),
+                None => format!("run this as root or as the owner of {}", data_dir.display()),
+            };
+            return Err(Error::Unreadable { path, source, fix });
         }
     }
     Ok(())

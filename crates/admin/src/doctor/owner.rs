@@ -12,8 +12,9 @@ const NAME: &str = "file-owner";
 
 /// `None` if the directory cannot be listed, or its daemon runs as root.
 pub fn check(data_dir: &Path) -> Option<Check> {
+    let caller = Owner::of(data_dir).filter(|owner| owner.uid == Owner::of_this_process().uid);
     // The first start creates `lock`, and nothing replaces it.
-    let users = [Some(Owner::of_this_process()), Owner::of(&data_dir.join("lock")), Owner::of(&data_dir.join("store"))];
+    let users = [Owner::of(&data_dir.join("lock")), Owner::of(&data_dir.join("store")), caller];
     let owner = users.into_iter().flatten().find(|owner| owner.uid != 0 && data_dir.read_dir().is_ok())?;
     let prevents_start = |path: &Path, file: &Metadata| {
         let is_in = |part: &str| path.starts_with(data_dir.join(part));

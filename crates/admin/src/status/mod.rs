@@ -62,7 +62,8 @@ pub async fn run(args: StatusArgs) -> Result<(), Failure> {
     let (facts, failure) = gather::gather(&args).await?;
     // The dates in the report are the cluster's, and this machine's clock may be the wrong one.
     let time = facts.cluster.as_ref().map(|cluster| cluster.time).filter(|time| *time > 0);
-    let now = time.and_then(|time| DateTime::from_timestamp(time, 0)).unwrap_or_else(Utc::now);
+    // The end of that second, so that nothing appears to be in the future.
+    let now = time.and_then(|time| DateTime::from_timestamp(time, 999_999_999)).unwrap_or_else(Utc::now);
     let report = Report::new(facts, now);
     let value = || serde_json::to_value(&report).map_err(Failure::failed);
     match args.output {

@@ -146,7 +146,7 @@ impl<'s> Decision<'s> {
             Err(error) => return self.tell_unreadable(&error),
         };
         if let Some(step) = clock_step::detect(cron_job, *now) {
-            return self.follow_clock(step);
+            return self.follow_clock(step, &schedule);
         }
         // With jitter, all is decided as if it were a little earlier.
         let now = *now - schedule::jitter(cron_job);
@@ -171,15 +171,23 @@ impl<'s> Decision<'s> {
     }
 
     /// Writing the status causes the next reconcile, which starts what is due.
-    fn follow_clock(&mut self, step: Step) -> &'static str {
-        self.status.settled_time = None;
-        if let Step::Back(from) = step {
-            self.status.settled_time = Some(time::to_time(self.snapshot.now));
-            let from = time::rfc3339(from);
-            self.warn(
-                "ClockSetBack",
-                format!("The clock was set back from {from} or later; the schedule continues from the present time"),
-            );
+    fn follow_clock(&mut self, step: Step, schedule: &Schedule) -> &'static str {
+        match step {
+            Step::Back(from) => {
+                let reached = time::opt(&self.status.last_schedule_time).max(Some(from));
+                self.status.last_schedule_time = reached.map(time::to_time);
+                self.status.settled_time = Some(time::to_time(self.snapshot.now));
+                let from = time::rfc3339(from);
+                self.warn("ClockSetBack", format!("The clock was set back from {from}; the schedule continues"));
+            }
+            Step::CaughtUp { settled, reached } => {
+                self.status.settled_time = None;
+                if let count @ 1.. = schedule.passed(settled, reached, 0).count {
+                    let range = format!("after {} up to {}", time::rfc3339(settled), time::rfc3339(reached));
+                    let why = "they had passed before the clock was set back";
+                    self.warn("ClockSetBack", format!("Not starting {count} scheduled time(s) {range}: {why}"));
+                }
+            }
         }
         "the clock has changed"
     }

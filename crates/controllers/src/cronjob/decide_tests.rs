@@ -492,7 +492,7 @@ fn runs_continue_after_the_clock_was_set_back_and_are_not_repeated_when_it_retur
     assert!(reconcile(30).contains("Warning ClockSetBack"));
     assert!(reconcile(60).contains("create hello-30000001"));
     assert!(reconcile(120).contains("create hello-30000002"));
-    assert!(!reconcile(86_460).contains("create"));
+    assert!(reconcile(86_460).contains("Not starting 1438 scheduled time(s)"));
     let returned = reconcile(86_460);
     assert!(returned.contains("create hello-30001441") && !returned.contains("Warning"), "{returned}");
 }
@@ -506,6 +506,22 @@ fn runs_that_are_dated_in_the_future_do_not_displace_new_ones() {
     let plan = plan(&cron_job, &jobs, 30);
     assert!(!written(&plan).contains(&"delete new".to_owned()));
     let status = noted(&cron_job, &plan).status.unwrap();
+    assert_eq!(status.runs.len(), 21, "a new record displaces none that prevents a second start");
     assert_eq!(status.runs.last().unwrap().name, "new");
     assert_eq!(time::opt(&status.last_successful_time), Some(at(15)));
+}
+
+#[test]
+fn a_clock_that_is_behind_starts_no_recorded_run_and_forgets_no_settled_time() {
+    let mut cron_job = running(every_minute(), 60, &[]);
+    spec(&mut cron_job).catch_up = Some("All".into());
+    let status = cron_job.status.get_or_insert_default();
+    status.settled_time = Some(time::to_time(at(86_400)));
+    status.runs.push(CronJobRun { name: "hello-30000001".into(), result: "Complete".into(), ..Default::default() });
+    for now in [30, 60, 86_410] {
+        let plan = plan(&cron_job, &[], now);
+        assert_eq!(plan.writes.len(), 1, "only the status at {now}");
+        cron_job = noted(&cron_job, &plan);
+    }
+    assert!(written(&plan(&cron_job, &[], 86_460)).contains(&"create hello-30001441".to_owned()));
 }

@@ -77,9 +77,21 @@ fn snapshots_are_chosen_and_deleted_by_revision() {
     let behind = take(-400);
     assert_eq!(listed(), format!("{behind}\n{right}\n"));
     let (new, key) = (team.data_dir("new"), team.data_dir("a").join("recovery.key"));
-    let restored =
-        raftsman(&["snapshot", "restore", text(&directory), "--data-dir", text(&new), "--recovery-key", text(&key)]);
+    let restored = raftsman(&[
+        "snapshot",
+        "restore",
+        text(&directory),
+        "--name=new",
+        "--data-dir",
+        text(&new),
+        "--recovery-key",
+        text(&key),
+    ]);
     assert_has(&restored.fails(0), &[&behind]);
+
+    // The restored cluster has a new ID, so its revisions are never compared with those of the abandoned history.
+    team.start_as("new", &["server", "--snapshot-destination", text(&directory)]);
+    wait_for(&["snapshots of 2 clusters", &behind], || raftsman(&["snapshot", "verify", text(&directory)]).stderr);
 }
 
 #[test]

@@ -59,8 +59,14 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
     });
     runs.reverse();
     let (mut manual, mut scheduled, mut bytes) = (MANY, if is_awaited { MANY } else { FEW }, SUMMARY_BYTES);
+    // Future records have their own limit, because they keep their times from starting again.
+    let mut future = scheduled;
     runs.retain_mut(|run| {
-        let left = if run.manual_time.is_some() { &mut manual } else { &mut scheduled };
+        let left = match time::opt(&run.finish_time) {
+            _ if run.manual_time.is_some() => &mut manual,
+            Some(finished) if crate::clock::is_future(finished, now) => &mut future,
+            _ => &mut scheduled,
+        };
         let Some(fewer) = left.checked_sub(1) else { return false };
         *left = fewer;
         if let Some(summary) = &mut run.summary {

@@ -93,7 +93,7 @@ pub fn latest_manual(cron_job: &CronJob, jobs: &[Job], now: Instant) -> Option<S
     let live = owned.filter_map(|job| Some((scheduled_time(job).or(job.created_at())?, retry::known_as(job))));
     let records = cron_job.status.iter().flat_map(|status| &status.runs);
     let recorded = records.filter_map(|run| Some((time::from_micro_time(run.manual_time.as_ref()?)?, &*run.name)));
-    let (at, name) = live.chain(recorded).max()?;
+    let (at, name) = live.chain(recorded).filter(|(at, _)| !crate::clock::is_future(*at, now)).max()?;
     // While a CronJob is paused, the latest time of its schedule has no run.
     let is_paused = cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
     let has_passed = |scheduled: Instant| !is_paused || Some(scheduled) <= schedule::settled(cron_job);
@@ -202,5 +202,16 @@ mod tests {
             let schedule = Schedule::of(&cron_job).expect("a schedule");
             assert_eq!(time_of(&cron_job, &name(&cron_job, &schedule, at(time))), Some(at(time)), "{text}");
         }
+    }
+
+    #[test]
+    fn a_manual_run_that_is_dated_in_the_future_is_not_the_latest() {
+        let cron_job = extract("0 0 * * *", DAY);
+        let jobs = [("right", DAY + 10), ("ahead", 9 * DAY)].map(|(name, second)| {
+            let mut job = by_hand(&cron_job, name.into());
+            stamp(&mut job, &cron_job, at(second));
+            job
+        });
+        assert_eq!(latest_manual(&cron_job, &jobs, at(DAY + 20)).as_deref(), Some("right"));
     }
 }

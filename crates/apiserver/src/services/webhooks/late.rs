@@ -7,7 +7,7 @@ use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
-use api::{cron_lateness, cron_run, duration, why};
+use api::{clock, cron_lateness, cron_run, duration, why};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job};
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,8 @@ fn next_scheduled(cron_job: &CronJob) -> Option<Instant> {
 pub(super) fn job_names(cron_job: &CronJob) -> Vec<String> {
     let Some(status) = &cron_job.status else { return Vec::new() };
     let mut names: Vec<String> = status.active.iter().map(|active| active.name.clone()).collect();
-    let latest = time::opt(&status.last_schedule_time).zip(Schedule::of(cron_job).ok());
+    let latest =
+        time::opt(&status.last_schedule_time).min(schedule::settled(cron_job)).zip(Schedule::of(cron_job).ok());
     let latest = latest.map(|(at, schedule)| cron_run::name(cron_job, &schedule, at));
     let latest = latest.filter(|name| !names.contains(name));
     names.extend(latest);
@@ -63,7 +64,14 @@ pub(super) fn check(
     mut reported: Reported,
     now: Instant,
 ) -> Option<(Event, Reported)> {
-    let runs: Vec<Run<'_>> = jobs.iter().filter_map(|job| Run::of(job, cron_job)).collect();
+    // Marks and runs that are dated in the future are from before the clock was set back.
+    for mark in [&mut reported.start, &mut reported.finish] {
+        if *mark > (now + clock::SKEW_MAX).timestamp() {
+            *mark = 0;
+        }
+    }
+    let runs: Vec<Run<'_>> =
+        jobs.iter().filter_map(|job| Run::of(job, cron_job)).filter(|run| run.created <= now).collect();
     let event = |scheduled: Instant, check: &str, data: Details| {
         let scheduled = time::rfc3339(scheduled);
         let data = Details { scheduled_time: Some(scheduled.clone()), ..data };
@@ -221,5 +229,14 @@ mod tests {
         let due = (next_due(&cron_job).unwrap() - at(0)).num_seconds();
         assert!(due > 86_400 && events(&cron_job, &[], due - 600..due + 300).is_empty());
         assert_eq!(events(&cron_job, &[], due + 301..due + 900).len(), 1);
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_mutes_no_later_event() {
+        let (cron_job, jobs) = (started(HOUR, HOUR).0, [started(30 * HOUR, 31 * HOUR).1]);
+        let check = |reported| check(&cron_job, &jobs, &Webhook::default(), reported, at(2 * HOUR + 600));
+        let (event, reported) = check(Reported { start: at(31 * HOUR).timestamp(), finish: 0 }).unwrap();
+        assert_eq!(event.data.reason, "NotStarted");
+        assert!(check(reported).is_none());
     }
 }

@@ -89,9 +89,10 @@ pub fn resolve(
 /// Where the resolved `address` came from.
 pub fn source(given: &Given, last: Option<&Record>, address: &str) -> AddressSource {
     let before = last.filter(|last| last.settings.advertise_address == address).map(|last| last.address_source);
-    let mut listeners = [&given.listen_peer, &given.listen_api, &given.listen_client].into_iter().flatten();
+    let Given { listen_peer, listen_api, listen_client, advertise_api, advertise_client, .. } = given;
+    let mut flags = [listen_peer, listen_api, listen_client, advertise_api, advertise_client].into_iter().flatten();
     let is_given = given.advertise_address.is_some()
-        || listeners.any(|listen| listen.starts_with(&format!("{}:", bracketed(address))));
+        || flags.any(|flag| flag.trim_start_matches("https://").starts_with(&format!("{}:", bracketed(address))));
     match before {
         None if !is_given => AddressSource::Detected { previous: None },
         Some(detected @ AddressSource::Detected { .. }) if !is_given => detected,
@@ -167,6 +168,8 @@ mod tests {
     fn only_an_address_that_no_flag_has_named_counts_as_detected() {
         use AddressSource::{Detected, External, Flag, Unknown};
         let (own, absent, detected) = ("127.0.0.1", "203.0.113.9", Detected { previous: None });
+        let in_url = Given { advertise_api: Some(format!("https://{own}:6443")), ..Given::default() };
+        assert_eq!(source(&in_url, None, own), Flag);
         for (address, has_flag, before, expected) in [
             (own, false, None, detected),
             (absent, false, Some(detected), detected),
