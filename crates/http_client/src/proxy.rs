@@ -31,7 +31,9 @@ fn matches(entry: &str, host: &str, port: u16) -> bool {
     if let Some(ip) = address(host).map(|ip| ip.to_canonical()) {
         return address(pattern) == Some(ip) || entry.parse::<IpNet>().is_ok_and(|range| range.contains(&ip));
     }
-    let parent = pattern.strip_prefix("*.").or_else(|| pattern.strip_prefix('.')).unwrap_or(pattern);
+    // Unlike in Go, and as in curl, `.example.com` also matches `example.com`.
+    let pattern = pattern.strip_prefix('.').unwrap_or(pattern);
+    let parent = pattern.strip_prefix("*.").unwrap_or(pattern);
     host == pattern || (!parent.is_empty() && host.ends_with(&format!(".{parent}")))
 }
 
@@ -57,7 +59,7 @@ mod tests {
     fn no_proxy_has_the_syntax_of_go() {
         for (no_proxy, direct, proxied) in [
             ("corp.example", "corp.example a.b.corp.example:1", "mycorp.example corp.example.org"),
-            (".corp.example", "a.corp.example", "corp.example"),
+            (".corp.example", "a.corp.example corp.example", "mycorp.example"),
             ("x, *.CORP.example ,", "A.corp.example", "corp.example other."),
             ("a.example:9000,b.example:443", "a.example:9000 b.example", "a.example b.example:9000"),
             ("x,*", "192.0.2.1 [2001:db8::1] a.example", ""),

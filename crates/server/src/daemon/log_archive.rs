@@ -71,7 +71,17 @@ impl LogArchiveFlags {
                 Location::Path(dir) if dir.exists() && !dir.is_dir() => {
                     return Err(Failure::Usage(format!("--log-archive: {} is not a directory", dir.display())));
                 }
-                Location::Path(dir) => Backend::Directory(dir),
+                Location::Path(dir) => {
+                    // A broken archive must not keep the server from starting.
+                    if let Some(point) = crate::backup::mounts::missing(&dir, data_dir.unwrap_or(Path::new("/"))) {
+                        tracing::warn!(
+                            "--log-archive: {} is in /etc/fstab but is not mounted, so logs go to the local disk; \
+                             mount it and restart the server",
+                            point.display()
+                        );
+                    }
+                    Backend::Directory(dir)
+                }
                 Location::S3(url) => {
                     // Checks the flags and the credentials. The bucket itself may be down.
                     Bucket::open(&url, s3).map_err(invalid)?;

@@ -119,9 +119,13 @@ fn no_snapshot_goes_below_a_mount_point_that_is_not_mounted() {
         let share = dir.join("share");
         fs::create_dir(&share).unwrap();
         fs::write(dir.join("etc/fstab"), format!("tmpfs {} tmpfs nofail 0 0\n", text(&share))).unwrap();
-        let server =
-            Daemon::launch(dir, "server", raftsman(dir, &format!("{SERVER} --snapshot-destination share/prod")));
-        wait_for_log(dir, "share is in /etc/fstab but is not mounted");
+        let server = Daemon::launch(
+            dir,
+            "server",
+            raftsman(dir, &format!("{SERVER} --snapshot-destination share/prod --log-archive share/logs")),
+        );
+        wait_for_log(dir, "so logs go to the local disk");
+        wait_for_log(dir, "share is in /etc/fstab but is not mounted; mount it");
         let mount = ["--mount", "--target", &server.pid().to_string(), "mount", text(&share)];
         Ran::run(Command::new("nsenter").args(mount)).ok();
         wait_for_log(dir, "saved the snapshot");
