@@ -42,9 +42,10 @@ pub(super) fn add(ruleset: &mut Ruleset, baseline: Option<&Baseline>) {
         "ct status dnat accept",
         "meta iifkind \"bridge\" iifname != @host_bridges accept",
         // Before version 28, Docker closes unpublished ports only if it turned forwarding on itself.
-        "oifname \"docker0\" ct state new drop",
+        "oifname \"docker0\" ct state new counter drop",
+        "oifname \"br-*\" ct state new counter drop",
         "meta oifkind \"bridge\" oifname != @host_bridges accept",
-        "drop",
+        "counter drop comment \"raftsman turned ip_forward on for Pods only\"",
     ];
     ruleset.chain(CHAIN, rules.iter().map(String::as_str).chain(fixed));
 }

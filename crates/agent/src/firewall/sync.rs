@@ -146,6 +146,12 @@ impl Syncer<'_> {
         if self.record.capture_baseline()? {
             self.computed = None;
         }
+        if self.computed.is_none() && self.record.baseline.is_some() {
+            tracing::info!(
+                "IP forwarding was off, so this node forwards only for Pods, containers and virtual machines; to make it a \
+                 router or VPN gateway, set net.ipv4.ip_forward=1 in /etc/sysctl.d and reboot"
+            );
+        }
         let table = self.compute(view, pods, version).await?;
         self.install(&table).await?;
         self.loaded = Some(table.clone());

@@ -197,9 +197,15 @@ impl Reconciler {
         owner::require_free(host, &self.config.data_dir)?;
         (self.config.prerequisite)().map_err(Error::Prerequisite)?;
         if self.checked.is_none_or(|(checked, at)| checked != *settings || at.elapsed() >= RECHECK) {
-            let conflicts =
-                preflight::check(host, settings, self.node.map(|node| node.settings), &self.config.resolv_conf)?;
-            let conflicts: Vec<String> = conflicts.iter().map(Error::to_string).collect();
+            let in_place = self.node.map(|node| node.settings);
+            let conflicts = match preflight::check(host, settings, in_place, &self.config.resolv_conf) {
+                // A link can vanish while it is read, which must not take a working node out of service.
+                Err(error @ Error::System { .. }) if in_place == Some(*settings) => {
+                    tracing::warn!(%error, "cannot check the host for conflicts with the Pod network");
+                    self.conflicts.clone()
+                }
+                checked => checked?.iter().map(Error::to_string).collect(),
+            };
             let new = conflicts.iter().filter(|conflict| !self.conflicts.contains(conflict));
             self.warnings.extend(new.map(|conflict| ("HostConflict", conflict.clone())));
             (self.checked, self.conflicts) = (Some((*settings, Instant::now())), conflicts);

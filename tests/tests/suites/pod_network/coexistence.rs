@@ -86,6 +86,17 @@ fn a_host_that_was_forwarding_stays_a_router() {
     cluster.on("n1", "sysctl net.ipv4.ip_forward=0").ok();
     cluster.admin().wait_for_event_of("Node", "n1", "restored net.ipv4.ip_forward=1");
     cluster.on("neighbour", &ping("198.51.100.2")).fails(1);
+    for (machine, bridge, net) in [("vm", "virbr0", "192.168.122"), ("compose", "br-0123456789ab", "172.18.0")] {
+        plug(&cluster, machine, bridge, true, net);
+        reaches(&cluster, machine, "192.0.2.2");
+    }
+    reaches(&cluster, "neighbour", "192.168.122.2");
+    cluster.on("neighbour", &ping("172.18.0.2")).fails(1);
+
+    // The manual's way to make the node a router again.
+    cluster.on("n1", "rm /run/raftsman-network/*-$(stat -L -c %i /proc/self/ns/net)-*.json").ok();
+    cluster.team.restart("n1");
+    reaches(&cluster, "neighbour", "198.51.100.2");
 }
 
 /// Connects `machine`, as NET.2, to n1, which has NET.1 on `link`.
