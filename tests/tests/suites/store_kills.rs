@@ -2,7 +2,7 @@
 //! linearizable, watches keep their promises, and afterwards all members hold the same.
 //!
 //! ```text
-//! RAFTSMAN_KILLS=200 cargo test --workspace --test suites store_kills -- --nocapture     every 2 to 5 s, at least 200 writes/s
+//! RAFTSMAN_KILLS=200 cargo test --workspace --test suites store_kills -- --nocapture     500 to 1,300 writes between two kills
 //! ```
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use tests::dice::{Dice, rounds};
 use tests::history::expect_kept;
 use tests::members::{Members, Program, Setup};
+use tests::patience::{eventually, seconds};
 use tests::traffic::{Profile, Traffic};
 
 const KILLS: usize = 30;
@@ -21,7 +22,6 @@ const REST_AFTER: usize = 10;
 const SNAPSHOT_COUNT: &str = "300";
 /// A run with less says little about anything.
 const WRITES_PER_KILL_MIN: u64 = 20;
-const WRITES_PER_SECOND: f64 = 200.0;
 
 /// Enough clients that the members which live are busy while others wait for the one that was killed.
 const PROFILE: Profile = Profile { clients_per_member: 4, rate: 800 };
@@ -42,7 +42,15 @@ fn nothing_acknowledged_is_lost_when_members_are_killed() {
     let begun = Instant::now();
     let mut rested = Duration::ZERO;
     for kill in 1..=kills {
-        std::thread::sleep(if long { dice.millis(2000..5000) } else { dice.millis(300..1200) });
+        if long {
+            let due = traffic.acknowledged() + 500 + dice.roll(800);
+            eventually(seconds(90), || match traffic.acknowledged() {
+                writes if writes < due => Err(format!("{writes} of {due} writes are acknowledged")),
+                _ => Ok(()),
+            });
+        } else {
+            std::thread::sleep(dice.millis(300..1200));
+        }
         let victim = dice.roll(members.count() as u64) as usize;
         members.kill(victim);
         std::thread::sleep(dice.millis(0..800));
@@ -62,7 +70,4 @@ fn nothing_acknowledged_is_lost_when_members_are_killed() {
     let history = traffic.finish();
     println!("{}", expect_kept(&history));
     println!("all members hold the same: hash {:08x}", members.agree());
-    if long {
-        assert!(rate >= WRITES_PER_SECOND, "{rate:.0} writes/s, expected {WRITES_PER_SECOND}");
-    }
 }
