@@ -6,6 +6,7 @@
 //! | `id` | random; tells this directory from an empty one at the same path |
 //! | `lease` | the last renewal of the node's Lease; see `shim::renewal` |
 //! | `network-problem` | for `raftsman doctor`; see `node::network_problem` |
+//! | `probes-enforced` | empty; without it, failed network probes only warn |
 //! | `servers` | the API servers that the agent has learned of; may be missing |
 
 use std::fs::{self, DirBuilder};

@@ -67,7 +67,6 @@ use node::Identity;
 use node::address_tracker::AddressTracker;
 use node::heartbeat::Heartbeat;
 use node::holder::{Claimant, NameInUse};
-use node::network_problem::ProblemFile;
 use node::shortage::Threshold;
 use runtime::process::ProcessRuntime;
 use runtime::simulated::SimulatedRuntime;
@@ -172,7 +171,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     };
     let profiles = config.data_dir.join("seccomp");
     let facts = NodeFacts { ip: address.shared(), runtime: runtime.name(), allocatable, profiles };
-    let probes = connectivity::Config { address, state: watcher.sender(), file: ProblemFile::new(&config.data_dir) };
+    let probes = connectivity::Config::new(&config.data_dir, address, watcher.sender());
     let token = CancellationToken::new();
     let containers =
         Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };

@@ -115,6 +115,11 @@ impl Renewals {
         self.until(|standing| standing.tenure() != than).await;
     }
 
+    /// Waits for a renewal that was sent after this time.
+    pub async fn renewed_after(&self, boot_ns: u64) {
+        self.until(|standing| standing.last.is_some_and(|last| last.sent_ns > boot_ns)).await;
+    }
+
     /// Waits until all Pods have been listed once.
     pub async fn first_list(&self) {
         self.until(|standing| standing.listed != 0).await;

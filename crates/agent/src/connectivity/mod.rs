@@ -11,6 +11,7 @@
 mod prober;
 mod verdict;
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,9 +34,31 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const VIEW_VALID_FOR: Duration = Duration::from_secs(20);
 
 pub struct Config {
-    pub address: AddressTracker,
-    pub state: watch::Sender<State>,
-    pub file: ProblemFile,
+    address: AddressTracker,
+    state: watch::Sender<State>,
+    file: ProblemFile,
+    /// Set until a round passes on a node that had the Pod network in a release without probes. Its Jobs may never have needed
+    /// the path that fails, so it only warns.
+    missing_marker: Option<PathBuf>,
+}
+
+impl Config {
+    /// Must be called before the Pod network is set up.
+    pub fn new(data_dir: &Path, address: AddressTracker, state: watch::Sender<State>) -> Config {
+        let missing_marker = Some(data_dir.join("probes-enforced")).filter(|marker| !marker.exists());
+        let mut config = Config { address, state, file: ProblemFile::new(data_dir), missing_marker };
+        if !data_dir.join("network").exists() {
+            config.enforce();
+        }
+        config
+    }
+
+    fn enforce(&mut self) {
+        if let Some(marker) = self.missing_marker.take() {
+            // Without the file, the next agent only warns until a round passes.
+            std::fs::write(marker, "").ok();
+        }
+    }
 }
 
 struct Monitor {
@@ -112,12 +135,18 @@ impl Monitor {
         let names = if is_view_valid { self.history.targets(&self.node, &view.probe_peers) } else { Vec::new() };
         let addresses: Vec<_> = names.iter().map(|name| view.probe_peers[name].address).collect();
         let (local, remote) = prober.round(&addresses).await?;
+        if local.is_none() && remote.iter().all(Option::is_none) {
+            self.config.enforce();
+        }
         self.history.record_local(local);
         if is_view_valid {
             self.history.record_peers(names.into_iter().zip(remote).collect());
         }
         let local = self.history.local_problem(&node.settings, dns_error.as_deref());
         self.problem = local.or_else(|| self.history.peer_problem(&view.probe_peers, &node.settings, prober.link.mtu));
+        if let Some(problem) = &mut self.problem {
+            problem.is_unavailable &= self.config.missing_marker.is_none();
+        }
         Ok(())
     }
 
@@ -143,12 +172,17 @@ impl Monitor {
         }
     }
 
-    fn event(&self, is_warning: bool, reason: &str, message: String) {
+    fn event(&self, is_warning: bool, reason: &'static str, message: String) {
         if is_warning {
             tracing::warn!(reason, "{message}");
         } else {
             tracing::info!(reason, "{message}");
         }
-        self.shared.teller.node(&self.node, is_warning, reason, message);
+        // Events are not retried, and the connection to the server may just have broken.
+        let (shared, node, now) = (self.shared.clone(), self.node.clone(), boot_ns());
+        tokio::spawn(async move {
+            shared.renewals.renewed_after(now).await;
+            shared.teller.node(&node, is_warning, reason, message);
+        });
     }
 }

@@ -16,6 +16,8 @@ use crate::node::network_problem::Problem;
 const FAILURES: u32 = 3;
 /// The same for a silent node. By then, the control plane has noticed if that node is down.
 const SILENT_FAILURES: u32 = 7;
+/// The same before an isolated node goes out of service. By then, the others have said if they are isolated too.
+const ISOLATED_FAILURES: u32 = SILENT_FAILURES + 2;
 /// How many failing nodes are probed in every round, besides the next one in turn.
 const SUSPECTS_MAX: usize = 2;
 
@@ -45,16 +47,27 @@ pub struct History {
     isolated: u32,
     /// The node whose turn it was last.
     cursor: Option<String>,
+    /// The node that answered last.
+    reached: Option<String>,
 }
 
 impl History {
     /// The nodes for the next round. Each node starts after its own name, which spreads the probes evenly.
     pub fn targets(&mut self, own: &str, peers: &Peers) -> Vec<String> {
         self.suspects.retain(|name, _| peers.contains_key(name));
-        let later = peers.range::<str, _>((Bound::Excluded(self.cursor.as_deref().unwrap_or(own)), Bound::Unbounded));
-        let mut in_turn = later.chain(peers).map(|(name, _)| name);
-        self.cursor = in_turn.find(|name| *name != own && !self.suspects.contains_key(*name)).cloned();
-        self.suspects.keys().chain(&self.cursor).cloned().collect()
+        let is_new = |name: &&String| *name != own && peers.contains_key(*name) && !self.suspects.contains_key(*name);
+        let next = if self.isolated == 0 {
+            let later = (Bound::Excluded(self.cursor.as_deref().unwrap_or(own)), Bound::Unbounded);
+            let next = peers.range::<str, _>(later).chain(peers).map(|(name, _)| name).find(is_new).cloned();
+            self.cursor.clone_from(&next);
+            next
+        } else {
+            // Adjacent names often share a rack and its faults. Try the node that last answered, and steps of the golden ratio.
+            let spread =
+                peers.keys().skip(self.isolated as usize * 617 % 1000 * peers.len() / 1000).chain(peers.keys());
+            self.reached.iter().filter(|_| self.isolated % 2 == 1).chain(spread).find(is_new).cloned()
+        };
+        self.suspects.keys().cloned().chain(next).collect()
     }
 
     pub fn record_local(&mut self, failure: Option<LocalFailure>) {
@@ -65,6 +78,9 @@ impl History {
         let is_silent = results.iter().all(|(_, failure)| *failure == Some(PeerFailure::Silent));
         self.isolated = if is_silent && !results.is_empty() { self.isolated + 1 } else { 0 };
         for (name, failure) in results {
+            if failure != Some(PeerFailure::Silent) {
+                self.reached = Some(name.clone());
+            }
             let before = self.suspects.remove(&name).filter(|(before, _)| Some(*before) == failure);
             if let Some(failure) = failure.filter(|_| self.suspects.len() < SUSPECTS_MAX) {
                 self.suspects.insert(name, (failure, before.map_or(1, |(_, rounds)| rounds + 1)));
@@ -125,7 +141,8 @@ impl History {
         }
         let is_connected = |name: &&str| peers.get(*name).is_some_and(|peer| !peer.is_isolated);
         let witnesses = failing(PeerFailure::Silent, FAILURES).into_iter().filter(is_connected).count();
-        Some(Problem { reason: ISOLATED, message, is_unavailable: witnesses == SUSPECTS_MAX })
+        let is_unavailable = witnesses == SUSPECTS_MAX && self.isolated >= ISOLATED_FAILURES;
+        Some(Problem { reason: ISOLATED, message, is_unavailable })
     }
 }
 
@@ -177,6 +194,22 @@ mod tests {
             after(&mut History::default(), 20, &cluster(4, false), two_silent),
             Some(("PeerUnreachable", false))
         );
+    }
+
+    #[test]
+    fn a_node_that_reaches_its_own_rack_stays_in_service() {
+        let (mut history, peers) = (History::default(), cluster(100, false));
+        for _ in 0..500 {
+            let reported = after(&mut history, 1, &peers, |name| (name < "n7").then_some(Silent));
+            assert!(matches!(reported, None | Some(("PeerUnreachable", false))), "{reported:?}");
+        }
+    }
+
+    #[test]
+    fn an_isolated_node_gives_the_others_time_to_report_the_same() {
+        let (mut history, peers) = (History::default(), cluster(3, false));
+        let reported = [7, 1, 1].map(|rounds| after(&mut history, rounds, &peers, |_| Some(Silent)).unwrap());
+        assert_eq!(reported, [(ISOLATED, false), (ISOLATED, false), (ISOLATED, true)]);
     }
 
     #[test]

@@ -56,9 +56,11 @@ impl AddressTracker {
         if let Some(servers) =
             self.servers.clone().filter(|_| kept.is_none() || self.detected_at.elapsed() >= DETECT_EVERY)
         {
+            // While the uplink merely waits for DHCP, any other address would be that of a bridge such as docker0.
+            let takes_any = !is_usable(&self.current);
             let detect = move || {
                 let sources: Vec<IpAddr> = address::toward(&servers).into_iter().filter(is_usable).collect();
-                choose(kept, &sources).or_else(|| address::of_this_machine().filter(is_usable))
+                choose(kept, &sources).or_else(|| address::of_this_machine().filter(|ip| takes_any && is_usable(ip)))
             };
             self.current = tokio::task::spawn_blocking(detect).await.ok().flatten().unwrap_or(self.current);
             self.shared.set(self.current);

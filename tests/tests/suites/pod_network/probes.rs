@@ -55,12 +55,18 @@ fn assert_never_reported(cluster: &PodCluster, node: &str) {
 
 #[test]
 fn a_host_firewall_keeps_new_pods_away_until_it_is_fixed() {
-    let mut cluster = PodCluster::start(&["n1", "n2"]);
+    let mut cluster = PodCluster::start(&["n1", "n2", "upgraded"]);
+    cluster.team.raftsman(&["node", "cordon", "upgraded"]).ok();
+    cluster.team.kill("upgraded");
+    std::fs::remove_file(cluster.team.data_dir("upgraded").join("agent/probes-enforced")).unwrap();
+    add_rule(&cluster, "upgraded", "forward", "drop");
+    cluster.team.restart("upgraded");
     cluster.run(&pod("running", "n1", "exec sleep 600"));
     add_rule(&cluster, "n1", "input", "ip saddr 10.48.0.0/12 reject");
     add_rule(&cluster, "n2", "forward", "drop");
     wait_for_reason(&cluster, "n1", "DNSUnreachable", true);
     wait_for_reason(&cluster, "n2", "ServiceUnreachable", true);
+    wait_for_reason(&cluster, "upgraded", "ServiceUnreachable", false);
     cluster.admin().wait_for_event_of("Node", "n1", "Pods cannot reach cluster DNS");
     wait_for_words(&cluster, &["status"], "node n2 does not work: Pods cannot reach Services; accept the Pod range");
     submit(&cluster, "waiting", "true");
