@@ -28,7 +28,7 @@ use crate::node::shortage::{Shortage, Signal, Threshold, observe, shortages};
 use crate::node::state::{Pressure, State};
 use crate::runtime::Usage;
 use crate::shared::Shared;
-use crate::types::StartId;
+use crate::types::{StartId, spec};
 use crate::volumes::Releaser;
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -37,6 +37,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const CALM: Duration = Duration::from_secs(300);
 /// How long the next Pod waits for the one before it to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
+/// The same for a Pod with ephemeral volumes, which keep their disk space while its connections drain.
+const RELEASED_WITHIN: Duration = Duration::from_secs(90);
 
 /// What is watched.
 pub struct Machine {
@@ -59,6 +61,8 @@ pub struct Watcher {
     complaint: Complaint,
     /// The Pod that was turned out last, and when.
     leaving: Option<(String, Instant)>,
+    /// That Pod has ephemeral volumes, and no check has had the chance to release them.
+    awaits_release: bool,
 }
 
 impl Watcher {
@@ -66,7 +70,8 @@ impl Watcher {
     pub fn new(machine: Machine, network: watch::Receiver<network::State>) -> Watcher {
         let state = watch::Sender::new(State { network: network.borrow().clone(), ..State::new(Utc::now()) });
         let (short_at, problems, complaint) = (BTreeMap::new(), Vec::new(), Complaint::default());
-        let mut watcher = Watcher { machine, network, state, short_at, problems, complaint, leaving: None };
+        let mut watcher =
+            Watcher { machine, network, state, short_at, problems, complaint, leaving: None, awaits_release: false };
         watcher.note(&watcher.shortages());
         watcher
     }
@@ -197,6 +202,13 @@ impl Watcher {
 
     /// Makes room, at the cost of one Pod if need be.
     async fn relieve(&mut self, shortage: &Shortage, node: &str, shared: &Shared) {
+        if let Some((uid, since)) = self.leaving.as_ref().filter(|_| self.awaits_release)
+            && shortage.signal.condition() == Signal::Disk.condition()
+            && since.elapsed() < RELEASED_WITHIN
+        {
+            self.awaits_release = shared.residents.is_here(uid);
+            return;
+        }
         let is_leaving =
             |(uid, since): &(String, Instant)| shared.residents.is_here(uid) && since.elapsed() < GONE_WITHIN;
         if self.leaving.as_ref().is_some_and(is_leaving) {
@@ -211,6 +223,7 @@ impl Watcher {
                 let notice = Notice { why: message(shortage, candidate), for_the_node: true };
                 shared.residents.turn_out(uid, notice);
                 shared.metrics.evicted(shortage.signal.name());
+                self.awaits_release = spec(&candidate.pod).volumes.iter().any(api::volumes::is_ephemeral);
                 self.leaving = Some((uid.to_owned(), Instant::now()));
             }
             None if self.complaint.is_new(&resource) => {

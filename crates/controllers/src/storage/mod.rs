@@ -29,7 +29,7 @@ use client::informer::Delta;
 use client::{EventDraft, WorkQueue};
 use parking_lot::Mutex;
 
-use crate::cache::informers::{Informers, NODE};
+use crate::cache::informers::Informers;
 use crate::cache::pod_view::PodView;
 use crate::cache::storage_informers::{CLAIM, PHASE, VOLUME, claim_keys};
 use crate::runtime::driver::Controller;
@@ -199,17 +199,10 @@ fn on_user_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync + 
 }
 
 /// Calls `changed` with the key of each claim that may have become due for release.
-fn on_leftover_change(informers: &Informers, changed: impl Fn(&str) + Clone + Send + Sync + 'static) {
+fn on_leftover_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync + 'static) {
     let of_pod = move |pod: &Arc<PodView>| {
         pod.claims.iter().for_each(|claim| changed(&api::meta::key_of(&pod.namespace, &claim.name)));
     };
-    let (pods, of_resident) = (informers.pods.clone(), of_pod.clone());
-    informers.nodes.on_change(move |delta| {
-        let [old, new] = [&delta.old, &delta.new].map(|node| node.as_deref().is_some_and(observe::has_disk_pressure));
-        if new && !old {
-            pods.visit_index(NODE, &delta.key, &of_resident);
-        }
-    });
     informers.pods.on_change(move |delta| match (&delta.old, &delta.new) {
         (_, Some(pod)) if pod.is_terminal() => of_pod(pod),
         (Some(pod), None) => of_pod(pod),

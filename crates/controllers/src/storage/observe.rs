@@ -56,10 +56,6 @@ pub fn can_serve(node: &Node) -> bool {
     })
 }
 
-pub fn has_disk_pressure(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| api::condition::is_true(&status.conditions, "DiskPressure"))
-}
-
 /// The world as the informers know it.
 pub struct Informed(pub Arc<Informers>);
 

@@ -12,7 +12,7 @@ use api::proto::meta_v1::{DeleteOptions, Preconditions};
 use api::quota::{self, Totals, Usage};
 use api::volumes::{self, Backend};
 
-use super::observe::{World, has_disk_pressure};
+use super::observe::{World, can_serve};
 use crate::cache::pod_view::{Phase, PodView};
 use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
@@ -38,16 +38,17 @@ impl<'a> Leftover<'a> {
         let is_finished = pod.uid == owner.uid && pod.is_terminal() && pod.deletion.is_none();
         let is_ephemeral = pod.claims.iter().any(|it| it.name == claim.name() && it.template.is_some());
         let is_left = is_finished && is_ephemeral && !claim.is_deleting() && world.pods(&claim.key()).is_empty();
-        is_left.then_some(Leftover { claim, pod, volume })
+        // A Pod that has failed with its node may still run there, and another node would delete a shared volume under it.
+        let may_run = pod.phase == Phase::Failed
+            && matches!(volume.as_deref().map(volumes::backend), Some(Ok(Backend::Shared { .. })))
+            && world.node(&pod.node).is_some_and(|node| !can_serve(&node));
+        (is_left && !may_run).then_some(Leftover { claim, pod, volume })
     }
 
-    /// Agents ask before they report DiskPressure, but those of release 0.2 only report it.
-    fn is_disk_short(&self, world: &impl World) -> bool {
+    /// Whether the Pod's node has asked for the release.
+    fn is_disk_short(&self) -> bool {
         let request = volumes::pressure_condition(&self.claim.name()[self.pod.name.len() + 1..]);
-        let is_in_data_directory =
-            matches!(self.volume.as_deref().map(volumes::backend), Some(Ok(Backend::Local { root: None, .. })));
         self.pod.conditions.iter().any(|(kind, status)| *kind == request && status == "True")
-            || (is_in_data_directory && world.node(&self.pod.node).is_some_and(|node| has_disk_pressure(&node)))
     }
 
     fn release(&self, plan: &mut Plan, cause: &str) {
@@ -66,8 +67,7 @@ impl<'a> Leftover<'a> {
 
 /// Releases the claim if its Pod has succeeded, or has failed and the volume's disk is short.
 pub fn decide(claim: &PersistentVolumeClaim, world: &impl World) -> Option<Plan> {
-    let leftover =
-        Leftover::of(claim, world).filter(|it| it.pod.phase == Phase::Succeeded || it.is_disk_short(world))?;
+    let leftover = Leftover::of(claim, world).filter(|it| it.pod.phase == Phase::Succeeded || it.is_disk_short())?;
     let mut plan = Plan::nothing("its Pod has finished");
     leftover.release(&mut plan, &format!("of disk pressure on node {}", leftover.pod.node));
     Some(plan)

@@ -49,14 +49,15 @@ fn a_succeeded_pods_claim_goes_unless_it_is_retained_or_needed() {
 fn a_failed_pods_claim_goes_only_when_its_own_disk_is_short() {
     let mut store = with_pods(&[("a", "local", Failed), ("b", "shared", Failed), ("c", "local", Running)]);
     assert_eq!(keepers(&mut store), "abc");
-    let node = "{'metadata':{'name':'n1'},'status':{'conditions':[{'type':'DiskPressure','status':'True'}]}}";
-    store.nodes.insert("n1".into(), Arc::new(parse(node)));
-    assert_eq!(keepers(&mut store), "bc");
-    for (volume, expected) in [("other", "bc"), ("v", "c")] {
-        let conditions = vec![(volumes::pressure_condition(volume), "True".to_owned())];
-        Arc::make_mut(store.pods.get_mut("b").unwrap()).conditions = Arc::new(conditions);
+    // The node is not ready, so the user of the shared volume may still run.
+    store.nodes.insert("n1".into(), Arc::new(parse("{'metadata':{'name':'n1'}}")));
+    for (volume, expected) in [("other", "abc"), ("v", "bc")] {
+        let conditions = Arc::new(vec![(volumes::pressure_condition(volume), "True".to_owned())]);
+        store.pods.values_mut().for_each(|pod| Arc::make_mut(pod).conditions = conditions.clone());
         assert_eq!(keepers(&mut store), expected);
     }
+    store.add_node("n1");
+    assert_eq!(keepers(&mut store), "c");
     assert_eq!(store.events.iter().filter(|event| event.contains("disk pressure on node n1")).count(), 2);
 }
 
