@@ -1,7 +1,5 @@
 //! The ephemeral volumes of finished Pods make way for other Pods.
 
-use std::fs;
-
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::patience::seconds;
@@ -66,9 +64,7 @@ fn failed_pods_give_up_their_space_on_whichever_disk_is_short() {
     for (disk, victim, left) in [(&own, "c", &["a-data", "b-data", "d-data"][..]), (&bulk, "b", &["a-data", "d-data"])]
     {
         let (volume, data) = volume_of(&client, &format!("{victim}-data"));
-        let about = nix::sys::statvfs::statvfs(disk.path()).unwrap();
-        let excess = about.blocks_available() * about.fragment_size() - (2 << 20);
-        fs::write(disk.path().join("ballast"), vec![1; usize::try_from(excess).unwrap()]).unwrap();
+        disk.fill(6);
         client.wait_for_event(victim, "disk pressure on node n1");
         wait_until_deleted(&client, &volume, &data);
         assert_eq!(claims(&client), left);
