@@ -59,6 +59,7 @@ pub(super) fn compute(
         ("$VNI_FIELD", "@th,96,24".to_owned()),
         ("$OWN_VNI", VNI.to_string()),
         ("$POD_RANGE", view.settings.pod_cidr.to_string()),
+        ("$NODE_SUBNET", settings.pod_cidr.to_string()),
         ("$SERVICE_RANGE", view.settings.service_cidr.to_string()),
         ("$GATEWAY", settings.gateway.to_string()),
         ("$DNS_ADDRESS", view.settings.dns_address().to_string()),

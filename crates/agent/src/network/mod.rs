@@ -39,7 +39,6 @@ pub use crate::types::{Attachment, NodeNetwork};
 use attachments::Attachments;
 pub use error::Error;
 pub use host::{check_host, check_kernel, reset, settings_in_place};
-pub use namespace::keep_orphaned_sockets;
 pub use probe_link::ProbeLink;
 use reconciler::Reconciler;
 pub use state::{Config, Mode, Options, State};

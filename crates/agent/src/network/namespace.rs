@@ -47,17 +47,11 @@ pub fn inside<T: Send>(target: &Path, work: impl FnOnce() -> Result<T, Error> + 
         // As with containerd, any user may bind low ports and use ping. `/proc/sys` may be read-only.
         let _ = sysctl::ensure("ipv4/ip_unprivileged_port_start", "0");
         let _ = sysctl::ensure("ipv4/ping_group_range", "0 2147483647");
-        keep_orphaned_sockets();
+        // A closed socket retries for about 15 minutes, as an open one does, so that its data outlasts an outage of the agent.
+        let _ = sysctl::ensure("ipv4/tcp_orphan_retries", "16");
         pin(Path::new(OF_THIS_THREAD), target)?;
         work()
     })
-}
-
-/// Makes a closed socket in this thread's namespace, which must be a Pod's, retry for as long as an open one. By default the kernel
-/// discards its data after a few minutes of a zero window, and tells nobody. The value has to exceed `tcp_retries2`, which is 15.
-pub fn keep_orphaned_sockets() {
-    // `/proc/sys` may be read-only.
-    let _ = sysctl::ensure("ipv4/tcp_orphan_retries", "16");
 }
 
 /// Runs `work` in a new namespace.

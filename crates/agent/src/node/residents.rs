@@ -62,6 +62,13 @@ impl Residents {
 }
 
 impl Seat {
+    /// Stops being a candidate for eviction.
+    pub fn withdraw(&self) {
+        if let Some(resident) = self.residents.pods.lock().get_mut(&self.uid) {
+            resident.tell = None;
+        }
+    }
+
     /// Comes when the Pod has to go, and only once. Cancel-safe.
     pub async fn notice(&mut self) -> Notice {
         if let Some(told) = &mut self.told {

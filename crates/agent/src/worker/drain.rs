@@ -11,6 +11,7 @@ use shim::clock::boot_ns;
 
 use super::Worker;
 use super::life::Life;
+use crate::node::residents::Seat;
 use crate::sandbox::{self, Drain, DrainState};
 
 /// A shorter drain costs no status update.
@@ -20,6 +21,7 @@ impl Worker {
     /// All of the Pod's containers have exited for good.
     pub(super) async fn drain(&mut self) {
         let (sandboxes, uid) = (self.shared.containers.sandboxes.clone(), self.name.uid.clone());
+        self.seat.iter().for_each(Seat::withdraw);
         let mut drain = Drain::open(&sandboxes, &uid);
         self.exited_at = Some(drain.began().into());
         let drained = match drain.step(self.fencing()).await {

@@ -8,7 +8,7 @@ use proto::core_v1::{PodCondition, PodStatus};
 use crate::time::Instant;
 use crate::{condition, text};
 
-pub const CONDITION: &str = "UnsentData";
+pub const CONDITION: &str = "raftsman.io/UnsentData";
 /// The data is still being delivered. Also a reason in a Job's `status.waiting`.
 pub const DRAINING: &str = "DrainingConnections";
 pub const LOST: &str = "DataLost";
@@ -17,7 +17,7 @@ pub const UNCONFIRMED: &str = "DeliveryUnconfirmed";
 /// Bytes of a Job's encoded condition.
 pub const ENCODED_MAX: usize = 640;
 
-const MESSAGE_MAX: usize = 500;
+const MESSAGE_MAX: usize = 480;
 /// Precedes the number of Pods at the end of a Job's message.
 const PODS: &str = "; affected Pods: ";
 

@@ -45,7 +45,7 @@ fn job(pod: &Value) -> Value {
 
 fn unsent(object: &Value) -> &Value {
     let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.find(|condition| condition["type"] == "UnsentData").unwrap_or(&Value::Null)
+    conditions.find(|condition| condition["type"] == "raftsman.io/UnsentData").unwrap_or(&Value::Null)
 }
 
 #[track_caller]
@@ -168,11 +168,11 @@ fn a_pod_keeps_its_network_until_its_data_is_delivered_however_it_ends() {
     wait_until_draining(&client, &names);
 
     cluster.team.kill("n1");
-    client.kubectl(&["delete", "pod", "forced", "--force"]).ok();
     cluster.team.restart("n1");
     // When a new Pod has run, the agent has resumed the drains and rewritten its firewall.
     client.create(&pod("next", "n1", "true"));
     cluster.finish("next");
+    client.kubectl(&["delete", "pod", "forced", "--force"]).ok();
     wait_until_draining(&client, &["deleted"]);
     let_read(&cluster, "go");
     for name in names {
@@ -237,5 +237,42 @@ fn a_fenced_pod_is_reset_at_once_and_fails() {
         let message = format!("{loss}9000 were lost (reset because the node was cut off from the control plane)");
         assert!(pod["status"]["reason"] == "NodeUnreachable" && unsent(&pod)["message"] == message, "{pod}");
         assert_eq!(super::condition(&pod, "DisruptionTarget"), "True");
+    }
+}
+
+#[test]
+fn a_pod_deleted_during_an_outage_drains_and_one_that_a_reboot_cuts_off_fails() {
+    let mut cluster = PodCluster::start(&["n1"]);
+    let (client, host, _receiver) = (cluster.admin(), cluster.team.host("outside"), outside(&cluster, "receive", ""));
+    ["forced", "rebooted"].iter().for_each(|name| client.create(&sender(name, &host, "")));
+    wait_until_draining(&client, &["forced", "rebooted"]);
+    cluster.team.kill("n1");
+    client.kubectl(&["delete", "pod", "forced", "--force"]).ok();
+    cluster.team.restart("n1");
+    client.create(&pod("next", "n1", "true"));
+    cluster.finish("next");
+    let_read(&cluster, "forced.go");
+    assert_eq!(received(&cluster, "forced"), format!("{BYTES} FIN"));
+
+    cluster.team.kill("n1");
+    tests::netns::clear_pods(&cluster.team.data_dir("n1").join("agent/network"));
+    cluster.team.restart("n1");
+    let pod = client.wait_for_pod("rebooted", "Failed");
+    assert!(unsent(&pod)["message"].as_str().unwrap().ends_with("were lost (the node shut down)"), "{pod}");
+}
+
+#[test]
+fn a_connection_to_a_pod_that_has_ended_is_reset() {
+    let cluster = PodCluster::start(&["n1", "n2"]);
+    for node in ["n1", "n2"] {
+        let name = format!("server-{node}");
+        let address = cluster.run(&pod(&name, "n1", &transfer("serve hello 32")));
+        cluster.run(&pod(node, node, &transfer(&format!("outlive {address}"))));
+        cluster.finish(&name);
+        cluster.admin().delete("pod", &name);
+        // The Pod may exit before the command has returned.
+        cluster.exec(node, "touch /tmp/server-ended");
+        let pod = cluster.admin().wait_for_pod(node, "Succeeded");
+        assert!(unsent(&pod).is_null(), "{pod}");
     }
 }

@@ -84,6 +84,19 @@ def fetch(directory, host):
     read(connect(host), directory)
 
 
+def outlive(host):
+    """Writes to a server after it has exited, until that fails."""
+    stream = connect(host)
+    while stream.recv(65536):
+        pass
+    while not Path("/tmp/server-ended").exists():
+        time.sleep(0.2)
+    with contextlib.suppress(ConnectionError):
+        while True:
+            stream.send(b"goodbye")
+            time.sleep(0.2)
+
+
 def send_udp(count, host):
     for _ in range(int(count)):
         socket.socket(type=socket.SOCK_DGRAM).sendto(bytes(1000), (host, PORT))
@@ -97,5 +110,5 @@ def receive_udp(directory, count):
     Path(directory, "udp.got").write_text(f"{total}\n")
 
 
-COMMANDS = {command.__name__: command for command in [send, serve, receive, fetch, send_udp, receive_udp]}
+COMMANDS = {command.__name__: command for command in [send, serve, receive, fetch, outlive, send_udp, receive_udp]}
 COMMANDS[sys.argv[1]](*sys.argv[2:])

@@ -19,13 +19,13 @@ use shim::clock::boot_ns;
 use super::error::Error;
 use super::namespace::in_network;
 use super::providers::Sandboxes;
-use crate::network;
 pub use progress::State;
 use progress::{Observation, Progress, STALL_TIMEOUT};
 use sockets::Closures;
 
 /// In the Pod's directory. Only a Pod that has had unsent data has it.
 const RECORD: &str = "drain.json";
+const SAVE_EVERY: Duration = Duration::from_secs(5);
 const POLL: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(500));
 
 #[derive(Serialize, Deserialize)]
@@ -39,7 +39,9 @@ pub struct Drain {
     namespace: Option<PathBuf>,
     path: Option<PathBuf>,
     record: Record,
-    has_record: bool,
+    /// What is on disk.
+    saved: Progress,
+    saved_at: Option<Instant>,
     closures: Arc<OnceLock<Closures>>,
     observed_at: Instant,
     poll: Backoff,
@@ -53,7 +55,8 @@ impl Drain {
         Drain {
             namespace: node.network.attachment(pod_uid).map(|attachment| attachment.namespace),
             path,
-            has_record: saved.is_some(),
+            saved: saved.as_ref().map(|record| record.progress.clone()).unwrap_or_default(),
+            saved_at: None,
             record: saved.unwrap_or_else(|| Record { began: SystemTime::now(), progress: Progress::default() }),
             closures: Arc::default(),
             observed_at: Instant::now(),
@@ -87,18 +90,13 @@ impl Drain {
             Err(error) => return Err(Error::Sockets(error)),
         };
         self.observed_at = Instant::now();
-        let before = self.progress().clone();
         let stalled = self.record.progress.update(observed, cut_off, Duration::from_nanos(boot_ns()));
         if let Some(namespace) = self.namespace.clone().filter(|_| !stalled.is_empty())
             && let Err(error) | Ok(Err(error)) = in_network(namespace, move || reset::reset(&stalled)).await
         {
             tracing::warn!(%error, "cannot send TCP resets for a finished Pod; the agent needs CAP_NET_RAW");
         }
-        self.has_record |= self.progress().describe().is_some();
-        if self.has_record
-            && before != *self.progress()
-            && let Err(error) = self.save().await
-        {
+        if let Err(error) = self.save().await {
             tracing::debug!(%error, "cannot save the progress of a Pod's connections");
         }
         Ok(self.progress().is_draining().then(|| self.poll.fail()))
@@ -127,26 +125,37 @@ impl Drain {
                 return Ok(Observation::default());
             }
             if closures.get().is_none() {
-                // The Pod's spec may have lowered the setting, or an older agent has created the namespace.
-                network::keep_orphaned_sockets();
+                // Otherwise the kernel may discard a closed socket first, without a RST. `/proc/sys` may be read-only.
+                let _ = fs::write("/proc/sys/net/ipv4/tcp_orphan_retries", "255");
                 let subscribed = Closures::subscribe()?;
                 closures.get_or_init(|| subscribed);
             }
             let open = sockets::list()?;
-            Ok(Observation { open, closed: closures.get().map(Closures::take).unwrap_or_default() })
+            Ok(Observation {
+                open,
+                closed: closures.get().map(Closures::take).unwrap_or_default(),
+                is_namespace_gone: false,
+            })
         };
         match in_network(namespace, observe).await {
             // The lease has outlived its namespace, as after a reboot.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOENT)) => {
-                Ok(Observation::default())
+                Ok(Observation { is_namespace_gone: true, ..Observation::default() })
             }
             observed => observed?,
         }
     }
 
-    async fn save(&self) -> io::Result<()> {
+    /// With fsync, or a power failure would hide the loss that it causes.
+    async fn save(&mut self) -> io::Result<()> {
+        let is_needless = self.saved == Progress::default() && self.progress().describe().is_none();
+        let is_early = self.progress().is_draining() && self.saved_at.is_some_and(|at| at.elapsed() < SAVE_EVERY);
+        if is_needless || is_early || self.saved == *self.progress() {
+            return Ok(());
+        }
+        (self.saved, self.saved_at) = (self.progress().clone(), Some(Instant::now()));
         let (Some(path), record) = (self.path.clone(), serde_json::to_vec(&self.record)?) else { return Ok(()) };
-        tokio::task::spawn_blocking(move || write_atomic(&path, record, DEFAULT_MODE, Durability::Unsynced)).await?
+        tokio::task::spawn_blocking(move || write_atomic(&path, record, DEFAULT_MODE, Durability::Synced)).await?
     }
 }
 

@@ -47,6 +47,7 @@ pub struct Observation {
     pub open: Vec<Socket>,
     /// Since the last observation. Read after `open`.
     pub closed: Vec<Socket>,
+    pub is_namespace_gone: bool,
 }
 
 /// The connections that have not delivered everything, by socket cookie.
@@ -66,6 +67,8 @@ impl Progress {
         for (cookie, connection) in self.0.iter_mut().filter(|(_, it)| it.state == State::Draining) {
             if listed.contains(cookie) {
                 connection.missing_since = None;
+            } else if observed.is_namespace_gone {
+                connection.state = State::ShutDown;
             } else if now >= *connection.missing_since.get_or_insert(now) + MISSING_TIMEOUT {
                 connection.state = State::Unobserved;
             }
@@ -138,7 +141,7 @@ fn describe(state: State, peer: SocketAddrV4, bytes: u64) -> String {
         State::Stalled => lost(&format!("reset after the peer accepted nothing for {} s", STALL_TIMEOUT.as_secs())),
         State::Aborted => lost("the peer reset the connection, or the kernel dropped it"),
         State::Fenced => lost("reset because the node was cut off from the control plane"),
-        State::ShutDown => lost("reset because the node shut down"),
+        State::ShutDown => format!("up to {}", lost("the node shut down")),
         State::Unobserved => {
             format!("up to {bytes} bytes to {peer} are unconfirmed (the agent did not see the connection end)")
         }
@@ -164,7 +167,7 @@ mod tests {
 
     /// Returns the cookies to reset.
     fn at(second: u64, progress: &mut Progress, open: &[Socket], closed: &[Socket]) -> Vec<u64> {
-        let observed = Observation { open: open.to_vec(), closed: closed.to_vec() };
+        let observed = Observation { open: open.to_vec(), closed: closed.to_vec(), is_namespace_gone: false };
         progress.update(observed, None, Duration::from_secs(second)).iter().map(|socket| socket.cookie).collect()
     }
 
@@ -208,7 +211,8 @@ mod tests {
     #[test]
     fn fencing_resets_all_at_once_and_the_message_names_the_largest_losses() {
         let (mut progress, open) = (Progress::default(), (1..=5).map(|port| socket(port, port.into())).collect());
-        let reset = progress.update(Observation { open, closed: Vec::new() }, Some(State::Fenced), Duration::ZERO);
+        let reset =
+            progress.update(Observation { open, ..Observation::default() }, Some(State::Fenced), Duration::ZERO);
         let (reason, message) = progress.describe().unwrap();
         assert_eq!((reset.len(), reason), (5, LOST));
         assert!(message.starts_with("5 bytes to 192.0.2.1:5") && message.ends_with("and 3 bytes to 2 more"));
