@@ -90,7 +90,7 @@ impl Secure {
         tokio::spawn(apiserver::run(config, listener, async move {
             stopped.await.ok();
         }));
-        let apiserver::Ready { address, inside } = is_ready.await.expect("ready");
+        let apiserver::Ready { address, inside, .. } = is_ready.await.expect("ready");
         let url = format!("https://localhost:{}", address.port());
         Secure { authority, url, inside, _plane: plane, _stop: stop, _pki: pki }
     }
