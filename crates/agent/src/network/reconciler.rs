@@ -158,7 +158,8 @@ impl Reconciler {
         self.applied.take_if(|applied| (&applied.marker, applied.mtu) != (&marker, mtu));
         let device = overlay::sync_device(host, &marker, mtu, &mut repairs)?;
         // From here on the VXLAN port is open, so the firewall must start even if a later step fails.
-        if self.node.replace(node).is_none_or(|old| old.subnet != node.subnet) {
+        // The marker's form equals what was adopted at the start, so the firewall is not restarted in the middle of a repair.
+        if self.node.replace(marker.node()).is_none_or(|old| old.subnet != node.subnet) {
             self.announce(&node, mtu);
         }
         let peers = overlay::peers(&node, view.nodes.values().copied());
@@ -200,7 +201,7 @@ impl Reconciler {
             let in_place = self.node.map(|node| node.settings);
             let conflicts = match preflight::check(host, settings, in_place, &self.config.resolv_conf) {
                 // A link can vanish while it is read, which must not take a working node out of service.
-                Err(error @ Error::System { .. }) if in_place == Some(*settings) => {
+                Err(error @ Error::System { .. }) if self.checked.is_some_and(|(checked, _)| checked == *settings) => {
                     tracing::warn!(%error, "cannot check the host for conflicts with the Pod network");
                     self.conflicts.clone()
                 }
