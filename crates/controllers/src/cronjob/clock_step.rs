@@ -6,11 +6,13 @@
 
 use api::proto::batch_v1::CronJob;
 use api::time::{self, Instant};
-use api::{clock, schedule};
+use api::{clock, cron_run, schedule};
 
 pub enum Step {
     /// The schedule is settled up to this time, which is in the future.
     Back(Instant),
+    /// The same, but the coming times may have run already: the records do not reach back to the present.
+    BeforeRecords(Instant),
     /// The clock has passed `reached`, where it was before it was set back.
     CaughtUp { settled: Instant, reached: Instant },
 }
@@ -18,8 +20,16 @@ pub enum Step {
 pub fn detect(cron_job: &CronJob, now: Instant) -> Option<Step> {
     let settled = schedule::settled(cron_job)?;
     if clock::is_future(settled, now) {
-        return Some(Step::Back(settled));
+        return Some(if knows_runs_since(cron_job, now) { Step::Back(settled) } else { Step::BeforeRecords(settled) });
     }
     let reached = time::opt(&cron_job.status.as_ref()?.last_schedule_time)?;
     (settled < reached && reached <= now - schedule::jitter(cron_job)).then_some(Step::CaughtUp { settled, reached })
+}
+
+fn knows_runs_since(cron_job: &CronJob, since: Instant) -> bool {
+    let Some(status) = &cron_job.status else { return true };
+    let mut recorded = status.runs.iter().filter(|run| run.manual_time.is_none());
+    let started = status.counts.as_ref().map_or(0, |counts| counts.started);
+    usize::try_from(started).is_ok_and(|started| started <= recorded.clone().count() + status.active.len())
+        || recorded.any(|run| cron_run::time_of(cron_job, &run.name).is_some_and(|at| at <= since))
 }

@@ -180,6 +180,12 @@ impl<'s> Decision<'s> {
                 let from = time::rfc3339(from);
                 self.warn("ClockSetBack", format!("The clock was set back from {from}; the schedule continues"));
             }
+            Step::BeforeRecords(from) => {
+                let from = time::rfc3339(from);
+                let advice = "correct the clock or, if it is right now, delete and create the CronJob again";
+                self.warn("ClockSetBack", format!("Waiting, because times up to {from} may have run; {advice}"));
+                self.plan.look_again(Duration::from_secs(60));
+            }
             Step::CaughtUp { settled, reached } => {
                 self.status.settled_time = None;
                 if let count @ 1.. = schedule.passed(settled, reached, 0).count {

@@ -525,3 +525,14 @@ fn a_clock_that_is_behind_starts_no_recorded_run_and_forgets_no_settled_time() {
     }
     assert!(written(&plan(&cron_job, &[], 86_460)).contains(&"create hello-30001441".to_owned()));
 }
+
+#[test]
+fn a_clock_that_is_behind_all_records_starts_nothing_and_warns() {
+    let mut cron_job = running(every_minute(), 86_400, &[]);
+    let status = cron_job.status.get_or_insert_default();
+    status.counts.get_or_insert_default().started = 1440;
+    status.runs.push(CronJobRun { name: "hello-30001420".into(), result: "Complete".into(), ..Default::default() });
+    let behind = plan(&cron_job, &[], 60);
+    assert!(behind.writes.is_empty() && written(&behind).concat().contains("may have run"));
+    assert!(written(&plan(&cron_job, &[], 1420 * 60)).concat().contains("the schedule continues"));
+}
