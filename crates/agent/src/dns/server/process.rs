@@ -23,6 +23,8 @@ use crate::dns::state;
 const TICK: Duration = Duration::from_millis(250);
 /// Limits the lines in the agent's log.
 const REPORT_DROPS_EVERY: Duration = Duration::from_secs(10);
+/// While an agent gives the orders and no loopback port has to be taken over.
+const SUPERVISED_TICK: Duration = Duration::from_secs(5);
 /// A container that was being started when the agent died has no record yet, so one observation is not enough.
 const UNUSED_TICKS_MAX: u32 = 8;
 
@@ -150,6 +152,7 @@ async fn until_unused(shared: &Arc<Shared>, data_dir: &Path, inode: u64, agents:
             proxy::listen_on_loopback(shared, ip);
         }
         unused_ticks = if agents.is_empty() && !containers.any_running() { unused_ticks + 1 } else { 0 };
-        tokio::time::sleep(TICK).await;
+        let is_supervised = !agents.is_empty() && shared.loaded().config.loopback.is_none();
+        tokio::time::sleep(if is_supervised { SUPERVISED_TICK } else { TICK }).await;
     }
 }
