@@ -177,6 +177,8 @@ impl<'s> Decision<'s> {
                 let reached = time::opt(&self.status.last_schedule_time).max(Some(from));
                 self.status.last_schedule_time = reached.map(time::to_time);
                 self.status.settled_time = Some(time::to_time(self.snapshot.now));
+                // It would mute the alerts until then.
+                self.status.resumed_time.take_if(|at| time::from_time(at) > Some(self.snapshot.now));
                 let from = time::rfc3339(from);
                 self.warn("ClockSetBack", format!("The clock was set back from {from}; the schedule continues"));
             }

@@ -517,11 +517,13 @@ fn a_clock_that_is_behind_starts_no_recorded_run_and_forgets_no_settled_time() {
     spec(&mut cron_job).catch_up = Some("All".into());
     let status = cron_job.status.get_or_insert_default();
     status.settled_time = Some(time::to_time(at(86_400)));
+    status.resumed_time = Some(time::to_time(at(86_000)));
     status.runs.push(CronJobRun { name: "hello-30000001".into(), result: "Complete".into(), ..Default::default() });
     for now in [30, 60, 86_410] {
         let plan = plan(&cron_job, &[], now);
         assert_eq!(plan.writes.len(), 1, "only the status at {now}");
         cron_job = noted(&cron_job, &plan);
+        assert_eq!(cron_job.status.as_ref().unwrap().resumed_time, None);
     }
     assert!(written(&plan(&cron_job, &[], 86_460)).contains(&"create hello-30001441".to_owned()));
 }
