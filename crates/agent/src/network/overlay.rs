@@ -10,7 +10,7 @@ use api::network::{VXLAN_DEVICE, gateway, overlaps};
 use ipnet::Ipv4Net;
 use netlink_packet_route::link::{InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkInfo};
 
-use super::error::{Context, Error};
+use super::error::Error;
 use super::owner::Marker;
 use super::repairs::Repairs;
 use super::rtnetlink::{Address, LOOPBACK, Neighbour, Route, Rtnetlink, Table, mac};
