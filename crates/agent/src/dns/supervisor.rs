@@ -26,6 +26,8 @@ use crate::cluster_view::ClusterView;
 use crate::complaint::Complaint;
 
 const TICK: Duration = Duration::from_secs(1);
+/// On the Pod network, each round of probes reconciles too.
+const PROBED_TICK: Duration = Duration::from_secs(10);
 /// The server is stopped if no container has started for this long and none runs.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 /// A port that another program holds is not tried more often, so that we do not take it while that program restarts.
@@ -142,8 +144,9 @@ impl<'a> Supervisor<'a> {
             // A large zone takes at most a fifth of a CPU.
             let pause = if result.is_ok() { (began.elapsed() * 4).clamp(PAUSE, TICK) } else { TICK };
             resume_at = Instant::now() + pause;
-            if tick_at <= began {
-                tick_at = Instant::now() + TICK;
+            if tick_at <= began || result.is_err() {
+                let is_probed = result.is_ok() && began < self.pod_network_until;
+                tick_at = Instant::now() + if is_probed { PROBED_TICK } else { TICK };
                 if let Some(dropped) = state::take_dropped(&self.directory) {
                     tracing::warn!("cluster DNS has dropped {dropped}; lower the client's concurrency");
                 }
