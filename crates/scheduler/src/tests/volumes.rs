@@ -173,6 +173,10 @@ fn a_blocked_pod_is_told_what_to_do() {
 fn after_binding(claims: &[&str], node_spec: &str) -> Scene {
     let scene = Scene::new(vec![user("a", &["c"]), user("b", &["d"]), user("z", claims)]);
     let mut scene = scene.claim("c", "local", "ReadWriteOnce").claim("d", "local", "ReadWriteOnce");
+    // Without a path, the volumes are in the agent's data directory.
+    let class =
+        "{'metadata':{'name':'local'},'provisioner':'raftsman.io/local','volumeBindingMode':'WaitForFirstConsumer'}";
+    scene.world.cluster.storage_mut().class_changed("local", Some(Arc::new(parse(class))));
     assert_eq!(scene.step(), ["a -> n1 +pvc-c", "b -> n2 +pvc-d"]);
     let spec = parse::<Node>(&format!("{{'spec':{{{node_spec}}}}}")).spec;
     scene.world.cluster.node_changed(&Node { spec, ..node_with("n1", api::node_features::PERSISTENT_VOLUMES) });

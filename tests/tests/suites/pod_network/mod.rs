@@ -5,8 +5,8 @@ mod bad_input;
 mod coexistence;
 mod conflicts;
 mod lifecycle;
-mod repairs;
 mod probes;
+mod repairs;
 mod subnets;
 mod traffic;
 
