@@ -16,7 +16,7 @@ use crate::launch::{CannotLaunch, Launch, launch};
 use crate::runtime::Runtime;
 use crate::sandbox::{self, Sandbox, Sandboxes};
 use crate::sources;
-use crate::types::{StartId, members, spec};
+use crate::types::{Run, StartId, members, spec};
 use crate::volumes::implied;
 
 pub struct Containers {
@@ -27,6 +27,14 @@ pub struct Containers {
 }
 
 impl Containers {
+    /// Whether a shim has fenced one of the Pod's containers, and all of them have exited.
+    pub async fn were_fenced(&self, pod_uid: &str) -> bool {
+        let metadata = Some(proto::meta_v1::ObjectMeta { uid: pod_uid.to_owned(), ..Default::default() });
+        let runs = self.runtime.recover(&Pod { metadata, ..Pod::default() }).await.unwrap_or_default();
+        runs.iter().all(|(_, run)| matches!(run, Run::Exited(_)))
+            && runs.iter().any(|(_, run)| matches!(run, Run::Exited(exit) if exit.is_fenced()))
+    }
+
     /// Makes of a Pod what is to be carried out here. Of a simulated one nothing is made, so it has neither volumes nor peers.
     pub fn take_in(&self, pod: &mut Pod) {
         let Some(spec) = &mut pod.spec else { return };

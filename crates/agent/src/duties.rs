@@ -1,4 +1,4 @@
-//! The tasks of a registered node, and the end of its containers when they do not outlive the agent.
+//! The tasks of a node before and after it has registered, and the end of its containers when they do not outlive the agent.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, Recorder};
+use shim::clock::boot_ns;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -23,12 +24,35 @@ use crate::pods::Pods;
 use crate::report::Reporter;
 use crate::requests;
 use crate::runtime::{self, Runtime};
+use crate::sandbox::{Drain, DrainState};
 use crate::shared::Shared;
 use crate::silence::Renewals;
 use crate::types::NodeFacts;
 
 /// How long containers have when they end with the process.
 const END_GRACE: Duration = Duration::from_secs(5);
+const FENCE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Awaits `registration`, and meanwhile resets the connections of fenced Pods, which have no workers yet.
+pub async fn fence_during<T>(registration: impl Future<Output = T>, containers: &Containers, lease_file: &Path) -> T {
+    let (registered, standing) = (&CancellationToken::new(), Renewals::resume(lease_file).standing());
+    let fence = |uid: String| async move {
+        let after = Drain::open(&containers.sandboxes, &uid).fenced_after();
+        // A reset is not cancel-safe, so only the wait ends with the registration.
+        while registered.run_until_cancelled(tokio::time::sleep(FENCE_INTERVAL)).await.is_some() {
+            let has_expired = after.and_then(|after| standing.left(after, boot_ns())) == Some(Duration::ZERO);
+            if has_expired || registered.run_until_cancelled(containers.were_fenced(&uid)).await == Some(true) {
+                return Drain::run(&containers.sandboxes, &uid, || Some(DrainState::Fenced)).await;
+            }
+        }
+    };
+    let fences: Vec<_> = containers.sandboxes.network.pods().into_iter().map(fence).collect();
+    let register = async {
+        let _cancel = registered.clone().drop_guard();
+        registration.await
+    };
+    tokio::join!(register, futures::future::join_all(fences)).0
+}
 
 /// Runs everything that a registered node does, until another agent takes it over.
 pub async fn run(

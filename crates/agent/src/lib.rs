@@ -180,7 +180,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
     let serve = async {
         // Nothing is run for a node that does not exist, or that is another agent's.
-        heartbeat.acquire().await?;
+        duties::fence_during(Box::pin(heartbeat.acquire()), &containers, &lease_file).await?;
         shim::renewal::drop_stale(&lease_file).map_err(failed)?;
         // The receiver may have been dropped.
         let _ = config.ready.map(|ready| ready.send(()));

@@ -17,7 +17,6 @@ use client::watch::{Batch, Event, WatchOptions};
 use client::{Client, Error, EventDraft};
 use futures::FutureExt;
 use proto::core_v1::Pod;
-use proto::meta_v1::ObjectMeta;
 use tokio::task::JoinSet;
 
 use crate::complaint::{Complaint, Throttle};
@@ -26,7 +25,7 @@ use crate::report::PodName;
 use crate::runtime;
 use crate::sandbox::{Drain, DrainState};
 use crate::shared::Shared;
-use crate::types::{NodeFacts, Run, is_terminal, spec};
+use crate::types::{NodeFacts, is_terminal, spec};
 use crate::worker::mailbox::{Mailbox, News};
 use crate::worker::{self, Finished};
 use ports::Ports;
@@ -447,9 +446,7 @@ async fn clear_away(shared: &Shared, uid: &str) {
 async fn drain_orphan(shared: &Shared, uid: &str) {
     let containers = &shared.containers;
     if containers.sandboxes.is_attached(uid) {
-        let metadata = Some(ObjectMeta { uid: uid.to_owned(), ..ObjectMeta::default() });
-        let runs = containers.runtime.recover(&Pod { metadata, ..Pod::default() }).await.unwrap_or_default();
-        let is_fenced = runs.iter().any(|(_, run)| matches!(run, Run::Exited(exit) if exit.is_fenced()));
+        let is_fenced = containers.were_fenced(uid).await;
         Drain::run(&containers.sandboxes, uid, || is_fenced.then_some(DrainState::Fenced)).await;
     }
 }

@@ -23,6 +23,7 @@ impl Worker {
         let (sandboxes, uid) = (self.shared.containers.sandboxes.clone(), self.name.uid.clone());
         self.seat.iter().for_each(Seat::withdraw);
         let mut drain = Drain::open(&sandboxes, &uid);
+        drain.set_fenced_after(self.ends_after);
         self.exited_at = Some(drain.began().into());
         let drained = match drain.step(self.fencing()).await {
             // The Pod may have been evicted for the space that its volumes take.

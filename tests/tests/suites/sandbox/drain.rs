@@ -221,7 +221,16 @@ fn a_peer_that_stops_reading_is_reset_and_the_loss_is_reported() {
 
 #[test]
 fn a_fenced_pod_is_reset_at_once_and_fails() {
-    let cluster = PodCluster::start(&["n1"]);
+    fence_two_senders(false);
+}
+
+#[test]
+fn an_agent_that_starts_without_the_control_plane_resets_fenced_pods() {
+    fence_two_senders(true);
+}
+
+fn fence_two_senders(restarts_agent: bool) {
+    let mut cluster = PodCluster::start(&["n1"]);
     let (client, host, _receiver) = (cluster.admin(), cluster.team.host("outside"), outside(&cluster, "receive", ""));
     let brief = json!([{
         "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 20,
@@ -230,6 +239,10 @@ fn a_fenced_pod_is_reset_at_once_and_fails() {
     client.create(&with(sender("exited", &host, ""), "tolerations", brief));
     wait_until_draining(&client, &["exited"]);
     cluster.team.network().cut(cluster.team.place("n1"), cluster.team.place("a"));
+    if restarts_agent {
+        cluster.team.kill("n1");
+        cluster.team.relaunch("n1");
+    }
     let losses = ["running", "exited"].map(|name| (name, loss(&cluster, name)));
     cluster.team.network().heal();
     for (name, loss) in losses {

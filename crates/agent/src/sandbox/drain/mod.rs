@@ -32,6 +32,8 @@ const POLL: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_mill
 struct Record {
     began: SystemTime,
     progress: Progress,
+    /// How long after a renewal of the Lease the Pod is fenced, for an agent that cannot read the Pod.
+    fenced_after: Option<Duration>,
 }
 
 pub struct Drain {
@@ -57,7 +59,11 @@ impl Drain {
             path,
             saved: saved.as_ref().map(|record| record.progress.clone()).unwrap_or_default(),
             saved_at: None,
-            record: saved.unwrap_or_else(|| Record { began: SystemTime::now(), progress: Progress::default() }),
+            record: saved.unwrap_or_else(|| Record {
+                began: SystemTime::now(),
+                progress: Progress::default(),
+                fenced_after: None,
+            }),
             closures: Arc::default(),
             observed_at: Instant::now(),
             poll: POLL,
@@ -68,6 +74,14 @@ impl Drain {
     pub(super) fn forget(node: &Sandboxes, pod_uid: &str) {
         // Hardly any Pod has a record.
         let _ = record_path(node, pod_uid).map(fs::remove_file);
+    }
+
+    pub fn fenced_after(&self) -> Option<Duration> {
+        self.record.fenced_after
+    }
+
+    pub fn set_fenced_after(&mut self, after: Option<Duration>) {
+        self.record.fenced_after = after;
     }
 
     pub fn began(&self) -> SystemTime {
