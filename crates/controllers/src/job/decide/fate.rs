@@ -129,9 +129,14 @@ impl<'a> Ended<'a> {
     fn of(pod: &'a PodView, spec: &JobSpec) -> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
         let is_excused = pod.preempted && job_gang::min_count(spec).is_some() && failure(pod, spec).fails_job.is_none();
+        // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
+        let exit_code_decides = || {
+            let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
+            only_replace_failed(spec) && template.is_none_or(|pod| pod.restart_policy != "Always")
+        };
         let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
             Outcome::Void
-        } else if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || only_replace_failed(spec)) {
+        } else if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || exit_code_decides()) {
             // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.
             Outcome::Succeeded
         } else {
