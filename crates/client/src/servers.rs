@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::clock::Clock;
 use parking_lot::Mutex;
@@ -117,6 +117,7 @@ struct State {
     /// The configured servers, then the learned ones. Never empty.
     all: Vec<Server>,
     current: usize,
+    failover_logged_at: Option<Instant>,
 }
 
 impl Servers {
@@ -125,7 +126,7 @@ impl Servers {
             return Err(Error::Config("no API server is configured (--server URL or a kubeconfig)".into()));
         }
         let all = config.servers.iter().map(|url| Server::new(config, url)).collect::<Result<_, _>>()?;
-        let mut state = State { config: config.clone(), all, current: 0 };
+        let mut state = State { config: config.clone(), all, current: 0, failover_logged_at: None };
         if let Some(path) = &config.server_cache {
             let cached = server_cache::read(path);
             state.set_learned(&cached);
@@ -167,7 +168,11 @@ impl Servers {
         let mut state = self.state.lock();
         if state.all.len() > 1 && state.all[state.current].is(failed) {
             state.current = (state.current + 1) % state.all.len();
-            tracing::info!(from = %failed.url, to = %state.all[state.current].url, "failing over to another API server");
+            // During an outage, every call fails over.
+            if state.failover_logged_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(60)) {
+                state.failover_logged_at = Some(Instant::now());
+                tracing::info!(from = %failed.url, to = %state.all[state.current].url, "failing over to another API server");
+            }
         }
     }
 
