@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use proto::core_v1::{Node, NodeCondition, NodeStatus};
+use proto::meta_v1::ObjectMeta;
 use proto::raftsman_v1 as pb;
 use proto::raftsman_v1::commit_service_client::CommitServiceClient;
 use serde_json::{Value, json};
@@ -249,13 +251,27 @@ async fn a_node_makes_itself_no_more_than_a_node() {
     assert_eq!(guarded.post(NODE, events, &event("large", 1_400_000, "n1")).await.code, 413);
     assert_eq!(guarded.post("admin", events, &event("other", 1, "n2")).await.code, 201);
     assert_eq!(guarded.patch(NODE, &format!("{events}/other"), "merge", &json!({"message": "mine"})).await.code, 403);
-    // 32 MiB at once, then 1 MiB/s: a slow machine needs more of these until it has sent too much.
-    let mut codes = Vec::new();
+    // 32 MiB at once, then 1 MiB/s. A debug build cannot process JSON much faster than that, so this sends protobuf.
+    let (mut codes, mut commits) = (Vec::new(), guarded.commits(NODE).await);
+    let mut resource_version = guarded.send(NODE, "GET", &own, "", "").await.json()["metadata"]["resourceVersion"]
+        .as_str()
+        .expect("a version")
+        .to_owned();
     while codes.last() != Some(&429) && codes.len() < 150 {
-        let reason = format!("R{}", codes.len());
-        let condition = json!({"type": "X", "status": "True", "reason": reason, "message": "x".repeat(1_400_000)});
-        let status = json!({"status": {"conditions": [condition]}});
-        codes.push(guarded.patch(NODE, &format!("{own}/status"), "merge", &status).await.code);
+        let (reason, message) = (format!("R{}", codes.len()), "x".repeat(1_400_000));
+        let condition =
+            NodeCondition { r#type: "X".into(), status: "True".into(), reason, message, ..Default::default() };
+        let node = Node {
+            metadata: Some(ObjectMeta { name: "n1".into(), resource_version, ..Default::default() }),
+            status: Some(NodeStatus { conditions: vec![condition], ..Default::default() }),
+            spec: None,
+        };
+        let op = pb::write::Op::UpdateStatus(pb::Object { object: Some(pb::object::Object::Node(node.into())) });
+        let groups = vec![pb::Group { writes: vec![pb::Write { op: Some(op) }], ..Default::default() }];
+        let response = commits.commit(pb::CommitRequest { groups, ..Default::default() }).await.expect("a response");
+        let mut result = response.into_inner().groups.remove(0);
+        resource_version = result.written.pop().unwrap_or_default().resource_version;
+        codes.push(result.error.map_or(200, |error| error.code));
     }
     assert_eq!((codes[0], codes.last()), (200, Some(&429)), "{codes:?}");
 }
