@@ -1,6 +1,6 @@
 //! What a server does when its machine loses the advertised address, as with DHCP.
 //!
-//! The only server follows if it had detected the address. Any other says what to do, because the other members, or whoever set
+//! The only server follows if it had detected the address. Any other says what to do, because the other members, or the user who set
 //! the flag, rely on the old one.
 
 use std::convert::Infallible;
