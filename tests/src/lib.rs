@@ -17,6 +17,7 @@ pub mod pod_network;
 pub mod process;
 pub mod registry;
 pub mod runs;
+pub mod sim;
 pub mod simulated;
 pub mod small_disk;
 pub mod store_client;
