@@ -96,7 +96,11 @@ impl Machine {
         self.inject(Fault::Block { to: other.0.clone() });
     }
 
-    /// Delays what it sends to `other` by between half of `max` and `max`.
+    pub fn unblock_to(&self, other: &Machine) {
+        self.inject(Fault::Unblock { to: other.0.clone() });
+    }
+
+    /// Delays what it sends to `other` by between half of `max` and `max`. Zero ends the fault.
     pub fn delay_to(&self, other: &Machine, max: Duration) {
         self.inject(Fault::Delay { to: other.0.clone(), max });
     }

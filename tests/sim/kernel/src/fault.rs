@@ -12,6 +12,7 @@ pub const SOCKET: &str = "faults";
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Fault {
     Block { to: PathBuf },
+    Unblock { to: PathBuf },
     Delay { to: PathBuf, max: Duration },
     Isolate,
     ResetConnections,

@@ -1,0 +1,120 @@
+//! The simulator's own promises. If a fault had no effect, every test that injects it would pass for nothing.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use tests::cluster::Cluster;
+use tests::patience::seconds;
+use tests::sim::{self, Machine, Summary, scenario};
+use tests::simulated::job;
+
+fn cluster() -> (Cluster, Machine) {
+    let cluster = Cluster::start(&["--runtime", "simulated"]);
+    let machine = Machine::at(cluster.data());
+    (cluster, machine)
+}
+
+#[test]
+fn a_seed_fixes_the_trace() {
+    if sim::is_active() {
+        let (mut cluster, machine) = cluster();
+        cluster.client().create(&job("work", "run=1s", json!({"completions": 4, "parallelism": 2})));
+        machine.power_off();
+        cluster.kill_and_restart(&["--runtime", "simulated"]);
+        cluster.client().wait_for_job("work", "Complete", seconds(60));
+        return;
+    }
+    let [first, again, other] = [1, 1, 2].map(|seed| Summary::parse(&sim::run_current_test(seed).stderr).unwrap());
+    assert_eq!(first, again);
+    assert_ne!(first.trace, other.trace);
+}
+
+#[test]
+fn a_power_loss_drops_only_unsynced_writes() {
+    scenario(|| {
+        let disk = std::env::temp_dir().join("disk");
+        Machine::at(&disk).mount_disk();
+        for number in 0..200 {
+            let mut file = File::create(disk.join(number.to_string())).unwrap();
+            file.write_all(b"synced").unwrap();
+            file.sync_data().unwrap();
+            match number % 2 {
+                0 => file.write_all(b"12").unwrap(),
+                _ => fs::write(disk.join(number.to_string()), "new").unwrap(),
+            }
+        }
+        Machine::at(&disk).power_off();
+        let mut found: Vec<_> = (0..200).map(|n| fs::read_to_string(disk.join(n.to_string())).unwrap()).collect();
+        found.sort();
+        found.dedup();
+        assert_eq!(found, ["new", "synced", "synced1", "synced12"]);
+
+        Machine::at(&disk).set_free_space(Some(0));
+        assert_eq!(fs::write(disk.join("more"), "x").unwrap_err().kind(), ErrorKind::StorageFull);
+        Machine::at(&disk).set_free_space(None);
+        fs::write(disk.join("more"), "x").unwrap();
+    });
+}
+
+#[test]
+fn delays_and_clock_offsets_reach_the_server() {
+    scenario(|| {
+        let (cluster, machine) = cluster();
+        let client = cluster.client();
+        let write = |name: &str| {
+            let began = Instant::now();
+            client.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}));
+            began.elapsed().as_millis()
+        };
+        assert!(write("healthy") < 100);
+        machine.slow_disk(Duration::from_millis(400));
+        assert!((200..900).contains(&write("slow-disk")));
+        machine.slow_disk(Duration::ZERO);
+        machine.delay_to(&Machine::script(), seconds(2));
+        assert!((1000..2500).contains(&write("slow-network")));
+        sim::heal_network();
+        machine.set_clock_offset(86_400_000);
+        write("tomorrow");
+        let created = client.get("configmap", "tomorrow")["metadata"]["creationTimestamp"].take();
+        assert!(created.as_str().unwrap().starts_with("2030-01-02T00:00"), "{created}");
+    });
+}
+
+#[test]
+fn a_partition_and_a_power_loss_are_silent() {
+    scenario(|| {
+        let (mut cluster, machine) = cluster();
+        let address = cluster.client().api().trim_start_matches("https://").parse().unwrap();
+        let connect = || TcpStream::connect_timeout(&address, seconds(2)).map_err(|error| error.kind());
+        let is_silent = |mut stream: &TcpStream| {
+            stream.set_read_timeout(Some(seconds(1))).unwrap();
+            stream.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+        };
+
+        let mut rejected = connect().unwrap();
+        machine.block_to(&Machine::script());
+        rejected.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+        assert!(is_silent(&rejected));
+        assert_eq!(connect().unwrap_err(), ErrorKind::TimedOut);
+        let pending = std::thread::spawn(move || TcpStream::connect(address).unwrap());
+        sleep(seconds(1));
+        sim::heal_network();
+        assert!(!is_silent(&rejected));
+
+        let mut idle = pending.join().unwrap();
+        machine.power_off_at_sync(Some(0));
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "unacknowledged"}});
+        cluster.client().try_create(&namespace).unwrap_err();
+        assert_eq!(connect().unwrap_err(), ErrorKind::TimedOut);
+        // It listens on another port now.
+        cluster.kill_and_restart(&["--runtime", "simulated"]);
+        assert_eq!(connect().unwrap_err(), ErrorKind::ConnectionRefused);
+        assert!(is_silent(&idle));
+        idle.write_all(b"x").unwrap();
+        assert!(!is_silent(&idle));
+    });
+}
