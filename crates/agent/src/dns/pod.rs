@@ -148,7 +148,9 @@ impl PodDns {
         }
         loop {
             let mut views = dns.view.subscribe();
-            let services = views.borrow_and_update().as_ref().map(|view| Arc::as_ptr(&view.services).addr());
+            // The weak reference keeps newer Services from reusing the address.
+            let seen = views.borrow_and_update().as_ref().map(|view| Arc::downgrade(&view.services));
+            let services = seen.as_ref().map(|seen| seen.as_ptr().addr());
             let (hosts, _) = self.render_hosts(dns, attachment).await;
             if self.hosts.as_ref() != Some(&hosts) {
                 self.hosts = Some(hosts.clone());

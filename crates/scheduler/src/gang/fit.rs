@@ -106,7 +106,7 @@ impl Filler<'_, '_> {
             for position in 0..self.pods.len() {
                 let last = self.pods.len() - 1;
                 let pod = &self.pods[if strategy == Strategy::SmallestFirst { last - position } else { position }];
-                let equivalence = (Arc::as_ptr(&pod.class), &pod.concerns);
+                let equivalence = (pod.class.id, &pod.concerns);
                 if placements.len() == self.wanted || failed.contains(&equivalence) || self.trial.is_placed(&pod.uid) {
                     continue;
                 }

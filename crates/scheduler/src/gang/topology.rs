@@ -7,7 +7,6 @@ use api::volumes::{self, Sharing};
 use super::quorum::Quorum;
 use crate::model::rule::Demand;
 use crate::placement::filter;
-use crate::state::census;
 use crate::state::cluster::{Cluster, NodeIndex};
 use crate::state::pending::WaitingPod;
 
@@ -58,7 +57,7 @@ fn pinned_value<'c>(cluster: &'c Cluster, quorum: &Quorum) -> Option<&'c str> {
 fn affinity_keys<'p>(cluster: &Cluster, head: &'p WaitingPod, pods: &[WaitingPod]) -> Vec<&'p str> {
     let mutual = head.class.rules.iter().filter(|rule| {
         rule.demand == Demand::Near
-            && head.concerns.contains(&census::id(rule))
+            && head.concerns.contains(&rule.id)
             && cluster.census().entry(rule).is_some_and(|entry| entry.about.is_empty())
             && pods.iter().all(|pod| {
                 pod.class.rules.iter().any(|own| own.demand == Demand::Near && own.topology_keys == rule.topology_keys)

@@ -15,7 +15,7 @@ use api::proto::meta_v1::ObjectMeta;
 use api::volumes;
 use prost::Message;
 
-use crate::model::pool::Pool;
+use crate::model::pool::{Pool, next_id};
 use crate::model::resources::{self, Resources};
 use crate::model::rule::{self, Rule};
 
@@ -49,6 +49,7 @@ pub struct ClaimUse {
 
 #[derive(Debug, Clone, Default)]
 pub struct Class {
+    pub id: usize,
     pub requested: Resources,
     /// With an assumed use where none is stated; for comparing nodes.
     pub expected: Resources,
@@ -90,6 +91,7 @@ impl Class {
         asked.affinity = spec.affinity.clone();
         asked.topology_spread_constraints = spec.topology_spread_constraints.clone();
         pool.get(form.encode_to_vec(), || Self {
+            id: next_id(),
             rules: rule::rules(pod.namespace(), spec),
             claims,
             plain: Some(Arc::clone(&plain)),
@@ -98,8 +100,8 @@ impl Class {
     }
 
     /// Says what the class asks of its node. Classes that differ only in their rules or claims have the same id.
-    pub fn needs_id(self: &Arc<Self>) -> usize {
-        Arc::as_ptr(self.plain.as_ref().unwrap_or(self)) as usize
+    pub fn needs_id(&self) -> usize {
+        self.plain.as_deref().unwrap_or(self).id
     }
 
     /// Without rules about other Pods, and without claims.
@@ -107,6 +109,7 @@ impl Class {
         let affinity = spec.affinity.as_ref();
         let node_affinity = affinity.and_then(|affinity| affinity.node_affinity.clone()).unwrap_or_default();
         Self {
+            id: next_id(),
             requested: resources::requested(spec),
             expected: resources::expected(spec),
             node_selector: spec.node_selector.clone(),

@@ -1,7 +1,14 @@
 //! Values that many Pods have in common, such as the labels of all Pods of a Job. Each is kept once.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+
+/// A new ID for a shared value, from 1 up. Unlike an address, it is never reused, and its order is the same in every run.
+pub fn next_id() -> usize {
+    static NEXT: AtomicUsize = AtomicUsize::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
 
 /// Found by their encoded form. A value lives as long as a Pod with it is known.
 #[derive(Debug)]

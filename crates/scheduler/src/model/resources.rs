@@ -18,7 +18,7 @@ use api::proto::resource::Quantity;
 use api::quantity;
 use parking_lot::Mutex;
 
-use crate::model::pool::Pool;
+use crate::model::pool::{Pool, next_id};
 
 pub const CPU: &str = "cpu";
 pub const MEMORY: &str = "memory";
@@ -30,11 +30,19 @@ pub const PODS: &str = "pods";
 const ASSUMED_CPU: i128 = 100;
 const ASSUMED_MEMORY: i128 = 200 << 20;
 
-/// Resource names are interned, so they are compared by address.
-static NAMES: LazyLock<Mutex<Pool<String>>> = LazyLock::new(Mutex::default);
+/// Resource names are interned, so they are compared by ID.
+static NAMES: LazyLock<Mutex<Pool<Name>>> = LazyLock::new(Mutex::default);
 
 /// The name of a resource other than CPU, memory and Pods.
-pub type Name = Arc<String>;
+#[derive(Debug, PartialEq, Eq)]
+pub struct Name {
+    id: usize,
+    text: String,
+}
+
+fn intern(name: &str) -> Arc<Name> {
+    NAMES.lock().get(name.into(), || Name { id: next_id(), text: name.to_owned() })
+}
 
 /// Amounts of resources. A missing resource is 0.
 ///
@@ -44,8 +52,8 @@ pub struct Resources {
     pub cpu: i128,
     pub memory: i128,
     pub pods: i128,
-    /// Sorted by the address of the name, without zeros.
-    other: Vec<(Name, i128)>,
+    /// Sorted by the ID of the name, without zeros.
+    other: Vec<(Arc<Name>, i128)>,
 }
 
 impl Resources {
@@ -60,10 +68,10 @@ impl Resources {
                 MEMORY => resources.memory = amount,
                 PODS => resources.pods = amount,
                 _ if amount == 0 => {}
-                _ => resources.other.push((NAMES.lock().get(name.clone().into_bytes(), || name.clone()), amount)),
+                _ => resources.other.push((intern(name), amount)),
             }
         }
-        resources.other.sort_unstable_by_key(|(name, _)| Arc::as_ptr(name));
+        resources.other.sort_unstable_by_key(|(name, _)| name.id);
         resources
     }
 
@@ -73,8 +81,8 @@ impl Resources {
     }
 
     /// The extended resources, such as GPUs.
-    pub fn extended(&self) -> impl Iterator<Item = &(Name, i128)> {
-        self.other.iter().filter(|(name, _)| name.contains('/'))
+    pub fn extended(&self) -> impl Iterator<Item = &(Arc<Name>, i128)> {
+        self.other.iter().filter(|(name, _)| name.text.contains('/'))
     }
 
     pub fn add(&mut self, other: &Self) {
@@ -120,12 +128,12 @@ impl Resources {
             (MEMORY, self.memory, others.map(|other| other.memory)),
             (PODS, self.pods, others.map(|other| other.pods)),
         ];
-        let rest = self.other.iter().map(move |(name, amount)| (name.as_str(), *amount, others.map(|it| it.get(name))));
+        let rest = self.other.iter().map(move |(name, amount)| (&*name.text, *amount, others.map(|it| it.get(name))));
         common.into_iter().chain(rest).filter(|(_, amount, _)| *amount > 0)
     }
 
     fn position(&self, name: &Name) -> Result<usize, usize> {
-        self.other.binary_search_by_key(&Arc::as_ptr(name), |(known, _)| Arc::as_ptr(known))
+        self.other.binary_search_by_key(&name.id, |(known, _)| known.id)
     }
 
     fn combine(&mut self, other: &Self, with: impl Fn(i128, i128) -> i128) {

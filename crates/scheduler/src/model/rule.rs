@@ -9,9 +9,11 @@ use api::proto::meta_v1;
 use api::selector::LabelSelector;
 
 use crate::model::marks::{Labels, Marks};
+use crate::model::pool::next_id;
 
 #[derive(Debug, Clone)]
 pub struct Rule {
+    pub id: usize,
     /// It is about the Pods that all of these select.
     pub selections: Vec<Selection>,
     /// The labels that make the domains. It must hold for each of them.
@@ -58,7 +60,7 @@ pub struct Selection {
 impl Rule {
     fn of(term: &PodAffinityTerm, namespace: &str, demand: Demand) -> Self {
         let selections = vec![Selection::of(term, namespace)];
-        Self { selections, topology_keys: vec![term.topology_key.clone()], demand }
+        Self { id: next_id(), selections, topology_keys: vec![term.topology_key.clone()], demand }
     }
 
     /// Whether it is about a Pod with these marks. `of_namespace`: the labels of that Pod's namespace.
@@ -108,7 +110,7 @@ pub fn rules(namespace: &str, spec: &PodSpec) -> Vec<Arc<Rule>> {
         let mut topology_keys: Vec<String> = needed.iter().map(|term| term.topology_key.clone()).collect();
         topology_keys.sort();
         topology_keys.dedup();
-        rules.push(Rule { selections, topology_keys, demand: Demand::Near });
+        rules.push(Rule { id: next_id(), selections, topology_keys, demand: Demand::Near });
     }
     rules.extend(needed.iter().map(|term| Rule::of(term, namespace, Demand::Draw)));
     let unwanted = far.required_during_scheduling_ignored_during_execution;
@@ -132,7 +134,12 @@ pub fn rules(namespace: &str, spec: &PodSpec) -> Vec<Arc<Rule>> {
             labels: if labels.is_empty() { LabelSelector::nothing() } else { labels },
         };
         let topology_keys = vec![constraint.topology_key.clone()];
-        rules.push(Rule { selections: vec![selection], topology_keys, demand: Demand::Spread(Spread::of(constraint)) });
+        rules.push(Rule {
+            id: next_id(),
+            selections: vec![selection],
+            topology_keys,
+            demand: Demand::Spread(Spread::of(constraint)),
+        });
     }
     rules.into_iter().map(Arc::new).collect()
 }

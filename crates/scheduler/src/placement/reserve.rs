@@ -45,7 +45,7 @@ impl Demand {
         let mut groups: Vec<Vec<&WaitingPod>> = Vec::new();
         let mut positions = HashMap::new();
         for pod in &self.pods {
-            let position = *positions.entry((Arc::as_ptr(&pod.class), &pod.concerns)).or_insert(groups.len());
+            let position = *positions.entry((pod.class.id, &pod.concerns)).or_insert(groups.len());
             groups.resize_with(groups.len().max(position + 1), Vec::new);
             groups[position].push(pod);
         }

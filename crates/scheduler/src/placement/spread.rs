@@ -10,7 +10,7 @@ use crate::model::node::{NodeState, Offer};
 use crate::model::rule::{Demand, Spread};
 use crate::placement::domains::{Tally, Topology};
 use crate::placement::filter;
-use crate::state::census::{Concerns, id};
+use crate::state::census::Concerns;
 use crate::state::cluster::{Cluster, NodeIndex};
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub fn evenness(
         }
         let has_enough = counted.iter().flatten().count() >= spread.min_domains;
         let least = counted.iter().flatten().min().copied().filter(|_| has_enough).unwrap_or_default();
-        let itself = i64::from(concerns.contains(&id(rule)));
+        let itself = i64::from(concerns.contains(&rule.id));
         let pods = counted.into_iter().map(Option::unwrap_or_default).collect();
         evenness.push(Evenness {
             pods: Tally { domains: domains.clone(), pods },

@@ -6,7 +6,7 @@ use crate::placement::domains::{Tally, Topology};
 use crate::placement::filter::Reason;
 use crate::placement::score::{MOST, WEIGHT_COMPANY, WEIGHT_SPREAD};
 use crate::placement::spread::{Evenness, evenness};
-use crate::state::census::{Concerns, id};
+use crate::state::census::Concerns;
 use crate::state::cluster::{Cluster, NodeIndex};
 
 const NOT_NEAR: Reason = Reason::Borrowed("node(s) didn't match pod affinity rules");
@@ -46,7 +46,7 @@ impl Surroundings {
             match entry.rule.demand {
                 Demand::Near => {
                     around.near.extend(tallies);
-                    around.is_first = concerns.contains(&id(&entry.rule));
+                    around.is_first = concerns.contains(&entry.rule.id);
                 }
                 Demand::Far => around.far.extend(tallies),
                 Demand::Wish(weight) => around.wishes.extend(tallies.map(|tally| (weight, tally))),

@@ -97,13 +97,13 @@ fn greedy(
         if plan.steps.len() == wanted || is_hopeless || search.work > WORK_MAX {
             break;
         }
-        if failed.contains(&Arc::as_ptr(&pod.class)) {
+        if failed.contains(&pod.class.id) {
             continue;
         }
         search.work += 4 + domain.map_or(0, <[NodeIndex]>::len) / 8;
         let free = fit::find(search.trial, pod, domain).map(|node| (node, Eviction::default()));
         let Some((node, eviction)) = free.or_else(|| chooser.evict_for(search, pod)) else {
-            failed.insert(Arc::as_ptr(&pod.class));
+            failed.insert(pod.class.id);
             continue;
         };
         search.trial.place(pod, node);
@@ -123,7 +123,7 @@ struct Chooser {
     evaluated: usize,
     /// The costs as last evaluated.
     heap: BinaryHeap<Reverse<(Cost, NodeIndex)>>,
-    /// The address of the class for which the evaluation began.
+    /// The ID of the class for which the evaluation began.
     class: usize,
     needs: usize,
 }
@@ -136,7 +136,7 @@ impl Chooser {
             None => (0..candidates.nodes.len()).collect(),
         };
         positions.sort_unstable();
-        Self { positions, evaluated: 0, heap: BinaryHeap::new(), class: 0, needs: 0 }
+        Self { positions, evaluated: 0, heap: BinaryHeap::new(), class: usize::MAX, needs: usize::MAX }
     }
 
     /// Removes the cheapest victims from the trial, and returns their node.
@@ -147,14 +147,14 @@ impl Chooser {
         }
         self.next(search, pod).or_else(|| {
             // Nodes that were closed to earlier Pods may be open to one with other volumes, or after their placement.
-            let may_differ = self.class != Arc::as_ptr(&pod.class) as usize || pod.is_ruled();
+            let may_differ = self.class != pod.class.id || pod.is_ruled();
             (may_differ && !is_fresh).then(|| self.restart(pod))?;
             self.next(search, pod)
         })
     }
 
     fn restart(&mut self, pod: &WaitingPod) {
-        (self.class, self.needs, self.evaluated) = (Arc::as_ptr(&pod.class) as usize, pod.class.needs_id(), 0);
+        (self.class, self.needs, self.evaluated) = (pod.class.id, pod.class.needs_id(), 0);
         self.heap.clear();
     }
 

@@ -18,7 +18,7 @@ use crate::model::marks::{Labels, Marks};
 use crate::model::node::NodeIndex;
 use crate::model::rule::{Demand, Rule};
 
-/// The address of a rule. The census keeps the rule, so no other gets this address in the meantime.
+/// A [`Rule::id`].
 pub type RuleId = usize;
 
 /// The rules that are about a Pod, in the order of their ids.
@@ -55,7 +55,7 @@ impl Census {
     }
 
     pub fn entry(&self, rule: &Arc<Rule>) -> Option<&Entry> {
-        self.entries.get(&id(rule))
+        self.entries.get(&rule.id)
     }
 
     /// The rules that are about a Pod with these marks.
@@ -97,7 +97,7 @@ impl Census {
             }
         }
         for rule in &class.rules {
-            if let Some(entry) = self.entries.get_mut(&id(rule)) {
+            if let Some(entry) = self.entries.get_mut(&rule.id) {
                 add(&mut entry.of, node, by);
             }
         }
@@ -114,7 +114,7 @@ impl Census {
             for (_, node) in placed().filter(|(marks, _)| rule.means(marks, self.of_namespace(marks))) {
                 add(&mut about, node, 1);
             }
-            self.entries.insert(id(rule), Entry { rule: Arc::clone(rule), about, of: Counts::new() });
+            self.entries.insert(rule.id, Entry { rule: Arc::clone(rule), about, of: Counts::new() });
             self.file(rule);
             self.version += 1;
         }
@@ -157,9 +157,9 @@ impl Census {
         match pairs.min_by_key(rules) {
             Some((key, value)) => {
                 let by_value = self.by_label.entry(key.to_owned()).or_default();
-                by_value.entry(value.to_owned()).or_default().push(id(rule));
+                by_value.entry(value.to_owned()).or_default().push(rule.id);
             }
-            None => self.by_no_label.push(id(rule)),
+            None => self.by_no_label.push(rule.id),
         }
     }
 
@@ -180,10 +180,6 @@ impl Census {
         self.sweep_at = self.entries.len() * 2;
         self.version += 1;
     }
-}
-
-pub fn id(rule: &Arc<Rule>) -> RuleId {
-    Arc::as_ptr(rule) as RuleId
 }
 
 fn add(counts: &mut Counts, node: NodeIndex, by: i64) {

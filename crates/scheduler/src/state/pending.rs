@@ -77,7 +77,7 @@ impl WaitingPod {
             return Key::Owner(Arc::clone(self.owner()));
         }
         Key::Equivalent {
-            class: Arc::as_ptr(&self.class) as usize,
+            class: self.class.id,
             concerns: Arc::clone(&self.concerns),
             lifetime: self.lifetime,
             priority: (self.priority, self.preemption_priority, self.may_preempt),
@@ -90,7 +90,7 @@ pub type QueueId = usize;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Key {
-    /// `class` is the address of the Pods' interned class.
+    /// `class` is the ID of the Pods' interned class.
     Equivalent {
         class: usize,
         concerns: Concerns,

@@ -1,5 +1,6 @@
 //! Asks agents for the runs whose logs they have not uploaded yet.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,9 +22,10 @@ impl Agents {
             wanted.filter_map(|(name, agent)| Some((name.clone(), agent.upgrade()?))).collect()
         };
         agents.retain(|(_, agent)| agent.pending_logs.load(Ordering::Relaxed));
-        // An agent of many simulated nodes is asked once.
-        agents.sort_by_key(|(_, agent)| Arc::as_ptr(agent) as usize);
-        agents.dedup_by(|a, b| Arc::ptr_eq(&a.1, &b.1));
+        // An agent of many simulated nodes is asked once, under its first name.
+        agents.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        let mut seen = HashSet::new();
+        agents.retain(|(_, agent)| seen.insert(Arc::as_ptr(agent).addr()));
         let request = PendingLogsRequest { namespace: namespace.to_owned(), job_uid: job_uid.to_owned() };
         let asked =
             agents.iter().map(|(node, agent)| tokio::time::timeout(TIMEOUT, ask(agent.clone(), node, &request)));
