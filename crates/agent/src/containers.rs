@@ -120,7 +120,7 @@ impl Containers {
     pub async fn on_disk(&self, id: &StartId) -> tree::Size {
         let Some(folder) = self.runtime.output(id) else { return tree::Size::default() };
         let work = move || tree::size(&folder, u64::MAX);
-        tokio::task::spawn_blocking(work).await.expect("looking at files does not panic")
+        threads::blocking(work).await.expect("looking at files does not panic")
     }
 
     /// The uids of all Pods that have left something on this node.

@@ -126,7 +126,7 @@ async fn one_flood(kind: Kind, args: &FairnessArgs, flooder: &Config, other: &Se
     let stop = CancellationToken::new();
     let stopping = stop.clone().drop_guard();
     // On its own thread, so that the client side of the flood does not delay the measured requests.
-    let flooding = tokio::task::spawn_blocking(move || flood.map(|flood| flood.run(&stop)).transpose());
+    let flooding = threads::blocking(move || flood.map(|flood| flood.run(&stop)).transpose());
     let latencies = latencies(other, Duration::from_secs(args.seconds)).await;
     drop(stopping);
     let counts = flooding.await.map_err(Failure::failed)??.unwrap_or_default();

@@ -61,7 +61,7 @@ impl Unpacking {
             return Err(format!("digest mismatch: the unpacked content has digest {digest}, expected {expected}"));
         }
         let store = store.clone();
-        let kept = tokio::task::spawn_blocking(move || store.keep_layer(&digest, &draft));
+        let kept = threads::blocking(move || store.keep_layer(&digest, &draft));
         kept.await.expect("keeping a layer does not panic").map_err(|error| format!("cannot store the layer: {error}"))
     }
 }

@@ -190,7 +190,7 @@ impl Images {
             // The task keeps the lock, because this future may be dropped.
             let turn = store.turn(image).lock_owned().await;
             let (image, layers) = (image.clone(), layers.to_vec());
-            let made = tokio::task::spawn_blocking(move || {
+            let made = threads::blocking(move || {
                 let _turn = turn;
                 store.make_top(&image, |directory| parents::write(&layers, directory))
             });
@@ -240,7 +240,7 @@ impl Images {
     /// Removes what nobody uses, if the disk fills.
     pub async fn clean_up(self: &Arc<Self>) {
         let images = self.clone();
-        let cleaned = tokio::task::spawn_blocking(move || images.clean()).await;
+        let cleaned = threads::blocking(move || images.clean()).await;
         if let Err(error) = cleaned.expect("cleaning does not panic") {
             tracing::warn!(%error, "cannot remove unused images");
         }

@@ -162,7 +162,7 @@ pub async fn add(
     stored: Stored,
 ) -> Result<bool, String> {
     let (store, name) = (store.clone(), name.clone());
-    let added = tokio::task::spawn_blocking(move || store.add(&name, &configuration, meaning, stored));
+    let added = threads::blocking(move || store.add(&name, &configuration, meaning, stored));
     added.await.expect("adding an image does not panic").map_err(disk)
 }
 

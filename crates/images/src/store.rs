@@ -63,8 +63,8 @@ impl Drop for Draft {
     fn drop(&mut self) {
         let remains = self.0.take();
         // A large folder takes a while, and others wait for this thread.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || drop(remains));
+        if tokio::runtime::Handle::try_current().is_ok() {
+            threads::blocking(move || drop(remains));
         }
     }
 }

@@ -25,6 +25,7 @@ fn kubectl(input: &[u8]) -> Vec<Value> {
         .spawn()
         .unwrap();
     let mut stdin = child.stdin.take().unwrap();
+    #[allow(clippy::disallowed_methods, reason = "test threads")]
     let output = std::thread::scope(|scope| {
         scope.spawn(move || stdin.write_all(input));
         child.wait_with_output().unwrap()

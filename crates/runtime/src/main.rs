@@ -5,6 +5,8 @@
 //! have one thread. And a container could overwrite the program that it was made by, so the program runs from a copy of itself
 //! that nobody can write; a small program is copied fast.
 
+#![allow(clippy::disallowed_methods, reason = "`threads` would link tokio into this small executable")]
+
 mod create;
 mod enosys;
 mod exec;

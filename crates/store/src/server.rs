@@ -226,7 +226,7 @@ async fn open(config: &Config, introduction: Introduction, marker: Marker) -> Re
     let dir = config.data_dir.clone();
     let metrics = Metrics::register(&mut config.metrics.lock());
     let counted = metrics.clone();
-    let opened = tokio::task::spawn_blocking(move || open_disks(&dir, marker, &counted)).await;
+    let opened = threads::blocking(move || open_disks(&dir, marker, &counted)).await;
     let Disks { marker, log, machine, disk, snapshots } =
         opened.map_err(|error| Error::Stopped(error.to_string()))??;
     let shared = machine.shared().clone();
@@ -391,7 +391,7 @@ async fn close(context: &Arc<Context>, port: Option<PeerPort>) {
         port.stop().await;
     }
     let context = context.clone();
-    let flushed = tokio::task::spawn_blocking(move || context.view.disk().flush()).await;
+    let flushed = threads::blocking(move || context.view.disk().flush()).await;
     if !matches!(flushed, Ok(Ok(()))) {
         tracing::warn!("the state was not flushed; the next start will replay the log");
     }

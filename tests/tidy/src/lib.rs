@@ -15,12 +15,13 @@ mod reference;
 mod source;
 
 /// Crates that any other may depend on.
-const UTILITIES: [&str; 3] = ["atomic_file", "pacing", "http_client"];
+const UTILITIES: [&str; 4] = ["atomic_file", "pacing", "threads", "http_client"];
 
 /// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
 const EDGES: &[(&str, &[&str])] = &[
     ("atomic_file", &[]),
     ("pacing", &[]),
+    ("threads", &[]),
     ("http_client", &[]),
     ("proto", &[]),
     ("api", &["proto"]),

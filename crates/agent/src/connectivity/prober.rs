@@ -12,7 +12,6 @@ use api::network::{PROBE_PORT, probe_address};
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -47,7 +46,7 @@ pub struct Prober {
 impl Prober {
     pub async fn start(node: NodeNetwork, view: ClusterView) -> Result<Prober, Error> {
         let create = move || ProbeLink::create(node).and_then(|link| Ok((link.sockets(tcp_socket)?, link)));
-        let (socket, link) = spawn_blocking(create).await??;
+        let (socket, link) = threads::blocking(create).await??;
         socket.bind((Ipv4Addr::UNSPECIFIED, PROBE_PORT).into())?;
         let server = tokio::spawn(serve(socket.listen(1024)?, node.gateway, view));
         Ok(Prober { link: Arc::new(link), _server: AbortOnDropHandle::new(server) })
@@ -56,7 +55,7 @@ impl Prober {
     /// Whether the link is usable. If not, a new prober must replace this one.
     pub async fn repair(&self) -> Result<bool, Error> {
         let link = self.link.clone();
-        Ok(spawn_blocking(move || link.repair()).await??)
+        Ok(threads::blocking(move || link.repair()).await??)
     }
 
     /// Probes the paths within the node and those to `peers`, all at once.
@@ -66,7 +65,7 @@ impl Prober {
             let remote = (0..count).map(|_| tcp_socket()).collect::<io::Result<Vec<_>>>()?;
             Ok((std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?, tcp_socket()?, tcp_socket()?, remote))
         };
-        let (dns, api, service, remote) = spawn_blocking(move || link.sockets(open)).await??;
+        let (dns, api, service, remote) = threads::blocking(move || link.sockets(open)).await??;
         let (dns, api, service, remote) = tokio::join!(
             in_time(resolve(dns, settings.dns_address())),
             // The node's proxy accepts the connection, so no API server is involved.

@@ -242,7 +242,7 @@ impl<'a> Supervisor<'a> {
         if !self.written_zone.as_ref().is_some_and(|written| Arc::ptr_eq(written, &zone)) {
             let (directory, copy) = (self.directory.clone(), zone.clone());
             let write = move || state::write(&directory, state::ZONE, &*copy);
-            tokio::task::spawn_blocking(write).await.map_err(|_| Error::ShuttingDown)??;
+            threads::blocking(write).await.map_err(|_| Error::ShuttingDown)??;
             (self.written_zone, self.is_stale) = (Some(zone), true);
         }
         Ok(())
@@ -283,7 +283,7 @@ impl<'a> Supervisor<'a> {
         }
         self.idle_check_at = Instant::now() + IDLE_AFTER;
         let mut containers = Containers::new(self.data_dir);
-        if tokio::task::spawn_blocking(move || containers.any_running()).await.unwrap_or(true) {
+        if threads::blocking(move || containers.any_running()).await.unwrap_or(true) {
             return;
         }
         if Instant::now() < self.pod_network_until {

@@ -28,7 +28,7 @@ pub(super) fn check() -> Result<(), Error> {
 /// Replaces the table's content atomically. After an error the table is as before.
 pub(super) async fn load(ruleset: &Ruleset) -> Result<(), Error> {
     let attempts = async {
-        let installed = tokio::task::spawn_blocking(kernel::installed).await.ok().flatten();
+        let installed = threads::blocking(kernel::installed).await.ok().flatten();
         // This fails if the table has objects that another release or an administrator made.
         if installed.is_some() && run(&ruleset.script(installed.as_ref())).await.is_ok() {
             return Ok(());

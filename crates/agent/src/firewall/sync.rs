@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::error::Error;
@@ -182,7 +181,7 @@ impl Syncer<'_> {
         }
         let (settings, input, baseline) = (self.settings.clone(), view.clone(), self.record.baseline.clone());
         let last = self.computed.as_ref().map(|(_, _, table)| table.clone());
-        let table = spawn_blocking(move || {
+        let table = threads::blocking(move || {
             Arc::new(table::compute(&settings, &input, &pods, baseline.as_ref(), last.as_deref()))
         })
         .await;
@@ -207,7 +206,7 @@ impl Syncer<'_> {
             // Flows that began while the table was gone have no NAT.
             (self.generation, self.cleaned) = (None, None);
             // The monitor misses what happens during a load, or while no agent runs.
-            self.is_damaged |= self.record.is_active && spawn_blocking(kernel::is_flushed).await.unwrap_or(false);
+            self.is_damaged |= self.record.is_active && threads::blocking(kernel::is_flushed).await.unwrap_or(false);
         }
         self.is_damaged |= self.monitor.take().is_some_and(kernel::Monitor::saw_our_table);
         let started = Instant::now();
@@ -232,7 +231,7 @@ impl Syncer<'_> {
         }
         let (current, range, subnet) = (targets.clone(), view.settings.service_cidr, self.settings.pod_cidr);
         let deleted =
-            spawn_blocking(move || crate::conntrack::delete(|flow| current.is_stale(flow, range, subnet))).await;
+            threads::blocking(move || crate::conntrack::delete(|flow| current.is_stale(flow, range, subnet))).await;
         if let Ok(Err(error)) = deleted {
             tracing::warn!(%error, "cannot delete stale conntrack entries; UDP clients may keep using an old endpoint");
         }
@@ -254,7 +253,7 @@ async fn follow_host_firewall(state: &State, foreign_change: &Notify, warn: &(dy
     loop {
         timeout(HOST_FIREWALL_INTERVAL, foreign_change.notified()).await.ok();
         let Some(view) = state.view.current() else { continue };
-        let found = spawn_blocking(move || host_firewall::reconcile(&view.settings, view.nodes.len() > 1)).await;
+        let found = threads::blocking(move || host_firewall::reconcile(&view.settings, view.nodes.len() > 1)).await;
         let found = found.unwrap_or_default();
         found.warnings.difference(&last.warnings).for_each(|warning| warn("HostFirewall", warning));
         if !found.missing.is_disjoint(&last.present) {

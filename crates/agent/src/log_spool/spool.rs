@@ -54,7 +54,7 @@ impl LogSpool {
     /// Runs one of the methods that block on a thread of its own.
     pub async fn unblock<T: Send + 'static>(self: &Arc<Self>, work: impl FnOnce(&LogSpool) -> T + Send + 'static) -> T {
         let spool = self.clone();
-        tokio::task::spawn_blocking(move || work(&spool)).await.expect("handling the spool's files does not panic")
+        threads::blocking(move || work(&spool)).await.expect("handling the spool's files does not panic")
     }
 
     fn run_dir(&self, id: &StartId) -> PathBuf {

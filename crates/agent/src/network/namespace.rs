@@ -64,8 +64,5 @@ pub fn inside_new<T: Send>(work: impl FnOnce() -> Result<T, Error> + Send) -> Re
 
 /// A thread that has changed its namespace must never return to a pool.
 fn on_own_thread<T: Send>(work: impl FnOnce() -> Result<T, Error> + Send) -> Result<T, Error> {
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().spawn_scoped(scope, work).context("start a thread")?;
-        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+    threads::scoped("namespace", work).context("start a thread")?
 }

@@ -62,7 +62,7 @@ impl AddressTracker {
                 let sources: Vec<IpAddr> = address::toward(&servers).into_iter().filter(is_usable).collect();
                 choose(kept, &sources).or_else(|| address::of_this_machine().filter(|ip| takes_any && is_usable(ip)))
             };
-            self.current = tokio::task::spawn_blocking(detect).await.ok().flatten().unwrap_or(self.current);
+            self.current = threads::blocking(detect).await.ok().flatten().unwrap_or(self.current);
             self.shared.set(self.current);
             self.detected_at = Instant::now();
         }

@@ -69,7 +69,7 @@ fn reset_on_close(stream: &TcpStream, reset: bool) -> io::Result<()> {
 }
 
 async fn connect_on_host(port: u16, members: Vec<i32>) -> io::Result<TcpStream> {
-    let looked = tokio::task::spawn_blocking(move || listeners::addresses(port, &members)).await;
+    let looked = threads::blocking(move || listeners::addresses(port, &members)).await;
     let addresses = looked.expect("reading tables does not panic")?;
     if addresses.is_empty() {
         return Err(io::Error::other("connection refused: no process of the Pod listens on that port"));

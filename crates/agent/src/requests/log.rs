@@ -150,7 +150,7 @@ async fn open_simulated(pod: &Pod, asked: &OutputRequest, resume: Option<Bookmar
         let reader = written.and_then(|()| Reader::open_at(dir.clone(), request, resume));
         fs::remove_dir_all(&dir).and(reader)
     };
-    tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?
+    threads::blocking(open).await.map_err(io::Error::other)?
 }
 
 /// `None`: the log has been deleted.
@@ -161,7 +161,7 @@ async fn open(dir: PathBuf, asked: &OutputRequest, resume: Option<Bookmark>) -> 
         // Afterward, so that a deletion in between does not look like an empty log.
         Ok((!is_reclaimed(&dir)).then_some(reader))
     };
-    tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?
+    threads::blocking(open).await.map_err(io::Error::other)?
 }
 
 /// A shim creates its first log file before the record `start`, so a run that has the record and no log file has lost it.

@@ -44,7 +44,7 @@ impl Trash {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let left = fs::read_dir(&folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
         // One after the other: there may be thousands, and each would need a thread.
-        std::thread::spawn(move || left.iter().for_each(|path| remove(path)));
+        threads::start("trash", move || left.iter().for_each(|path| remove(path)))?;
         Ok(Trash { folder, memory, programs })
     }
 
@@ -53,7 +53,7 @@ impl Trash {
         // A normal user moves only what he may write.
         let _ = fs::set_permissions(folder, fs::Permissions::from_mode(0o700));
         fs::rename(folder, &place)?;
-        tokio::task::spawn_blocking(move || remove(&place));
+        threads::blocking(move || remove(&place));
         Ok(())
     }
 }

@@ -195,7 +195,7 @@ impl ProcessRuntime {
             trash: self.trash.clone(),
             settings: self.settings,
         };
-        let mut work = tokio::task::spawn_blocking(move || beginning.begin(launch));
+        let mut work = threads::blocking(move || beginning.begin(launch));
         let begun = match tokio::time::timeout(PLACE_FOR, &mut work).await {
             Ok(begun) => begun,
             Err(_) => {
@@ -276,7 +276,7 @@ impl Runtime for ProcessRuntime {
     async fn interrupt(&self, id: &StartId, interruption: &record::Interruption) {
         let (Ok(dir), interruption) = (self.start_dir(id), interruption.clone()) else { return };
         let work = move || exits::interrupt(&dir, &interruption);
-        if let Err(error) = tokio::task::spawn_blocking(work).await.expect("writing a file does not panic") {
+        if let Err(error) = threads::blocking(work).await.expect("writing a file does not panic") {
             tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot record a stop; killing the container");
             self.stop(id, Duration::ZERO).await;
         }
@@ -303,7 +303,7 @@ impl Runtime for ProcessRuntime {
     async fn remove(&self, pod_uid: &str) -> Result<(), RuntimeError> {
         let (dir, memory, uid) = (self.pod_dir(pod_uid)?, self.memory.clone(), pod_uid.to_owned());
         let work = move || memory.remove(&uid).and_then(|()| tree::remove(&dir)).map_err(RuntimeError::at(&dir));
-        tokio::task::spawn_blocking(work).await.expect("removing files does not panic")
+        threads::blocking(work).await.expect("removing files does not panic")
     }
 
     async fn recorded(&self) -> Result<Vec<String>, RuntimeError> {
@@ -328,7 +328,7 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn usage(&self) -> Vec<Usage> {
-        let mut usage = tokio::task::spawn_blocking(cgroup::usage).await.expect("reading files does not panic");
+        let mut usage = threads::blocking(cgroup::usage).await.expect("reading files does not panic");
         // Other agents of this machine have theirs in the same place.
         usage.retain(|usage| usage.id.container != HOLDER && self.pods.join(&usage.id.pod_uid).is_dir());
         usage
@@ -411,7 +411,7 @@ async fn recover_start(
 async fn clear(dir: &Path, id: &StartId, trash: &Trash) {
     let (dir, id, trash) = (dir.to_owned(), id.clone(), trash.clone());
     let work = move || leftovers::clear(&dir, &id, &trash);
-    tokio::task::spawn_blocking(work).await.expect("moving files does not panic");
+    threads::blocking(work).await.expect("moving files does not panic");
 }
 
 /// The end of a container whose exit code nobody saw. Kept, so that it is told alike for ever.

@@ -56,7 +56,7 @@ impl IpcNamespaces {
             fs::remove_file(&pin)
                 .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
         };
-        let removed = tokio::task::spawn_blocking(remove).await.expect("unmounting does not panic");
+        let removed = threads::blocking(remove).await.expect("unmounting does not panic");
         removed.map_err(|source| Error::Namespace { action: "remove", kind: "IPC", source })
     }
 

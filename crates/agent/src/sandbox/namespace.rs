@@ -14,7 +14,7 @@ use super::error::Error;
 /// Runs `work` on a new thread. A thread that has changed its namespace must never return to a pool.
 pub async fn on_own_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     let (sender, result) = oneshot::channel();
-    std::thread::Builder::new().spawn(move || drop(sender.send(work())))?;
+    threads::start("namespace", move || drop(sender.send(work())))?;
     result.await.map_err(io::Error::other)?
 }
 

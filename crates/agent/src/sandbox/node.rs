@@ -100,5 +100,5 @@ impl Sandboxes {
 }
 
 async fn remove_table() -> Result<(), Error> {
-    Ok(tokio::task::spawn_blocking(firewall::remove_table).await.expect("running nft does not panic")?)
+    Ok(threads::blocking(firewall::remove_table).await.expect("running nft does not panic")?)
 }

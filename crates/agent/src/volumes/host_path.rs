@@ -16,7 +16,7 @@ pub type Check = oneshot::Receiver<Result<bool, String>>;
 pub fn check(source: &HostPathVolumeSource, is_writable: bool) -> Check {
     let (source, (sender, receiver)) = (source.clone(), oneshot::channel());
     // A failure to spawn closes the channel.
-    let _ = std::thread::Builder::new().spawn(move || sender.send(prepare(&source, is_writable)));
+    let _ = threads::start("host-path", move || sender.send(prepare(&source, is_writable)));
     receiver
 }
 

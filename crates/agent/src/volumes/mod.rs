@@ -213,14 +213,14 @@ impl Volumes {
         // The folder that names the Pod goes last, so that a crash between the two is made up for.
         let work =
             move || memory.remove(&uid).and_then(|()| folder::remove_all(&folder)).map_err(RuntimeError::at(&folder));
-        tokio::task::spawn_blocking(work).await.expect("removing files does not panic")
+        threads::blocking(work).await.expect("removing files does not panic")
     }
 
     /// What a Pod's volumes take of the disk. Persistent ones do not count.
     pub async fn size(&self, pod_uid: &str) -> tree::Size {
         let folder = self.folder.join(pod_uid);
         let work = move || tree::size(&folder, u64::MAX);
-        tokio::task::spawn_blocking(work).await.expect("looking at files does not panic")
+        threads::blocking(work).await.expect("looking at files does not panic")
     }
 
     /// The same with its ephemeral volumes in the data directory: what its eviction can free.
@@ -231,7 +231,7 @@ impl Volumes {
             tree::Size { bytes: sum.bytes + more.bytes, files: sum.files + more.files }
         };
         let work = move || directories.into_iter().fold(own, add);
-        tokio::task::spawn_blocking(work).await.expect("looking at files does not panic")
+        threads::blocking(work).await.expect("looking at files does not panic")
     }
 
     pub fn releaser<'a>(&'a self, node: &'a str) -> Releaser<'a> {
@@ -327,7 +327,7 @@ impl Volumes {
         }
         let limit = size_limit(empty_dir)?;
         let folder = self.folder.join(uid(pod)).join(&volume.name);
-        let begin = || tokio::task::spawn_blocking(move || tree::exceeds(&folder, limit));
+        let begin = || threads::blocking(move || tree::exceeds(&folder, limit));
         let look = upkeep.looks.entry(volume.name.clone()).or_insert_with(begin);
         let exceeds = look.await.expect("looking at files does not panic");
         upkeep.looks.remove(&volume.name);

@@ -101,10 +101,11 @@ pub fn run_helper() -> ExitCode {
     };
     // The group includes mount.nfs.
     let _ = setpgid(Pid::from_raw(0), Pid::from_raw(0));
-    std::thread::spawn(|| {
+    threads::start("agent-watch", || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         let _ = killpg(Pid::this(), Signal::SIGKILL);
-    });
+    })
+    .expect("a new process can start a thread");
     // Other Pods may use a directory as soon as it exists, so it has to be created with its final mode.
     umask(if matches!(request, Request::PrepareSubPath { .. }) {
         Mode::empty()

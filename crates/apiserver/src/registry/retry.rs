@@ -73,7 +73,7 @@ impl Registry {
             let handlers: Vec<ObjectMeta> = handlers.filter_map(|handler| handler.metadata.clone()).collect();
             Ok::<_, String>((retries, handlers))
         };
-        let decided = tokio::task::spawn_blocking(decide).await.map_err(status::internal_error)?;
+        let decided = threads::blocking(decide).await.map_err(status::internal_error)?;
         let (jobs, handlers) = decided.map_err(|why| status::conflict(resource.info, name, &why))?;
         let collection = Target { name: "", ..permit.target() };
         let writer = Writer { manager: manager(ctx, options), applies: false, subresource: "", now: ctx.now };

@@ -53,5 +53,5 @@ async fn reconcile(registry: &Registry) -> Result<(), StatusError> {
 async fn plan(registry: &Registry) -> Result<Vec<ClusterRole>, StatusError> {
     let stored = registry.caches.kind(resource_of::<ClusterRole>()).view("", 0).objects;
     let plan = move || outdated(&stored.iter().filter_map(|role| role.decode().downcast()).collect::<Vec<_>>());
-    tokio::task::spawn_blocking(plan).await.map_err(status::internal_error)
+    threads::blocking(plan).await.map_err(status::internal_error)
 }

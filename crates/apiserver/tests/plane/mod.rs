@@ -27,7 +27,7 @@ impl Drop for Plane {
     /// Waits for the end, API servers before the store: RocksDB minds a process that exits under it.
     fn drop(&mut self) {
         let stops: Vec<Stop> = self.stops.drain(..).rev().collect();
-        tokio::task::block_in_place(|| {
+        threads::in_place(|| {
             tokio::runtime::Handle::current().block_on(async {
                 for (stop, ended) in stops {
                     stop.send(()).ok();

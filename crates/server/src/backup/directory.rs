@@ -33,7 +33,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
     let owned = path.to_owned();
-    let done = tokio::task::spawn_blocking(move || work(&owned)).await;
+    let done = threads::blocking(move || work(&owned)).await;
     done.map_err(io::Error::other).flatten().map_err(Error::file(verb, path))
 }
 

@@ -8,7 +8,7 @@ use super::Error;
 /// Fails if a mount is [`missing`].
 pub(crate) async fn require(directory: &Path, data_dir: &Path) -> Result<(), Error> {
     let (directory, data_dir) = (directory.to_owned(), data_dir.to_owned());
-    let found = tokio::task::spawn_blocking(move || missing(&directory, &data_dir)).await;
+    let found = threads::blocking(move || missing(&directory, &data_dir)).await;
     found.ok().flatten().map_or(Ok(()), |point| Err(Error::NotMounted { point }))
 }
 

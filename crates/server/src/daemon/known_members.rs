@@ -51,7 +51,7 @@ async fn follow(data_dir: PathBuf, store: Line) {
         if let Some(members) = list(store.clone()).await.filter(|members| *members != written) {
             let (path, text) =
                 (data_dir.join(FILE_NAME), serde_json::to_string_pretty(&members).expect("it has no maps"));
-            match tokio::task::spawn_blocking(move || files::write(&path, &text, Access::Public)).await {
+            match threads::blocking(move || files::write(&path, &text, Access::Public)).await {
                 Ok(Ok(())) => written = members,
                 failed => tracing::debug!(?failed, "cannot save the list of members; retrying"),
             }

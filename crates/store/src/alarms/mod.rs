@@ -15,7 +15,6 @@ use std::time::Duration;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use proto::raftsman_store_v1::command::Action;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use self::decide::{Alarm, Observed};
@@ -34,7 +33,7 @@ pub async fn run(context: &Arc<Context>) {
 async fn watch_disk(context: &Arc<Context>) {
     loop {
         let shared = context.clone();
-        if let Ok(Err(error)) = spawn_blocking(move || shared.quota.check_disk()).await {
+        if let Ok(Err(error)) = threads::blocking(move || shared.quota.check_disk()).await {
             tracing::warn!("cannot check the free disk space: {error}");
             sleep(RETRY_PAUSE).await;
         }
@@ -49,7 +48,7 @@ fn own_alarm(context: &Context) -> Alarm {
 async fn is_over_quota(context: &Context) -> bool {
     let alarmed = context.view.shared().group.read().alarms.contains(&own_alarm(context));
     let view = context.view.clone();
-    let sizes = spawn_blocking(move || view.disk().sizes()).await;
+    let sizes = threads::blocking(move || view.disk().sizes()).await;
     sizes.is_ok_and(|(total, _)| context.quota.is_exceeded(total.max(0) as u64, alarmed))
 }
 
@@ -143,7 +142,7 @@ async fn reclaim(context: &Context) {
         if pruned > reclaimed && is_over_quota(context).await {
             reclaimed = pruned;
             let (view, begun) = (context.view.clone(), Instant::now());
-            if spawn_blocking(move || view.disk().defragment()).await.is_ok() {
+            if threads::blocking(move || view.disk().defragment()).await.is_ok() {
                 // A large state takes long to rewrite. Leave the disk to others for most of the time.
                 sleep(begun.elapsed() * 4).await;
             }

@@ -38,7 +38,7 @@ async fn report(context: &Context) -> String {
             continue;
         }
         let view = context.view.clone();
-        let hashed = tokio::task::spawn_blocking(move || view.hash(revision)).await;
+        let hashed = threads::blocking(move || view.hash(revision)).await;
         let hash = match hashed {
             // A later compaction came between: it has a report of its own.
             Ok(Ok(hash)) if hash.compacted != revision => continue,

@@ -442,6 +442,7 @@ fn an_exchange_is_never_seen_half_done() {
     let stored = || Stored { progress: Some(*newer.progress()), ..Default::default() };
     let view = View::new(machine.shared().clone(), disk.clone());
     let done = std::sync::atomic::AtomicBool::new(false);
+    #[allow(clippy::disallowed_methods, reason = "test threads")]
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {

@@ -109,7 +109,7 @@ pub async fn prepare(context: &Context, version: u32) -> Result<(), Status> {
     }
     let file = context.marker.clone();
     let mark = move || file.update(|marker| marker.format = marker.format.max(format_at(version)));
-    let marked = tokio::task::spawn_blocking(mark).await.map_err(|_| status::stopped())?;
+    let marked = threads::blocking(mark).await.map_err(|_| status::stopped())?;
     marked.map_err(|error| {
         Status::unavailable(format!("cannot record the cluster version in its data directory: {error}"))
     })

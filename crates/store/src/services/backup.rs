@@ -23,7 +23,7 @@ pub type Blobs = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + S
 pub fn stream(context: &Arc<Context>) -> Blobs {
     let (parts, stream) = mpsc::channel(AHEAD);
     let context = context.clone();
-    tokio::task::spawn_blocking(move || {
+    threads::blocking(move || {
         let taken = context.snapshots.take(context.view.disk()).and_then(|folder| {
             archive::write(&folder, |blob, remaining_bytes| {
                 let version = CLUSTER_VERSION.to_owned();

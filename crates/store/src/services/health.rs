@@ -97,7 +97,7 @@ impl Check {
         let any = RangeRequest { key: [0].to_vec().into(), keys_only: true, limit: 1, ..Default::default() };
         // Beside the refusal of a member that is accused of damage, which has a check of its own.
         let view = context.view.clone();
-        let read = tokio::task::spawn_blocking(move || view.range(&any)).await;
+        let read = threads::blocking(move || view.range(&any)).await;
         read.map_err(|error| error.to_string())?.map(|_| ()).map_err(|error| error.to_string())
     }
 

@@ -49,7 +49,7 @@ impl Maintenance for MaintenanceService {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let raft = self.0.node.status();
         let context = self.0.clone();
-        let sizes = tokio::task::spawn_blocking(move || context.view.disk().sizes());
+        let sizes = threads::blocking(move || context.view.disk().sizes());
         let (db_size, db_size_in_use) = sizes.await.map_err(|_| status::stopped())?;
         let mut errors = Vec::new();
         if raft.leadership.leader.is_none() {
@@ -82,7 +82,7 @@ impl Maintenance for MaintenanceService {
 
     async fn defragment(&self, _: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
         let context = self.0.clone();
-        let done = tokio::task::spawn_blocking(move || context.view.disk().defragment());
+        let done = threads::blocking(move || context.view.disk().defragment());
         done.await.map_err(|_| status::stopped())?;
         Ok(Response::new(DefragmentResponse { header: None }))
     }

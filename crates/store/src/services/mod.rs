@@ -164,7 +164,7 @@ impl Context {
             return Err(status::failure(Failure::Corrupt));
         }
         let view = self.view.clone();
-        let answer = tokio::task::spawn_blocking(move || read(&view)).await;
+        let answer = threads::blocking(move || read(&view)).await;
         answer.map_err(|_| status::stopped())?.map_err(status::refused)
     }
 }

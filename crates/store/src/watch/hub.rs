@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
@@ -101,9 +101,8 @@ impl Hub {
         let (reached, _) = signal::channel(state.revision);
         let hub = Self(Arc::new(Shared { state: Mutex::new(state), view, behind: Condvar::new(), reached }));
         let (run, catch_up) = (hub.clone(), hub.clone());
-        let thread = |name: &str| thread::Builder::new().name(name.into());
-        let run = thread("watch-hub").spawn(move || run.run(&news, notify_interval))?;
-        let catch_up = thread("watch-catchup").spawn(move || super::catchup::run(&catch_up.0))?;
+        let run = threads::start("watch-hub", move || run.run(&news, notify_interval))?;
+        let catch_up = threads::start("watch-catchup", move || super::catchup::run(&catch_up.0))?;
         Ok((hub, [run, catch_up]))
     }
 

@@ -108,7 +108,7 @@ async fn every_damage_is_found() {
     let folders = ["log", "state", "snapshots"].map(|folder| {
         let dir = dir.path().to_path_buf();
         let runtime = tokio::runtime::Handle::current();
-        tokio::task::spawn_blocking(move || runtime.block_on(every_damage_is_found_in(folder, &dir)))
+        threads::blocking(move || runtime.block_on(every_damage_is_found_in(folder, &dir)))
     });
     for folder in folders {
         folder.await.expect("every damage is found");

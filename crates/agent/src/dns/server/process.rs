@@ -116,7 +116,7 @@ async fn obey(shared: Arc<Shared>, mut agent: Connection) {
         match command {
             control::LOAD => {
                 let shared = shared.clone();
-                if tokio::task::spawn_blocking(move || shared.load()).await.is_err() {
+                if threads::blocking(move || shared.load()).await.is_err() {
                     return;
                 }
             }

@@ -169,7 +169,7 @@ impl Drain {
         }
         (self.saved, self.saved_at) = (self.progress().clone(), Some(Instant::now()));
         let (Some(path), record) = (self.path.clone(), serde_json::to_vec(&self.record)?) else { return Ok(()) };
-        tokio::task::spawn_blocking(move || write_atomic(&path, record, DEFAULT_MODE, Durability::Synced)).await?
+        threads::blocking(move || write_atomic(&path, record, DEFAULT_MODE, Durability::Synced)).await?
     }
 }
 

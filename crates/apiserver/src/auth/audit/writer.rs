@@ -84,8 +84,7 @@ impl Writer {
     pub fn start(sink: impl Sink, metrics: Metrics) -> Arc<Writer> {
         let (queue, messages) = mpsc::sync_channel(QUEUE);
         let counters = metrics.clone();
-        let thread = std::thread::Builder::new().name("audit".to_owned());
-        if let Err(error) = thread.spawn(move || run(sink, &messages, &counters)) {
+        if let Err(error) = threads::start("audit", move || run(sink, &messages, &counters)) {
             tracing::error!(%error, "cannot start the audit log's thread; all audit events will be dropped");
         }
         Arc::new(Writer { queue, metrics, unauthenticated: Mutex::default() })

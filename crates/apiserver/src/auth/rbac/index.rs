@@ -88,7 +88,7 @@ impl Index {
             self.caches.reached(self.last_change()).await.ok();
             let index = self.clone();
             // The first load of 50,000 bindings takes too long for an async task.
-            if let Err(error) = tokio::task::spawn_blocking(move || drop(index.policy())).await {
+            if let Err(error) = threads::blocking(move || drop(index.policy())).await {
                 tracing::error!(%error, "cannot update the RBAC index");
             }
             self.announced.send_replace(());

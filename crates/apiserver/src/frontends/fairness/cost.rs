@@ -8,8 +8,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use nix::time::{ClockId, clock_gettime};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use threads::cpu_time;
 
 /// The CPU time that one seat stands for.
 const SEAT: Duration = Duration::from_micros(500);
@@ -39,7 +38,6 @@ impl Drop for Meter<'_> {
 
 /// Runs a request, and updates its caller's `width`.
 pub(super) async fn metered<T>(width: &AtomicUsize, request: impl Future<Output = T>) -> T {
-    let can_leave = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
     let (mut request, mut meter) = (pin!(request), Meter { width, spent: Duration::ZERO });
     let meter = &mut meter;
     poll_fn(|context| {
@@ -50,15 +48,10 @@ pub(super) async fn metered<T>(width: &AtomicUsize, request: impl Future<Output 
             polled
         };
         // Read at each poll, so that the first expensive request of a burst already moves the others.
-        let leaves_worker = can_leave && width.load(Ordering::Relaxed) >= EXPENSIVE;
-        if leaves_worker { tokio::task::block_in_place(poll) } else { poll() }
+        let leaves_worker = width.load(Ordering::Relaxed) >= EXPENSIVE;
+        if leaves_worker { threads::in_place(poll) } else { poll() }
     })
     .await
-}
-
-/// Unlike the wall clock, this does not charge a caller for a busy machine.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ impl ManifestService for Service {
         let caller = context(request.extensions());
         let asked = request.into_inner();
         let options = options(&asked)?;
-        let read = tokio::task::spawn_blocking(move || read(&asked.manifest)).await;
+        let read = threads::blocking(move || read(&asked.manifest)).await;
         let documents = read.map_err(status::internal_error).flatten().map_err(grpc)?;
         // Everything is applied before the response starts, so a client that reads slowly cannot leave the work half done.
         let mut results = Vec::with_capacity(documents.len());

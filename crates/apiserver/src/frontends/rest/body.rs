@@ -7,7 +7,6 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use api::kind::KindInfo;
 use api::status::{self, StatusError};
@@ -77,8 +76,7 @@ fn unreadable(error: axum::Error) -> StatusError {
 
 /// Does `work` on a body of so many bytes.
 pub fn work_on<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    let threads = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-    if bytes > LARGE && threads { tokio::task::block_in_place(work) } else { work() }
+    if bytes > LARGE { threads::in_place(work) } else { work() }
 }
 
 /// The body's encoding, or 415.

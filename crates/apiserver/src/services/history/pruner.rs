@@ -71,7 +71,7 @@ async fn pass(registry: &Arc<Registry>) -> Result<(), StatusError> {
     let known: HashSet<Arc<str>> = registry.history.index().namespaces.keys().cloned().collect();
     super::catch_up(registry).await?;
     let planner = registry.clone();
-    let plan = tokio::task::spawn_blocking(move || plan(&planner, &known, planner.now()));
+    let plan = threads::blocking(move || plan(&planner, &known, planner.now()));
     for (reason, keys) in plan.await.map_err(status::internal_error)? {
         for batch in keys.chunks(BATCH) {
             let response = send(registry, batch.iter().map(|key| delete(key.clone().into()))).await?;

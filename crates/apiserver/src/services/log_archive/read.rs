@@ -122,7 +122,7 @@ impl LogArchive {
             Ok((stored, log)) if name::key(&stored) == key => Reader::open_packed(log, selection, resume),
             _ => Err(std::io::Error::other("the archived log is damaged")),
         };
-        let reader = tokio::task::spawn_blocking(open).await.map_err(status::internal_error)?.map_err(unreadable)?;
+        let reader = threads::blocking(open).await.map_err(status::internal_error)?.map_err(unreadable)?;
         Ok(Some(Reading { reader, run: run.run, request, warnings, _memory: memory }.into_logs()))
     }
 }

@@ -116,7 +116,7 @@ impl Sweep<'_> {
 
     async fn apply_limits(&self) -> Result<(), Error> {
         if let Some(dir) = self.store.directory().map(|dir| dir.join(self.cluster.as_ref())) {
-            tokio::task::spawn_blocking(move || remove_interrupted_writes(&dir, 2)).await.ok();
+            threads::blocking(move || remove_interrupted_writes(&dir, 2)).await.ok();
         }
         let (usages, expired) = (Mutex::new(Usages::new()), self.registry.now() - self.config.max_age);
         let before = self.store.bytes.load(Ordering::Relaxed);

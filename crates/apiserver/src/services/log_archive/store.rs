@@ -228,7 +228,7 @@ impl Store {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    threads::blocking(work).await?
 }
 
 /// Only its owner can enter it, whatever modes the files in it get.

@@ -120,7 +120,7 @@ async fn build(caches: Arc<Caches>, shared: Arc<Shared>, _ended: DropGuard) {
         if !work.is_empty() {
             // A new policy may select thousands of Pods, and the store may share this runtime's threads.
             let caches = caches.clone();
-            let pass = tokio::task::spawn_blocking(move || {
+            let pass = threads::blocking(move || {
                 builder.apply(&caches, work, &mut table);
                 (builder, table)
             });

@@ -29,5 +29,5 @@ pub(crate) async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StatusError> + Send + 'static,
 ) -> Result<T, StatusError> {
     let span = tracing::debug_span!("queues");
-    tokio::task::spawn_blocking(move || span.in_scope(work)).await.map_err(status::internal_error)?
+    threads::blocking(move || span.in_scope(work)).await.map_err(status::internal_error)?
 }

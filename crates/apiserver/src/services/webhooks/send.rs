@@ -55,7 +55,7 @@ impl Sender {
         let credentials = Credentials::open(webhook, cluster_key).map_err(Failure::new)?;
         let url = Url::parse(&credentials.url).map_err(|_| Failure::new(Unreadable))?;
         let trust = if webhook.settings.ca.is_empty() && url.scheme() == "https" {
-            tokio::task::spawn_blocking(Trust::system).await.map_err(Failure::new)?
+            threads::blocking(Trust::system).await.map_err(Failure::new)?
         } else {
             parse_ca(&webhook.settings.ca).unwrap_or_default()
         };

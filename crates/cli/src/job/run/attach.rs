@@ -47,11 +47,11 @@ fn exit_on_signal(detached: String) -> std::io::Result<()> {
             _ = interrupt.recv() => (130, "interrupted"),
             _ = terminate.recv() => (143, "terminated"),
         };
-        let farewell = tokio::task::spawn_blocking(move || report("raftsman", &format!("{what}; {detached}")));
+        let farewell = threads::blocking(move || report("raftsman", &format!("{what}; {detached}")));
         tokio::time::timeout(FAREWELL_MAX, farewell).await.ok();
         code
     };
-    std::thread::Builder::new().spawn(move || std::process::exit(runtime.block_on(wait))).map(drop)
+    threads::start("signals", move || std::process::exit(runtime.block_on(wait))).map(drop)
 }
 
 /// The node would retry forever, and run the command at a time when nobody expects it.

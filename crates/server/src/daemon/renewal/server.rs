@@ -149,7 +149,7 @@ impl Renewer {
             };
             let before = self.installed;
             // Each write waits for an fsync.
-            tokio::task::block_in_place(|| match adopted {
+            threads::in_place(|| match adopted {
                 Some(adopted) => self.adopt(&adopted, &restart),
                 None => self.renew(),
             });

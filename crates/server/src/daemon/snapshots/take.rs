@@ -133,7 +133,7 @@ async fn save(store: &Line, file: &File, directory: &Path, data_dir: &Path) -> R
     writer.flush().await.map_err(&failed)?;
     writer.sync_all().await.map_err(&failed)?;
     let written = writer.into_std().await;
-    let verified = tokio::task::spawn_blocking(move || store::backup::verify(&backup::path_of(&written))).await;
+    let verified = threads::blocking(move || store::backup::verify(&backup::path_of(&written))).await;
     let info = verified.map_err(|panic| failed(io::Error::other(panic)))??;
     Ok(Saved { bytes, revision: info.revision })
 }

@@ -8,6 +8,8 @@
 //!
 //! Everything that the agent knows of a container it reads from these files, never from memory.
 
+#![allow(clippy::disallowed_methods, reason = "`threads` would link tokio into this small executable")]
+
 mod launch;
 mod meter;
 mod oom_watch;

@@ -118,7 +118,7 @@ impl LogReader {
         }
         let backend = self.backend.clone();
         let wanted = disk.end - disk.start;
-        let read = tokio::task::spawn_blocking(move || backend.read(disk.start, disk.end, bytes_max));
+        let read = threads::blocking(move || backend.read(disk.start, disk.end, bytes_max));
         let mut entries = read.await.map_err(io::Error::other)??;
         // Only with all of the older ones do the recent ones follow without a hole.
         if entries.len() as u64 == wanted {

@@ -58,7 +58,7 @@ pub fn start(
     fault: Fault,
     metrics: Metrics,
 ) -> io::Result<std::thread::JoinHandle<()>> {
-    std::thread::Builder::new().name("raft-log".into()).spawn(move || run(&*backend, &tail, queue, &fault, &metrics))
+    threads::start("raft-log", move || run(&*backend, &tail, queue, &fault, &metrics))
 }
 
 fn run(backend: &dyn Backend, tail: &Mutex<Tail>, mut queue: mpsc::Receiver<Task>, fault: &Fault, metrics: &Metrics) {

@@ -62,7 +62,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let snapshots = self.snapshots.clone();
         let from = snapshot.clone();
         // Laid out and read beside the state in use, which serves until the worker exchanges the two.
-        let prepare = tokio::task::spawn_blocking(move || {
+        let prepare = threads::blocking(move || {
             failpoint!("snapshot-before-install");
             let fresh = disk.beside(from.path())?;
             let loaded = machine::load(&fresh, fresh.stored().map_err(io::Error::other)?).map_err(io::Error::other)?;
@@ -71,13 +71,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (fresh, loaded) = prepare.await.map_err(io::Error::other)??;
         self.worker.replace(fresh, loaded).await?;
         failpoint!("snapshot-after-install");
-        let keep = tokio::task::spawn_blocking(move || snapshots.keep(&snapshot));
+        let keep = threads::blocking(move || snapshots.keep(&snapshot));
         keep.await.map_err(io::Error::other)?.map(|_| ())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotFolder>>, io::Error> {
         let snapshots = self.snapshots.clone();
-        let newest = tokio::task::spawn_blocking(move || snapshots.newest());
+        let newest = threads::blocking(move || snapshots.newest());
         let newest = newest.await.map_err(io::Error::other)??;
         Ok(newest.map(|(meta, snapshot)| openraft::Snapshot { meta, snapshot }))
     }

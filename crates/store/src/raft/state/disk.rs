@@ -210,7 +210,7 @@ impl RocksDisk {
         self.flushed.note(applied)?;
         let replaced = std::mem::replace(&mut *self.db.write(), fresh);
         // Whoever still reads the old database (a checkpoint being built) must find its files.
-        let removal = std::thread::Builder::new().name("old-state".into()).spawn(move || remove(replaced, &old))?;
+        let removal = threads::start("old-state", move || remove(replaced, &old))?;
         self.removals.lock().add(removal);
         Ok(())
     }

@@ -105,6 +105,7 @@ async fn readers_see_the_old_state_or_the_new_one() {
     let snapshot = leader.machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     let view = View::new(member.shared.clone(), member.disk.clone());
     let (stop, begun) = (AtomicBool::new(false), AtomicUsize::new(0));
+    #[allow(clippy::disallowed_methods, reason = "test threads")]
     let seen = std::thread::scope(|scope| {
         let readers: Vec<_> = (0..3)
             .map(|_| {
@@ -131,7 +132,7 @@ async fn readers_see_the_old_state_or_the_new_one() {
             let (meta, received) = receive(&member.snapshots, send(snapshot.snapshot)).await.unwrap();
             member.machine.install_snapshot(&meta, received).await.unwrap();
         };
-        tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(install));
+        threads::in_place(|| tokio::runtime::Handle::current().block_on(install));
         stop.store(true, Ordering::Relaxed);
         readers.into_iter().map(|reader| reader.join().unwrap()).collect::<Vec<_>>()
     });

@@ -28,7 +28,7 @@ impl Pruner {
         let pruned = disk.pruned().map_err(io::Error::other)?;
         let (done, follow) = watch::channel(pruned);
         let pruner = Self { shared, disk, compacted, done };
-        let thread = std::thread::Builder::new().name("prune".into()).spawn(move || pruner.run())?;
+        let thread = threads::start("prune", move || pruner.run())?;
         Ok((follow, thread))
     }
 

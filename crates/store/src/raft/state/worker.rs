@@ -94,7 +94,7 @@ impl Handle {
     /// Works where the runtime's threads are not held up.
     async fn beside<T: Send + 'static>(&self, work: impl FnOnce(&mut Worker) -> T + Send + 'static) -> io::Result<T> {
         let worker = self.worker.clone();
-        tokio::task::spawn_blocking(move || work(&mut worker.lock())).await.map_err(io::Error::other)
+        threads::blocking(move || work(&mut worker.lock())).await.map_err(io::Error::other)
     }
 }
 

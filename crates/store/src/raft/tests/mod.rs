@@ -273,6 +273,7 @@ async fn with_too_many_entries_to_apply_a_member_takes_no_more() {
     seat.put("before", "1").await.unwrap();
     let shared = seat.running.as_ref().unwrap().view.shared().clone();
     let (resume, paused) = std::sync::mpsc::channel::<()>();
+    #[allow(clippy::disallowed_methods, reason = "test threads")]
     let pause = std::thread::spawn(move || {
         let _held = shared.index.write();
         paused.recv().unwrap_err();

@@ -14,9 +14,8 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
-use nix::time::{ClockId, clock_gettime};
 use serde_json::Value;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use threads::cpu_time;
 
 use super::call::Call;
 
@@ -87,17 +86,14 @@ fn pause_after(cpu: Duration, elapsed: Duration) -> Duration {
 
 /// Runs `work` outside the runtime's worker threads, where it would delay Raft, and returns its CPU time.
 async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
-    let cpu_time = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from);
-    let can_leave = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
     let (mut work, mut spent) = (pin!(work), Duration::ZERO);
     let output = poll_fn(|context| {
-        let mut poll = || {
+        threads::in_place(|| {
             let before = cpu_time();
             let polled = work.as_mut().poll(context);
             spent += cpu_time().saturating_sub(before);
             polled
-        };
-        if can_leave { tokio::task::block_in_place(poll) } else { poll() }
+        })
     })
     .await;
     (output, spent)

@@ -193,7 +193,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotFolder>, io::Error> {
         let (dir, disk) = (self.dir.clone(), self.disk.clone());
-        let build = tokio::task::spawn_blocking(move || dir.keep(&dir.take(&disk)?));
+        let build = threads::blocking(move || dir.keep(&dir.take(&disk)?));
         let (meta, snapshot) = build.await.map_err(io::Error::other)??;
         Ok(openraft::Snapshot { meta, snapshot })
     }

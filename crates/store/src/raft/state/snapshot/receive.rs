@@ -28,7 +28,7 @@ pub async fn receive(
 ) -> io::Result<(SnapshotMeta, SnapshotFolder)> {
     let (queue, waiting) = mpsc::channel(AHEAD);
     let dir = dir.clone();
-    let writer = tokio::task::spawn_blocking(move || write(&dir, waiting));
+    let writer = threads::blocking(move || write(&dir, waiting));
     let mut pieces = std::pin::pin!(pieces);
     while let Some(piece) = pieces.next().await {
         // The writer has ended with an error, which it answers below.

@@ -23,7 +23,7 @@ const AHEAD: usize = 2;
 /// stay readable when the folder is removed meanwhile.
 pub fn send(folder: SnapshotFolder) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     let (pieces, stream) = mpsc::channel(AHEAD);
-    tokio::task::spawn_blocking(move || {
+    threads::blocking(move || {
         let mut hand_over = |piece: Piece| {
             let encoded = pb::SnapshotPiece { piece: Some(piece) }.encode_to_vec();
             pieces.blocking_send(Ok(encoded.into())).is_ok()
