@@ -82,8 +82,7 @@ pub(crate) fn open(directory: &Path) -> Result<String, Error> {
         }
     };
     ensure(FORMAT_FILE, &FORMAT.to_string())?;
-    let random = Path::new("/proc/sys/kernel/random/uuid");
-    ensure(ID_FILE, read_text(random).map_err(at(random))?.trim())
+    ensure(ID_FILE, &uuid::Uuid::new_v4().to_string())
 }
 
 /// Removes the id and the last noted renewal, so that the next start does not claim the Lease of the agent that replaced this one.

@@ -168,6 +168,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         runtime_version: format!("{}://{}", runtime.name(), env!("CARGO_PKG_VERSION")),
         version: config.version.clone(),
         host_roots,
+        fixed_host: runtime.is_simulated().then(node::simulated_host),
     };
     let profiles = config.data_dir.join("seccomp");
     let facts = NodeFacts { ip: address.shared(), runtime: runtime.name(), allocatable, profiles };
@@ -215,7 +216,9 @@ fn open_runtime(config: &Config, machine: &Machine) -> Result<(Arc<dyn Runtime>,
             Arc::new(process_runtime(config)?.with_devices(machine.devices.clone())),
             Capacity::of_this_machine(&config.data_dir, config.max_pods).map_err(failed)?,
         ),
-        RuntimeKind::Simulated => (Arc::new(SimulatedRuntime::default()), Capacity::simulated(config.max_pods)),
+        RuntimeKind::Simulated => {
+            (Arc::new(SimulatedRuntime::open(&config.data_dir)?), Capacity::simulated(config.max_pods))
+        }
     })
 }
 

@@ -127,6 +127,9 @@ impl Watcher {
     }
 
     fn shortages(&self) -> Vec<Shortage> {
+        if self.machine.thresholds.is_empty() {
+            return Vec::new();
+        }
         match observe(&self.machine.data, &self.machine.images) {
             Ok(observed) => shortages(&self.machine.thresholds, &observed),
             Err(error) => {

@@ -43,6 +43,8 @@ pub struct Identity {
     pub version: String,
     /// The image names that `--image-root` maps to the node's root directory.
     pub host_roots: Vec<String>,
+    /// Reported instead of the host's machine ID, kernel and OS image.
+    pub fixed_host: Option<NodeSystemInfo>,
 }
 
 impl Identity {
@@ -87,20 +89,33 @@ impl Identity {
     }
 
     fn info(&self) -> NodeSystemInfo {
-        let read = |path: &str| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
         NodeSystemInfo {
-            machine_id: read("/etc/machine-id"),
-            system_uuid: read("/etc/machine-id"),
             boot_id: read("/proc/sys/kernel/random/boot_id"),
-            kernel_version: read("/proc/sys/kernel/osrelease"),
-            os_image: os_image(&read("/etc/os-release")),
             container_runtime_version: self.runtime_version.clone(),
             kubelet_version: self.version.clone(),
             operating_system: std::env::consts::OS.to_owned(),
             architecture: architecture().to_owned(),
-            ..NodeSystemInfo::default()
+            ..self.fixed_host.clone().unwrap_or_else(this_host)
         }
     }
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(path).unwrap_or_default().trim().to_owned()
+}
+
+fn this_host() -> NodeSystemInfo {
+    NodeSystemInfo {
+        machine_id: read("/etc/machine-id"),
+        system_uuid: read("/etc/machine-id"),
+        kernel_version: read("/proc/sys/kernel/osrelease"),
+        os_image: os_image(&read("/etc/os-release")),
+        ..NodeSystemInfo::default()
+    }
+}
+
+pub(crate) fn simulated_host() -> NodeSystemInfo {
+    NodeSystemInfo { kernel_version: "simulated".into(), os_image: "Linux".into(), ..NodeSystemInfo::default() }
 }
 
 fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
