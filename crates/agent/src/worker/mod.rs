@@ -53,7 +53,7 @@ use life::{DISRUPTION, Life, TURNED_OUT};
 use mailbox::Mailbox;
 
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
-const AFTER_SHIMS: TimeDelta = TimeDelta::seconds(2);
+const AFTER_SHIMS: Duration = Duration::from_secs(2);
 
 /// How long the status of a Pod's only container is held back after its start, in case it ends at once.
 const QUICK_END: Duration = Duration::from_millis(20);
@@ -191,11 +191,10 @@ impl Worker {
     fn circumstances(&self, standing: Standing) -> Circumstances {
         let (now, boot_ns) = (Utc::now(), boot_ns());
         let boot = Duration::from_nanos(boot_ns);
-        let left = self.ends_after.and_then(|after| standing.left(after, boot_ns));
+        let left = self.ends_after.and_then(|after| standing.left(after.saturating_add(AFTER_SHIMS), boot_ns));
         let silence = Silence {
             may_begin: standing.may_begin(self.start_window(), boot_ns),
-            ends_at: left
-                .and_then(|left| now.checked_add_signed(TimeDelta::from_std(left).ok()?.checked_add(&AFTER_SHIMS)?)),
+            ends_at: left.and_then(|left| now.checked_add_signed(TimeDelta::from_std(left).ok()?)),
         };
         Circumstances { now, boot, since: self.since, stopping_since: self.stopping_since, silence }
     }
