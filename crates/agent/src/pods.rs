@@ -112,7 +112,7 @@ impl Pods {
         let options = WatchOptions { field_selector: self.selector(), ..WatchOptions::default() };
         let client = self.client.clone();
         let mut watch = client.watch::<Pod>(options).await?;
-        let mut needs_sweep = self.shared.containers.runtime.is_simulated();
+        let mut needs_sweep = self.ignores_finished();
         let mut sweep = std::pin::pin!(finished_and_deleted(&client, self.node_selector()));
         loop {
             tokio::select! {
@@ -131,10 +131,14 @@ impl Pods {
         }
     }
 
-    /// Simulated nodes keep nothing for Pods that have ended, and do not watch them.
+    /// A process with several simulated nodes keeps nothing for Pods that have ended, and does not watch them.
+    fn ignores_finished(&self) -> bool {
+        self.nodes.len() > 1
+    }
+
     fn selector(&self) -> String {
         let nodes = self.node_selector();
-        if self.shared.containers.runtime.is_simulated() {
+        if self.ignores_finished() {
             return format!("{nodes},status.phase!=Succeeded,status.phase!=Failed");
         }
         nodes
@@ -248,7 +252,7 @@ impl Pods {
     fn finish_unselected(&self, pod: &Pod) {
         let metadata = pod.metadata.clone().unwrap_or_default();
         let ours = pod.spec.as_ref().is_some_and(|spec| self.nodes.contains_key(&spec.node_name));
-        if ours && metadata.deletion_timestamp.is_some() && self.shared.containers.runtime.is_simulated() {
+        if ours && metadata.deletion_timestamp.is_some() && self.ignores_finished() {
             let name = PodName { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid };
             // Nobody waits for the answer.
             drop(self.shared.reporter.delete(&name));
@@ -272,7 +276,7 @@ impl Pods {
             return self.spawn(uid.clone(), node, Origin::Read(name));
         }
         match finished {
-            Ok((uid, Finished::Reported)) if !self.shared.containers.runtime.is_simulated() => {
+            Ok((uid, Finished::Reported)) if !self.ignores_finished() => {
                 // News that came while it ended are taken up now.
                 if let Some(Entry::Working(mailbox)) = self.entries.insert(uid.clone(), Entry::Finished) {
                     match mailbox.try_take() {

@@ -41,7 +41,7 @@ impl Worker {
             }
             life.failures = life.failures.max(reported.failures);
         }
-        if self.has_ended() || self.shared.containers.runtime.is_simulated() {
+        if self.has_ended() || (self.shared.containers.runtime.is_simulated() && self.outcome_file().is_none()) {
             return;
         }
         if let Some(outcome) = self.load_outcome() {

@@ -1,0 +1,113 @@
+//! The annotations that say what a Pod's simulated containers do. docs/reference/extensions.md lists the settings.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use pacing::duration::parse_with_unit;
+use proto::core_v1::Pod;
+use serde::{Deserialize, Serialize};
+use shim::output::{Stream, Timestamps};
+
+use crate::runtime::listing::is_plain;
+
+const ANNOTATION: &str = "raftsman.io/simulate";
+const LOG_ANNOTATION: &str = "raftsman.io/simulate-log";
+const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
+
+/// What the annotation says.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Simulation {
+    pub run: Duration,
+    pub exit: i32,
+    pub reason: Option<String>,
+    pub memory: Option<u64>,
+    /// The termination message.
+    pub output: String,
+    /// How long a container takes to exit after its stop signal.
+    pub stop: Duration,
+    /// Whether its runs are recorded on disk.
+    pub record: bool,
+    /// `exit` and `reason` apply only to these completion indexes.
+    indexes: Option<Vec<u32>>,
+    /// `exit` and `reason` apply only to this share of runs.
+    percent: Option<u64>,
+}
+
+impl Simulation {
+    /// The settings for the run whose ID has this hash. An invalid annotation ends the container with a usage error.
+    pub fn of(pod: &Pod, hash: u64) -> Simulation {
+        let Some(metadata) = &pod.metadata else { return Simulation::default() };
+        let text = metadata.annotations.get(ANNOTATION).map_or("", String::as_str);
+        let mut simulation = Simulation::parse(text).unwrap_or(Simulation { exit: 2, ..Simulation::default() });
+        let index = metadata.annotations.get(INDEX_ANNOTATION).and_then(|index| index.parse().ok());
+        if simulation.indexes.as_ref().is_some_and(|indexes| index.is_none_or(|index| !indexes.contains(&index)))
+            || simulation.percent.is_some_and(|percent| hash % 100 >= percent)
+        {
+            (simulation.exit, simulation.reason) = (0, None);
+        }
+        Simulation { output: simulation.output.replace("{pod}", &metadata.name), ..simulation }
+    }
+
+    fn parse(text: &str) -> Option<Simulation> {
+        let mut simulation = Simulation::default();
+        for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+            match part.split_once('=')? {
+                ("run", value) => simulation.run = parse_with_unit(value, "s").ok()?,
+                ("stop", value) => simulation.stop = parse_with_unit(value, "s").ok()?,
+                ("exit", value) => simulation.exit = value.parse().ok()?,
+                ("reason", value) if is_plain(value) => simulation.reason = Some(value.to_owned()),
+                ("memory", value) => simulation.memory = Some(bytes(value)?),
+                ("output", value) => simulation.output = value.to_owned(),
+                ("record", value) => simulation.record = value.parse().ok()?,
+                ("percent", value) => simulation.percent = Some(value.parse().ok().filter(|share| *share <= 100)?),
+                ("indexes", value) => {
+                    simulation.indexes = Some(value.split('+').map(|index| index.parse().ok()).collect::<Option<_>>()?);
+                }
+                _ => return None,
+            }
+        }
+        Some(simulation)
+    }
+}
+
+/// What each container of the Pod prints, in the shim's format. `None`: the Pod has no such annotation.
+pub fn log(pod: &Pod, started_at: DateTime<Utc>) -> Option<Vec<u8>> {
+    let text = pod.metadata.as_ref()?.annotations.get(LOG_ANNOTATION)?;
+    let (mut stream, mut times, mut records) = (Stream::new("stdout"), Timestamps::default(), Vec::new());
+    // Whole seconds, as in the Pod's status, so that the node and the archive agree.
+    times.advance_to(started_at.timestamp().saturating_mul(1_000_000_000));
+    stream.feed(text.as_bytes(), &mut times, &mut records);
+    stream.finish(&mut times, &mut records);
+    Some(records)
+}
+
+fn bytes(text: &str) -> Option<u64> {
+    let (nanos, _) = proto::quantity::parse(text).ok()?;
+    u64::try_from(nanos / 1_000_000_000).ok().filter(|bytes| *bytes > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_annotation_says_how_long_and_how_it_ends() {
+        let of = |run, exit| Some(Simulation { run: Duration::from_millis(run), exit, ..Simulation::default() });
+        for (text, simulation) in [
+            ("run=250ms,exit=0", of(250, 0)),
+            ("exit=3", of(0, 3)),
+            ("run=2s", of(2000, 0)),
+            ("", of(0, 0)),
+            ("run=1m, exit=1", of(60_000, 1)),
+        ] {
+            assert_eq!(Simulation::parse(text), simulation, "{text}");
+        }
+        let killed = Simulation::parse("reason=OOMKilled,memory=2Mi").unwrap();
+        assert_eq!((killed.reason.as_deref(), killed.memory), (Some("OOMKilled"), Some(2 << 20)));
+        for text in
+            ["run=fast", "exit=x", "walk=1s", "run", "reason=", "memory=0", "memory=much", "percent=101", "indexes=1+"]
+        {
+            assert!(Simulation::parse(text).is_none(), "{text}");
+        }
+    }
+}

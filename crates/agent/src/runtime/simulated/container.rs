@@ -1,0 +1,90 @@
+//! One run of a simulated container. Its end follows from the clock and the node's renewals, as if a shim supervised it, so it
+//! also ends while the agent is down or paused.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use api::silence::NODE_UNREACHABLE;
+use chrono::{DateTime, TimeDelta, Utc};
+use proto::core_v1::Pod;
+use serde::{Deserialize, Serialize};
+use shim::record::Usage;
+
+use super::annotation::Simulation;
+use crate::runtime::Deadline;
+use crate::types::{Exit, Run, StartId};
+
+/// Points in time are on the boot clock.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Container {
+    pub simulation: Simulation,
+    pub started: Duration,
+    pub ends: Duration,
+    pub has_ended: bool,
+    started_wall_ns: i64,
+    hash: u64,
+    /// How long after the last renewal it gets its stop signal, and the grace period from then on.
+    fence: Option<(Duration, Duration)>,
+}
+
+impl Container {
+    pub fn new(id: &StartId, pod: &Pod, deadline: Option<Deadline>, now: Duration, wall: DateTime<Utc>) -> Container {
+        let mut hasher = DefaultHasher::new();
+        id.hash(&mut hasher);
+        let hash = hasher.finish();
+        let simulation = Simulation::of(pod, hash);
+        Container {
+            started: now,
+            ends: now.saturating_add(simulation.run),
+            has_ended: false,
+            started_wall_ns: wall.timestamp_nanos_opt().unwrap_or_default(),
+            hash,
+            fence: deadline.map(|deadline| (deadline.after.saturating_sub(deadline.grace), deadline.grace)),
+            simulation,
+        }
+    }
+
+    /// Sends SIGTERM at `at`, and SIGKILL after `grace`.
+    pub fn stop(&mut self, at: Duration, grace: Duration) {
+        let ends = at.saturating_add(self.simulation.stop.min(grace));
+        if ends < self.ends {
+            self.simulation.run = self.simulation.run.saturating_sub(self.ends - ends);
+            self.simulation.exit = if self.simulation.stop > grace { 137 } else { 143 };
+            self.simulation.reason.take_if(|reason| reason != NODE_UNREACHABLE);
+            self.ends = ends;
+        }
+    }
+
+    /// Applies what has happened until `now`, and returns when the next thing is due.
+    pub fn advance(&mut self, now: Duration, renewed: impl FnOnce() -> Option<Duration>) -> Duration {
+        let mut next = Duration::MAX;
+        if let Some((after, grace)) = self.fence.filter(|_| !self.has_ended && self.started < self.ends) {
+            let signal = renewed().unwrap_or(self.started).saturating_add(after).max(self.started);
+            if signal > now {
+                next = signal;
+            } else if signal < self.ends {
+                self.stop(signal, grace);
+                (self.simulation.reason, self.fence) = (Some(NODE_UNREACHABLE.to_owned()), None);
+            }
+        }
+        // A start in the future is from before a reboot.
+        self.has_ended |= !(self.started..self.ends).contains(&now);
+        next.min(self.ends)
+    }
+
+    pub fn run(&self) -> Run {
+        let started_at = DateTime::from_timestamp_nanos(self.started_wall_ns);
+        if !self.has_ended {
+            return Run::Running { started_at };
+        }
+        let Simulation { run, exit: code, reason, memory, output: message, .. } = self.simulation.clone();
+        let reason = reason.unwrap_or_else(|| if code == 0 { "Completed" } else { "Error" }.to_owned());
+        let length = TimeDelta::from_std(run).unwrap_or_default();
+        let finished_at = started_at.checked_add_signed(length).unwrap_or(started_at);
+        // From 16 to 79 MiB and from 30 to 93 % of a CPU.
+        let spread = self.hash % 64;
+        let cpu_milliseconds = Some(length.num_milliseconds().unsigned_abs().saturating_mul(30 + spread) / 100 + 1);
+        let usage = Usage { peak_memory_bytes: memory.or(Some((16 + spread) << 20)), cpu_milliseconds };
+        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage })
+    }
+}
