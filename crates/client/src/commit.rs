@@ -259,6 +259,8 @@ impl Client {
         let all = |result: GroupResult| vec![result; count];
         let path = http::uri::PathAndQuery::from_static("/raftsman.v1.CommitService/Commit");
         let server = self.server();
+        let traced = if tracing::enabled!(tracing::Level::DEBUG) { &groups[..] } else { &[] };
+        let fences: Vec<_> = traced.iter().map(|group| group.fence.clone()).collect();
         match self
             .call::<_, CommitResponse>(
                 path,
@@ -270,6 +272,7 @@ impl Client {
                 if answer.groups.iter().any(|group| group.error.as_ref().is_some_and(is_stores_fault)) {
                     self.move_on(&server);
                 }
+                fences.into_iter().zip(&answer.groups).for_each(|(fence, result)| trace_fenced(fence, result));
                 answer.groups.into_iter().map(|result| decode(result, answer.revision)).collect()
             }
             Ok(answer) => {
@@ -281,6 +284,13 @@ impl Client {
             }
             Err(error) => all(GroupResult::Unknown { error: error.to_string() }),
         }
+    }
+}
+
+fn trace_fenced(fence: Option<Fence>, result: &GroupEnd) {
+    let revision = result.written.iter().filter_map(|written| written.resource_version.parse::<i64>().ok()).max();
+    if let Some((Fence { claim, epoch }, revision)) = fence.zip(revision) {
+        tracing::debug!(lock = %claim, epoch, revision, "wrote as leader");
     }
 }
 

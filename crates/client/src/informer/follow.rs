@@ -10,12 +10,14 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use pacing::Backoff;
 use proto::raftsman_v1::{ProgressRequest, ProgressResponse};
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use crate::error::Error;
 use crate::resource::object_key;
@@ -99,6 +101,9 @@ impl<K: Watched, V: Send + Sync + 'static> Sink for TypedSink<K, V> {
 
     fn consume(&mut self, watch: &Watch<Metadata>, unread: Unread) -> Result<(), Error> {
         take(&self.shared, read(watch, unread, &self.transform)?, &mut self.state);
+        if let State::Following(revision) = self.state {
+            tracing::debug!(revision, checksum = self.shared.store.read().checksum(), "informer advanced");
+        }
         Ok(())
     }
 }
@@ -112,7 +117,11 @@ pub(super) fn spawn(
     turn: Option<Turn>,
     shutdown: CancellationToken,
 ) {
-    tokio::spawn(async move { shutdown.run_until_cancelled(run(sink, &progress, kind, options, turn)).await });
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+    let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+    let span = tracing::debug_span!("informer", id, path = %kind.0, fields = %options.field_selector);
+    let task = async move { shutdown.run_until_cancelled(run(sink, &progress, kind, options, turn)).await };
+    tokio::spawn(task.instrument(span));
 }
 
 async fn run(

@@ -56,6 +56,11 @@ impl<V> Store<V> {
         keys.into_iter().flatten().filter_map(|key| self.objects.get(key).map(|entry| &entry.object))
     }
 
+    /// The sum of all resourceVersions, to compare with a list at the same revision.
+    pub(super) fn checksum(&self) -> i64 {
+        self.objects.values().fold(0, |sum, entry| sum.wrapping_add(entry.revision))
+    }
+
     /// Adds or replaces.
     pub(super) fn put(&mut self, key: &str, object: V, revision: i64) -> Delta<V> {
         let new = Arc::new(object);
