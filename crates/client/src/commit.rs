@@ -259,8 +259,7 @@ impl Client {
         let all = |result: GroupResult| vec![result; count];
         let path = http::uri::PathAndQuery::from_static("/raftsman.v1.CommitService/Commit");
         let server = self.server();
-        let traced = if tracing::enabled!(tracing::Level::DEBUG) { &groups[..] } else { &[] };
-        let fences: Vec<_> = traced.iter().map(|group| group.fence.clone()).collect();
+        let fence = groups.first().and_then(|group| group.fence.clone());
         match self
             .call::<_, CommitResponse>(
                 path,
@@ -272,7 +271,9 @@ impl Client {
                 if answer.groups.iter().any(|group| group.error.as_ref().is_some_and(is_stores_fault)) {
                     self.move_on(&server);
                 }
-                fences.into_iter().zip(&answer.groups).for_each(|(fence, result)| trace_fenced(fence, result));
+                if let Some(Fence { claim, epoch }) = fence.filter(|_| answer.revision > 0) {
+                    tracing::debug!(lock = %claim, epoch, revision = answer.revision, "wrote as leader");
+                }
                 answer.groups.into_iter().map(|result| decode(result, answer.revision)).collect()
             }
             Ok(answer) => {
@@ -284,13 +285,6 @@ impl Client {
             }
             Err(error) => all(GroupResult::Unknown { error: error.to_string() }),
         }
-    }
-}
-
-fn trace_fenced(fence: Option<Fence>, result: &GroupEnd) {
-    let revision = result.written.iter().filter_map(|written| written.resource_version.parse::<i64>().ok()).max();
-    if let Some((Fence { claim, epoch }, revision)) = fence.zip(revision) {
-        tracing::debug!(lock = %claim, epoch, revision, "wrote as leader");
     }
 }
 
