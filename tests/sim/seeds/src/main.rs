@@ -1,1 +1,59 @@
-fn main() {}
+//! Runs the whole control plane through seeded faults and workloads. See docs/internals/simulation.md.
+
+mod campaign;
+mod checkers;
+mod cluster;
+mod endpoints;
+mod faults;
+mod host;
+mod object;
+mod observe;
+mod plan;
+mod record;
+mod run;
+mod shrink;
+mod stored;
+mod timeline;
+mod workload;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+/// Run clusters in the deterministic simulation, and check their invariants
+#[derive(Parser)]
+enum Command {
+    /// Run one seed, and shrink it if it fails
+    Replay(campaign::Replay),
+    /// Run consecutive seeds
+    Run(campaign::Campaign),
+    /// Execute the plan on stdin, and write the report to stdout
+    #[command(hide = true)]
+    Inside,
+}
+
+fn main() -> ExitCode {
+    if std::env::var_os("RAFTSMAN_BIN").is_none() {
+        let program = std::env::current_exe().expect("a program knows its own path");
+        // SAFETY: no other thread exists yet.
+        unsafe { std::env::set_var("RAFTSMAN_BIN", program.with_file_name("")) };
+    }
+    let has_passed = match Command::parse() {
+        Command::Replay(replay) => replay.run(),
+        Command::Run(campaign) => campaign.run(),
+        Command::Inside => inside().is_ok(),
+    };
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn inside() -> serde_json::Result<()> {
+    assert!(tests::sim::is_active(), "this command needs a simulation");
+    // Otherwise a panic in one thread could leave the others waiting, or a checker without its input.
+    let report_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report_panic(panic);
+        std::process::exit(101);
+    }));
+    let plan = serde_json::from_reader(std::io::stdin().lock())?;
+    serde_json::to_writer(std::io::stdout(), &run::run(&plan))
+}

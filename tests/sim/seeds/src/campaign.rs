@@ -1,0 +1,205 @@
+//! The commands outside the simulation, which start one simulation for each run of a plan.
+
+use std::fs::{self, File};
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use std::{fmt, io, thread};
+
+use clap::Args;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use tests::sim::{self, Summary};
+
+use crate::plan::Plan;
+use crate::record::Violation;
+use crate::run::{Counts, Report};
+use crate::shrink::shrink;
+
+/// The real time after which a simulation counts as hung.
+const TIMEOUT: Duration = Duration::from_secs(900);
+const VIOLATIONS_SHOWN: usize = 10;
+
+#[derive(Args)]
+pub struct Replay {
+    seed: u64,
+    /// Run only the steps with these indices, and do not shrink
+    #[arg(long, value_delimiter = ',', num_args = 0..)]
+    steps: Option<Vec<usize>>,
+    /// Do not shrink a failure
+    #[arg(long)]
+    no_shrink: bool,
+    /// The most runs to spend on shrinking
+    #[arg(long, default_value_t = 40)]
+    shrink_runs: usize,
+    /// Print the whole timeline, also if the seed passes
+    #[arg(long)]
+    timeline: bool,
+}
+
+#[derive(Args)]
+pub struct Campaign {
+    /// The first seed
+    #[arg(long, default_value_t = 1)]
+    from: u64,
+    /// The number of seeds [default: unlimited]
+    #[arg(long)]
+    count: Option<u64>,
+    /// Start no seed after this many minutes
+    #[arg(long)]
+    minutes: Option<u64>,
+    /// The number of simulations at a time
+    #[arg(long, default_value = "1")]
+    jobs: NonZeroUsize,
+    /// Run the first N seeds twice, and compare their traces
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    twice: u64,
+    /// Start no seed after a failure
+    #[arg(long)]
+    fail_fast: bool,
+}
+
+struct Outcome {
+    seed: u64,
+    summary: Summary,
+    report: Report,
+}
+
+impl Outcome {
+    fn of(plan: &Plan) -> Outcome {
+        let (report, stderr) = simulate(plan).expect("the simulation can be started");
+        let summary = Summary::parse(&stderr).unwrap_or(Summary { trace: "none".into(), simulated: Duration::ZERO });
+        let mut outcome = Outcome { seed: plan.seed, summary, report: Report::default() };
+        match report {
+            Some(report) => outcome.report = report,
+            None => outcome.fail("harness", stderr.trim().to_owned()),
+        }
+        outcome
+    }
+
+    fn fail(&mut self, checker: &str, message: String) {
+        let (checker, object) = (checker.to_owned(), "the simulation".to_owned());
+        self.report.violations.push(Violation { checker, at: Duration::ZERO, object, message });
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Outcome { seed, summary: Summary { trace, simulated }, report } = self;
+        let faults: u64 = report.faults.values().sum();
+        write!(f, "seed {seed}: trace {trace}, {} s, {faults} faults: ", simulated.as_secs())?;
+        match report.violations.first() {
+            Some(first) => write!(f, "FAILED (1 of {}) {first}", report.violations.len()),
+            None => write!(f, "ok"),
+        }
+    }
+}
+
+/// Returns the report, unless the simulation has crashed or hung, and its stderr.
+fn simulate(plan: &Plan) -> io::Result<(Option<Report>, String)> {
+    let directory = tempfile::tempdir()?;
+    let [stdin, stdout, stderr] = ["stdin", "stdout", "stderr"].map(|name| directory.path().join(name));
+    fs::write(&stdin, serde_json::to_vec(plan)?)?;
+    let mut command = sim::command(plan.seed, &std::env::current_exe()?);
+    command.arg("inside").stdin(File::open(stdin)?).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
+    let (mut child, started) = (command.spawn()?, Instant::now());
+    while child.try_wait()?.is_none() && started.elapsed() < TIMEOUT {
+        thread::sleep(Duration::from_millis(50));
+    }
+    child.kill()?;
+    let status = child.wait()?;
+    let report = serde_json::from_slice(&fs::read(stdout)?).ok().filter(|_| status.success());
+    Ok((report, format!("ended after {:.0?} with {status}\n{}", started.elapsed(), fs::read_to_string(stderr)?)))
+}
+
+fn cpu_seconds() -> f64 {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN).expect("the arguments are valid");
+    (usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 1000.0
+}
+
+impl Replay {
+    /// Returns whether the seed passes.
+    pub fn run(&self) -> bool {
+        let plan = Plan::generate(self.seed);
+        println!("{:?}", plan.settings);
+        let mut outcome = Outcome::of(&self.steps.as_ref().map_or_else(|| plan.clone(), |steps| plan.only(steps)));
+        if self.timeline {
+            println!("{}", outcome.report.timeline.join("\n"));
+        }
+        println!("{outcome}");
+        outcome.report.violations.iter().take(VIOLATIONS_SHOWN).skip(1).for_each(|violation| println!("  {violation}"));
+        let Some(first) = outcome.report.violations.first().cloned() else { return true };
+        if self.no_shrink || self.steps.is_some() || first.checker == "harness" {
+            return false;
+        }
+        println!("shrinking {} steps in at most {} runs", plan.steps.len(), self.shrink_runs);
+        let kept = shrink(plan.steps.len(), self.shrink_runs, |kept| {
+            let smaller = Outcome::of(&plan.only(kept));
+            let fails = smaller.report.violations.first().is_some_and(|violation| violation.checker == first.checker);
+            if fails {
+                println!("  still fails with {} steps", kept.len());
+                outcome = smaller;
+            }
+            fails
+        });
+        let steps = kept.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
+        println!("{}\n{outcome}", outcome.report.timeline.join("\n"));
+        println!("to replay this: sim-seeds replay {} --timeline --steps {steps}", self.seed);
+        println!("RAFTSMAN_SIM_LOGS=DIR saves the daemons' logs");
+        false
+    }
+}
+
+impl Campaign {
+    /// Returns whether all seeds pass.
+    pub fn run(&self) -> bool {
+        let (next, has_failed, started) = (AtomicU64::new(0), AtomicBool::new(false), Instant::now());
+        let run_next = || {
+            let index = next.fetch_add(1, Ordering::SeqCst);
+            let is_over = self.count.is_some_and(|count| index >= count)
+                || self.minutes.is_some_and(|minutes| started.elapsed().as_secs() / 60 >= minutes)
+                || (self.fail_fast && has_failed.load(Ordering::SeqCst));
+            let outcome = (!is_over).then(|| self.run_seed(index))?;
+            has_failed.fetch_or(!outcome.report.violations.is_empty(), Ordering::SeqCst);
+            println!("{outcome}");
+            Some(outcome)
+        };
+        let outcomes: Vec<Outcome> = thread::scope(|threads| {
+            let work = || Vec::from_iter(std::iter::from_fn(run_next));
+            let workers: Vec<_> = (0..self.jobs.get()).map(|_| threads.spawn(work)).collect();
+            workers.into_iter().flat_map(|worker| worker.join().expect("a worker does not panic")).collect()
+        });
+        summarize(&outcomes);
+        !has_failed.into_inner()
+    }
+
+    fn run_seed(&self, index: u64) -> Outcome {
+        let plan = Plan::generate(self.from.wrapping_add(index));
+        let mut outcome = Outcome::of(&plan);
+        let second = (index < self.twice).then(|| Outcome::of(&plan));
+        if let Some(second) = second.filter(|second| second.summary != outcome.summary) {
+            outcome.fail("determinism", format!("a second run has the trace {}", second.summary.trace));
+        }
+        outcome
+    }
+}
+
+fn summarize(outcomes: &[Outcome]) {
+    let table = |title: &str, counts: fn(&Report) -> &Counts| {
+        let mut sums = Counts::new();
+        for (name, count) in outcomes.iter().flat_map(|outcome| counts(&outcome.report)) {
+            *sums.entry(name.clone()).or_default() += count;
+        }
+        println!("\n{:9} {title}", sums.values().sum::<u64>());
+        sums.iter().for_each(|(name, count)| println!("{count:9}   {name}"));
+    };
+    table("faults", |report| &report.faults);
+    table("effects", |report| &report.effects);
+    table("checks", |report| &report.checked);
+    let simulated: Duration = outcomes.iter().map(|outcome| outcome.summary.simulated).sum();
+    println!("\n{} seeds, {} simulated seconds, {:.1} CPU seconds", outcomes.len(), simulated.as_secs(), cpu_seconds());
+    let failed = outcomes.iter().filter(|outcome| !outcome.report.violations.is_empty());
+    let mut failed: Vec<u64> = failed.map(|outcome| outcome.seed).collect();
+    failed.sort_unstable();
+    println!("failing seeds: {failed:?}");
+}

@@ -1,0 +1,227 @@
+//! What a seed does: its settings, and its timed faults and actions.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tests::dice::Dice;
+use tests::patience::seconds;
+
+use crate::workload::{self, Action};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Plan {
+    pub seed: u64,
+    pub settings: Settings,
+    /// In order of time. Each fault ends by itself, so any subset is a valid plan.
+    pub steps: Vec<(Duration, Step)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Settings {
+    pub duration: Duration,
+    pub servers: usize,
+    /// Without nodes, the servers run only the store.
+    pub nodes: usize,
+    pub snapshot_count: u64,
+    pub worker_threads: u64,
+    pub certificate_lifetime: Option<Duration>,
+    /// Until then, the cluster version is held at 1.
+    pub upgrade_at: Option<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Step {
+    Fault(Fault),
+    Action(Action),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Fault {
+    pub kind: Kind,
+    pub target: Target,
+    pub lasts: Duration,
+    /// Decides the details, such as which follower or which failpoint.
+    pub seed: u64,
+}
+
+/// Resolved when the fault starts.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Target {
+    Leader,
+    /// The winner of the next election, as soon as it has won.
+    NextLeader,
+    Follower,
+    Followers,
+    Minority,
+    Majority,
+    Servers,
+    Node,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Kind {
+    Kill,
+    Restart,
+    Failpoint,
+    PowerLoss,
+    PowerLossAtSync,
+    SlowDisk,
+    FullDisk,
+    Partition,
+    OneWayPartition,
+    /// Cuts the links to only one other server.
+    PartialPartition,
+    Delay,
+    ConnectionReset,
+    Pause,
+    ThreadStalls,
+    ClockJump,
+    LeaderTransfer,
+    Compaction,
+    ClockSkew,
+    /// A member misses so many entries that it needs a Raft snapshot.
+    Lag,
+    Replacement,
+    Restore,
+}
+
+use Kind::*;
+use Target::*;
+
+/// Each of these causes an election if it hits the leader.
+const OUTAGES: [Kind; 8] = [Kill, Restart, Failpoint, PowerLoss, PowerLossAtSync, Partition, OneWayPartition, Pause];
+const DISTURBANCES: [Kind; 9] =
+    [SlowDisk, FullDisk, PartialPartition, Delay, ConnectionReset, ThreadStalls, ClockJump, LeaderTransfer, Compaction];
+/// The duration of a run in which the control plane gives up a node's Pods. That takes 100 s under one leader.
+const LONG: Duration = Duration::from_secs(150);
+
+pub fn pick<T: Copy>(rng: &mut Dice, choices: &[T]) -> T {
+    choices[rng.roll(choices.len() as u64) as usize]
+}
+
+impl Plan {
+    pub fn generate(seed: u64) -> Plan {
+        // Hashed, because the sequences of consecutive seeds are correlated.
+        let rng = &mut Dice::seeded(Dice::seeded(seed).roll(1 << 31) ^ seed);
+        let settings = Settings::generate(rng);
+        let faults = [bursts(rng, &settings), single_faults(rng, &settings)].concat();
+        let mut steps: Vec<_> = faults.into_iter().map(|(at, fault)| (at, Step::Fault(fault))).collect();
+        if settings.nodes > 0 {
+            // The registration of an old API server outlasts it by 15 s.
+            let upgraded = settings.upgrade_at.map_or(Duration::ZERO, |at| at + seconds(20));
+            let actions = workload::generate(rng, settings.duration, settings.nodes, upgraded);
+            steps.extend(actions.into_iter().map(|(at, action)| (at, Step::Action(action))));
+        }
+        steps.sort_by_key(|(at, _)| *at);
+        Plan { seed, settings, steps }
+    }
+
+    /// Keeps the steps with these indices.
+    pub fn only(&self, kept: &[usize]) -> Plan {
+        let steps = self.steps.iter().enumerate().filter(|(index, _)| kept.contains(index));
+        Plan { steps: steps.map(|(_, step)| step.clone()).collect(), ..*self }
+    }
+}
+
+impl Settings {
+    fn generate(rng: &mut Dice) -> Settings {
+        let (nodes, duration) = match rng.roll(15) {
+            0..3 => (0, seconds(40)),
+            3 => (3, LONG),
+            _ => (pick(rng, &[2, 3]), seconds(40 + rng.roll(21))),
+        };
+        Settings {
+            duration,
+            servers: pick(rng, &[3, 3, 3, 3, 5]),
+            nodes,
+            snapshot_count: pick(rng, &[50, 100, 200, 500]),
+            worker_threads: pick(rng, &[1, 2]),
+            certificate_lifetime: (nodes > 0 && rng.roll(6) == 0).then_some(duration),
+            upgrade_at: (rng.roll(8) == 0).then(|| rng.millis(3_000..12_000)),
+        }
+    }
+}
+
+fn fault(rng: &mut Dice, kind: Kind, target: Target, millis: std::ops::Range<u64>) -> Fault {
+    Fault { kind, target, lasts: rng.millis(millis), seed: rng.roll(1 << 31) }
+}
+
+/// Groups of overlapping faults, of a random subset of the kinds: a disturbance, an outage during it, and more outages
+/// during the election that follows.
+fn bursts(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
+    let outages: Vec<Kind> = (0..2 + rng.roll(5)).map(|_| pick(rng, &OUTAGES)).collect();
+    let disturbances: Vec<Kind> = (0..1 + rng.roll(6)).map(|_| pick(rng, &DISTURBANCES)).collect();
+    let (mut faults, mut at) = (Vec::new(), rng.millis(500..4_000));
+    while at + seconds(3) < settings.duration {
+        let spares_servers = settings.duration == LONG && (8..120).contains(&at.as_secs());
+        let mut add = |rng: &mut Dice, kinds: &[Kind], targets: &[Target], longest: &[u64]| {
+            let (kind, longest) = (pick(rng, kinds), pick(rng, longest));
+            let suits_nodes = settings.nodes > 0 && !matches!(kind, Failpoint | LeaderTransfer | Compaction);
+            let target = if suits_nodes && rng.roll(5) == 0 { Node } else { pick(rng, targets) };
+            if target == Node || !spares_servers {
+                faults.push((at, fault(rng, kind, target, longest / 3..longest)));
+            }
+            at += rng.millis(0..800);
+        };
+        for _ in 0..=rng.roll(2) {
+            add(rng, &disturbances, &[Leader, Leader, Follower, Followers, Servers], &[3_000, 8_000]);
+        }
+        let lengths = if settings.nodes > 0 { [30, 2_000, 6_000, 15_000] } else { [30, 500, 2_000, 5_000] };
+        match rng.roll(5) {
+            0 => add(rng, &outages, &[Majority, Servers], &lengths[..3]),
+            _ => add(rng, &outages, &[Leader, Leader, Leader, Minority], &lengths),
+        }
+        for _ in 0..rng.roll(3) {
+            add(rng, &outages, &[NextLeader, NextLeader, Follower, Followers], &lengths[..2]);
+        }
+        at += rng.millis(if settings.nodes > 0 { 2_000..10_000 } else { 500..3_000 });
+    }
+    faults
+}
+
+/// The faults that are too long or too expensive to repeat.
+fn single_faults(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
+    let (mut faults, end) = (Vec::new(), settings.duration.as_millis() as u64);
+    let mut add = |one_in, kinds: &[Kind], targets: &[Target], at, lasts| {
+        let (kind, target, happens) = (pick(rng, kinds), pick(rng, targets), rng.roll(one_in) == 0);
+        faults.extend(happens.then(|| (rng.millis(at), fault(rng, kind, target, lasts))));
+        happens
+    };
+    let node_outages = [Partition, Partition, OneWayPartition, Pause, Kill, PowerLoss];
+    add(4, &[ClockSkew], &[Servers], 0..1, end..end + 1);
+    if settings.duration == LONG {
+        add(1, &node_outages, &[Node], 10_000..20_000, 115_000..130_000);
+        return faults;
+    }
+    if settings.nodes > 0 {
+        // Long enough for self-fencing.
+        add(3, &node_outages, &[Node], 5_000..end - 28_000, 20_000..30_000);
+    }
+    let one_in = if settings.nodes > 0 { 8 } else { 2 };
+    add(one_in, &[Lag], &[Leader, Follower], 0..end - 10_000, 0..1_000);
+    // An agent that misses both a restore and a replacement may know none of the remaining servers.
+    if !add(8, &[Restore], &[Servers], 5_000..end - 25_000, 1_000..12_000) {
+        for _ in 0..2 {
+            add(one_in, &[Replacement], &[Leader, Follower], 0..end - 10_000, 0..3_000);
+        }
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hundred_seeds_cover_every_fault_and_setting() {
+        let plans: Vec<Plan> = (1..=100).map(Plan::generate).collect();
+        for kind in [&OUTAGES[..], &DISTURBANCES, &[ClockSkew, Lag, Replacement, Restore]].concat() {
+            let has = |plan: &Plan| plan.steps.iter().any(|step| matches!(step.1, Step::Fault(f) if f.kind == kind));
+            assert!((3..80).contains(&plans.iter().filter(|plan| has(plan)).count()), "{kind:?}");
+        }
+        let any = |holds: fn(&Settings) -> bool| plans.iter().any(|plan| holds(&plan.settings));
+        assert!(any(|s| s.nodes == 0) && any(|s| s.servers == 5) && any(|s| s.duration == LONG));
+        assert!(any(|s| s.certificate_lifetime.is_some()) && any(|s| s.upgrade_at.is_some()));
+        assert_eq!(plans[0], Plan::generate(1));
+    }
+}

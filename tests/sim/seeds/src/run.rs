@@ -1,0 +1,123 @@
+//! Executes a plan inside the simulation: start, faults and actions, recovery, checks.
+
+use std::collections::BTreeMap;
+use std::thread::{scope, sleep};
+
+use proto::core_v1::Pod;
+use serde::{Deserialize, Serialize};
+use tests::sim;
+
+use crate::cluster::{Cluster, Stuck};
+use crate::faults::{self, operations};
+use crate::observe::Observer;
+use crate::plan::{Plan, Step};
+use crate::record::{Event, Record, Violation};
+use crate::workload::Workload;
+use crate::{checkers, timeline};
+
+/// Effects that only the daemons' logs show.
+const LOGGED: [(&str, &str); 7] = [
+    ("Raft snapshot built", "spawned building snapshot task"),
+    ("Raft snapshot installed", "Done install complete snapshot"),
+    ("server certificates renewed", "renewed certificates"),
+    ("node certificate renewed", "renewed the node's certificate"),
+    ("cluster version raised", "it is now in effect"),
+    ("NOSPACE alarm", "alarm NOSPACE:"),
+    ("restart after a failed write", "the disk has free space; restarting"),
+];
+
+pub type Counts = BTreeMap<String, u64>;
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Report {
+    /// In order of time.
+    pub violations: Vec<Violation>,
+    pub faults: Counts,
+    pub effects: Counts,
+    pub checked: Counts,
+    pub timeline: Vec<String>,
+}
+
+pub fn run(plan: &Plan) -> Report {
+    let cluster = Cluster::new(plan.settings);
+    let logs = || cluster.all().map(|index| cluster.host(index).log()).collect::<String>();
+    let (startup, record) = scope(|threads| {
+        threads.spawn(|| cluster.supervise());
+        assert!(cluster.start().is_ok(), "the cluster does not start: {:?}", cluster.journal.entries());
+        (logs(), exercise(plan, &cluster))
+    });
+
+    let (mut report, logs) = (Report::default(), logs());
+    for findings in checkers::check(&record) {
+        report.checked.insert(findings.checker.to_owned(), findings.checked);
+        report.violations.extend(findings.violations);
+    }
+    report.violations.sort_by_key(|violation| violation.at);
+    for entry in &record.journal {
+        if let Event::Fault { kind, .. } = entry.event {
+            *report.faults.entry(kind.to_owned()).or_default() += 1;
+        }
+    }
+    let logged = LOGGED.map(|(name, text)| (name, logs.matches(text).count() - startup.matches(text).count()));
+    let pods = [("Pod self-fenced", "NodeUnreachable"), ("Pod lost with its node", "NodeLost")];
+    let effects = logged.into_iter().chain(pods.map(|(name, reason)| (name, failed_pods(&record, reason))));
+    report.effects = effects.map(|(name, count)| (name.to_owned(), count as u64)).collect();
+    report.timeline = timeline::lines(&record, report.violations.first());
+    report
+}
+
+fn failed_pods(record: &Record, reason: &str) -> usize {
+    let has = |pod: Option<&Pod>| pod.and_then(|pod| pod.status.as_ref()).is_some_and(|status| status.reason == reason);
+    let changes = record.branches.iter().flat_map(|branch| branch.changes());
+    changes.filter(|(_, change)| has(change.after()) && !has(change.before())).count()
+}
+
+fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
+    let Cluster { endpoints, journal, settings, .. } = cluster;
+    let observer = Observer::start(endpoints.clone(), journal.clone(), plan.seed);
+    let workload = (settings.nodes > 0).then(|| Workload::start(endpoints.clone(), journal.clone()));
+    let started = sim::now();
+    let sleep_until = |at| sleep(std::time::Duration::saturating_sub(started + at, sim::now()));
+    // A step that gets stuck has recorded why, so its result is not needed.
+    scope(|threads| {
+        if let Some(at) = settings.upgrade_at {
+            threads.spawn(move || {
+                sleep_until(at);
+                operations::upgrade(cluster)
+            });
+        }
+        for (at, step) in &plan.steps {
+            sleep_until(*at);
+            match step {
+                Step::Fault(fault) => drop(threads.spawn(|| faults::inject(cluster, &observer, fault))),
+                Step::Action(action) => drop(threads.spawn(|| workload.iter().for_each(|users| users.perform(action)))),
+            }
+        }
+        sleep_until(settings.duration);
+    });
+    journal.add(Event::Healed);
+    if let (Ok(()), Some(workload)) = (recover(cluster), &workload) {
+        workload.settle();
+    }
+    let mut record = observer.finish();
+    let observed = record.journal.len();
+    for index in cluster.all() {
+        cluster.retire(index);
+        let host = cluster.host(index);
+        // A panic in a task does not end the process.
+        if let Some((_, panic)) = host.log().split_once("panicked at") {
+            host.report(format!("panicked at{}", panic.lines().take(2).collect::<Vec<_>>().join(" ")));
+        }
+    }
+    let later = journal.entries().into_iter().skip(observed);
+    record.journal.extend(later.filter(|entry| matches!(entry.event, Event::Broken { .. })));
+    record
+}
+
+fn recover(cluster: &Cluster) -> Result<(), Stuck> {
+    if cluster.settings.certificate_lifetime.is_some() {
+        // A node's certificate may have expired during an outage.
+        cluster.operate(None, |via| format!("certificate readmit {}", cluster.api_flags(via)))?;
+    }
+    cluster.wait_all_ready()
+}
