@@ -1,0 +1,69 @@
+//! The properties that every run must have. Each checker is a pure function of the [`Record`], and uses no logic of the product.
+
+mod acknowledged;
+mod alerts;
+mod alive;
+mod caches;
+mod counted;
+mod dependencies;
+mod deposed;
+mod durable;
+mod history;
+mod leases;
+mod linearizable;
+mod members;
+mod placement;
+mod quiescence;
+mod quotas;
+mod replay;
+mod results;
+mod schedules;
+mod starts;
+#[cfg(test)]
+mod test_records;
+mod watches;
+
+pub use quiescence::leftover;
+
+use crate::record::{Findings, Record};
+
+type Checker = fn(&Record, &mut Findings);
+
+/// From the store upward, because a violation in one layer causes others above it.
+const CHECKERS: &[(&str, Checker)] = &[
+    ("starts", starts::check),
+    ("durable", durable::check),
+    ("linearizable", linearizable::check),
+    ("members", members::check),
+    ("watches", watches::check),
+    ("observed", observed),
+    ("leases", leases::check),
+    ("deposed", deposed::check),
+    ("caches", caches::check),
+    ("alive", alive::check),
+    ("acknowledged", acknowledged::check),
+    ("placement", placement::check),
+    ("counted", counted::check),
+    ("results", results::check),
+    ("dependencies", dependencies::check),
+    ("schedules", schedules::check),
+    ("quotas", quotas::check),
+    ("history", history::check),
+    ("alerts", alerts::check),
+    ("quiescence", quiescence::check),
+];
+
+pub fn check(record: &Record) -> Vec<Findings> {
+    let run = |&(checker, check): &(&'static str, Checker)| {
+        let mut findings = Findings { checker, ..Findings::default() };
+        check(record, &mut findings);
+        findings
+    };
+    CHECKERS.iter().map(run).collect()
+}
+
+/// The record is complete.
+fn observed(record: &Record, findings: &mut Findings) {
+    findings.checked = record.branches.iter().map(|branch| branch.revisions.len() as u64).sum();
+    findings.violations.clone_from(&record.gaps);
+}
