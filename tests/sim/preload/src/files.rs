@@ -1,6 +1,6 @@
 //! Reads, writes, polls and syncs. Descriptors are real, but a call that would block waits in simulated time first.
 
-use libc::{POLLIN, POLLOUT, c_int, c_short, c_void, epoll_event, iovec, nfds_t, off_t, pollfd};
+use libc::{POLLIN, POLLOUT, c_char, c_int, c_short, c_uint, c_void, epoll_event, iovec, nfds_t, off_t, pollfd};
 
 use crate::kernel::{self, HOST, NOW};
 use crate::protocol::{Call, MICROSECOND, MILLISECOND, NEVER, SECOND};
@@ -151,6 +151,15 @@ interpose! {
             Some(part) if max < usize::MAX => real::write(fd, part.iov_base, part.iov_len.min(max)),
             _ => real::writev(fd, parts, count),
         })
+    }
+
+    /// The device number of a tmpfs depends on what else the host has mounted.
+    fn statx(directory: c_int, path: *const c_char, flags: c_int, mask: c_uint, status: *mut libc::statx) -> c_int {
+        let result = real::statx(directory, path, flags, mask, status);
+        if result == 0 && (*status).stx_dev_major == 0 {
+            (*status).stx_dev_minor = 1;
+        }
+        result
     }
 
     fn fsync(fd: c_int) -> c_int {
