@@ -1,0 +1,3 @@
+//! One scenario for each bug that the simulation has found.
+
+mod fencing_without_shim;
