@@ -8,6 +8,7 @@
 //! | `network-problem` | for `raftsman doctor`; see `node::network_problem` |
 //! | `probes-enforced` | empty; without it, failed network probes only warn |
 //! | `servers` | the API servers that the agent has learned of; may be missing |
+//! | `simulated/` | recorded runs of simulated containers; see `runtime::simulated` |
 
 use std::fs::{self, DirBuilder};
 use std::io;

@@ -210,7 +210,8 @@ impl Runtime for SimulatedRuntime {
     }
 
     async fn remove(&self, pod_uid: &str) -> Result<(), RuntimeError> {
-        if let Some(directory) = self.directory(pod_uid) {
+        let directory = self.records.join(pod_uid);
+        if is_plain(pod_uid) && directory.exists() {
             fs::remove_dir_all(&directory).map_err(RuntimeError::at(&directory))?;
         }
         self.pods.lock().remove(pod_uid);
