@@ -1,0 +1,63 @@
+//! Each failed Job and each missed run gets a webhook event in the same revision, and each event is delivered.
+
+use serde_json::Value;
+
+use super::replay::{Step, Write, may_have_expired, replay};
+use crate::object::Object;
+use crate::record::{Event, Findings, Record, Stored};
+
+const WEBHOOK: &str = "/registry/raftsman.io/webhooks/alerts";
+const OUTBOX: &str = "/raftsman.io/webhooks/outbox/";
+
+pub fn check(record: &Record, findings: &mut Findings) {
+    for branch in &record.branches {
+        replay(branch, |step| check_enqueued(step, findings));
+    }
+    // A restore discards the events after its snapshot.
+    let Some(branch) = record.branches.last().filter(|_| !may_have_expired(record)) else { return };
+    let written = branch.changes().filter_map(|(_, change)| Some((&change.key, change.after.as_ref()?)));
+    for (key, stored) in branch.initial.iter().chain(written) {
+        let Some(event) = event(key, stored) else { continue };
+        let delivers = |it: &Event| matches!(it, Event::Delivery { body, accepted: true } if body["id"] == event["id"]);
+        let holds = record.journal.iter().any(|entry| delivers(&entry.event));
+        findings.require(holds, branch.ended, key, || format!("never delivered: {event}"));
+    }
+}
+
+fn event(key: &str, stored: &Stored) -> Option<Value> {
+    key.starts_with(OUTBOX).then(|| serde_json::from_slice::<Value>(&stored.bytes).expect("it is JSON")["event"].take())
+}
+
+fn check_enqueued(step: &Step, findings: &mut Findings) {
+    let Some(webhook) = step.raw(WEBHOOK) else { return };
+    let events: Vec<Value> = step.changes.iter().filter_map(|it| event(&it.key, it.after.as_ref()?)).collect();
+    // A server that has seen an object's previous version has also seen what was written before that.
+    let is_watched = |write: &Write| write.old_revision > webhook.revision;
+    for job in step.writes("Job").filter(|job| is_watched(job) && job.finishes_job()) {
+        let expected = usize::from(job.new.result() == Some("Failed") && !job.new.is_cancelled());
+        let sent = events.iter().filter(|it| it["type"] == "failed" && it.text("data.jobUid") == job.new.uid()).count();
+        findings.require(sent == expected, step.at, job.key, || format!("{sent} failed events instead of {expected}"));
+    }
+    for cron_job in step.writes("CronJob").filter(is_watched) {
+        let lost = cron_job.increase("status.counts.missed") + cron_job.increase("status.counts.skipped");
+        let old = cron_job.old;
+        let settled = old.time("status.settledTime").or(old.time("status.lastScheduleTime"));
+        if lost > 0 && !old.is_suspended() && old.time("status.resumedTime") <= settled {
+            let own = events.iter().filter(|it| it["type"] == "missed" && it.text("data.cronJobUid") == old.uid());
+            let sent: i64 = own.map(|event| event.number("data.count")).sum();
+            findings.require(sent == lost, step.at, cron_job.key, || format!("{sent} of {lost} missed runs reported"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_failed_job_must_have_an_event() {
+        let webhook = (super::WEBHOOK.to_owned(), Some(super::Stored::default()));
+        assert_last_violates(super::check, [webhook, job("j", "Admitted"), job("j", "Failed")], "0 failed events");
+    }
+}

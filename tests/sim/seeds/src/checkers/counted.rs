@@ -1,0 +1,130 @@
+//! Each Pod is counted once, in the revision that removes its finalizer. No Pod is created for work that is done or running.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::replay::{Step, Write, replay};
+use crate::object::Object;
+use crate::record::{Findings, Record};
+
+pub fn check(record: &Record, findings: &mut Findings) {
+    for branch in &record.branches {
+        replay(branch, |step| {
+            let released: Vec<Write> =
+                step.writes("Pod").filter(|pod| pod.old.is_uncounted() && !pod.new.is_uncounted()).collect();
+            let mut jobs: Vec<Write> = step.writes("Job").filter(|job| job.old.uid() == job.new.uid()).collect();
+            for pod in &released {
+                if let Some(job) = step.job_of(pod.old).filter(|job| jobs.iter().all(|it| it.new.uid() != job.uid())) {
+                    jobs.push(Write { old: job, new: job, ..*pod });
+                }
+            }
+            for job in jobs {
+                let pods: Vec<&Value> =
+                    released.iter().map(|pod| pod.old).filter(|pod| pod.owner() == job.new.uid()).collect();
+                check_counters(step, job, &pods, findings);
+            }
+            step.created("Pod").for_each(|pod| check_needed(step, pod, findings));
+        });
+    }
+}
+
+/// Whether a released Pod must count as a success, and whether it may.
+fn success(pod: &Value, job: &Value) -> [bool; 2] {
+    let may = pod.text("status.phase") == "Succeeded" && is_in_range(pod, job);
+    let is_lost = pod.completion_index().is_some_and(|index| job.indexes("status.failedIndexes").contains(&index));
+    let was_stopped =
+        pod.annotation("raftsman.io/interrupted") == "true" || pod.condition("DisruptionTarget").is_some();
+    [may && !is_lost && !was_stopped, may]
+}
+
+/// The same for a failure.
+fn failure(pod: &Value, job: &Value) -> [bool; 2] {
+    let rule = job.list("spec.podFailurePolicy.rules").iter().find(|rule| {
+        rule.list("onExitCodes.values").contains(&termination(pod)["exitCode"])
+            || rule.list("onPodConditions").iter().any(|on| pod.condition(on.text("type")).is_some())
+    });
+    let has_ended = !pod.is_live() || pod.is_deleting() || job.condition("FailureTarget").is_some();
+    let may =
+        has_ended && is_in_range(pod, job) && !success(pod, job)[0] && rule.is_none_or(|it| it["action"] != "Ignore");
+    // Failures during the preemption of a gang, and results that a restore has lost, do not count.
+    let is_excused = job.has("spec.scheduling") || job.annotation("raftsman.io/paused-by-restore") == "true";
+    [may && pod.text("status.phase") == "Failed" && !is_excused, may]
+}
+
+fn is_in_range(pod: &Value, job: &Value) -> bool {
+    pod.completion_index().is_none_or(|index| index < job.number("spec.completions"))
+}
+
+fn termination(pod: &Value) -> &Value {
+    pod.at("status.containerStatuses")[0].at("state.terminated")
+}
+
+fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findings) {
+    let bounds = |rule: fn(&Value, &Value) -> [bool; 2]| {
+        [0, 1].map(|bound| pods.iter().copied().filter(|pod| rule(pod, job.new)[bound]).collect::<Vec<_>>())
+    };
+    let mut require = |holds: bool, field: &str| {
+        findings.require(holds, step.at, job.key, || {
+            let pods: Vec<_> = pods.iter().map(|pod| (pod.name(), pod.text("status.phase"))).collect();
+            format!("{field} went from {} to {} with the release of {pods:?}", job.old.at(field), job.new.at(field))
+        });
+    };
+    let is_within =
+        |field, [must, may]: &[Vec<&Value>; 2]| (must.len() as i64..=may.len() as i64).contains(&job.increase(field));
+    require(is_within("status.failed", &bounds(failure)), "status.failed");
+    let (successes, completions) = (bounds(success), job.new.number("spec.completions"));
+    let is_indexed = job.new.text("spec.completionMode") == "Indexed";
+    if is_indexed {
+        let [old, new] = [job.old, job.new].map(|job| job.indexes("status.completedIndexes"));
+        let [must, may]: [BTreeSet<i64>; 2] = successes
+            .each_ref()
+            .map(|pods| pods.iter().filter_map(|pod| pod.completion_index()).chain(old.clone()).collect());
+        require(must.range(..completions).all(|it| new.contains(it)) && new.is_subset(&may), "status.completedIndexes");
+    } else {
+        require(is_within("status.succeeded", &successes), "status.succeeded");
+    }
+    let [old, new] = [job.old, job.new].map(|job| job.list("status.outputs"));
+    let is_of = |output: &Value, pod: &Value| output["index"].as_i64() == pod.completion_index();
+    for output in new.iter().filter(|output| !old.contains(output)) {
+        require(successes[1].iter().any(|pod| is_of(output, pod) && output["text"] == pod.name()), "status.outputs");
+    }
+    for pod in successes[0].iter().filter(|_| is_indexed || completions == 1) {
+        require(new.iter().filter(|output| is_of(output, pod)).count() == 1, "status.outputs");
+    }
+}
+
+fn check_needed(step: &Step, pod: Write, findings: &mut Findings) {
+    let job = step.job_of(pod.new).unwrap_or(&Value::Null);
+    let mut require = |holds: bool, what: &str| findings.require(holds, step.at, pod.key, || format!("created {what}"));
+    let is_ending = ["FailureTarget", "SuccessCriteriaMet"].iter().any(|end| job.condition(end).is_some());
+    require(!(job.is_null() || job.is_suspended() || job.is_deleting() || is_ending), "for a Job that is not running");
+    let awaits_end = job.text("spec.podReplacementPolicy") == "Failed";
+    let own = step.live_pods().filter(|other| other.owner() == job.uid());
+    let running: Vec<&Value> = own.filter(|it| awaits_end || (it.is_uncounted() && !it.is_deleting())).collect();
+    require(running.len() as i64 <= job.number("spec.parallelism"), "beyond the parallelism");
+    if let Some(index) = pod.new.completion_index() {
+        let is_done =
+            ["status.completedIndexes", "status.failedIndexes"].iter().any(|it| job.indexes(it).contains(&index));
+        let holders = running.iter().filter(|other| other.completion_index() == Some(index)).count();
+        require(!is_done && holders == 1, "for an index that has ended or is running");
+    } else if let Some(completions) = job.at("spec.completions").as_i64() {
+        require(job.number("status.succeeded") + running.len() as i64 <= completions, "beyond the completions");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_released_pod_must_be_counted() {
+        let job = object("Job", "j", "", json!({"spec": {"parallelism": 1}}));
+        let pod = |finalizer| {
+            object("Pod", "p", "j", json!({"metadata": {"finalizers": [finalizer]}, "status": {"phase": "Failed"}}))
+        };
+        assert_last_violates(super::check, [job, pod("batch.kubernetes.io/job-tracking"), pod("")], "status.failed");
+    }
+}

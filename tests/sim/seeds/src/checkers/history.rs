@@ -1,0 +1,66 @@
+//! Each Job that finishes or is deleted gets one history record with its result, in the same revision.
+
+use prost::Message;
+use proto::raftsman_v1::JobRecord;
+
+use super::replay::{may_have_expired, replay};
+use crate::object::Object;
+use crate::record::{Findings, Record, Stored};
+
+const VERSION: &str = "/registry/raftsman.io/version";
+const HISTORY: &str = "/raftsman.io/history/";
+
+pub fn check(record: &Record, findings: &mut Findings) {
+    for branch in &record.branches {
+        replay(branch, |step| {
+            let namespaces = || step.all("Namespace").filter(|namespace| !namespace.is_deleting());
+            for job in
+                step.writes("Job").filter(|job| job.finishes_job() || (job.new.is_null() && job.old.result().is_none()))
+            {
+                // A server that has seen the Job's previous version has also seen what was written before that.
+                let is_enabled = step.raw(VERSION).is_some_and(|it| it.bytes != b"1" && it.revision < job.old_revision);
+                if let Some(namespace) = namespaces().find(|it| is_enabled && it.name() == job.old.namespace()) {
+                    let recorded =
+                        step.raw(&format!("{HISTORY}{}/jobs/{}", namespace.uid(), job.old.uid())).map(result);
+                    let expected = job.new.result().filter(|_| !job.new.is_cancelled()).unwrap_or("Cancelled");
+                    let holds = recorded.as_deref() == Some(expected);
+                    findings.require(holds, step.at, job.key, || format!("{expected}, but recorded as {recorded:?}"));
+                }
+            }
+            for change in step.changes {
+                let Some((namespace, uid)) = change.key.strip_prefix(HISTORY).and_then(|it| it.split_once("/jobs/"))
+                else {
+                    continue;
+                };
+                let [old, new] = [&change.before, &change.after].map(|stored| stored.as_deref().map(result));
+                let holds = match (&old, &new) {
+                    (None, _) => {
+                        step.writes("Job").any(|job| job.old.uid() == uid && (job.finishes_job() || job.new.is_null()))
+                    }
+                    (_, None) => may_have_expired(record) || namespaces().all(|it| it.uid() != namespace),
+                    _ => old == new,
+                };
+                findings
+                    .require(holds, step.at, &change.key, || format!("went from {old:?} to {new:?} without a cause"));
+            }
+        });
+    }
+}
+
+fn result(stored: &Stored) -> String {
+    JobRecord::decode(&*stored.bytes).expect("a record can be decoded").result
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_finished_job_must_have_a_record() {
+        let version = (super::VERSION.to_owned(), Some(super::Stored::new(b"2")));
+        let writes = [version, object("Namespace", "", "", json!({})), job("j", "Admitted"), job("j", "Complete")];
+        assert_last_violates(super::check, writes, "recorded as None");
+    }
+}

@@ -1,0 +1,138 @@
+//! Reads the fields of API objects in JSON. An absent object or field is `null`, and reads as empty or zero.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+
+/// The Unix time that a correct clock shows at this true time.
+pub fn unix_time(at: Duration) -> i64 {
+    1_893_456_000 - 1_000 + at.as_secs() as i64
+}
+
+pub trait Object {
+    /// `path` is like `status.queue.name`. An empty one is the value itself.
+    fn at(&self, path: &str) -> &Value;
+
+    fn has(&self, path: &str) -> bool {
+        !self.at(path).is_null()
+    }
+
+    fn text(&self, path: &str) -> &str {
+        self.at(path).as_str().unwrap_or_default()
+    }
+
+    /// Also reads the quantities of the workloads, which are whole numbers.
+    fn number(&self, path: &str) -> i64 {
+        match self.at(path) {
+            Value::String(text) => text.parse().unwrap_or_else(|_| panic!("{path}: invalid number: {text}")),
+            other => other.as_i64().unwrap_or_default(),
+        }
+    }
+
+    fn list(&self, path: &str) -> &[Value] {
+        self.at(path).as_array().map_or(&[], Vec::as_slice)
+    }
+
+    fn time(&self, path: &str) -> Option<i64> {
+        Some(chrono::DateTime::parse_from_rfc3339(self.text(path)).ok()?.timestamp())
+    }
+
+    /// Expands a list such as `1,3-5`.
+    fn indexes(&self, path: &str) -> BTreeSet<i64> {
+        let parse = |index: &str| index.parse::<i64>().expect("an index is a number");
+        let ranges = self.text(path).split_terminator(',').map(|part| part.split_once('-').unwrap_or((part, part)));
+        ranges.flat_map(|(first, last)| parse(first)..=parse(last)).collect()
+    }
+
+    fn name(&self) -> &str {
+        self.text("metadata.name")
+    }
+
+    fn namespace(&self) -> &str {
+        self.text("metadata.namespace")
+    }
+
+    fn uid(&self) -> &str {
+        self.text("metadata.uid")
+    }
+
+    fn owner(&self) -> &str {
+        self.at("metadata.ownerReferences")[0].text("uid")
+    }
+
+    fn annotation(&self, name: &str) -> &Value {
+        &self.at("metadata.annotations")[name]
+    }
+
+    fn is_deleting(&self) -> bool {
+        self.has("metadata.deletionTimestamp")
+    }
+
+    fn is_suspended(&self) -> bool {
+        self.at("spec.suspend") == true
+    }
+
+    fn has_finalizer(&self, name: &str) -> bool {
+        self.list("metadata.finalizers").iter().any(|finalizer| finalizer == name)
+    }
+
+    /// The condition of this type, if it is true.
+    fn condition(&self, name: &str) -> Option<&Value> {
+        self.list("status.conditions").iter().find(|it| it["type"] == name && it["status"] == "True")
+    }
+
+    /// Of a Job: `Complete` or `Failed`.
+    fn result(&self) -> Option<&'static str> {
+        ["Complete", "Failed"].into_iter().find(|result| self.condition(result).is_some())
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.condition("Failed").is_some_and(|failed| failed["reason"] == "Cancelled")
+    }
+
+    /// Of a Job: the name by which dependents refer to it and to its retries.
+    fn original_name(&self) -> &str {
+        self.at("status.retryOf").as_str().unwrap_or(self.name())
+    }
+
+    /// Whether the Job's result meets the condition of this entry of `dependsOn`.
+    fn meets(&self, dependency: &Value) -> bool {
+        match dependency.text("condition") {
+            "Finished" => self.result().is_some(),
+            "Failed" => self.result() == Some("Failed"),
+            _ => self.result() == Some("Complete"),
+        }
+    }
+
+    /// Whether the Job has yet to record the result of this entry of its `dependsOn`.
+    fn awaits(&self, dependency: &Value) -> bool {
+        let mut recorded = self.list("status.dependencies").iter().filter(|it| it["name"] == dependency["name"]);
+        self.result().is_none()
+            && !self.is_deleting()
+            && !recorded.any(|it| it["state"] == "Met" || it["state"] == "Failed")
+    }
+
+    /// Whether the Pod has not ended.
+    fn is_live(&self) -> bool {
+        !matches!(self.text("status.phase"), "Succeeded" | "Failed")
+    }
+
+    fn is_uncounted(&self) -> bool {
+        self.has_finalizer("batch.kubernetes.io/job-tracking")
+    }
+
+    fn completion_index(&self) -> Option<i64> {
+        self.annotation("batch.kubernetes.io/job-completion-index").as_str()?.parse().ok()
+    }
+
+    fn cpus(&self) -> i64 {
+        self.list("spec.containers").iter().map(|container| container.number("resources.requests.cpu")).sum()
+    }
+}
+
+impl Object for Value {
+    fn at(&self, path: &str) -> &Value {
+        path.split_terminator('.').fold(self, |value, field| &value[field])
+    }
+}

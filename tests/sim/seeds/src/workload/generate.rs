@@ -1,0 +1,345 @@
+//! Generates a seed's actions. Every Job fits its quota, its queue and two nodes of 64 CPUs, so all of them can end.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tests::dice::Dice;
+
+use super::action::{Action, Target, api_version};
+use crate::object::Object;
+
+/// The namespace that may get a ResourceQuota, or be deleted.
+pub const TEAM: &str = "team";
+const QUEUES: [&str; 2] = ["red", "blue"];
+const PROPAGATIONS: [&str; 3] = ["Background", "Foreground", "Orphan"];
+
+/// Kinds that need cluster version 2 are created from `full_version_at` on.
+pub fn generate(
+    rng: &mut Dice,
+    duration: Duration,
+    nodes: usize,
+    full_version_at: Duration,
+) -> Vec<(Duration, Action)> {
+    let mut generator = Generator { rng, duration, actions: Vec::new(), pods: 0, has_queues: false };
+    generator.policies(full_version_at);
+    let all: [fn(&mut _, Duration, &str); 4] =
+        [Generator::burst, Generator::dag, Generator::cron_jobs, Generator::gangs];
+    let subset = (1 + generator.rng.roll(15)) | generator.rng.roll(16);
+    let mut chosen: Vec<_> = (0..all.len()).filter(|bit| subset >> bit & 1 == 1).map(|bit| all[bit]).collect();
+    let pods = 25 + generator.rng.roll(20) as i64;
+    while generator.pods < pods {
+        let (at, namespace) = (generator.moment().mul_f64(0.8), generator.pick(["default", TEAM]));
+        chosen[0](&mut generator, at, namespace);
+        chosen.rotate_left(1);
+    }
+    generator.long_job(nodes);
+    generator.maintenance(nodes);
+    generator.actions.retain(|(at, _)| *at <= duration);
+    generator.actions.sort_by_key(|(at, _)| *at);
+    generator.actions
+}
+
+pub fn manifest(kind: &str, namespace: &str, name: &str, mut fields: Value) -> Value {
+    (fields["apiVersion"], fields["kind"]) = (json!(api_version(kind)), json!(kind));
+    (fields["metadata"]["namespace"], fields["metadata"]["name"]) = (json!(namespace), json!(name));
+    fields
+}
+
+/// Each Pod's output is its name.
+fn template(behaviour: &str) -> Value {
+    tests::simulated::template(&format!("record=true,output={{pod}},{behaviour}"))
+}
+
+struct Generator<'a> {
+    rng: &'a mut Dice,
+    duration: Duration,
+    actions: Vec<(Duration, Action)>,
+    /// An estimate, without replacements.
+    pods: i64,
+    has_queues: bool,
+}
+
+impl Generator<'_> {
+    fn chance(&mut self, percent: u64) -> bool {
+        self.rng.roll(100) < percent
+    }
+
+    fn pick<T: Clone, const N: usize>(&mut self, choices: [T; N]) -> T {
+        choices[self.rng.roll(N as u64) as usize].clone()
+    }
+
+    fn maybe<T: Clone + Into<Value>, const N: usize>(
+        &mut self,
+        percent: u64,
+        spec: &mut Value,
+        field: &str,
+        of: [T; N],
+    ) {
+        if self.chance(percent) {
+            spec[field] = self.pick(of).into();
+        }
+    }
+
+    fn moment(&mut self) -> Duration {
+        self.rng.millis(0..self.duration.as_millis() as u64)
+    }
+
+    fn create(&mut self, at: Duration, object: &Value) {
+        self.actions.push((at, Action::Create(vec![object.clone()])));
+    }
+
+    fn temporarily(&mut self, at: Duration, [change, undo]: [Action; 2]) {
+        let longest = self.pick([1_000, 20_000]);
+        self.actions.extend([(at, change), (at + self.rng.millis(50..longest), undo)]);
+    }
+
+    fn suspend(&mut self, at: Duration, target: &Target) {
+        self.temporarily(at, [true, false].map(|suspend| Action::Patch(target.clone(), json!({"suspend": suspend}))));
+    }
+
+    fn policies(&mut self, at: Duration) {
+        if self.chance(50) {
+            let hard = json!({"pods": self.pick(["4", "5", "8"]), "requests.cpu": "120"});
+            self.create(at, &manifest("ResourceQuota", TEAM, "quota", json!({"spec": {"hard": hard}})));
+        }
+        if self.chance(60) {
+            self.create(at, &manifest("PriorityClass", "", "urgent", json!({"value": 100})));
+        }
+        if self.chance(50) {
+            self.queues(at);
+        }
+        if self.chance(60) {
+            self.actions.push((at, Action::AddWebhook));
+            let (at, status) = (self.moment(), self.pick([404, 429, 503]));
+            self.temporarily(at, [status, 200].map(Action::Respond));
+        }
+    }
+
+    fn queues(&mut self, at: Duration) {
+        self.has_queues = true;
+        let priority = manifest("WorkloadPriorityClass", "", "first", json!({"value": 100}));
+        let mut objects = vec![manifest("ResourceFlavor", "", "any", json!({})), priority];
+        let in_cohort = self.chance(60);
+        for name in QUEUES {
+            let mut cpu = json!({"name": "cpu", "nominalQuota": self.pick(["8", "10"])});
+            let mut spec = json!({"namespaceSelector": {}, "preemption": {}});
+            self.maybe(40, &mut spec, "queueingStrategy", ["StrictFIFO"]);
+            self.maybe(60, &mut spec["preemption"], "withinClusterQueue", ["LowerPriority"]);
+            if in_cohort {
+                spec["cohortName"] = json!("shared");
+                self.maybe(40, &mut cpu, "borrowingLimit", ["4"]);
+                self.maybe(60, &mut spec["preemption"], "reclaimWithinCohort", ["Any", "LowerPriority"]);
+            }
+            let flavor = json!({"name": "any", "resources": [cpu]});
+            spec["resourceGroups"] = json!([{"coveredResources": ["cpu"], "flavors": [flavor]}]);
+            objects.push(manifest("ClusterQueue", "", name, json!({"spec": spec})));
+            let local = |namespace| manifest("LocalQueue", namespace, name, json!({"spec": {"clusterQueue": name}}));
+            objects.extend(["default", TEAM].map(local));
+            if self.chance(30) {
+                let (at, policy) = (self.moment(), self.pick(["Hold", "HoldAndDrain"]));
+                let set = |policy| Action::Patch(Target::new("ClusterQueue", "", name), json!({"stopPolicy": policy}));
+                self.temporarily(at, [policy, "None"].map(set));
+            }
+        }
+        self.actions.push((at, Action::Create(objects)));
+    }
+
+    fn maintenance(&mut self, nodes: usize) {
+        for _ in 0..self.pick([0, 0, 1, 2]) {
+            let (at, node) = (self.moment(), format!("n{}", 1 + self.rng.roll(nodes as u64)));
+            let uncordon = Action::Patch(Target::new("Node", "", &node), json!({"unschedulable": false}));
+            self.temporarily(at, [Action::Drain(node), uncordon]);
+        }
+        if self.chance(8) {
+            let at = self.duration - self.moment() / 2;
+            self.actions.push((at, Action::Delete(Target::new("Namespace", "", TEAM), "Background".to_owned())));
+        }
+    }
+
+    /// The metadata and spec of a Job. `spec` has its completion mode and size.
+    fn job(&mut self, mut spec: Value) -> Value {
+        let (run, stop) = (self.pick([50, 1_000, 3_000, 7_000]), self.pick([0, 2]));
+        let exit = self.pick(["0", "0", "0", "0", "1,percent=30", "1,percent=50", "42,percent=40", "1"]);
+        spec["template"] = template(&format!("run={run}ms,stop={stop}s,exit={exit}"));
+        self.job_policies(&mut spec);
+        let (pod, mut labels) = (&mut spec["template"]["spec"], json!({}));
+        let cpu = if self.has_queues && self.chance(70) {
+            self.maybe(100, &mut labels, "kueue.x-k8s.io/queue-name", QUEUES);
+            self.maybe(25, &mut labels, "kueue.x-k8s.io/priority-class", ["first"]);
+            "2"
+        } else {
+            self.maybe(25, pod, "priorityClassName", ["urgent"]);
+            self.pick(["1", "20", "30", "30"])
+        };
+        pod["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
+        json!({"metadata": {"labels": labels}, "spec": spec})
+    }
+
+    fn job_policies(&mut self, spec: &mut Value) {
+        let is_indexed = spec.has("completionMode");
+        let per_index = is_indexed && self.chance(40);
+        if per_index {
+            spec["backoffLimitPerIndex"] = json!(self.pick([0, 1]));
+            self.maybe(30, spec, "maxFailedIndexes", [1]);
+        } else {
+            spec["backoffLimit"] = json!(self.pick([0, 1, 1, 2]));
+        }
+        if self.chance(30) {
+            let action = self.pick(["FailJob", "Ignore", if per_index { "FailIndex" } else { "Count" }]);
+            spec["podFailurePolicy"] = json!({"rules": [
+                {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]},
+                {"action": action, "onExitCodes": {"operator": "In", "values": [42]}},
+            ]});
+        } else {
+            self.maybe(30, spec, "podReplacementPolicy", ["Failed"]);
+            self.maybe(if per_index { 0 } else { 20 }, &mut spec["template"]["spec"], "restartPolicy", ["OnFailure"]);
+        }
+        let rules = [json!({"rules": [{"succeededCount": 2}]}), json!({"rules": [{"succeededIndexes": "0"}]})];
+        self.maybe(if is_indexed { 20 } else { 0 }, spec, "successPolicy", rules);
+        self.maybe(12, spec, "activeDeadlineSeconds", [3, 15]);
+        self.maybe(10, spec, "startDeadlineSeconds", [5]);
+        self.maybe(30, spec, "ttlSecondsAfterFinished", [0, 0, 5]);
+        self.maybe(15, spec, "keepFailedPods", [0, 1]);
+    }
+
+    fn indexed(&mut self) -> Value {
+        json!({"completionMode": "Indexed", "completions": self.pick([2, 3, 4]), "parallelism": self.pick([2, 3, 4])})
+    }
+
+    fn any_mode(&mut self) -> Value {
+        match self.rng.roll(6) {
+            0 => json!({}),
+            1 => json!({"parallelism": self.pick([2, 3])}),
+            2 | 3 => json!({"completions": self.pick([3, 5]), "parallelism": self.pick([2, 3])}),
+            _ => self.indexed(),
+        }
+    }
+
+    /// Adds a Job and what its user does to it, and returns its name.
+    fn submit(&mut self, at: Duration, namespace: &str, prefix: &str, spec: Value) -> String {
+        self.pods += spec.number("completions").max(spec.number("parallelism")).max(1);
+        let name = format!("{prefix}{}", self.actions.len());
+        let job = manifest("Job", namespace, &name, self.job(spec));
+        self.create(at, &job);
+        for _ in 0..self.pick([0, 0, 1, 1, 2]) {
+            let at = at + self.rng.millis(20..6_000);
+            self.interfere(at, &Target::of(&job), &job["spec"]);
+        }
+        if self.chance(40) {
+            self.actions.push((at + self.rng.millis(3_000..25_000), Action::Retry(Target::of(&job))));
+        }
+        name
+    }
+
+    fn interfere(&mut self, at: Duration, job: &Target, spec: &Value) {
+        let size = self.pick([2, 3, 4]);
+        let action = match self.rng.roll(6) {
+            0 => return self.suspend(at, job),
+            1 => {
+                let retry = Action::Retry(job.clone());
+                return self.temporarily(at, [Action::Cancel(job.clone()), retry]);
+            }
+            2 => Action::Delete(job.clone(), self.pick(PROPAGATIONS).to_owned()),
+            3 if spec.has("completionMode") => {
+                Action::Patch(job.clone(), json!({"parallelism": size, "completions": size}))
+            }
+            3 => Action::Patch(job.clone(), json!({"parallelism": size})),
+            _ => {
+                let pod = Target::new("Pod", &job.namespace, &format!("{}-*", job.name.trim_end_matches("-*")));
+                Action::Delete(pod, "Background".to_owned())
+            }
+        };
+        self.actions.push((at, action));
+    }
+
+    /// Pods that still run when an unreachable node has to stop them.
+    fn long_job(&mut self, nodes: usize) {
+        if self.duration >= Duration::from_secs(120) {
+            let mut spec = json!({"completionMode": "Indexed", "completions": nodes, "parallelism": nodes});
+            spec["template"] = template("run=150s");
+            spec["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1"}});
+            spec["backoffLimit"] = json!(self.pick([0, 2]));
+            self.create(Duration::ZERO, &manifest("Job", "default", "long", json!({"spec": spec})));
+        }
+    }
+
+    /// Jobs that compete for nodes and quota.
+    fn burst(&mut self, mut at: Duration, namespace: &str) {
+        for _ in 0..self.pick([1, 3, 4]) {
+            let spec = self.any_mode();
+            self.submit(at, namespace, "job", spec);
+            at += self.rng.millis(0..1_000);
+        }
+    }
+
+    fn gangs(&mut self, mut at: Duration, namespace: &str) {
+        for _ in 0..self.pick([2, 3]) {
+            let mut spec = self.indexed();
+            spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
+            self.maybe(25, &mut spec["scheduling"]["schedulingPolicy"]["gang"], "minCount", [2]);
+            self.maybe(25, &mut spec["scheduling"], "disruptionMode", [json!({"single": {}})]);
+            self.submit(at, namespace, "gang", spec);
+            at += self.rng.millis(0..2_000);
+        }
+    }
+
+    /// The steps are submitted in any order.
+    fn dag(&mut self, at: Duration, namespace: &str) {
+        let mut steps: Vec<String> = Vec::new();
+        for _ in 0..self.pick([3, 4, 5]) {
+            let mut spec = if self.chance(60) { self.indexed() } else { json!({}) };
+            let by_index = if spec.has("completionMode") { "IndexComplete" } else { "Complete" };
+            let first = self.rng.roll(steps.len() as u64) as usize;
+            let upstream = steps.iter().skip(first).take(self.pick([1, 1, 2]));
+            let dependencies = upstream.map(|name| {
+                let condition =
+                    self.pick(["Complete", "Complete", by_index, by_index, "Finished", "Finished", "Failed"]);
+                json!({"name": name, "condition": condition, "whenFailed": self.pick(["Fail", "Fail", "Wait"])})
+            });
+            spec["dependsOn"] = dependencies.collect();
+            let at = at + self.rng.millis(0..1_500);
+            steps.push(self.submit(at, namespace, "step", spec));
+        }
+    }
+
+    /// One CronJob or a chain of two, each with about six runs.
+    fn cron_jobs(&mut self, at: Duration, namespace: &str) {
+        let period = ((self.duration - at / 2).as_secs() / 6).clamp(3, 50);
+        let by_minute = self.chance(if period < 20 { 15 } else { 70 });
+        let schedule = if by_minute { "* * * * *".to_owned() } else { format!("@every {period}s") };
+        let mut job = json!({});
+        for _ in 0..self.pick([1, 2]) {
+            let mut spec = json!({"schedule": schedule, "jobTemplate": self.job(job)});
+            self.maybe(100, &mut spec, "concurrencyPolicy", ["Allow", "Forbid", "Replace"]);
+            self.maybe(100, &mut spec, "catchUp", ["Latest", "All", "None"]);
+            self.maybe(if spec["catchUp"] == "All" { 100 } else { 0 }, &mut spec, "catchUpLimit", [2, 5]);
+            self.maybe(25, &mut spec, "maxConcurrentRuns", [2]);
+            self.maybe(25, &mut spec, "startingDeadlineSeconds", [4, 15]);
+            self.maybe(20, &mut spec, "jitterSeconds", [3]);
+            self.maybe(50, &mut spec, "successfulJobsHistoryLimit", [0, 1]);
+            let cron_job =
+                manifest("CronJob", namespace, &format!("cron{}", self.actions.len()), json!({"spec": spec}));
+            self.create(at / 2, &cron_job);
+            self.pods += 6;
+            job = json!({"dependsOn": [{"cronJob": cron_job.name()}]});
+            for _ in 0..self.rng.roll(4) {
+                self.interfere_with_cron_job(at / 2, Target::of(&cron_job), period);
+            }
+        }
+    }
+
+    fn interfere_with_cron_job(&mut self, created: Duration, target: Target, period: u64) {
+        let at = created + self.moment();
+        let action = match self.rng.roll(9) {
+            0 | 1 => return self.suspend(at, &target),
+            2 | 3 => Action::Run(target),
+            4 => Action::Patch(target, json!({"schedule": format!("@every {}s", period + 1)})),
+            5 => Action::Delete(target, self.pick(PROPAGATIONS).to_owned()),
+            _ => {
+                let run = Target::new("Job", &target.namespace, &format!("{}-*", target.name));
+                return self.interfere(at, &run, &Value::Null);
+            }
+        };
+        self.actions.push((at, action));
+    }
+}

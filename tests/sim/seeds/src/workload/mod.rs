@@ -1,0 +1,51 @@
+//! The users of the cluster: what they submit, and how they interfere with it.
+
+mod action;
+mod generate;
+mod receiver;
+mod settle;
+mod user;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+
+pub use action::Action;
+pub use generate::generate;
+use receiver::Receiver;
+use user::User;
+
+use crate::endpoints::Endpoints;
+use crate::record::Journal;
+
+pub struct Workload {
+    user: Arc<User>,
+    actions: Mutex<Vec<JoinHandle<()>>>,
+    has_webhook: AtomicBool,
+}
+
+impl Workload {
+    pub fn start(endpoints: Endpoints, journal: Journal) -> Workload {
+        let receiver = Receiver::start(journal.clone());
+        let user = User { endpoints, journal, receiver, requests: 0.into(), retries: true.into() };
+        user.perform(&Action::Create(vec![generate::manifest("Namespace", "", generate::TEAM, serde_json::json!({}))]));
+        Workload { user: Arc::new(user), actions: Mutex::default(), has_webhook: false.into() }
+    }
+
+    /// Returns at once, so that an unreachable server does not delay later actions. The outcome goes to the journal.
+    pub fn perform(&self, action: &Action) {
+        self.has_webhook.fetch_or(*action == Action::AddWebhook, Ordering::Relaxed);
+        let (user, action) = (self.user.clone(), action.clone());
+        self.actions.lock().expect("no holder panics").push(thread::spawn(move || user.perform(&action)));
+    }
+
+    /// Lets all work end, and waits for that. All faults must have been healed.
+    pub fn settle(&self) {
+        self.user.retries.store(false, Ordering::Relaxed);
+        for action in self.actions.lock().expect("no holder panics").drain(..) {
+            action.join().expect("the action does not panic");
+        }
+        self.user.receiver.respond_with(200);
+        settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed));
+    }
+}

@@ -1,0 +1,91 @@
+//! After the last fault: undoes what users have paused, and waits until nothing is left to do.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::action::{Action, Target};
+use super::user::{Failure, User};
+use crate::checkers::leftover;
+use crate::object::{Object, unix_time};
+
+/// A timer can be late by the five minutes of clock skew that the controllers tolerate.
+const STALL_TIMEOUT: Duration = Duration::from_secs(400);
+const TIMEOUT: Duration = Duration::from_secs(1_200);
+/// After so many failures in a row, the back-off is 80 s or more.
+const LONG_BACK_OFF: i64 = 4;
+
+/// The checkers report what is left after a timeout.
+pub fn settle(user: &User, has_webhook: bool) {
+    let (started, mut progressed, mut before) = (Instant::now(), Instant::now(), None);
+    while started.elapsed() < TIMEOUT && progressed.elapsed() < STALL_TIMEOUT {
+        let pending = poll(user).ok();
+        if pending != before {
+            (progressed, before) = (Instant::now(), pending);
+        } else if pending.is_some_and(|pending| pending.is_empty()) && (!has_webhook || is_delivered(user)) {
+            return;
+        }
+        thread::sleep(Duration::from_secs(2) + progressed.elapsed() / 4);
+    }
+}
+
+/// Returns the versions of the objects that are not at rest.
+fn poll(user: &User) -> Result<Vec<i64>, Failure> {
+    let (mut objects, now) = (Vec::new(), unix_time(tests::sim::now()));
+    for kind in ["Node", "Namespace", "ClusterQueue", "LocalQueue", "CronJob", "Job"] {
+        objects.extend(user.list(kind)?);
+    }
+    if objects.iter().all(|object| object["kind"] != "Job" || object.result().is_some()) {
+        objects.extend(user.list("Pod")?.into_iter().chain(user.list("ResourceQuota")?));
+    }
+    let all: Vec<&Value> = objects.iter().collect();
+    all.iter().filter_map(|object| remedy(object, &all, now)).for_each(|action| user.perform(&action));
+    let pending = all.iter().filter(|object| leftover(object, &all, now).is_some());
+    Ok(pending.map(|object| object.number("metadata.resourceVersion")).collect())
+}
+
+fn is_delivered(user: &User) -> bool {
+    user.command("webhook list -o json").is_ok_and(|output| {
+        let webhooks: Value = serde_json::from_str(&output).expect("the output is JSON");
+        webhooks.list("items").iter().all(|webhook| webhook.number("backlog") == 0)
+    })
+}
+
+/// What a user has to do before the object can come to rest.
+fn remedy(object: &Value, all: &[&Value], now: i64) -> Option<Action> {
+    let spec = match object.text("kind") {
+        "Node" if object.at("spec.unschedulable") == true => json!({"unschedulable": false}),
+        "ClusterQueue" if object.text("spec.stopPolicy").starts_with("Hold") => json!({"stopPolicy": "None"}),
+        "CronJob" if !object.is_suspended() && has_caught_up(object, now) => json!({"suspend": true}),
+        "Job" if object.result().is_some() || object.condition("FailureTarget").is_some() => return None,
+        "Job" if object.is_suspended() => json!({"suspend": false}),
+        "Job" if is_blocked(object, all) => return Some(Action::Cancel(Target::of(object))),
+        _ => return None,
+    };
+    Some(Action::Patch(Target::of(object), spec))
+}
+
+fn has_caught_up(cron_job: &Value, now: i64) -> bool {
+    let next = cron_job.at("status.nextScheduleTimes")[0].time("");
+    next.is_none_or(|next| next + cron_job.number("spec.jitterSeconds") >= now)
+}
+
+/// Whether the Job is right to wait forever, or for a long back-off.
+fn is_blocked(job: &Value, all: &[&Value]) -> bool {
+    let named = |kind: &str, name: &str| -> Vec<&Value> {
+        let matches =
+            |it: &&Value| it["kind"] == kind && it.namespace() == job.namespace() && it.original_name() == name;
+        all.iter().copied().filter(matches).collect()
+    };
+    let is_hopeless = |dependency: &Value| {
+        let attempts = named("Job", dependency.text("name"));
+        // Without the original Job, a retry that ended before this Job was created does not count.
+        let is_missing = attempts.iter().all(|it| it.has("status.retryOf") && it.result().is_some());
+        let has_failed = attempts.last().is_some_and(|latest| latest.result().is_some() && !latest.meets(dependency));
+        is_missing || (has_failed && dependency["whenFailed"] == "Wait")
+    };
+    job.list("spec.dependsOn").iter().any(|dependency| job.awaits(dependency) && is_hopeless(dependency))
+        || (job.has("status.queue") && named("LocalQueue", job.text("status.queue.name")).is_empty())
+        || job.number("status.backOff.failures") >= LONG_BACK_OFF
+}
