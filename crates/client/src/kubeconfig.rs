@@ -25,14 +25,23 @@ const UNSUPPORTED_FOR_USERS: [(&[&str], &str); 3] = [
 
 /// Merges `paths` and follows `context`, or the current one.
 pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
-    let merged = Merged::read(paths)?;
+    resolve(&Merged::read(paths)?, paths, context)
+}
+
+/// As [`read`], but reuses `parsed` while the kubeconfigs are unchanged. The files that they name are always read.
+pub(crate) fn reread(source: &Source, parsed: &mut Option<Merged>) -> Result<Config, KubeconfigError> {
+    let merged = parsed.take().filter(Merged::is_current).map_or_else(|| Merged::read(&source.paths), Ok)?;
+    resolve(parsed.insert(merged), &source.paths, Some(&source.context))
+}
+
+fn resolve(merged: &Merged, paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
     let context = merged.context(context)?;
     let cluster_name = context.text("cluster")?.ok_or_else(|| context.invalid("does not specify a cluster"))?;
     let cluster = merged.cluster(cluster_name)?;
     let user = context.text("user")?.map(|name| merged.user(name)).transpose()?;
     require_supported(cluster)?;
     Ok(Config {
-        servers: servers(&merged, context, cluster)?,
+        servers: servers(merged, context, cluster)?,
         line: None,
         ca: pem(cluster, "certificate-authority")?,
         identity: user.map(identity).transpose()?.unwrap_or_default(),

@@ -11,11 +11,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the client is dropped. Unusable content is logged once, and the previous credentials stay in use.
 pub(crate) async fn run(servers: Weak<Servers>, source: Source) {
-    let mut last_error = None;
+    let (mut parsed, mut last_error) = (None, None);
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(servers) = servers.upgrade() else { return };
-        let error = match kubeconfig::read(&source.paths, Some(&source.context)) {
+        let error = match kubeconfig::reread(&source, &mut parsed) {
             Ok(config) => servers.set_credentials(config.ca, config.identity).err().map(|error| error.to_string()),
             Err(error) => Some(error.to_string()),
         };

@@ -15,6 +15,7 @@ pub struct Merged {
     current_context: Option<String>,
     /// In the order of the files, so the first match of a name is its definition.
     entries: Vec<Entry>,
+    contents: Vec<(PathBuf, Vec<u8>)>,
 }
 
 /// A named cluster, user or context.
@@ -33,8 +34,14 @@ impl Merged {
         for path in paths {
             let bytes = read_file(path).map_err(|source| KubeconfigError::Read { path: path.clone(), source })?;
             merged.add(path, &bytes)?;
+            merged.contents.push((path.clone(), bytes));
         }
         Ok(merged)
+    }
+
+    /// Whether the files still have the content that was parsed.
+    pub fn is_current(&self) -> bool {
+        self.contents.iter().all(|(path, parsed)| read_file(path).is_ok_and(|bytes| bytes == *parsed))
     }
 
     fn add(&mut self, path: &Path, bytes: &[u8]) -> Result<(), KubeconfigError> {

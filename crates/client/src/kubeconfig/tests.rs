@@ -102,3 +102,20 @@ fn missing_and_unsupported_settings_are_errors() {
         assert!(error.contains(expected) && !error.contains("secret"), "{to}: {error}");
     }
 }
+
+#[test]
+fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
+    let directory = tempfile::tempdir().unwrap();
+    let source = Source { paths: vec![directory.path().join("config")], context: "dev".into() };
+    let mut parsed = None;
+    for (file, text, expected) in [
+        ("config", TEXT, Some("secret")),
+        ("config", "[", None),
+        ("config", &TEXT.replace("token: secret", "tokenFile: token"), None),
+        ("token", "one", Some("one")),
+        ("token", "two", Some("two")),
+    ] {
+        std::fs::write(directory.path().join(file), text).unwrap();
+        assert_eq!(reread(&source, &mut parsed).ok().map(token).as_deref(), expected);
+    }
+}

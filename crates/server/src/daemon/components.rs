@@ -2,9 +2,10 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 use exit_code::Failure;
@@ -16,8 +17,6 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// How long a component may take to stop before the process goes without it.
 const STOP_MAX: Duration = Duration::from_secs(20);
-/// How often a running component is looked at: only its unexpected end depends on it.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A running component.
 struct Running {
@@ -87,17 +86,18 @@ impl Components {
 
     /// Waits for `event`; a component that ends before it is a failure.
     async fn until<T>(&mut self, event: impl Future<Output = T>) -> Result<T, Failure> {
-        tokio::pin!(event);
-        loop {
-            tokio::select! {
-                biased;
-                done = &mut event => return Ok(done),
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+        let first_end = poll_fn(|context| {
+            for (index, running) in self.running.iter_mut().enumerate() {
+                if let Poll::Ready(ended) = running.task.poll_unpin(context) {
+                    return Poll::Ready((index, ended));
+                }
             }
-            if let Some(ended) = self.running.iter().position(|running| running.task.is_finished()) {
-                let running = self.running.remove(ended);
-                return Err(ended_early(running.name, running.task.await));
-            }
+            Poll::Pending
+        });
+        tokio::select! {
+            biased;
+            done = event => Ok(done),
+            (index, ended) = first_end => Err(ended_early(self.running.remove(index).name, ended)),
         }
     }
 
