@@ -111,7 +111,7 @@ fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
     for (file, text, expected) in [
         ("config", TEXT, Some("secret")),
         ("config", "[", None),
-        ("config", &TEXT.replace("token: secret", "tokenFile: token"), None),
+        ("config", TEXT.replace("token: secret", "tokenFile: token").as_str(), None),
         ("token", "one", Some("one")),
         ("token", "two", Some("two")),
     ] {
