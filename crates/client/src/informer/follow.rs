@@ -102,7 +102,7 @@ impl<K: Watched, V: Send + Sync + 'static> Sink for TypedSink<K, V> {
     fn consume(&mut self, watch: &Watch<Metadata>, unread: Unread) -> Result<(), Error> {
         take(&self.shared, read(watch, unread, &self.transform)?, &mut self.state);
         if let State::Following(revision) = self.state {
-            tracing::debug!(revision, checksum = self.shared.store.read().checksum(), "informer advanced");
+            tracing::trace!(revision, checksum = self.shared.store.read().checksum(), "informer advanced");
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::record::{CacheSample, ContainerRun, FencedWrite, Record};
 
 /// The `RUST_LOG` of every daemon.
 pub const LOG_FILTER: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,rustls=warn,\
-    agent::runtime::simulated=debug,client::commit=debug,client::informer::follow=debug";
+    agent::runtime::simulated=debug,client::commit=debug,client::informer::follow=trace";
 
 /// Adds the server's writes and informers, which must have reached the revision `due`. Returns whether it has any informer.
 pub fn read_server(server: &str, log: &Path, due: i64, record: &mut Record) -> bool {
