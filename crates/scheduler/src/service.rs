@@ -140,7 +140,14 @@ impl Service {
                 self.metrics.passed(&pass, now, begun.elapsed());
                 if !pass.is_empty() {
                     let (client, recorder) = (self.client.clone(), self.recorder.clone());
-                    self.passes.spawn(act::carry_out(client, fence.clone(), recorder, pass, now));
+                    self.passes.spawn(act::carry_out(
+                        client,
+                        fence.clone(),
+                        recorder,
+                        self.shutdown.clone(),
+                        pass,
+                        now,
+                    ));
                     self.metrics.state(&self.scheduler, true);
                     continue;
                 }

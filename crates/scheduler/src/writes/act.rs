@@ -6,15 +6,18 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::condition;
 use api::meta::object_reference;
 use api::proto::core_v1::{Pod, PodCondition};
+use api::proto::raftsman_v1::write::Op;
 use chrono::{DateTime, Utc};
 use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
 use client::{Client, EventDraft, Fence, Group, GroupResult, Recorder, Write};
 use futures::FutureExt;
 use futures::future::join_all;
+use tokio_util::sync::CancellationToken;
 
 use crate::model::pod::Uid;
 use crate::pass::preempt_plan::{Preemption, Survivor, Victim};
@@ -23,6 +26,7 @@ use crate::writes::gang_writes::{Step, bind, bind_gang, bind_with_claims, delete
 
 /// Binds of single Pods that share one group.
 const GROUP_BINDS: usize = 32;
+const RESEND_AFTER: Duration = Duration::from_millis(500);
 
 /// What the loop must learn about a pass that has been carried out.
 #[derive(Debug, Default)]
@@ -47,13 +51,37 @@ struct Api {
     client: Client,
     fence: Fence,
     recorder: Recorder,
+    shutdown: CancellationToken,
+}
+
+impl Api {
+    async fn commit_once(&self, groups: Vec<Vec<Write>>) -> Result<Vec<GroupResult>, client::Error> {
+        let fenced = |writes| Group { writes, fence: Some(self.fence.clone()), ..Default::default() };
+        self.client.commit(groups.into_iter().map(fenced).collect()).await
+    }
+
+    /// A bind with an unknown outcome may still be committed, so its room must not go to another Pod. It is sent again until it
+    /// is stored or refused. A Pod is bound only once, so at most one of the copies takes effect.
+    async fn commit_until_known(&self, groups: Vec<Vec<Write>>) -> Result<Vec<GroupResult>, client::Error> {
+        let binds =
+            groups.iter().enumerate().filter(|(_, writes)| writes.iter().any(|it| matches!(it.op(), Op::Bind(_))));
+        let mut open: Vec<_> = binds.map(|(index, writes)| (index, writes.clone())).collect();
+        let mut results = self.commit_once(groups).await?;
+        loop {
+            open.retain(|(index, _)| matches!(results[*index], GroupResult::Unknown { .. }));
+            if open.is_empty() || self.shutdown.run_until_cancelled(tokio::time::sleep(RESEND_AFTER)).await.is_none() {
+                return Ok(results);
+            }
+            let resent = self.commit_once(open.iter().map(|(_, writes)| writes.clone()).collect()).await?;
+            open.iter().zip(resent).for_each(|((index, _), result)| results[*index] = result);
+        }
+    }
 }
 
 impl Sink for Api {
     async fn commit(&self, groups: Vec<Vec<Write>>) -> Vec<GroupResult> {
         let count = groups.len();
-        let fenced = |writes| Group { writes, fence: Some(self.fence.clone()), ..Default::default() };
-        self.client.commit(groups.into_iter().map(fenced).collect()).await.unwrap_or_else(|error| {
+        self.commit_until_known(groups).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "a scheduling pass exceeds a Commit limit");
             vec![GroupResult::Unknown { error: error.to_string() }; count]
         })
@@ -64,8 +92,15 @@ impl Sink for Api {
     }
 }
 
-pub async fn carry_out(client: Client, fence: Fence, recorder: Recorder, pass: Pass, now: DateTime<Utc>) -> Outcome {
-    unbroken(&pass, write_pass(&Api { client, fence, recorder }, &pass, now)).await
+pub async fn carry_out(
+    client: Client,
+    fence: Fence,
+    recorder: Recorder,
+    shutdown: CancellationToken,
+    pass: Pass,
+    now: DateTime<Utc>,
+) -> Outcome {
+    unbroken(&pass, write_pass(&Api { client, fence, recorder, shutdown }, &pass, now)).await
 }
 
 /// After a panic it is unknown what has been written, so everything counts as failed and is tried again. Otherwise the Pods
