@@ -1,9 +1,11 @@
 //! `jobs/retry`: runs a failed Job again, and those that failed because of it. `api::retry` decides; here it is written.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use api::meta::Object;
-use api::{job_record, status};
+use api::time::Instant;
+use api::{clock, job_record, status};
 use proto::batch_v1::{Job, JobList};
 use proto::meta_v1::{ListMeta, ObjectMeta, OwnerReference};
 
@@ -19,6 +21,14 @@ use crate::model::resource::{Part, Target};
 const CHECKS_MAX: usize = 32;
 /// How often a retry is decided again because one of them has changed.
 const ATTEMPTS_MAX: usize = 5;
+
+/// Attempts are ordered by their creation times, so a retry is not dated before the earlier ones. Dates far in the future are
+/// ignored, because the retry would then also replace every new Job of that name until then.
+fn creation_time(retries: &[Job], jobs: &[Job], now: Instant) -> Instant {
+    let names: HashSet<&str> = retries.iter().map(api::retry::known_as).collect();
+    let attempts = jobs.iter().filter(|job| names.contains(api::retry::known_as(job)));
+    attempts.filter_map(Job::created_at).filter(|at| !clock::is_future(*at, now)).fold(now, Instant::max)
+}
 
 impl Registry {
     /// Makes the new Jobs, all in one group. That of the named one comes first in the answer. A `uid` that is not empty selects one
@@ -61,6 +71,7 @@ impl Registry {
         };
         let name = &failed.name().to_owned();
         let known = self.caches.kind(resource).view(namespace, 0).objects;
+        let now = ctx.now;
         // There may be very many.
         let decide = move || {
             let job = |object: AnyObject| object.downcast::<Job>();
@@ -71,10 +82,11 @@ impl Registry {
             let retries = api::retry::again(&failed, &jobs)?;
             let handlers = api::retry::unstarted_handlers(&retries, &jobs).take(CHECKS_MAX);
             let handlers: Vec<ObjectMeta> = handlers.filter_map(|handler| handler.metadata.clone()).collect();
-            Ok::<_, String>((retries, handlers))
+            Ok::<_, String>((creation_time(&retries, &jobs, now), retries, handlers))
         };
         let decided = threads::blocking(decide).await.map_err(status::internal_error)?;
-        let (jobs, handlers) = decided.map_err(|why| status::conflict(resource.info, name, &why))?;
+        let (now, jobs, handlers) = decided.map_err(|why| status::conflict(resource.info, name, &why))?;
+        let ctx = &RequestContext { now, ..ctx.clone() };
         let collection = Target { name: "", ..permit.target() };
         let writer = Writer { manager: manager(ctx, options), applies: false, subresource: "", now: ctx.now };
         let create = |job: Job| {

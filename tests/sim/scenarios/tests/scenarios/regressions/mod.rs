@@ -1,3 +1,5 @@
 //! One scenario for each bug that the simulation has found.
 
+mod backdated_retry;
 mod fencing_without_shim;
+mod late_bind;
