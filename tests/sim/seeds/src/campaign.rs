@@ -9,6 +9,7 @@ use std::{fmt, io, thread};
 use clap::Args;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
+use tests::process::binary;
 use tests::sim::{self, Summary};
 
 use crate::plan::Plan;
@@ -16,8 +17,6 @@ use crate::record::Violation;
 use crate::run::{Counts, Report};
 use crate::shrink::shrink;
 
-/// The real time after which a simulation counts as hung.
-const TIMEOUT: Duration = Duration::from_secs(900);
 const VIOLATIONS_SHOWN: usize = 10;
 
 #[derive(Args)]
@@ -49,7 +48,7 @@ pub struct Campaign {
     #[arg(long)]
     minutes: Option<u64>,
     /// The number of simulations at a time
-    #[arg(long, default_value = "1")]
+    #[arg(long, default_value_t = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN))]
     jobs: NonZeroUsize,
     /// Run the first N seeds twice, and compare their traces
     #[arg(long, value_name = "N", default_value_t = 0)]
@@ -102,19 +101,20 @@ fn simulate(plan: &Plan) -> io::Result<(Option<Report>, String)> {
     fs::write(&stdin, serde_json::to_vec(plan)?)?;
     let mut command = sim::command(plan.seed, &std::env::current_exe()?);
     command.arg("inside").stdin(File::open(stdin)?).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
-    let (mut child, started) = (command.spawn()?, Instant::now());
-    while child.try_wait()?.is_none() && started.elapsed() < TIMEOUT {
-        thread::sleep(Duration::from_millis(50));
-    }
-    child.kill()?;
-    let status = child.wait()?;
+    let status = command.status()?;
     let report = serde_json::from_slice(&fs::read(stdout)?).ok().filter(|_| status.success());
-    Ok((report, format!("ended after {:.0?} with {status}\n{}", started.elapsed(), fs::read_to_string(stderr)?)))
+    Ok((report, format!("ended with {status}\n{}", fs::read_to_string(stderr)?)))
 }
 
 fn cpu_seconds() -> f64 {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN).expect("the arguments are valid");
     (usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 1000.0
+}
+
+/// A seed replays only with the same build, so the hint names the profile, which is the executable's directory.
+fn print_replay_hint(seed: u64, flags: &str) {
+    let profile = if binary("raftsman").ends_with("sim/raftsman") { " PROFILE=sim" } else { "" };
+    println!("to replay: make sim SEED={seed}{profile}{flags}\nRAFTSMAN_SIM_LOGS=DIR saves the daemons' logs");
 }
 
 impl Replay {
@@ -144,14 +144,13 @@ impl Replay {
         });
         let steps = kept.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
         println!("{}\n{outcome}", outcome.report.timeline.join("\n"));
-        println!("to replay this: sim-seeds replay {} --timeline --steps {steps}", self.seed);
-        println!("RAFTSMAN_SIM_LOGS=DIR saves the daemons' logs");
+        print_replay_hint(self.seed, &format!(" FLAGS='--timeline --steps {steps}'"));
         false
     }
 }
 
 impl Campaign {
-    /// Returns whether all seeds pass.
+    /// Returns whether at least one seed ran, and all passed.
     pub fn run(&self) -> bool {
         let (next, has_failed, started) = (AtomicU64::new(0), AtomicBool::new(false), Instant::now());
         let run_next = || {
@@ -170,7 +169,7 @@ impl Campaign {
             workers.into_iter().flat_map(|worker| worker.join().expect("a worker does not panic")).collect()
         });
         summarize(&outcomes);
-        !has_failed.into_inner()
+        !outcomes.is_empty() && !has_failed.into_inner()
     }
 
     fn run_seed(&self, index: u64) -> Outcome {
@@ -202,4 +201,7 @@ fn summarize(outcomes: &[Outcome]) {
     let mut failed: Vec<u64> = failed.map(|outcome| outcome.seed).collect();
     failed.sort_unstable();
     println!("failing seeds: {failed:?}");
+    if let Some(seed) = failed.first() {
+        print_replay_hint(*seed, "");
+    }
 }

@@ -149,10 +149,10 @@ impl Cluster {
         let (name, ip) = (&host.name, &host.address);
         let line = match role {
             Role::Node => {
-                format!("agent --runtime simulated --node-name {name} --node-ip {ip} --listen-metrics {ip}:9090")
+                format!("agent --runtime simulated --node-name {name} --node-ip {ip}")
             }
             _ if self.settings.nodes > 0 => {
-                format!("server --name {name} --advertise-address {ip} --listen-metrics {ip}:9090")
+                format!("server --name {name} --advertise-address {ip}")
             }
             _ => format!("store --name {name} --pki-dir {pki} --listen-client {ip}:2379 --listen-peer {ip}:2380"),
         };
@@ -232,7 +232,6 @@ impl Cluster {
         Server {
             admin: Client::at(&data_dir, "default"),
             store_url: host.url(2379),
-            metrics_url: format!("http://{}:9090/metrics", host.address),
             pki_dir: if self.settings.nodes > 0 { data_dir.join("pki") } else { self.root.join("pki").join(&name) },
             log: host.log_path(),
             name,
@@ -243,7 +242,7 @@ impl Cluster {
     /// Updates the endpoints.
     pub fn publish(&self) {
         let describe = |hosts: Vec<usize>| hosts.into_iter().map(|index| self.server(index));
-        let node = |Server { name, metrics_url, data_dir, log, .. }| Node { name, metrics_url, data_dir, log };
+        let node = |Server { name, log, .. }| Node { name, log };
         let nodes = describe(self.with_role(&[Role::Node])).map(node).collect();
         self.endpoints.set(describe(self.members()).collect(), nodes);
     }

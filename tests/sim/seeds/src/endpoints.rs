@@ -13,8 +13,6 @@ pub struct Server {
     /// In the namespace `default`. Unusable if the seed runs only the store.
     pub admin: Client,
     pub store_url: String,
-    /// `http://HOST:PORT/metrics`.
-    pub metrics_url: String,
     pub data_dir: PathBuf,
     pub pki_dir: PathBuf,
     /// Its stderr, over all its starts.
@@ -31,8 +29,6 @@ impl Server {
 #[derive(Clone, Debug)]
 pub struct Node {
     pub name: String,
-    pub metrics_url: String,
-    pub data_dir: PathBuf,
     pub log: PathBuf,
 }
 

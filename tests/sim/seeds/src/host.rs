@@ -229,7 +229,7 @@ impl Host {
                 sim.set_clock_offset(millis);
             }
             Condition::Blocked(ref to) if is_on => sim.block_to(to),
-            Condition::Blocked(_) => sim::heal_network(),
+            Condition::Blocked(ref to) => sim.unblock_to(to),
             Condition::Delayed(ref to, max) => sim.delay_to(to, max * factor),
             Condition::PowerLossAtSync(nth) => sim.power_off_at_sync(is_on.then_some(nth)),
         }

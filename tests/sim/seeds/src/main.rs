@@ -16,6 +16,7 @@ mod stored;
 mod timeline;
 mod workload;
 
+use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -27,6 +28,8 @@ enum Command {
     Replay(campaign::Replay),
     /// Run consecutive seeds
     Run(campaign::Campaign),
+    /// Print the numbered steps of a seed without running it
+    Plan { seed: u64 },
     /// Execute the plan on stdin, and write the report to stdout
     #[command(hide = true)]
     Inside,
@@ -41,6 +44,7 @@ fn main() -> ExitCode {
     let has_passed = match Command::parse() {
         Command::Replay(replay) => replay.run(),
         Command::Run(campaign) => campaign.run(),
+        Command::Plan { seed } => write!(std::io::stdout(), "{}", plan::Plan::generate(seed)).is_ok(),
         Command::Inside => inside().is_ok(),
     };
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }

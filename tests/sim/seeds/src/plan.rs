@@ -1,5 +1,6 @@
 //! What a seed does: its settings, and its timed faults and actions.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -120,6 +121,18 @@ impl Plan {
     pub fn only(&self, kept: &[usize]) -> Plan {
         let steps = self.steps.iter().enumerate().filter(|(index, _)| kept.contains(index));
         Plan { steps: steps.map(|(_, step)| step.clone()).collect(), ..*self }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:?}", self.settings)?;
+        self.steps.iter().enumerate().try_for_each(|(index, (at, step))| match step {
+            Step::Fault(Fault { kind, target, lasts, .. }) => {
+                writeln!(f, "{index:3} {at:8.3?} {kind:?} of {target:?} for {lasts:?}")
+            }
+            Step::Action(action) => writeln!(f, "{index:3} {at:8.3?} {action}"),
+        })
     }
 }
 

@@ -90,7 +90,7 @@ fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
             sleep_until(*at);
             match step {
                 Step::Fault(fault) => drop(threads.spawn(|| faults::inject(cluster, &observer, fault))),
-                Step::Action(action) => drop(threads.spawn(|| workload.iter().for_each(|users| users.perform(action)))),
+                Step::Action(action) => workload.iter().for_each(|users| users.perform(action)),
             }
         }
         sleep_until(settings.duration);

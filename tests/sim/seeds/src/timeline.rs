@@ -21,7 +21,7 @@ pub fn lines(record: &Record, violation: Option<&Violation>) -> Vec<String> {
         for status in &branch.members {
             if status.is_leader && status.term > term {
                 term = status.term;
-                lines.push((status.at, format!("store   {} leads in term {term}", status.member)));
+                lines.push((status.at, format!("store   {} is seen leading term {term}", status.member)));
             }
         }
     }
