@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::process::Ran;
+
 /// The first looks follow each other fast. Each is a program that is started, often, so who waits long looks seldom:
 /// other tests need the machine.
 const LOOK_AFTER_MIN: Duration = Duration::from_millis(100);
@@ -29,4 +31,26 @@ pub(crate) fn scaled(limit: Duration) -> Duration {
 
 pub fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
+}
+
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually(seconds(90), || if holds() { Ok(()) } else { Err(format!("still waiting until {what}")) });
+}
+
+/// Waits until `look` returns a text that contains all `parts`.
+#[track_caller]
+pub fn wait_for_text(parts: &[&str], look: impl Fn() -> String) {
+    eventually(seconds(90), || {
+        Some(look()).filter(|text| !parts.iter().all(|part| text.contains(part))).map_or(Ok(()), Err)
+    });
+}
+
+/// Repeats a command until it succeeds, and returns its trimmed stdout.
+#[track_caller]
+pub fn until_ok(mut run: impl FnMut() -> Ran) -> String {
+    eventually(seconds(90), || match run() {
+        ran if ran.code == Some(0) => Ok(ran.stdout.trim().to_owned()),
+        ran => Err(ran.to_string()),
+    })
 }

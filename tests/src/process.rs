@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -104,4 +104,19 @@ pub fn free_port() -> u16 {
         10_000 + (number % 20_000) as u16
     });
     ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("it goes on until there is one")
+}
+
+/// Runs `raftsman ARGS`.
+pub fn raftsman(args: &[&str]) -> Ran {
+    Ran::run(Command::new(binary("raftsman")).args(args))
+}
+
+/// A path as an argument.
+pub fn text(path: &Path) -> &str {
+    path.to_str().expect("a test's paths are UTF-8")
+}
+
+#[track_caller]
+pub fn assert_has(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in:\n{text}");
 }

@@ -1,14 +1,16 @@
-//! A tmpfs that a test fills. Mounting it needs root.
+//! A tmpfs that a test fills, and data to fill a store with. Mounting needs root.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use nix::fcntl::{FallocateFlags, fallocate};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::statvfs;
+use serde_json::{Value, json};
 
+use crate::dice::Dice;
 use crate::patience::{eventually, seconds};
-use crate::process::Ran;
 
 /// Unmounted when it is dropped.
 pub struct SmallDisk(PathBuf);
@@ -17,7 +19,7 @@ impl SmallDisk {
     /// Mounts it at `path`, which is created, with tmpfs options such as `size=16m`.
     pub fn mount(path: &Path, options: &str) -> SmallDisk {
         fs::create_dir_all(path).expect("a test's directory can be written");
-        Ran::run(Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(path)).ok();
+        mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), Some(options)).expect("root can mount a tmpfs");
         SmallDisk(path.to_owned())
     }
 
@@ -26,7 +28,8 @@ impl SmallDisk {
     }
 
     pub fn resize(&self, kib: u64) {
-        Ran::run(Command::new("mount").args(["-o", &format!("remount,size={kib}k")]).arg(&self.0)).ok();
+        let size = format!("size={kib}k");
+        mount(Some("tmpfs"), &self.0, Some("tmpfs"), MsFlags::MS_REMOUNT, Some(&*size)).expect("its files fit");
     }
 
     /// Takes space until only `percent` of the disk is free.
@@ -52,6 +55,13 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        Ran::run(Command::new("umount").arg("--lazy").arg(&self.0));
+        umount2(&self.0, MntFlags::MNT_DETACH).ok();
     }
+}
+
+/// A Secret of 500 kB that does not compress.
+pub fn large_secret(number: u64) -> Value {
+    let mut random = Dice::seeded(number);
+    let data = BASE64_STANDARD.encode((0..500_000).map(|_| random.roll(256) as u8).collect::<Vec<_>>());
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("large-{number}")}, "data": {"data": data}})
 }

@@ -25,6 +25,7 @@ use crate::netns::Network;
 use crate::patience::eventually;
 use crate::peers::peer;
 use crate::process::{Ran, binary};
+use crate::sim::Machine;
 use crate::store_client::{Identity, StoreClient, block_on};
 use crate::turn::{HEAVY, LIGHT, Turn};
 
@@ -187,6 +188,11 @@ impl Members {
 
     pub fn data_dir(&self, index: usize) -> PathBuf {
         self.folder().join(self.name(index))
+    }
+
+    /// A member's machine in a simulation.
+    pub fn machine(&self, index: usize) -> Machine {
+        Machine::at(self.data_dir(index))
     }
 
     /// What `pki create` wrote: `admin.kubeconfig`, `node-NAME.kubeconfig`, a folder for each member.
@@ -413,6 +419,11 @@ impl Members {
         if status.leader != 0 { Ok(()) } else { Err(format!("member {} knows no leader", self.name(index))) }
     }
 
+    /// A member's Raft term.
+    pub fn term(&self, index: usize) -> u64 {
+        block_on(async { self.store(index).status().await }).expect("a healthy member responds").raft_term
+    }
+
     /// The index of the last entry in a member's log.
     pub fn last_index(&self, index: usize) -> u64 {
         block_on(async { self.store(index).status().await }).expect("a healthy member responds").raft_index
@@ -452,6 +463,13 @@ impl Members {
     /// Starts the agent of one of `Setup::nodes`, which knows all API servers.
     pub fn agent(&self, node: &str) -> Daemon {
         self.start_agent(node, Command::new(binary("raftsman")))
+    }
+
+    /// The same with the simulated runtime.
+    pub fn simulated_agent(&self, node: &str) -> Daemon {
+        let mut command = Command::new(binary("raftsman"));
+        command.env("RAFTSMAN_RUNTIME", "simulated");
+        self.start_agent(node, command)
     }
 
     /// The same in a network namespace of its own, the one behind the members'.

@@ -5,9 +5,9 @@
 //!  Job      =======================================================>  every Pod once, all counted
 //! ```
 
-use tests::cluster::{Client, Daemon};
+use tests::cluster::Client;
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
 use tests::runs::Runs;
 
 const NODES: [&str; 2] = ["n1", "n2"];
@@ -53,27 +53,6 @@ fn a_job_goes_on_whatever_happens_to_the_leader() {
     client.wait_for_job("survivor", "Complete", seconds(120));
     runs.expect_each_once(&client);
     members.leader_with(&LEASES);
-}
-
-#[test]
-fn an_api_server_leaves_a_store_that_does_not_answer() {
-    let stores = Members::start(Program::Store);
-    let endpoints: Vec<String> = (0..stores.count()).map(|index| stores.client_url(index)).collect();
-    let (endpoints, pki) = (endpoints.join(","), stores.pki().join("a").display().to_string());
-    let api = format!("{}:6443", stores.host(0));
-    let args = ["apiserver", "--listen-api", &api, "--pki-dir", &pki, "--store-endpoints", &endpoints];
-    let _api = Daemon::start(stores.folder(), "apiserver", &args);
-    let client = stores.admin(0, "default");
-    client.kubectl(&["create", "configmap", "before"]).ok();
-    // It talks to the first; who is frozen keeps its connections, so only pings tell.
-    stores.freeze(0);
-    eventually(seconds(90), || match client.kubectl(&["create", "configmap", "after", "--request-timeout=20s"]) {
-        ran if ran.code == Some(0) || ran.stderr.contains("AlreadyExists") => Ok(()),
-        ran => Err(ran.to_string()),
-    });
-    let names = client.kubectl(&["get", "configmaps", "-o", "name"]).ok();
-    assert!(names.contains("configmap/before") && names.contains("configmap/after"), "{names}");
-    stores.thaw(0);
 }
 
 /// A member that is none of these.

@@ -1,7 +1,7 @@
 //! Raftsman from outside: real processes, asked by real clients. One program holds all suites, so that it is linked once
 //! and what waits in one suite runs beside the others; tests::turn keeps the machine from being asked too much.
 //!
-//! `cargo test --workspace --test suites failover partitions` runs two of them.
+//! `cargo test --workspace --test suites store_kills partitions` runs two of them.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -23,9 +23,6 @@ mod compatibility;
 mod console;
 mod containers;
 mod control_plane;
-mod cron;
-mod cron_kills;
-mod cron_once;
 mod crontab;
 mod debug;
 mod disks;
@@ -35,26 +32,20 @@ mod doctor;
 mod encryption;
 mod etcdctl;
 mod exec;
-mod failover;
-mod failpoints;
 mod fairness;
 mod fence;
 mod firewall;
 mod foreign_store;
-mod gangs;
-mod garbage;
 mod grpc;
 mod grpcurl;
 mod habits;
 mod health;
-mod hearing;
 mod image_formats;
 mod images;
 mod input;
 mod inquiry;
 mod install;
 mod job_history;
-mod job_kills;
 mod job_policies;
 mod job_run;
 mod job_semantics;
@@ -62,11 +53,9 @@ mod join;
 mod kills;
 mod kubectl;
 mod laptop;
-mod leadership;
 mod logs;
 mod machines;
 mod manual;
-mod members;
 mod metrics;
 mod missing_features;
 mod names;
@@ -78,17 +67,15 @@ mod pod_faults;
 mod pod_fields;
 mod pod_network;
 mod pod_security;
-mod queue_answers;
+mod preemption;
 mod queue_commands;
 mod queue_jobs;
 mod queue_kinds;
-mod queue_sharing;
+mod queue_workloads;
 mod quotas;
 mod rbac;
 mod reboot;
 mod reference;
-mod rejected_writes;
-mod reservations;
 mod restore;
 mod sandbox;
 mod services;

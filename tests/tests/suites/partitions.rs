@@ -3,14 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tests::dice::{Dice, rounds};
 use tests::history::expect_kept;
 use tests::members::{Members, Program, Setup};
 use tests::netns::Network;
-use tests::patience::{eventually, seconds};
-use tests::store_client::block_on;
 use tests::traffic::{Profile, Traffic};
 
 /// Of each kind of fault.
@@ -66,33 +64,4 @@ fn histories_hold_over_partitions_delays_and_losses() {
     let history = traffic.finish();
     println!("{}", expect_kept(&history));
     println!("all members hold the same: hash {:08x}", members.agree());
-}
-
-/// A leader that is cut off still believes that it leads, but serves no read that could be old.
-#[test]
-fn an_isolated_leader_serves_no_linearizable_read() {
-    let members = start();
-    let leader = members.leader();
-    let others: Vec<usize> = (0..members.count()).filter(|other| *other != leader).collect();
-    let ask = |index: usize| {
-        let (url, identity) = members.stores()[index].clone();
-        block_on(async move { tests::store_client::StoreClient::new(&url, &identity).get("key").await })
-    };
-    let put = |index: usize, value: &'static str| {
-        let (url, identity) = members.stores()[index].clone();
-        block_on(async move { tests::store_client::StoreClient::new(&url, &identity).put("key", value).await })
-    };
-    put(leader, "old").unwrap();
-    members.network().isolate(leader);
-    eventually(seconds(30), || put(others[0], "new").map_err(|status| status.to_string()));
-    // As long as it takes to be sure, it answers nothing or the new value, and never the old one.
-    let begun = Instant::now();
-    while begun.elapsed() < seconds(3) {
-        if let Ok(answer) = ask(leader) {
-            panic!("the isolated leader answered {:?}", answer.kvs);
-        }
-    }
-    members.network().heal();
-    let value = eventually(seconds(30), || ask(leader).map_err(|status| status.to_string()));
-    assert_eq!(&value.kvs[0].value[..], b"new");
 }

@@ -5,19 +5,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use tests::members::{Members, Program};
 use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary};
-
-fn raftsman(args: &[&str]) -> Ran {
-    Ran::run(Command::new(binary("raftsman")).args(args))
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
+use tests::process::{Ran, raftsman, text};
 
 /// Arguments by which a command reaches one member.
 fn reach(group: &Members, index: usize) -> [String; 4] {

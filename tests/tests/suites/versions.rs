@@ -14,7 +14,7 @@ use proto::etcdserverpb::RangeRequest;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
+use tests::patience::{eventually, seconds, until_ok};
 use tests::process::{Ran, binary};
 use tests::small_disk::SmallDisk;
 use tests::store_client::{block_on, limited};
@@ -77,12 +77,6 @@ fn create_new_job(client: &Client) -> Ran {
     let mut job: Value = serde_json::from_str(&job("new", "true", "")).unwrap();
     job["spec"]["template"]["spec"]["requiredNodeFeatures"] = json!(["GracefulFencing"]);
     client.kubectl_with(&["create", "-f", "-"], &job.to_string())
-}
-
-fn until_ok(mut run: impl FnMut() -> Ran) {
-    eventually(seconds(90), || {
-        Some(run()).filter(|ran| ran.code != Some(0)).map_or(Ok(()), |ran| Err(ran.to_string()))
-    });
 }
 
 /// Fills a member's disk to 96 %, and checks that the cluster takes writes then and afterwards.

@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, job};
-use tests::patience::{eventually, seconds};
-use tests::process::Ran;
+use tests::patience::{eventually, seconds, wait_for_text};
+use tests::process::{Ran, raftsman, text};
+use tests::snapshots::listed;
 use tests::team::Team;
-
-use super::{listed, raftsman, text, wait_for};
 
 const PASSWORD: &str = "correct-horse-battery-staple";
 
@@ -25,7 +24,7 @@ struct Disaster {
 fn disaster(later: impl FnOnce(&mut Team)) -> Disaster {
     let mut team = Team::start();
     let data = team.data_dir("a");
-    wait_for("only local", || team.raftsman(&["status"]).to_string());
+    wait_for_text(&["only local"], || team.raftsman(&["status"]).to_string());
     team.join_agent("n1", &[]);
     let (admin, alice) = (team.admin(), team.folder().join("alice.kubeconfig"));
     admin.kubectl(&["create", "secret", "generic", "db", &format!("--from-literal=password={PASSWORD}")]).ok();

@@ -4,12 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use tests::bucket::{Bucket, ROLE_TOKEN};
 use tests::cluster::Daemon;
-use tests::process::{Ran, binary};
+use tests::patience::wait_for_text;
+use tests::process::{Ran, binary, text};
 use tests::turn::LIGHT;
-
-use super::bucket::{Bucket, ROLE_TOKEN};
-use super::{text, wait_for};
 
 const LIST: &str = "snapshot list s3://backups/prod";
 const SERVER: &str = "server --init --data-dir data --name a --advertise-address 127.0.0.1";
@@ -41,7 +40,7 @@ fn by_name(text: &str) -> String {
 }
 
 fn wait_for_log(dir: &Path, words: &str) {
-    wait_for(words, || fs::read_to_string(dir.join("server.log")).unwrap());
+    wait_for_text(&[words], || fs::read_to_string(dir.join("server.log")).unwrap());
 }
 
 #[test]
@@ -60,7 +59,7 @@ fn snapshots_reach_a_locked_encrypted_virtual_hosted_bucket() {
         drop(server);
         let _server = start("sha256");
         wait_for_log(dir, "raise --snapshot-retention");
-        wait_for("true", || (bucket.contents().objects.len() > 2).to_string());
+        wait_for_text(&["true"], || (bucket.contents().objects.len() > 2).to_string());
         let contents = bucket.contents();
         let headers = &contents.requests.iter().rfind(|request| request.method == "PUT").unwrap().headers;
         assert!(headers["host"].as_bytes().starts_with(b"backups.s3.corp.example:"), "{headers:?}");

@@ -7,63 +7,19 @@ mod rotation;
 mod unmanaged;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use pki::{Identity, Info};
+use pki::Identity;
 use serde_json::Value;
+use tests::certificates::{certificate, client_certificate, now, of_kind, wait_listed};
 use tests::cluster::{Client, job};
-use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary};
-
-fn raftsman(args: &[&str]) -> Ran {
-    Ran::run(Command::new(binary("raftsman")).args(args))
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
-
-fn now() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64
-}
-
-#[track_caller]
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    eventually(seconds(90), || if holds() { Ok(()) } else { Err(format!("still waiting until {what}")) });
-}
+use tests::patience::{seconds, wait_until};
+use tests::process::{raftsman, text};
 
 #[track_caller]
 fn assert_contains(text: &str, words: &str) {
     assert!(text.contains(words), "{words:?} is not in:\n{text}");
-}
-
-/// `raftsman certificate list`, once `is_ready` accepts it.
-#[track_caller]
-fn wait_listed(admin: &Client, is_ready: impl Fn(&Value) -> bool) -> Value {
-    eventually(seconds(120), || {
-        let ran = admin.raftsman(&["certificate", "list", "-o", "json"]);
-        serde_json::from_str(&ran.stdout).ok().filter(&is_ready).ok_or_else(|| ran.to_string())
-    })
-}
-
-fn of_kind<'a>(list: &'a Value, kind: &str) -> Vec<&'a Value> {
-    list["certificates"].as_array().unwrap().iter().filter(|certificate| certificate["kind"] == kind).collect()
-}
-
-fn certificate(path: &Path) -> Info {
-    Info::from_pem(&std::fs::read_to_string(path).unwrap()).unwrap()
-}
-
-fn client_certificate(kubeconfig: &Path) -> Info {
-    let client::Identity::Certificate { certificate, .. } =
-        client::Config::from_kubeconfig(kubeconfig).unwrap().identity
-    else {
-        panic!("{} has no certificate", kubeconfig.display())
-    };
-    Info::from_pem(str::from_utf8(&certificate).unwrap()).unwrap()
 }
 
 fn set_identity(kubeconfig: &Path, identity: &Identity) {

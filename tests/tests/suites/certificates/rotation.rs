@@ -1,9 +1,7 @@
 //! What a CA rotation means for Pods, users, join tokens, and machines that are offline.
 
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use tests::members::{Members, Program, Setup};
 use tests::peers::peer;
 use tests::process::Ran;
 use tests::team::Team;
@@ -82,20 +80,4 @@ fn a_rotation_keeps_old_clients_and_retires_old_certificates() {
     wait_until("the node is refused", || team.log("offline").contains("readmission is not allowed now"));
     operator.raftsman(&["certificate", "readmit"]).ok();
     wait_listed(&admin, |list| list["pendingNodes"] == serde_json::json!([]));
-}
-
-#[test]
-fn a_rotation_waits_for_a_member_that_has_not_finished_joining() {
-    let mut members = Members::start_with(Setup { count: 1, ..Setup::of(Program::Server) });
-    let admin = members.admin(0, "default");
-    admin.raftsman(&["pki", "adopt", "--store-ca-key", text(&members.pki().join("store-ca.key"))]).ok();
-    let late = members.add();
-    members.etcdctl([0], &["member", "add", "b", "--learner", "--peer-urls", &members.peer_url(late)]).ok();
-    std::fs::set_permissions(admin.kubeconfig(), PermissionsExt::from_mode(0o644)).unwrap();
-
-    admin.raftsman(&["certificate", "rotate-ca", "--timeout", "0"]).fails(1);
-    let waiting = serde_json::json!(["offline servers to return or be removed: a member that has not started"]);
-    wait_listed(&admin, |list| list["rotation"]["phase"] == "Trusting" && list["rotation"]["waitingFor"] == waiting);
-    admin.raftsman(&["certificate", "rotate-ca", "--force"]).ok();
-    assert_eq!(std::fs::metadata(admin.kubeconfig()).unwrap().permissions().mode() & 0o777, 0o640);
 }

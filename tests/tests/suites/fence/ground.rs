@@ -165,16 +165,6 @@ impl Life {
     pub fn wait_for_end(&self, limit: Duration) -> f64 {
         eventually(limit, || if self.is_running() { Err(format!("{self:?} lives")) } else { Ok(now()) })
     }
-
-    /// Watches it live on for so long.
-    #[track_caller]
-    pub fn expect_alive_for(&self, duration: Duration) {
-        let until = now() + duration.as_secs_f64();
-        while now() < until {
-            assert!(self.is_running(), "{self:?} has ended");
-            std::thread::sleep(Duration::from_millis(200));
-        }
-    }
 }
 
 /// Seconds since 1970.

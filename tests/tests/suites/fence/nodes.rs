@@ -1,4 +1,4 @@
-//! Nodes that are cut off, whose agents die, that come back, that are deleted.
+//! Nodes that are cut off or whose agents die.
 
 use serde_json::Value;
 use tests::patience::seconds;
@@ -61,6 +61,13 @@ fn a_node_that_is_cut_off_has_ended_its_pods_before_they_are_replaced() {
     ground.client.wait_for_pod(&cut.pod, "Running");
     ground.label("n2", "cut");
     ground.label("n4", "killed");
+    // These must survive: one tolerates the whole partition, and the other's node keeps renewing its Lease.
+    let survivors = [("patient", "n1", 600), ("renewed", "n2", 0)].map(|(name, node, toleration)| {
+        let mut pod = tolerates(toleration);
+        pod["nodeName"] = node.into();
+        ground.create(name, "cut", pod)
+    });
+    let surviving = survivors.each_ref().map(|diary| diary.wait_for(0, seconds(60)));
 
     // Two at once: one whose agent goes on without hearing anything, one whose agent is gone and only its shim is left.
     let cut_at = now();
@@ -86,60 +93,11 @@ fn a_node_that_is_cut_off_has_ended_its_pods_before_they_are_replaced() {
     ground.client.wait_for_job("later", "Complete", seconds(60));
     expect_given_up(&pod_named(&ground, "cut", &cut.pod));
     assert!(cut_successor.is_running() && orphan_successor.is_running());
+    assert!(surviving.iter().all(Life::is_running), "{surviving:?}");
+    survivors.iter().for_each(Diary::end);
     cut_diary.end();
     killed_diary.end();
     expect_counted(&ground, "cut");
     expect_counted(&ground, "killed");
     assert_eq!((cut_diary.lives().len(), killed_diary.lives().len()), (2, 2), "nothing ran a third time");
-}
-
-#[test]
-fn a_node_that_comes_back_continues_its_pods_or_has_them_ended() {
-    let ground = Ground::with_network(&["n1", "n2"], &["--node-grace", "20"]);
-    let _agents = [ground.members.agent_away("n1"), ground.members.agent("n2")];
-    ground.label("n1", "here");
-    let patient = ground.create("patient", "here", tolerates(300));
-    let hasty = ground.create("hasty", "here", tolerates(0));
-    let mut again = tolerates(20);
-    again["restartPolicy"] = "OnFailure".into();
-    let again = ground.create("again", "here", again);
-    let lives = [&patient, &hasty, &again].map(|diary| diary.wait_for(0, seconds(60)));
-    // On a node that is well even that lives which tolerates nothing: longer than without a renewal.
-    lives[1].expect_alive_for(seconds(30));
-
-    ground.cut_off();
-    let cut_at = now();
-    let ended = [1, 2].map(|index: usize| lives[index].wait_for_end(seconds(100)));
-    println!(
-        "come back: tolerating 0 s ended {:.1} s after the cut, 20 s {:.1} s",
-        ended[0] - cut_at,
-        ended[1] - cut_at
-    );
-    assert!(lives[0].is_running(), "what tolerates more is untouched");
-    assert_eq!(again.lives().len(), 1, "nothing starts again on a node that is cut off");
-    ground.members.network().heal();
-
-    // Two are reported as failed by their own node and replaced, whatever their restartPolicy; the third never stopped.
-    let successor = hasty.wait_for(1, seconds(100));
-    expect_one_after_the_other("come back", cut_at, ended[0], &hasty.lives()[0], &successor);
-    let failed = pod_named(&ground, "hasty", &lives[1].pod);
-    assert_eq!(failed["status"]["phase"], "Failed", "{}", failed["status"]);
-    let reason = &failed["status"]["containerStatuses"][0]["state"]["terminated"]["reason"];
-    assert_eq!(reason, "NodeUnreachable", "{}", failed["status"]);
-    let restarted = again.wait_for(1, seconds(100));
-    assert_ne!(restarted.pod, lives[2].pod);
-    ground.wait_ready("n1");
-
-    // Its Node is deleted under it: it registers anew, and its Pods go on.
-    let before = ground.client.get("node", "n1")["metadata"]["uid"].take();
-    ground.client.start_delete("node", "n1");
-    ground.client.wait_for("node", "n1", seconds(60), |node| node["metadata"]["uid"] != before);
-    restarted.expect_alive_for(seconds(22));
-    assert!(lives[0].is_running());
-    ground.label("n1", "here");
-    for (name, diary) in [("patient", &patient), ("again", &again), ("hasty", &hasty)] {
-        diary.end();
-        ground.client.wait_for_job(name, "Complete", seconds(60));
-    }
-    assert_eq!((patient.lives().len(), again.lives().len(), hasty.lives().len()), (1, 2, 2));
 }

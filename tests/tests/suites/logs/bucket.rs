@@ -5,12 +5,12 @@ use std::fs;
 use std::process::Command;
 
 use tempfile::TempDir;
+use tests::bucket::Bucket;
 use tests::cluster::{Cluster, Daemon};
 use tests::exposition::scrape;
 use tests::process::{Ran, free_port};
 
 use super::{Site, assert_has, until};
-use crate::backups::bucket::Bucket;
 
 /// Has the bucket `backups`.
 enum S3 {

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::process::Command;
 
 use tests::cluster::{Client, Daemon};
+use tests::patience::wait_for_text;
 use tests::process::{Ran, binary};
 use tests::team::{Setup, Team};
 
-use super::{ANY_PORTS, SIMULATED, assert_has, text, wait_for};
+use super::{ANY_PORTS, SIMULATED, assert_has, text};
 
 /// Runs a program in the network namespace of a machine.
 fn on(team: &Team, name: &str, program: &Path, args: &[&str]) -> Ran {
@@ -32,7 +33,7 @@ fn with_data_dir(team: &Team, name: &str, args: &[&str]) -> Ran {
 fn the_only_server_follows_an_address_that_it_has_detected() {
     let mut team = Team::start_with(Setup { network: true, machines: 1, ..Setup::default() });
     let serves_at = |team: &Team, address: &str| {
-        wait_for(&[&format!("ready api=https://{address}:6443")], || team.stdout("a"));
+        wait_for_text(&[&format!("ready api=https://{address}:6443")], || team.stdout("a"));
         assert_has(&with_data_dir(team, "a", &["status", "-o", "json"]).ok(), &[&format!("https://{address}:6443")]);
     };
     team.stop("a");
@@ -45,7 +46,7 @@ fn the_only_server_follows_an_address_that_it_has_detected() {
 
     team.start_as("a", &["server", "--advertise-address", &third]);
     let advice = format!("restart the server with --advertise-address {}", readdress(&team, "a", 54));
-    wait_for(&[&advice], || team.log("a"));
+    wait_for_text(&[&advice], || team.log("a"));
     assert_has(&with_data_dir(&team, "a", &["status", "-o", "json"]).stdout, &["AddressLost", &advice]);
 }
 
@@ -56,13 +57,13 @@ fn one_of_several_servers_says_how_to_move() {
     team.join_server("c", &[]);
     let flag = format!("--advertise-address {}", readdress(&team, "c", 53));
     let advice = ["raftsman member remove c", &flag];
-    wait_for(&advice, || team.log("c"));
+    wait_for_text(&advice, || team.log("c"));
     team.kill("c");
     let doctor = with_data_dir(&team, "c", &["doctor", "--role", "server"]).stdout;
     assert_has(&doctor, &["failure  address", advice[0], advice[1]]);
     let logged = team.log("c").len();
     team.relaunch("c");
-    wait_for(&advice, || team.log("c").split_off(logged));
+    wait_for_text(&advice, || team.log("c").split_off(logged));
 }
 
 #[test]

@@ -7,29 +7,25 @@ mod owners;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary};
+use tests::process::{Ran, assert_has, text};
 
 const SIMULATED: [&str; 2] = ["--runtime", "simulated"];
 const ANY_PORTS: [&str; 4] = ["--listen-api", "127.0.0.1:0", "--listen-client", "127.0.0.1:0"];
 
-/// A library to preload, which shifts the wall clock of a process by `CLOCK_SHIFT` seconds. If that names a symbolic link, its
-/// target is the number, so that it can change.
-pub fn clock_shift(folder: &Path) -> PathBuf {
+/// A library to preload, which shifts the wall clock of a process by `CLOCK_SHIFT` seconds.
+fn clock_shift(folder: &Path) -> PathBuf {
     let source = folder.join("clock.c");
     let text = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdlib.h>
 #include <time.h>
-#include <unistd.h>
 int clock_gettime(clockid_t id, struct timespec *at) {
     static int (*real)(clockid_t, struct timespec *);
     if (!real) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
     int code = real(id, at);
     const char *shift = id == CLOCK_REALTIME ? getenv("CLOCK_SHIFT") : NULL;
-    char target[32] = {0};
-    if (shift) at->tv_sec += atol(*shift == '/' && readlink(shift, target, 31) > 0 ? target : shift);
+    if (shift) at->tv_sec += atol(shift);
     return code;
 }
 "#;
@@ -37,24 +33,4 @@ int clock_gettime(clockid_t id, struct timespec *at) {
     let library = folder.join("clock.so");
     Ran::run(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl")).ok();
     library
-}
-
-fn raftsman(args: &[&str]) -> Ran {
-    Ran::run(Command::new(binary("raftsman")).args(args))
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
-
-#[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
-    assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in:\n{text}");
-}
-
-#[track_caller]
-fn wait_for(parts: &[&str], look: impl Fn() -> String) {
-    eventually(seconds(90), || {
-        Some(look()).filter(|text| !parts.iter().all(|part| text.contains(part))).map_or(Ok(()), Err)
-    });
 }

@@ -2,3 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod control_plane;
+mod cron_day;
+mod operations;
+mod regressions;
+mod rules;
+mod store;
+mod simulator;

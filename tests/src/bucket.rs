@@ -1,6 +1,8 @@
 //! One S3 bucket on a loopback port, with the requests that `object_store` makes and switches for faults. It requires
 //! checksums, as with Object Lock. The same port serves as the metadata service and STS.
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};

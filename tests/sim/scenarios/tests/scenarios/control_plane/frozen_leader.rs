@@ -16,8 +16,9 @@ use tests::cluster::Daemon;
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::binary;
+use tests::sim::scenario;
 
-/// Fifty, for the closing note: RAFTSMAN_ROUNDS=50.
+/// `RAFTSMAN_ROUNDS` sets another number.
 const ROUNDS: usize = 2;
 /// Longer than a claim lives without its holder.
 const FROZEN_S: u64 = 20;
@@ -215,48 +216,51 @@ fn expect_fenced(rivals: &[Rival; 2]) -> usize {
 
 #[test]
 fn a_frozen_leader_that_is_let_go_has_no_effect() {
-    let rounds_asked = tests::dice::rounds("RAFTSMAN_ROUNDS", ROUNDS);
-    let members = Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], ..Setup::of(Program::Store) });
-    let pki = members.pki().join("a").display().to_string();
-    let plane = format!("{pki}/control-plane.kubeconfig");
-    let (listen, api, store) = (format!("{}:6443", members.host(0)), members.api_url(0), members.client_url(0));
-    let start = |name: &str, args: &[&str]| Daemon::start(members.folder(), name, args);
-    let _api =
-        start("apiserver", &["apiserver", "--pki-dir", &pki, "--listen-api", &listen, "--store-endpoints", &store]);
-    let _scheduler = start("scheduler", &["scheduler", "--server", &api, "--kubeconfig", &plane]);
-    let rivals = ["one", "two"].map(|name| Rival::start(members.folder(), name, &api, &plane));
-    let _agent = members.agent("n1");
-    eventually(seconds(60), || match rivals.iter().map(Rival::epoch).max() {
-        Some(1..) => Ok(()),
-        epoch => Err(format!("nobody leads: {epoch:?}")),
-    });
+    scenario(|| {
+        let rounds_asked = tests::dice::rounds("RAFTSMAN_ROUNDS", ROUNDS);
+        let members =
+            Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], ..Setup::of(Program::Store) });
+        let pki = members.pki().join("a").display().to_string();
+        let plane = format!("{pki}/control-plane.kubeconfig");
+        let (listen, api, store) = (format!("{}:6443", members.host(0)), members.api_url(0), members.client_url(0));
+        let start = |name: &str, args: &[&str]| Daemon::start(members.folder(), name, args);
+        let _api =
+            start("apiserver", &["apiserver", "--pki-dir", &pki, "--listen-api", &listen, "--store-endpoints", &store]);
+        let _scheduler = start("scheduler", &["scheduler", "--server", &api, "--kubeconfig", &plane]);
+        let rivals = ["one", "two"].map(|name| Rival::start(members.folder(), name, &api, &plane));
+        let _agent = members.simulated_agent("n1");
+        eventually(seconds(60), || match rivals.iter().map(Rival::epoch).max() {
+            Some(1..) => Ok(()),
+            epoch => Err(format!("nobody leads: {epoch:?}")),
+        });
 
-    let load = Load::default();
-    let client = members.admin(0, "default");
-    let kubeconfig = client.kubeconfig();
-    let submitted = std::thread::scope(|scope| {
-        let submitted = scope.spawn(|| submit(&kubeconfig, &load));
-        // The load must end with the rounds, also when they panic.
-        let rounds = scope.spawn(|| rounds(&rivals, &load, rounds_asked)).join();
-        load.stop.store(true, Ordering::SeqCst);
-        let submitted = submitted.join().unwrap();
-        rounds.unwrap();
-        submitted
-    });
+        let load = Load::default();
+        let client = members.admin(0, "default");
+        let kubeconfig = client.kubeconfig();
+        let submitted = std::thread::scope(|scope| {
+            let submitted = scope.spawn(|| submit(&kubeconfig, &load));
+            // The load must end with the rounds, also when they panic.
+            let rounds = scope.spawn(|| rounds(&rivals, &load, rounds_asked)).join();
+            load.stop.store(true, Ordering::SeqCst);
+            let submitted = submitted.join().unwrap();
+            rounds.unwrap();
+            submitted
+        });
 
-    let jobs = client.wait_for_all("jobs", "", seconds(120), |jobs| {
-        let complete = jobs.iter().filter(|job| job["status"]["succeeded"] == COMPLETIONS).count();
-        if complete as u32 == submitted {
-            Ok(jobs.to_vec())
-        } else {
-            Err(format!("{complete} of {submitted} Jobs are complete"))
-        }
+        let jobs = client.wait_for_all("jobs", "", seconds(120), |jobs| {
+            let complete = jobs.iter().filter(|job| job["status"]["succeeded"] == COMPLETIONS).count();
+            if complete as u32 == submitted {
+                Ok(jobs.to_vec())
+            } else {
+                Err(format!("{complete} of {submitted} Jobs are complete"))
+            }
+        });
+        assert!(jobs.iter().all(|job| job["status"]["failed"].is_null()));
+        let pods = client.list("pods", "").len();
+        assert_eq!(pods, jobs.len() * COMPLETIONS as usize, "every completion has one Pod");
+        let fenced = expect_fenced(&rivals);
+        // Whether a round catches it in the middle of something is chance; that no round of many does is a fault.
+        assert!(fenced > 0 || rounds_asked < 10, "no deposed leader tried to write");
+        println!("{rounds_asked} rounds, {submitted} Jobs");
     });
-    assert!(jobs.iter().all(|job| job["status"]["failed"].is_null()));
-    let pods = client.list("pods", "").len();
-    assert_eq!(pods, jobs.len() * COMPLETIONS as usize, "every completion has one Pod");
-    let fenced = expect_fenced(&rivals);
-    // Whether a round catches it in the middle of something is chance; that no round of many does is a fault.
-    assert!(fenced > 0 || rounds_asked < 10, "no deposed leader tried to write");
-    println!("{rounds_asked} rounds, {submitted} Jobs");
 }

@@ -1,15 +1,17 @@
 //! kill -9 in the very moment in which many CronJobs are due: each minute is started exactly once all the same, for the
 //! firing and its Job are one atomic group.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use client::api::time::parse_rfc3339;
 use serde_json::{Value, json};
 use tests::cluster::Cluster;
 use tests::patience::seconds;
+use tests::sim::scenario;
 
-const CRON_JOBS: usize = 60;
+const CRON_JOBS: usize = 20;
+const FLAGS: [&str; 2] = ["--runtime", "simulated"];
 
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap()
@@ -43,40 +45,38 @@ fn starts(jobs: &[Value], minute: u64) -> BTreeMap<String, usize> {
     starts
 }
 
-/// Kills the process so long after the next full minute.
-fn each_is_started_once(kill_after: Duration) {
-    let flags = ["--runtime", "simulated"];
-    let mut cluster = Cluster::start(&flags);
+/// Kills the process at this time after the start of `minute`. Returns how many of its Jobs had been created by then.
+fn each_is_started_once(cluster: &mut Cluster, minute: u64, kill_after: Duration) -> usize {
     let client = cluster.client();
-    client.create(&manifest());
-    let minute = now().as_secs() / 60 + 1;
-    std::thread::sleep((seconds(minute * 60) + kill_after).saturating_sub(now()));
-    cluster.kill_and_restart(&flags);
-    client.wait_for_all("jobs", "", seconds(30), |jobs| match starts(jobs, minute).len() {
+    std::thread::sleep(seconds(minute * 60) + kill_after - now());
+    cluster.daemon.kill();
+    // Creation times are whole seconds.
+    std::thread::sleep(seconds(1));
+    cluster.kill_and_restart(&FLAGS);
+    client.wait_for_all("jobs", "", seconds(10), |jobs| match starts(jobs, minute).len() {
         CRON_JOBS => Ok(()),
         started => Err(format!("{started} of {CRON_JOBS} were started for this minute")),
     });
     // What was created was also run, once.
-    let jobs = client.wait_for_all("jobs", "", seconds(30), |jobs| {
+    let jobs = client.wait_for_all("jobs", "", seconds(10), |jobs| {
         let done = jobs.iter().filter(|job| job["status"]["succeeded"] == 1).count();
         if done == jobs.len() { Ok(jobs.to_vec()) } else { Err(format!("{done} of {} Jobs are complete", jobs.len())) }
     });
     assert_eq!(jobs.iter().find(|job| job["status"].get("failed").is_some()), None);
     let starts = starts(&jobs, minute);
     assert!(starts.values().all(|count| *count == 1), "{starts:?}");
+    let created = |job: &Value| parse_rfc3339(job["metadata"]["creationTimestamp"].as_str().unwrap()).unwrap();
+    jobs.iter().filter(|job| created(job).timestamp() as u64 == minute * 60).count()
 }
 
 #[test]
-fn a_minute_is_started_once_over_a_kill_before_it_fires() {
-    each_is_started_once(Duration::from_millis(15));
-}
-
-#[test]
-fn a_minute_is_started_once_over_a_kill_while_it_fires() {
-    each_is_started_once(Duration::from_millis(60));
-}
-
-#[test]
-fn a_minute_is_started_once_over_a_kill_after_it_fires() {
-    each_is_started_once(Duration::from_millis(180));
+fn a_minute_is_started_once_over_a_kill_before_while_and_after_it_fires() {
+    scenario(|| {
+        let mut cluster = Cluster::start(&FLAGS);
+        cluster.client().create(&manifest());
+        let created = [0, 2, 4, 8, 180]
+            .map(|millis| each_is_started_once(&mut cluster, now().as_secs() / 60 + 1, Duration::from_millis(millis)));
+        println!("Jobs before each kill: {created:?}");
+        assert!(matches!(created, [0, .., CRON_JOBS]), "the kills must span the start of the Jobs");
+    });
 }

@@ -8,7 +8,6 @@
 //!
 //! A watch hears of every Pod in the order in which it was written. So it sees if a Job has too many at any moment.
 //! `RAFTSMAN_JOBS=10000` runs as many Jobs.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -25,16 +24,16 @@ use client::{Client, ListOptions};
 use futures::StreamExt;
 use tests::cluster::Daemon;
 use tests::dice::{Dice, rounds};
+use tests::hearing::{Heard, connect, hear};
 use tests::members::{Members, Program};
 use tests::patience::{eventually, seconds};
 use tests::process::binary;
+use tests::sim::scenario;
 use tokio::task::JoinHandle;
-
-use crate::hearing::{Heard, connect, hear};
 
 const AGENTS: [&str; 2] = ["one", "two"];
 /// Created a second, so that there is time to kill many times.
-const JOBS_PER_SECOND: u64 = 50;
+const JOBS_PER_SECOND: u64 = 8;
 const AT_ONCE: usize = 8;
 const JOB_NAME: &str = "job-name";
 
@@ -198,32 +197,34 @@ fn expect_counted(jobs: &[Job], pods: &[Pod]) {
 
 #[test]
 fn many_jobs_are_each_counted_once_over_kills() {
-    let count = rounds("RAFTSMAN_JOBS", 500);
-    let mut members = Members::start(Program::Server);
-    let mut agents = AGENTS.map(|name| start_agent(&members, name));
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let client = runtime.block_on(connect(&members));
-    let must_end: usize =
-        (0..count).map(|number| KINDS[number % KINDS.len()].ends).map(|ends| (ends.0 + ends.1) as usize).sum();
-    let pods = Arc::new(Mutex::new(Pods::default()));
-    let heard = pods.clone();
-    runtime.spawn(hear(client.clone(), move |change| heard.lock().unwrap().take(change)));
-    let submitting = runtime.spawn(submit_all(client.clone(), count));
-    let kills = kill_on(&mut members, &mut agents, &submitting);
-    runtime.block_on(submitting).unwrap();
+    scenario(|| {
+        let count = rounds("RAFTSMAN_JOBS", 160);
+        let mut members = Members::start(Program::Server);
+        let mut agents = AGENTS.map(|name| start_agent(&members, name));
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let client = runtime.block_on(connect(&members));
+        let must_end: usize =
+            (0..count).map(|number| KINDS[number % KINDS.len()].ends).map(|ends| (ends.0 + ends.1) as usize).sum();
+        let pods = Arc::new(Mutex::new(Pods::default()));
+        let heard = pods.clone();
+        runtime.spawn(hear(client.clone(), move |change| heard.lock().unwrap().take(change)));
+        let submitting = runtime.spawn(submit_all(client.clone(), count));
+        let kills = kill_on(&mut members, &mut agents, &submitting);
+        runtime.block_on(submitting).unwrap();
 
-    let jobs = eventually(seconds(120), || {
-        let listed = runtime.block_on(client.list::<Job>(ListOptions::default()));
-        let jobs = listed.map_err(|error| error.to_string())?.items;
-        let open = jobs.iter().filter(|job| !JobState::of(job).is_finished()).count();
-        if open == 0 { Ok(jobs) } else { Err(format!("{open} of {} Jobs go on", jobs.len())) }
+        let jobs = eventually(seconds(120), || {
+            let listed = runtime.block_on(client.list::<Job>(ListOptions::default()));
+            let jobs = listed.map_err(|error| error.to_string())?.items;
+            let open = jobs.iter().filter(|job| !JobState::of(job).is_finished()).count();
+            if open == 0 { Ok(jobs) } else { Err(format!("{open} of {} Jobs go on", jobs.len())) }
+        });
+        assert_eq!(jobs.len(), count);
+        eventually(seconds(60), || match pods.lock().expect("no Job had too many Pods").ended.len() {
+            ended if ended < must_end => Err(format!("heard of {ended} of {must_end} ended Pods")),
+            _ => Ok(()),
+        });
+        let there = runtime.block_on(client.list::<Pod>(ListOptions::default())).unwrap().items;
+        expect_counted(&jobs, &there);
+        println!("{count} Jobs, {} Pods, {kills} kills", there.len());
     });
-    assert_eq!(jobs.len(), count);
-    eventually(seconds(60), || match pods.lock().expect("no Job had too many Pods").ended.len() {
-        ended if ended < must_end => Err(format!("heard of {ended} of {must_end} ended Pods")),
-        _ => Ok(()),
-    });
-    let there = runtime.block_on(client.list::<Pod>(ListOptions::default())).unwrap().items;
-    expect_counted(&jobs, &there);
-    println!("{count} Jobs, {} Pods, {kills} kills", there.len());
 }

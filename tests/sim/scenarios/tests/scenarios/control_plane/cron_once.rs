@@ -8,7 +8,6 @@
 //!
 //! A member that thaws, or hears of the others again, still believes that it leads: for a moment two do. A watch hears of every
 //! Job that is ever created. `RAFTSMAN_CRON_FAULTS=200 RAFTSMAN_CRON_JOBS=200` asks for more.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,10 +21,10 @@ use client::api::proto::meta_v1::ObjectMeta;
 use client::api::time::Instant;
 use client::watch::Event;
 use tests::dice::{Dice, rounds};
-use tests::members::{Members, Program, Setup};
+use tests::hearing::{Heard, connect, hear};
+use tests::members::{Members, Program};
 use tests::patience::{eventually, seconds};
-
-use crate::hearing::{Heard, connect, hear};
+use tests::sim::{heal_network, scenario};
 
 const PERIOD: i64 = 5;
 
@@ -70,10 +69,10 @@ fn sorted(starts: &BTreeMap<String, i64>) -> Vec<i64> {
 }
 
 /// Takes the leader away for a while.
-fn strike(members: &mut Members, dice: &mut Dice) -> &'static str {
+fn strike(members: &mut Members, dice: &mut Dice, round: usize) -> &'static str {
     let leader = members.leader();
     let while_away = dice.millis(1500..4000);
-    match dice.roll(3) {
+    match round % 3 {
         0 => {
             members.kill(leader);
             std::thread::sleep(while_away);
@@ -87,9 +86,9 @@ fn strike(members: &mut Members, dice: &mut Dice) -> &'static str {
             "frozen"
         }
         _ => {
-            members.network().isolate(leader);
+            members.machine(leader).isolate();
             std::thread::sleep(while_away);
-            members.network().heal();
+            heal_network();
             "cut off"
         }
     }
@@ -97,54 +96,57 @@ fn strike(members: &mut Members, dice: &mut Dice) -> &'static str {
 
 #[test]
 fn each_time_of_a_schedule_has_one_job_over_faults_of_the_leader() {
-    let mut members = Members::start_with(Setup { network: true, ..Setup::of(Program::Server) });
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let client = runtime.block_on(connect(&members));
-    let starts = Starts::default();
-    let heard = starts.clone();
-    runtime.spawn(hear(client.clone(), move |change| note(&heard, change)));
-    let mut created = BTreeMap::new();
-    let count = rounds("RAFTSMAN_CRON_JOBS", 20);
-    // Their Jobs stay, so there are fewer of those that prove less.
-    for name in (0..count).map(|number| format!("c{number}")).chain((0..count / 10).map(|number| format!("d{number}")))
-    {
-        let create = async || match client.create(cron_job(&name)).await {
-            // The answer to the first attempt was lost.
-            Err(error) if error.is_already_exists() => client.get("default", &name).await,
-            created => created,
-        };
-        let made = eventually(seconds(60), || runtime.block_on(create()).map_err(|error| error.to_string()));
-        created.insert(name, made.created_at().unwrap().timestamp());
-    }
-    let mut dice = Dice::thrown();
-    let mut faults: BTreeMap<&str, usize> = BTreeMap::new();
-    for _ in 0..rounds("RAFTSMAN_CRON_FAULTS", 20) {
-        *faults.entry(strike(&mut members, &mut dice)).or_default() += 1;
-        std::thread::sleep(dice.millis(0..2000));
-    }
-
-    let end = Instant::from(SystemTime::now()).timestamp();
-    let is_told =
-        |jobs: Option<&BTreeMap<String, i64>>| jobs.is_some_and(|jobs| jobs.values().any(|time| *time >= end));
-    eventually(seconds(120), || {
-        let starts = starts.lock().unwrap();
-        let silent: Vec<&String> = created.keys().filter(|name| !is_told(starts.get(*name))).collect();
-        if silent.is_empty() { Ok(()) } else { Err(format!("without a start since {end}: {silent:?}")) }
-    });
-    let starts = starts.lock().unwrap();
-    let mut missed = 0;
-    for (name, created) in &created {
-        let times = sorted(&starts[name]);
-        let all: Vec<i64> =
-            (1..).map(|step| created + step * PERIOD).take_while(|at| at <= times.last().unwrap()).collect();
-        if name.starts_with('c') {
-            assert_eq!(times, all, "{name}");
-        } else {
-            assert!(times.is_sorted_by(|one, next| one < next), "{name}: {times:?}");
-            assert!(times.iter().all(|at| all.contains(at)), "{name}: {times:?}");
-            missed += all.len() - times.len();
+    scenario(|| {
+        let mut members = Members::start(Program::Server);
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let client = runtime.block_on(connect(&members));
+        let starts = Starts::default();
+        let heard = starts.clone();
+        runtime.spawn(hear(client.clone(), move |change| note(&heard, change)));
+        let mut created = BTreeMap::new();
+        let count = rounds("RAFTSMAN_CRON_JOBS", 50);
+        // Their Jobs stay, so there are fewer of those that prove less.
+        for name in
+            (0..count).map(|number| format!("c{number}")).chain((0..count / 10).map(|number| format!("d{number}")))
+        {
+            let create = async || match client.create(cron_job(&name)).await {
+                // The answer to the first attempt was lost.
+                Err(error) if error.is_already_exists() => client.get("default", &name).await,
+                created => created,
+            };
+            let made = eventually(seconds(60), || runtime.block_on(create()).map_err(|error| error.to_string()));
+            created.insert(name, made.created_at().unwrap().timestamp());
         }
-    }
-    let jobs: usize = starts.values().map(BTreeMap::len).sum();
-    println!("{jobs} Jobs, {missed} times missed where that is allowed, the leader was {faults:?}");
+        let mut dice = Dice::thrown();
+        let mut faults: BTreeMap<&str, usize> = BTreeMap::new();
+        for round in 0..rounds("RAFTSMAN_CRON_FAULTS", 9) {
+            *faults.entry(strike(&mut members, &mut dice, round)).or_default() += 1;
+            std::thread::sleep(dice.millis(0..2000));
+        }
+
+        let end = Instant::from(SystemTime::now()).timestamp();
+        let is_told =
+            |jobs: Option<&BTreeMap<String, i64>>| jobs.is_some_and(|jobs| jobs.values().any(|time| *time >= end));
+        eventually(seconds(15), || {
+            let starts = starts.lock().unwrap();
+            let silent: Vec<&String> = created.keys().filter(|name| !is_told(starts.get(*name))).collect();
+            if silent.is_empty() { Ok(()) } else { Err(format!("without a start since {end}: {silent:?}")) }
+        });
+        let starts = starts.lock().unwrap();
+        let mut missed = 0;
+        for (name, created) in &created {
+            let times = sorted(&starts[name]);
+            let all: Vec<i64> =
+                (1..).map(|step| created + step * PERIOD).take_while(|at| at <= times.last().unwrap()).collect();
+            if name.starts_with('c') {
+                assert_eq!(times, all, "{name}");
+            } else {
+                assert!(times.is_sorted_by(|one, next| one < next), "{name}: {times:?}");
+                assert!(times.iter().all(|at| all.contains(at)), "{name}: {times:?}");
+                missed += all.len() - times.len();
+            }
+        }
+        let jobs: usize = starts.values().map(BTreeMap::len).sum();
+        println!("{jobs} Jobs, {missed} times missed where that is allowed, the leader was {faults:?}");
+    });
 }

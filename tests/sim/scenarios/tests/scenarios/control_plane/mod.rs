@@ -1,0 +1,9 @@
+//! Controllers, API servers and nodes that crash, pause or lose their network.
+
+mod cron_kills;
+mod cron_once;
+mod frozen_leader;
+mod job_kills;
+mod leadership;
+mod node_loss;
+mod store_failover;

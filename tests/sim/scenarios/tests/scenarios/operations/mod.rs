@@ -1,0 +1,7 @@
+//! Joins, snapshots, certificates, clocks and disks.
+
+mod alarms;
+mod certificates;
+mod clocks;
+mod interrupted_joins;
+mod snapshots;

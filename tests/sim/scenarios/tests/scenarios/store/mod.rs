@@ -1,0 +1,6 @@
+//! Elections, crashes and membership changes of the store.
+
+mod failover;
+mod failpoints;
+mod members;
+mod partitions;
