@@ -1,5 +1,5 @@
 //! CronJobs across the daylight saving transitions of Lord Howe Island, whose clocks move by only 30 minutes.
-//! `RAFTSMAN_CRON_HOURS` sets how long each test runs, with the transition in the middle.
+//! The default is ten minutes around the forward one. `RAFTSMAN_CRON_HOURS=24` divides a day between both.
 
 use std::collections::BTreeMap;
 
@@ -15,35 +15,33 @@ const START_WITHIN: TimeDelta = TimeDelta::seconds(1);
 /// A name, a schedule, its `clockChange`, and its runs in minutes after the transition.
 type Case = (&'static str, &'static str, &'static str, Vec<i64>);
 
-/// 02:00 goes back to 01:30.
 #[test]
-#[ignore = "half a simulated hour takes a CPU-minute in a debug build"]
-fn a_repeated_time_starts_once() {
-    let cases = vec![
-        ("repeated", "45 1 7 4 *", "Crontab", vec![-15]),
-        ("repeated-kubernetes", "45 1 7 4 *", "Kubernetes", vec![-15, 15]),
-    ];
-    sim::scenario(|| run("2030-04-06T15:00:00Z", 15, cases));
+fn each_time_starts_once_across_a_transition() {
+    sim::scenario(|| {
+        let hours: i64 = std::env::var("RAFTSMAN_CRON_HOURS").map_or(0, |hours| hours.parse().expect("whole hours"));
+        if hours > 0 {
+            // 02:00 goes back to 01:30.
+            let cases = vec![
+                ("repeated", "45 1 7 4 *", "Crontab", vec![-15]),
+                ("repeated-kubernetes", "45 1 7 4 *", "Kubernetes", vec![-15, 15]),
+            ];
+            run("2030-04-06T15:00:00Z", hours * 15, cases);
+        }
+        // 02:00 jumps to 02:30.
+        let cases = vec![
+            ("before", "55 1 6 10 *", "Crontab", vec![-5]),
+            ("skipped", "5 2 6 10 *", "Crontab", vec![0]),
+            ("skipped-kubernetes", "5 2 6 10 *", "Kubernetes", vec![]),
+            ("after", "35 2 6 10 *", "Crontab", vec![5]),
+        ];
+        run("2030-10-05T15:30:00Z", STEP_MINUTES.max(hours * 15), cases);
+    });
 }
 
-/// 02:00 jumps to 02:30.
-#[test]
-fn a_skipped_time_starts_once() {
-    let cases = vec![
-        ("before", "55 1 6 10 *", "Crontab", vec![-5]),
-        ("skipped", "5 2 6 10 *", "Crontab", vec![0]),
-        ("skipped-kubernetes", "5 2 6 10 *", "Kubernetes", vec![]),
-        ("after", "35 2 6 10 *", "Crontab", vec![5]),
-    ];
-    sim::scenario(|| run("2030-10-05T15:30:00Z", 5, cases));
-}
-
-/// Runs for at least `margin` minutes before and after the transition.
+/// Runs for `margin` minutes before and after the transition.
 fn run(transition: &str, margin: i64, mut cases: Vec<Case>) {
     let transition: DateTime<Utc> = transition.parse().unwrap();
     let at = |minutes: i64| transition + TimeDelta::minutes(minutes);
-    let hours: i64 = std::env::var("RAFTSMAN_CRON_HOURS").map_or(0, |hours| hours.parse().expect("whole hours"));
-    let margin = margin.max(hours * 30);
     let steps: Vec<i64> = (-margin..=margin).filter(|minutes| minutes % STEP_MINUTES == 0).collect();
     cases.push(("periodic", "*/5 * * * *", "Crontab", steps.clone()));
 
