@@ -211,6 +211,21 @@ impl Cluster {
     }
 }
 
+pub type Case = fn(&Client);
+
+/// Runs the cases at once, each in a new namespace with its name.
+pub fn run_cases(cluster: &Cluster, cases: &[(&str, Case)]) {
+    std::thread::scope(|scope| {
+        for (name, case) in cases {
+            let client = cluster.client().new_namespace(name);
+            std::thread::Builder::new()
+                .name((*name).to_owned())
+                .spawn_scoped(scope, move || case(&client))
+                .expect("a thread starts");
+        }
+    });
+}
+
 extern "C" fn stop_shared() {
     if let Some(cluster) = SHARED.get().and_then(|shared| shared.lock().ok()?.take()) {
         drop(cluster);
@@ -230,6 +245,13 @@ impl Client {
     /// Clients of any cluster whose admin.kubeconfig lies in `data`.
     pub fn at(data: &Path, namespace: &str) -> Client {
         Client { data: data.to_owned(), namespace: namespace.to_owned(), _turn: None }
+    }
+
+    /// Creates a namespace, and returns its clients.
+    pub fn new_namespace(&self, name: &str) -> Client {
+        let client = Client::at(&self.data, name);
+        client.create_namespace();
+        client
     }
 
     pub fn kubeconfig(&self) -> String {

@@ -1,12 +1,10 @@
 //! Jobs that hang on others: what broke is run again with all that hung on it.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::path::Path;
-
-use client::api::time::parse_rfc3339;
-use serde_json::{Value, json};
+use serde_json::json;
 use tests::cluster::{Cluster, job};
-use tests::patience::{eventually, seconds};
+use tests::patience::seconds;
+use tests::simulated;
 
 #[test]
 fn only_what_is_missing_runs_again() {
@@ -41,71 +39,16 @@ fn only_what_is_missing_runs_again() {
     assert_eq!(names, ["JOB", "parts-r1", "└─ load-r1", "└─ report"], "{drawn}");
 }
 
-/// A CronJob that fires every night at this hour. Its Pods note that they ran.
-fn nightly(name: &str, hour: u32, after: &str, notes: &Path, script: &str) -> Value {
-    let script = format!("set -e; {script}; uname -n >> /notes/ran");
-    let container = json!({"name": "main", "image": "busybox", "command": ["/bin/sh", "-c", script],
-        "volumeMounts": [{"name": "notes", "mountPath": "/notes"}]});
-    let volume = json!({"name": "notes", "hostPath": {"path": notes}});
-    let pod = json!({"restartPolicy": "Never", "containers": [container], "volumes": [volume]});
-    let on = if after.is_empty() { json!([]) } else { json!([{"cronJob": after}]) };
-    let job = json!({"backoffLimit": 0, "dependsOn": on, "template": {"spec": pod}});
-    json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name},
-        "spec": {"schedule": format!("0 {hour} * * *"), "suspend": true, "jobTemplate": {"spec": job}}})
-}
-
-/// The Jobs of past nights are made at once. In the third night extract fails. The fifth takes long, and the control plane is killed
-/// meanwhile.
-#[test]
-fn every_run_belongs_to_its_own_night() {
-    let mut cluster = Cluster::start(&[]);
-    let (client, notes) = (cluster.client(), tempfile::tempdir().unwrap());
-    let run = |name: &str, night: i64| {
-        let first = parse_rfc3339("2026-03-01T00:00:00Z").unwrap().timestamp() / 60;
-        let hour = ["extract", "transform", "load"].iter().position(|known| *known == name).unwrap() as i64 + 1;
-        format!("{name}-{}", first + (night * 24 + hour) * 60)
-    };
-    let (third, fifth) = (run("extract", 3), run("extract", 5));
-    let hold = "until [ -e /notes/restarted ]; do sleep 0.2; done";
-    let extract = format!("case $(uname -n) in {third}-*) [ -e /notes/mended ];; {fifth}-*) {hold};; esac");
-    client.create(&nightly("extract", 1, "", notes.path(), &extract));
-    client.create(&nightly("transform", 2, "extract", notes.path(), "true"));
-    client.create(&nightly("load", 3, "transform", notes.path(), "true"));
-    for name in ["extract", "transform", "load"] {
-        let span = ["--from", "2026-03-02", "--to", "2026-03-09", "--parallel", "7"];
-        client.raftsman(&[&["cron", "backfill", name], &span[..]].concat()).ok();
-    }
-    client.wait_for_job(&run("load", 3), "Failed", seconds(90));
-    cluster.kill_and_restart(&[]);
-    std::fs::write(notes.path().join("restarted"), "").unwrap();
-    let ran = || std::fs::read_to_string(notes.path().join("ran")).unwrap_or_default();
-    let runs = |name: &str, night| ran().lines().filter(|pod| pod.starts_with(&run(name, night))).count();
-    let order = |night| {
-        let place = |name: &str| ran().lines().position(|pod| pod.starts_with(&run(name, night)));
-        ["extract", "transform", "load"].map(place).is_sorted()
-    };
-    eventually(seconds(120), || match (1..=7).filter(|night| runs("load", *night) == 1).count() {
-        6 => Ok(()),
-        others => Err(format!("{others} nights: {}", ran())),
-    });
-    assert!((1..=7).filter(|night| *night != 3).all(order), "{}", ran());
-    assert_eq!(runs("extract", 3) + runs("transform", 3) + runs("load", 3), 0, "{}", ran());
-
-    std::fs::write(notes.path().join("mended"), "").unwrap();
-    let made = client.raftsman(&["job", "retry", &third]).ok();
-    let expected = ["extract", "transform", "load"].map(|name| format!("job.batch/{}-r1 created\n", run(name, 3)));
-    assert_eq!(made, expected.concat());
-    client.wait_for_job(&format!("{}-r1", run("load", 3)), "Complete", seconds(90));
-    assert_eq!(ran().lines().count(), 21, "{}", ran());
-    assert!(order(3), "{}", ran());
-}
-
 #[test]
 fn cron_jobs_that_wait_for_each_other_are_refused() {
     let client = Cluster::shared("circle");
-    let nowhere = Path::new("/tmp");
-    client.create(&nightly("a", 1, "b", nowhere, "true"));
-    let b = nightly("b", 1, "a", nowhere, "true").to_string();
+    let nightly = |name: &str, after: &str| {
+        let job = json!({"dependsOn": [{"cronJob": after}], "template": simulated::template("")});
+        let spec = json!({"schedule": "0 1 * * *", "suspend": true, "jobTemplate": {"spec": job}});
+        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec})
+    };
+    client.create(&nightly("a", "b"));
+    let b = nightly("b", "a").to_string();
     let refused = client.kubectl_with(&["create", "-f", "-"], &b).fails(1);
     assert!(
         refused.contains("spec.jobTemplate.spec.dependsOn: Invalid value: the dependencies form a cycle: b -> a -> b"),

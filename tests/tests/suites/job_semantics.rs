@@ -1,57 +1,11 @@
-//! What becomes of a Job: retries, back-off, limits, restarts, suspension, deletion, dependencies.
+//! Jobs with real containers: restarts, limits, suspension and dependencies.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use serde_json::{Value, json};
-use tests::cluster::{Client, Cluster, job, job_with};
+use tests::cluster::{Cluster, job, job_with};
+use tests::fields::condition;
+use tests::jobs::{pods, until_running};
 use tests::patience::{eventually, seconds};
-
-pub fn pods(client: &Client, job: &str) -> Vec<Value> {
-    client.list("pods", &format!("job-name={job}"))
-}
-
-pub fn is_running(pod: &Value) -> bool {
-    pod["status"]["phase"] == "Running" && pod["metadata"].get("deletionTimestamp").is_none()
-}
-
-#[track_caller]
-pub fn until_running(client: &Client, job: &str, count: usize) {
-    client.wait_for_pods(job, seconds(40), |pods| pods.iter().filter(|pod| is_running(pod)).count() == count);
-}
-
-pub fn condition<'a>(job: &'a Value, kind: &str) -> &'a Value {
-    job["status"]["conditions"].as_array().unwrap().iter().find(|c| c["type"] == kind).unwrap()
-}
-
-/// Seconds of the day of a time such as 2026-11-24T20:40:00Z.
-fn clock(time: &Value) -> i64 {
-    let text = time.as_str().unwrap();
-    let part = |range: std::ops::Range<usize>| text[range].parse::<i64>().unwrap();
-    part(11..13) * 3600 + part(14..16) * 60 + part(17..19)
-}
-
-#[test]
-fn a_failing_job_is_retried_with_back_off_and_then_fails() {
-    let client = Cluster::shared("backoff");
-    client.create_from(&job("f", "exit 1", r#""backoffLimit": 1"#));
-    let done = client.wait_for_job("f", "Failed", seconds(120));
-    assert_eq!(condition(&done, "Failed")["reason"], "BackoffLimitExceeded");
-    assert_eq!(condition(&done, "Failed")["message"], "Job has reached the specified backoff limit");
-    assert_eq!(done["status"]["failed"], 2);
-    let mut pods = pods(&client, "f");
-    assert_eq!(pods.len(), 2);
-    let ended = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["terminated"].clone();
-    pods.sort_by_key(|pod| pod["metadata"]["creationTimestamp"].as_str().unwrap().to_owned());
-    // Counted from a Pod's end; stored times are whole seconds, and midnight may come between.
-    let (end, next) = (clock(&ended(&pods[0])["finishedAt"]), clock(&pods[1]["metadata"]["creationTimestamp"]));
-    let back_off = (next - end).rem_euclid(24 * 3600);
-    // Ten seconds, or more on a busy machine. The golden scenario `backoff_never` covers the doubling.
-    assert!((9..=19).contains(&back_off), "back-off of {back_off} s");
-    for pod in &pods {
-        assert_eq!(ended(pod)["exitCode"], 1);
-    }
-    let shown = client.raftsman(&["job", "watch", "f"]).fails(1);
-    assert!(shown.contains("BackoffLimitExceeded"), "{shown}");
-}
 
 /// Numbers that are allowed, though no clock can hold what they make of now: they are far enough away to mean never.
 #[test]
@@ -120,36 +74,9 @@ fn always_goes_on_after_success_until_its_deadline() {
     client.wait_for_pods("a", seconds(60), |pods| pods.first().is_some_and(has_restarted));
     client.patch("job", "a", &json!({"spec": {"activeDeadlineSeconds": 1}}));
     let done = client.wait_for_job("a", "Failed", seconds(90));
-    assert_eq!(condition(&done, "Failed")["reason"], "DeadlineExceeded");
-    assert_eq!(condition(&done, "Failed")["message"], "Job was active longer than specified deadline");
+    assert_eq!(condition(&done["status"], "Failed")["reason"], "DeadlineExceeded");
+    assert_eq!(condition(&done["status"], "Failed")["message"], "Job was active longer than specified deadline");
     until_running(&client, "a", 0);
-}
-
-#[test]
-fn always_ends_by_its_back_off_limit_of_failures() {
-    let client = Cluster::shared("always-limit");
-    client.create_from(&job_with("a", "exit 7", r#""backoffLimit": 1"#, "Always"));
-    let done = client.wait_for_job("a", "Failed", seconds(90));
-    assert_eq!(condition(&done, "Failed")["reason"], "BackoffLimitExceeded");
-}
-
-#[test]
-fn always_ends_by_suspension() {
-    let client = Cluster::shared("always-suspend");
-    client.create_from(&job_with("a", "sleep 100", "", "Always"));
-    until_running(&client, "a", 1);
-    client.raftsman(&["job", "suspend", "a"]).ok();
-    client.wait_for_job("a", "Suspended", seconds(30));
-    client.wait_for_pods("a", seconds(30), <[_]>::is_empty);
-}
-
-#[test]
-fn always_ends_by_deletion() {
-    let client = Cluster::shared("always-delete");
-    client.create_from(&job_with("a", "sleep 100", "", "Always"));
-    until_running(&client, "a", 1);
-    client.raftsman(&["job", "cancel", "a"]).ok();
-    client.wait_for_pods("a", seconds(30), <[_]>::is_empty);
 }
 
 #[test]
@@ -160,15 +87,6 @@ fn suspended_jobs_have_no_pods_and_resumed_ones_run() {
     assert!(pods(&client, "s").is_empty());
     client.raftsman(&["job", "resume", "s"]).ok();
     client.wait_for_job("s", "Complete", seconds(60));
-}
-
-#[test]
-fn finished_jobs_go_when_their_time_is_over() {
-    let client = Cluster::shared("ttl");
-    client.create_from(&job("t", "true", r#""ttlSecondsAfterFinished": 2"#));
-    client.wait_for_event_of("Job", "t", "Created pod");
-    client.wait_until_gone("job", "t", seconds(60));
-    client.wait_for_pods("t", seconds(60), <[_]>::is_empty);
 }
 
 #[test]

@@ -10,11 +10,11 @@ use tests::members::Members;
 use tests::patience::{eventually, seconds};
 use tests::peers::peer;
 use tests::process::{Ran, binary};
+use tests::queue_audit::Audit;
 use tests::simulated;
 use tests::small_disk::SmallDisk;
 
 use super::script::{MEMBERS, NODES, QUEUES, Step, URGENT};
-use crate::queue_jobs::audit::Audit;
 
 pub struct Cluster {
     pub members: Members,

@@ -2,7 +2,7 @@
 //!
 //! A seed determines a script of user actions and faults (`script`). Actions may fail while a fault lasts. After the script,
 //! the cluster must heal without help (`healing`). No queue may ever be overdrawn, and no gang may start in part
-//! (`queue_jobs::audit`). A seed repeats the script, but not the timing of the processes.
+//! (`tests::queue_audit`). A seed repeats the script, but not the timing of the processes.
 //!
 //! | Variable | Effect |
 //! |---|---|

@@ -5,9 +5,8 @@
 
 use serde_json::{Value, json};
 use tests::dice::Dice;
+use tests::queue_audit::Limit;
 use tests::simulated;
-
-use crate::queue_jobs::audit::Limit;
 
 pub const MEMBERS: usize = 3;
 pub const NODES: usize = 3;

@@ -4,10 +4,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
+use tests::job_history::{fail, history, idle_job, results};
 use tests::patience::seconds;
 use tests::process::{Ran, binary};
-
-use super::{fail, history, idle_job, results};
 
 /// Runs `raftsman ARGS` as a ServiceAccount of the client's namespace.
 fn runner(admin: &Client, account: &str) -> impl Fn(&[&str]) -> Ran {

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tests::cluster::{Cluster, job};
+use tests::job_history::{create_and_delete, fail, history, idle_job, idle_jobs, owner, results, wait_for_results};
 use tests::patience::{eventually, seconds};
-
-use super::{create_and_delete, fail, history, idle_job, idle_jobs, owner, results, wait_for_results};
 
 #[test]
 fn each_attempt_keeps_its_record_after_its_ttl_and_can_be_retried() {

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod jobs;
 mod limit_ranges;
 mod priority;
 mod resource_quotas;
@@ -11,8 +10,8 @@ mod servers;
 use serde_json::{Value, json};
 use tests::cluster::Client;
 use tests::members::Members;
-use tests::patience::seconds;
 use tests::process::Ran;
+use tests::quotas::{object, quota, wait_for_usage};
 use tests::simulated;
 
 /// The cases share one server without nodes, so their Pods stay Pending.
@@ -53,14 +52,6 @@ fn create(client: &Client, objects: &[Value]) -> Ran {
     client.kubectl_with(&["create", "--validate=false", "-f", "-"], &list.to_string())
 }
 
-fn object(kind: &str, name: &str, spec: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
-}
-
-fn quota(name: &str, hard: Value) -> Value {
-    object("ResourceQuota", name, json!({"hard": hard}))
-}
-
 /// A Pod whose one container has these resources. `spec` has its other fields.
 fn pod(name: &str, resources: Value, mut spec: Value) -> Value {
     spec["containers"] = json!([{"name": "main", "image": "none", "resources": resources}]);
@@ -78,9 +69,4 @@ fn has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(squeezed(text).contains(&squeezed(part)), "{part:?} is not in:\n{text}");
     }
-}
-
-#[track_caller]
-fn wait_for_usage(client: &Client, name: &str, expected: &Value) {
-    client.wait_for("quota", name, seconds(120), |quota| quota["status"]["used"] == *expected);
 }

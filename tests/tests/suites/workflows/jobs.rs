@@ -1,38 +1,14 @@
-//! Jobs with real containers: interruption, outputs, cancellation and retries.
+//! Jobs with real containers: interruption, outputs and cancellation.
 
 use serde_json::json;
-use tests::cluster::{Client, Cluster, job};
+use tests::cluster::{Cluster, job};
+use tests::jobs::{ends, names, until_running};
 use tests::patience::{eventually, seconds};
-
-use super::super::job_semantics::until_running;
-use super::stage::Stage;
-use super::{ends, names};
 
 const ONCE: &str = r#""backoffLimit": 0"#;
 
 fn after(name: &str, script: &str, on: &str, condition: &str) -> String {
     job(name, script, &format!(r#"{ONCE}, "dependsOn": [{{"name": "{on}", "condition": "{condition}"}}]"#))
-}
-
-#[track_caller]
-fn wait_for_warning(client: &Client, job: &str, words: &str) {
-    client.wait_for_events(&format!("type=Warning,involvedObject.name={job}"), seconds(60), words);
-}
-
-/// The Pod's exit follows its deletion so closely that the controller sees both at once.
-#[test]
-fn a_pod_that_was_told_to_stop_fails_however_fast_it_exits() {
-    let stage = Stage::new("interrupted");
-    for number in 0..10 {
-        let name = format!("export-{number}");
-        stage.create_job(&name, json!({"backoffLimit": 0}));
-        stage.interrupt(&stage.pod(&name, None));
-        ends(&stage.cli, &name, "Failed");
-    }
-    stage.create_job("by-code", json!({"podReplacementPolicy": "Failed"}));
-    stage.interrupt(&stage.pod("by-code", None));
-    ends(&stage.cli, "by-code", "Complete");
-    wait_for_warning(&stage.cli, "by-code", "exited with code 0 after it was asked to terminate");
 }
 
 #[test]
@@ -92,7 +68,7 @@ fn an_output_arrives_whole_or_the_user_is_told() {
     let watched = client.raftsman(&["job", "watch", "unused"]);
     assert!(watched.stderr.contains("Warning: Pods run without OUTPUT_LONG"), "{}", watched.stderr);
     watched.ok();
-    wait_for_warning(&client, "long", "shorter than 4 KiB");
+    client.wait_for_events("type=Warning,involvedObject.name=long", seconds(60), "shorter than 4 KiB");
     client.raftsman(&["job", "retry", "long-used"]).ok();
     ends(&client, "long-used-r1", "Failed");
 }
@@ -112,93 +88,4 @@ fn cancelling_a_job_fails_it_for_its_dependents() {
     assert!(ends(&client, "publish", "Failed").ends_with("failed: Cancelled"));
     let listed = client.raftsman(&["job", "list", "orphan", "-o", "wide"]).ok();
     assert!(listed.contains("waits for wrok; not found: wrok"), "{listed}");
-}
-
-#[test]
-fn cancelling_stops_the_pods_of_a_job_that_a_finalizer_holds() {
-    let stage = Stage::new("cancel-held");
-    stage.create_job("work", json!({}));
-    stage.pod("work", None);
-    stage.cli.patch("job", "work", &json!({"metadata": {"finalizers": ["example.com/audit"]}}));
-    stage.cli.raftsman(&["job", "cancel", "work"]).ok();
-    stage.until_no_pod("work");
-}
-
-#[test]
-fn every_command_follows_retries_and_handlers_run_again() {
-    let stage = Stage::new("retried");
-    let cli = &stage.cli;
-    stage.create_job("work", json!({"backoffLimit": 0}));
-    for (name, condition) in [("page", "Failed"), ("sweep", "Finished")] {
-        stage.create_job(name, json!({"dependsOn": [{"name": "work", "condition": condition}]}));
-    }
-    stage.finish(&stage.pod("work", None), false, "");
-    for name in ["page", "sweep"] {
-        stage.finish(&stage.pod(name, None), true, "");
-        ends(cli, name, "Complete");
-    }
-    let created = ["work-r1", "page-r1", "sweep-r1"].map(|name| format!("job.batch/{name} created\n"));
-    assert_eq!(cli.raftsman(&["job", "retry", "work"]).ok(), created.concat());
-    assert_eq!(cli.raftsman(&["job", "suspend", "work"]).ok(), "job.batch/work-r1 suspended\n");
-    ends(cli, "work-r1", "Suspended");
-    stage.until_no_pod("work-r1");
-    assert_eq!(cli.raftsman(&["job", "resume", "work"]).ok(), "job.batch/work-r1 resumed\n");
-    stage.finish(&stage.pod("work-r1", None), false, "");
-    stage.pod("page-r1", None);
-    stage.pod("sweep-r1", None);
-
-    cli.delete("job", "work");
-    assert!(cli.raftsman(&["job", "retry", "work"]).ok().starts_with("job.batch/work-r2 created\n"));
-    stage.finish(&stage.pod("work-r2", None), true, "");
-    assert!(cli.raftsman(&["job", "watch", "work"]).ok().contains("work-r2   Complete"));
-    assert_eq!(cli.raftsman(&["job", "list", "work"]).ok().lines().count(), 3);
-    assert!(cli.raftsman(&["job", "graph", "work"]).ok().contains("work-r2"));
-    assert_eq!(
-        cli.raftsman(&["job", "cancel", "work"]).ok(),
-        "job.batch/work-r1 cancelled\njob.batch/work-r2 cancelled\n"
-    );
-}
-
-#[test]
-fn a_follower_grows_after_its_dependency_is_deleted() {
-    let stage = Stage::new("grow");
-    let indexed = |size: i32| json!({"completionMode": "Indexed", "completions": size, "parallelism": size});
-    stage.create_job("extract", indexed(4));
-    let mut load = indexed(2);
-    load["dependsOn"] = json!([{"name": "extract", "condition": "IndexComplete"}]);
-    stage.create_job("load", load);
-    (0..4).for_each(|index| stage.finish(&stage.pod("extract", Some(index)), true, ""));
-    stage.cli.wait_for("job", "load", seconds(60), |job| job["status"]["dependencies"][0]["result"] == "Complete");
-    stage.cli.delete("job", "extract");
-    stage.cli.patch("job", "load", &json!({"spec": indexed(5)}));
-    (0..5).for_each(|index| stage.finish(&stage.pod("load", Some(index)), true, ""));
-    ends(&stage.cli, "load", "Complete");
-}
-
-#[test]
-fn a_follower_of_an_early_success_runs_what_it_can_and_says_why_it_fails() {
-    let stage = Stage::new("early");
-    let indexed = json!({"completionMode": "Indexed", "completions": 3, "parallelism": 3});
-    let (mut search, mut report) = (indexed.clone(), indexed);
-    search["successPolicy"] = json!({"rules": [{"succeededIndexes": "0"}]});
-    stage.create_job("search", search);
-    stage.finish(&stage.pod("search", Some(0)), true, "");
-    ends(&stage.cli, "search", "Complete");
-    report["dependsOn"] = json!([{"name": "search", "condition": "IndexComplete"}]);
-    stage.create_job("report", report);
-    stage.finish(&stage.pod("report", Some(0)), true, "");
-    assert!(ends(&stage.cli, "report", "Failed").ends_with("met its successPolicy without the indexes 1,2"));
-}
-
-#[test]
-fn suspending_a_job_keeps_the_failure_count_of_an_index() {
-    let stage = Stage::new("index-failures");
-    stage.create_job("flaky", json!({"completionMode": "Indexed", "completions": 1, "backoffLimitPerIndex": 1}));
-    stage.finish(&stage.pod("flaky", Some(0)), false, "");
-    stage.pod("flaky", Some(0));
-    stage.cli.raftsman(&["job", "suspend", "flaky"]).ok();
-    stage.until_no_pod("flaky");
-    stage.cli.raftsman(&["job", "resume", "flaky"]).ok();
-    stage.finish(&stage.pod("flaky", Some(0)), false, "");
-    assert_eq!(stage.cli.wait_for_job("flaky", "Failed", seconds(60))["status"]["failed"], 2);
 }

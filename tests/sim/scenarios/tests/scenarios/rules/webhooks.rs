@@ -1,0 +1,126 @@
+//! The timers of webhooks: retries, late runs, and a receiver that is down while the delivering server dies.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Instant;
+
+use serde_json::json;
+use tests::cluster::Client;
+use tests::patience::{eventually, seconds};
+use tests::sim::scenario;
+use tests::simulated;
+use tests::team::Team;
+use tests::webhooks::receiver::{Receiver, Reply, TOKEN};
+use tests::webhooks::{add, create_cron_job, wait_for_status};
+
+use crate::rules::{SOON, assert_elapsed, in_cluster};
+
+/// Creates a Job that fails at its deadline.
+fn create_failing_job(client: &Client, name: &str) {
+    let job = simulated::job(name, "run=1h", json!({"activeDeadlineSeconds": 1}));
+    eventually(seconds(120), || match client.try_create(&job) {
+        Err(error) if !error.to_string().contains("already exists") => Err(error.into()),
+        _ => Ok(()),
+    });
+}
+
+fn is_delivering(log: &str) -> bool {
+    log.rfind("this server now delivers webhook events") > log.rfind("this server no longer delivers webhook events")
+}
+
+#[test]
+fn a_receiver_that_is_down_across_a_leader_change_gets_every_event() {
+    scenario(|| {
+        let mut team = Team::start();
+        team.join_server("b", &[]);
+        team.join_server("c", &[]);
+        let (is_up, attempted) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(BTreeSet::new())));
+        let (up, ids) = (is_up.clone(), attempted.clone());
+        let receiver = Receiver::start(move |request| {
+            ids.lock().unwrap().insert(request.headers["webhook-id"].clone());
+            if up.load(Ordering::Relaxed) { Reply::Status(200) } else { Reply::Close }
+        });
+        let secret = add(&team.admin(), "pager", &receiver.url, &[]);
+        let (names, began) = (["before-1", "before-2", "during-1", "during-2"], Instant::now());
+        names[..2].iter().for_each(|name| create_failing_job(&team.admin(), name));
+        let status =
+            wait_for_status(&team.admin(), "pager", |status| status["backlog"] == 2 && status["lastError"].is_string());
+        assert!(status["sealed"] == true && !status.to_string().contains(TOKEN), "{status}");
+
+        let leader = eventually(seconds(60), || {
+            ["a", "b", "c"]
+                .into_iter()
+                .find(|name| is_delivering(&team.log(name)))
+                .ok_or("no server delivers".to_owned())
+        });
+        team.kill(leader);
+        names[2..].iter().for_each(|name| create_failing_job(&team.admin(), name));
+        wait_for_status(&team.admin(), "pager", |status| status["backlog"] == 4);
+        std::thread::sleep(seconds(60).saturating_sub(began.elapsed()));
+
+        is_up.store(true, Ordering::Relaxed);
+        let recovered = Instant::now();
+        for name in names {
+            assert!(receiver.wait_for("failed", "job", name).is_signed_with(&secret));
+        }
+        // The longest delay between two attempts is 30 seconds.
+        assert_elapsed(recovered, 0.0..32.0);
+        let status = wait_for_status(&team.admin(), "pager", |status| status["backlog"] == 0);
+        assert_eq!(status["dropped"], json!({}));
+        assert_eq!(attempted.lock().unwrap().len(), names.len(), "every attempt for one Job has the same id");
+    });
+}
+
+#[test]
+fn a_request_times_out_after_ten_seconds_and_retries_back_off() {
+    in_cluster(|client| {
+        let ((sender, attempts), is_first) = (mpsc::channel(), AtomicBool::new(true));
+        let receiver = Receiver::start(move |_| {
+            sender.send(Instant::now()).unwrap();
+            if is_first.swap(false, Ordering::Relaxed) { Reply::Hang } else { Reply::Status(503) }
+        });
+        add(&client, "pager", &receiver.url, &[]);
+        create_failing_job(&client, "etl");
+        let mut previous = attempts.recv_timeout(SOON).unwrap();
+        for delay in [10.0 + 1.0, 2.0, 4.0, 8.0] {
+            let next = attempts.recv_timeout(seconds(15)).unwrap();
+            // The dispatcher checks twice a second.
+            assert_elapsed(previous, delay - 0.05..delay + 0.6);
+            previous = next;
+        }
+    });
+}
+
+#[test]
+fn runs_are_reported_late_and_missed_but_not_for_a_suspension() {
+    in_cluster(|client| {
+        let (client, good) = (&client, Receiver::accepting());
+        let secret = add(client, "good", &good.url, &[]);
+        let mut stuck = json!({"template": simulated::template("")});
+        stuck["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+        create_cron_job(client, "paused", "1", json!({"schedule": "@every 1s", "suspend": true}), stuck.clone());
+        // A new leader does not check for late runs in its first ten seconds.
+        std::thread::sleep(seconds(15));
+        // The schedule ends before the resume, so all of its times are in the suspension.
+        let now = client::api::time::rfc3339(chrono::Utc::now());
+        client.patch("cronjob", "paused", &json!({"spec": {"suspend": false, "stopAfter": now}}));
+        client.wait_for("cronjob", "paused", SOON, |paused| {
+            paused["status"]["counts"]["missed"].as_i64() > Some(0) && paused["status"]["active"].is_array()
+        });
+
+        create_cron_job(client, "stuck", "3", json!({"schedule": "@every 2s", "concurrencyPolicy": "Forbid"}), stuck);
+        let created = Instant::now();
+        let late = good.wait_for("late", "cronJob", "stuck").body["data"].clone();
+        // The first run is due after one to two seconds and late after three more. The check runs every two.
+        assert_elapsed(created, 4.0..8.5);
+        assert!(late["message"].as_str().unwrap().starts_with("the run scheduled for "), "{late}");
+        good.wait(|body| body["data"]["cronJob"] == "stuck" && body["data"]["reason"] == "ConcurrencyLimit");
+        client.delete("cronjob", "stuck");
+        wait_for_status(client, "good", |status| status["backlog"] == 0);
+        let of_pause: Vec<_> =
+            good.accepted().into_iter().filter(|it| it.body["data"]["cronJob"] == "paused").collect();
+        assert!(of_pause.is_empty(), "{of_pause:?}");
+        assert!(good.accepted().iter().all(|request| request.is_signed_with(&secret)));
+    });
+}
