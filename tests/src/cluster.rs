@@ -136,6 +136,11 @@ impl Daemon {
     }
 }
 
+/// Whether this thread is a simulated test, which libtest names by its path. A seeded run reports panics itself.
+fn is_scenario() -> bool {
+    crate::sim::is_active() && std::thread::current().name().is_some_and(|name| name.contains("::"))
+}
+
 impl Drop for Daemon {
     fn drop(&mut self) {
         self.stop();
@@ -144,6 +149,10 @@ impl Drop for Daemon {
             let tail: Vec<&str> = log.lines().rev().take(30).collect();
             eprintln!("--- end of {} ---", self.log.display());
             tail.iter().rev().for_each(|line| eprintln!("{line}"));
+        } else if is_scenario()
+            && let Some((_, panic)) = self.log().split_once("panicked at")
+        {
+            panic!("{}: panicked at{panic:.2000}", self.log.display());
         }
     }
 }

@@ -66,3 +66,13 @@ fn post(client: &Client, pod: &str, subresource: &str, body: &Value) {
 fn label(client: &Client, kind: &str, name: &str, key: &str, value: impl Into<Value>) {
     client.patch(kind, name, &json!({"metadata": {"labels": {key: value.into()}}}));
 }
+
+#[test]
+fn a_panic_in_the_log_of_a_daemon_fails_its_scenario() {
+    scenario(|| {
+        let cluster = Cluster::start(&["--runtime", "simulated"]);
+        std::fs::write(cluster.folder.path().join("dev.log"), "thread 'worker' panicked at lib.rs:1:1:\n").unwrap();
+        let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| drop(cluster))).unwrap_err();
+        assert!(panic.downcast::<String>().unwrap().contains("panicked at lib.rs:1:1"));
+    });
+}
