@@ -166,7 +166,9 @@ impl Cluster {
             format!("--join {} --token {token}", self.list(&self.members(), |host| host.url(6443)))
         } else {
             let add = self.list(&[index], |host| format!("member add {} --peer-url {}", host.name, host.url(2380)));
-            self.operate(Some("already exists"), |via| format!("{add} {}", self.store_flags(via)))?;
+            self.operate(&["already exists", "not enough started members"], |via| {
+                format!("{add} {}", self.store_flags(via))
+            })?;
             self.initial_cluster(&[self.members(), vec![index]].concat()) + " --initial-cluster-state existing"
         };
         self.launch(index, Role::Joining, &flags);
@@ -196,12 +198,12 @@ impl Cluster {
         self.all().filter(|index| self.host(*index).is_in_use()).try_for_each(|index| self.wait_ready(index))
     }
 
-    /// Runs a command through each member in turn until it succeeds, or until the error `done` shows that an earlier
+    /// Runs a command through each member in turn until it succeeds, or until an error in `done` shows that an earlier
     /// attempt did.
-    pub fn operate(&self, done: Option<&str>, line: impl Fn(usize) -> String) -> Result<(), Stuck> {
+    pub fn operate(&self, done: &[&str], line: impl Fn(usize) -> String) -> Result<(), Stuck> {
         for via in self.members().into_iter().cycle() {
             let ran = raftsman(&line(via));
-            if ran.code == Some(0) || done.is_some_and(|done| ran.stderr.contains(done)) {
+            if ran.code == Some(0) || done.iter().any(|done| ran.stderr.contains(done)) {
                 return Ok(());
             }
             if sim::now() > self.deadline {

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use ::tests::dice::Dice;
+use ::tests::patience::seconds;
 use serde::{Deserialize, Serialize};
-use tests::dice::Dice;
-use tests::patience::seconds;
 
 use crate::workload::{self, Action};
 
@@ -105,7 +105,12 @@ impl Plan {
         // Hashed, because the sequences of consecutive seeds are correlated.
         let rng = &mut Dice::seeded(Dice::seeded(seed).roll(1 << 31) ^ seed);
         let settings = Settings::generate(rng);
-        let faults = [bursts(rng, &settings), single_faults(rng, &settings)].concat();
+        let (mut faults, singles) = (bursts(rng, &settings), single_faults(rng, &settings));
+        // A member can fall behind only while the others have a quorum.
+        for (start, _) in singles.iter().filter(|(_, fault)| fault.kind == Lag) {
+            faults.retain(|(at, fault)| *at + fault.lasts < *start || *at > *start + seconds(1));
+        }
+        faults.extend(singles);
         let mut steps: Vec<_> = faults.into_iter().map(|(at, fault)| (at, Step::Fault(fault))).collect();
         if settings.nodes > 0 {
             // The registration of an old API server outlasts it by 15 s.
@@ -169,6 +174,9 @@ fn bursts(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
         let spares_servers = settings.duration == LONG && (8..120).contains(&at.as_secs());
         let mut add = |rng: &mut Dice, kinds: &[Kind], targets: &[Target], longest: &[u64]| {
             let (kind, longest) = (pick(rng, kinds), pick(rng, longest));
+            // An instant restart is a hard case, but a pause or partition that short would go unnoticed.
+            let longest =
+                if matches!(kind, Pause | Partition | OneWayPartition) { longest.max(2_000) } else { longest };
             let suits_nodes = settings.nodes > 0 && !matches!(kind, Failpoint | LeaderTransfer | Compaction);
             let target = if suits_nodes && rng.roll(5) == 0 { Node } else { pick(rng, targets) };
             if target == Node || !spares_servers {

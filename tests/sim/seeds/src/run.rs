@@ -117,7 +117,7 @@ fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
 fn recover(cluster: &Cluster) -> Result<(), Stuck> {
     if cluster.settings.certificate_lifetime.is_some() {
         // A node's certificate may have expired during an outage.
-        cluster.operate(None, |via| format!("certificate readmit {}", cluster.api_flags(via)))?;
+        cluster.operate(&[], |via| format!("certificate readmit {}", cluster.api_flags(via)))?;
     }
     cluster.wait_all_ready()
 }

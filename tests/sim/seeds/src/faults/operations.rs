@@ -37,8 +37,7 @@ fn add_member(cluster: &Cluster, rng: &mut Dice) -> Result<(), Stuck> {
 fn remove_member(cluster: &Cluster, old: usize) -> Result<(), Stuck> {
     cluster.host(old).role = Role::Leaving;
     let name = cluster.server(old).name;
-    cluster
-        .operate(Some("not found; the members"), |via| format!("member remove {name} {}", cluster.store_flags(via)))?;
+    cluster.operate(&["not found; the members"], |via| format!("member remove {name} {}", cluster.store_flags(via)))?;
     cluster.record("member removed", &[old], "");
     // It may not know yet, and must do no harm meanwhile.
     sleep(Duration::from_secs(2));
@@ -72,7 +71,7 @@ pub fn upgrade(cluster: &Cluster) -> Result<(), Stuck> {
 pub fn restore(cluster: &Cluster, observer: &Observer, age: Duration, rng: &mut Dice) -> Result<(), Stuck> {
     let _operator = exclusive();
     let (file, taken) = (cluster.root.join("backup.snap").display().to_string(), sim::now());
-    cluster.operate(None, |via| format!("snapshot save {file} {}", cluster.store_flags(via)))?;
+    cluster.operate(&[], |via| format!("snapshot save {file} {}", cluster.store_flags(via)))?;
     sleep(age);
     cluster.members().into_iter().for_each(|index| cluster.retire(index));
     observer.before_restore();
@@ -96,7 +95,7 @@ pub fn restore(cluster: &Cluster, observer: &Observer, age: Duration, rng: &mut 
     if !paused.is_empty() {
         sleep(rng.millis(3_000..10_000));
         for noun in ["job", "cron"] {
-            cluster.operate(None, |via| format!("{noun} resume --restored {}", cluster.api_flags(via)))?;
+            cluster.operate(&[], |via| format!("{noun} resume --restored {}", cluster.api_flags(via)))?;
         }
     }
     Ok(())

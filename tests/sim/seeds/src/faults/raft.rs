@@ -60,7 +60,7 @@ pub fn compact(cluster: &Cluster, revision: impl Fn() -> i64) -> Option<()> {
 
 /// Appends entries that change nothing, until the leader has purged those that its log has now.
 pub fn outrun_log(cluster: &Cluster) {
-    let (mut left, deadline) = (PURGE_BATCH + 2 * cluster.settings.snapshot_count, sim::now() + seconds(8));
+    let (mut left, deadline) = (PURGE_BATCH + 2 * cluster.settings.snapshot_count, sim::now() + seconds(10));
     while left > 0 && sim::now() < deadline {
         let Some(via) = leader(cluster, seconds(1) / 2) else { continue };
         block_on(async {
