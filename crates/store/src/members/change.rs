@@ -21,7 +21,7 @@ const ACTIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a change may take, with what leads to it: an election, a round of the group.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
 /// The answer of a member that does not lead.
-const NOT_LEADER: &str = "etcdserver: not leader";
+pub const NOT_LEADER: &str = "etcdserver: not leader";
 const NO_LEADER: &str = "etcdserver: no leader";
 /// Pause before the leader is looked for again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

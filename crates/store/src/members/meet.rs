@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
+use super::change::NOT_LEADER;
 use super::decide::{self, Answers, Own, Step};
 use crate::error::Error;
 use crate::marker::Marker;
@@ -144,7 +145,7 @@ impl Introduction {
             let reason = match decide::decide(&own, &answers) {
                 Step::AskForId(url) => match self.join(&url, marker.directory).await {
                     Ok(joined) => return Ok(joined),
-                    Err(status) if status.code() == Code::Unavailable => cause(&status),
+                    Err(status) if is_transient(&status) => cause(&status),
                     Err(status) => return Err(Error::Group(status.message().to_owned())),
                 },
                 Step::Refuse(reason) => return Err(Error::Group(reason)),
@@ -235,6 +236,14 @@ impl Pause {
         }
         tokio::time::sleep(AGAIN_AFTER).await;
     }
+}
+
+/// Whether a failed join may succeed later. tonic reports a broken connection as `Unknown` or `Internal`, and its own
+/// timeout as `Cancelled`.
+fn is_transient(status: &Status) -> bool {
+    use Code::{Cancelled, DeadlineExceeded, Internal, ResourceExhausted, Unavailable, Unknown};
+    matches!(status.code(), Unavailable | Unknown | Internal | Cancelled | DeadlineExceeded | ResourceExhausted)
+        || status.message() == NOT_LEADER
 }
 
 /// Why a call failed, in words: the innermost reason, for the outer ones say only that there is one.

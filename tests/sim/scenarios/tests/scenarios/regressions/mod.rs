@@ -2,4 +2,5 @@
 
 mod backdated_retry;
 mod fencing_without_shim;
+mod interrupted_join;
 mod late_bind;
