@@ -254,9 +254,9 @@ impl Generator<'_> {
 
     /// Pods that still run when an unreachable node has to stop them.
     fn long_job(&mut self, nodes: usize) {
-        if self.duration >= Duration::from_secs(120) {
+        if self.duration >= Duration::from_secs(120) || self.chance(50) {
             let mut spec = json!({"completionMode": "Indexed", "completions": nodes, "parallelism": nodes});
-            spec["template"] = template("run=150s");
+            spec["template"] = template(&format!("run={}s", self.duration.as_secs()));
             spec["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1"}});
             spec["backoffLimit"] = json!(self.pick([0, 2]));
             self.create(Duration::ZERO, &manifest("Job", "default", "long", json!({"spec": spec})));
