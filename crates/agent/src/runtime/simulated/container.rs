@@ -25,6 +25,8 @@ pub struct Container {
     hash: u64,
     /// How long after the last renewal it gets its stop signal, and the grace period from then on.
     fence: Option<(Duration, Duration)>,
+    /// The latest renewal that it has seen. A power loss can roll the renewal file back.
+    renewed: Option<Duration>,
 }
 
 impl Container {
@@ -40,6 +42,7 @@ impl Container {
             started_wall_ns: wall.timestamp_nanos_opt().unwrap_or_default(),
             hash,
             fence: deadline.map(|deadline| (deadline.after.saturating_sub(deadline.grace), deadline.grace)),
+            renewed: None,
             simulation,
         }
     }
@@ -59,7 +62,8 @@ impl Container {
     pub fn advance(&mut self, now: Duration, renewed: impl FnOnce() -> Option<Duration>) -> Duration {
         let mut next = Duration::MAX;
         if let Some((after, grace)) = self.fence.filter(|_| !self.has_ended && self.started < self.ends) {
-            let signal = renewed().unwrap_or(self.started).saturating_add(after).max(self.started);
+            self.renewed = self.renewed.max(renewed());
+            let signal = self.renewed.unwrap_or(self.started).saturating_add(after).max(self.started);
             if signal > now {
                 next = signal;
             } else if signal < self.ends {
