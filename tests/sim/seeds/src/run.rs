@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::thread::{scope, sleep};
 
-use proto::core_v1::Pod;
+use proto::core_v1;
 use serde::{Deserialize, Serialize};
 use tests::sim;
 
@@ -59,17 +59,21 @@ pub fn run(plan: &Plan) -> Report {
         }
     }
     let logged = LOGGED.map(|(name, text)| (name, logs.matches(text).count() - startup.matches(text).count()));
-    let pods = [("Pod self-fenced", "NodeUnreachable"), ("Pod lost with its node", "NodeLost")];
-    let effects = logged.into_iter().chain(pods.map(|(name, reason)| (name, failed_pods(&record, reason))));
+    let effects = logged.into_iter().chain(node_outages(&record));
     report.effects = effects.map(|(name, count)| (name.to_owned(), count as u64)).collect();
     report.timeline = timeline::lines(&record, report.violations.first());
     report
 }
 
-fn failed_pods(record: &Record, reason: &str) -> usize {
-    let has = |pod: Option<&Pod>| pod.and_then(|pod| pod.status.as_ref()).is_some_and(|status| status.reason == reason);
-    let changes = record.branches.iter().flat_map(|branch| branch.changes());
-    changes.filter(|(_, change)| has(change.after()) && !has(change.before())).count()
+fn node_outages(record: &Record) -> [(&'static str, usize); 2] {
+    let changes = || record.branches.iter().flat_map(|branch| branch.changes()).map(|(_, change)| change);
+    let is_fenced = |pod: Option<&core_v1::Pod>| {
+        pod.iter().flat_map(|pod| &pod.status).any(|status| status.reason == "NodeUnreachable")
+    };
+    let fenced = changes().filter(|change| is_fenced(change.after()) && !is_fenced(change.before()));
+    let lost =
+        changes().filter_map(|change| change.after::<core_v1::Event>()).filter(|event| event.reason == "NodeLost");
+    [("Pod self-fenced", fenced.count()), ("Pod lost with its node", lost.count())]
 }
 
 fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
