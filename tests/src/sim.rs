@@ -33,7 +33,7 @@ pub fn command(seed: u64, program: &Path) -> Command {
 /// The line with which the kernel ends its stderr.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
-    /// A hash of every scheduling decision and of every byte on the network.
+    /// A hash of every call to the kernel and of every byte on the network.
     pub trace: String,
     pub simulated: Duration,
 }
@@ -62,7 +62,7 @@ pub fn scenario(script: impl FnOnce()) {
 pub fn run_current_test(seed: u64) -> Ran {
     let (thread, program) = (std::thread::current(), std::env::current_exe().expect("a test knows its own path"));
     let test = thread.name().expect("libtest names a thread after its test");
-    let ran = Ran::run(command(seed, &program).args(["--exact", test, "--nocapture", "--include-ignored"]));
+    let ran = Ran::run(command(seed, &program).args(["--exact", test, "--nocapture"]));
     assert!(ran.code == Some(0) && ran.stdout.contains(" 1 passed;"), "{ran}");
     ran
 }

@@ -24,3 +24,8 @@ pub fn fold_identical_functions() {
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
     }
 }
+
+/// Redirects `std::random_device` to its replacement in `src/glibc.rs`.
+pub fn wrap_random_device() {
+    println!("cargo::rustc-link-arg=-Wl,--wrap=_ZNSt13random_device9_M_getvalEv");
+}

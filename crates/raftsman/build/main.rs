@@ -9,6 +9,7 @@ use std::process::Command;
 fn main() {
     embedded::build();
     link::static_libstdcxx();
+    link::wrap_random_device();
     link::fold_identical_functions();
 }
 

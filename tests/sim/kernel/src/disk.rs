@@ -19,44 +19,43 @@ const MAX_OVERWRITTEN_BYTES: u64 = 16 << 10;
 pub struct Version {
     /// Device and inode. tmpfs does not reuse inode numbers.
     file: (u64, u64),
+    number: u64,
     length: u64,
     modified: SystemTime,
     /// Empty for a large file.
     content: Vec<u8>,
 }
 
-impl Version {
-    pub fn of(path: &Path) -> io::Result<Version> {
-        let metadata = fs::metadata(path)?;
-        let is_small = metadata.is_file() && metadata.len() <= MAX_OVERWRITTEN_BYTES;
-        let content = if is_small { fs::read(path)? } else { Vec::new() };
-        Ok(Version {
-            file: (metadata.dev(), metadata.ino()),
-            length: metadata.len(),
-            modified: metadata.modified()?,
-            content,
-        })
-    }
-}
-
 #[derive(Default)]
 pub struct Disks {
     durable: BTreeMap<(u64, u64), Version>,
+    last_number: u64,
 }
 
 impl Disks {
+    pub fn version(&mut self, path: &Path) -> io::Result<Version> {
+        let metadata = fs::metadata(path)?;
+        let (file, length, modified) = ((metadata.dev(), metadata.ino()), metadata.len(), metadata.modified()?);
+        let content = if metadata.is_file() && length <= MAX_OVERWRITTEN_BYTES { fs::read(path)? } else { Vec::new() };
+        self.last_number += 1;
+        Ok(Version { file, number: self.last_number, length, modified, content })
+    }
+
+    /// Overlapping fsyncs may end in any order.
     pub fn synced(&mut self, version: Version) {
-        self.durable.insert(version.file, version);
+        if self.durable.get(&version.file).is_none_or(|known| known.number < version.number) {
+            self.durable.insert(version.file, version);
+        }
     }
 
     pub fn sync_all(&mut self, directory: &Path) -> io::Result<()> {
-        files(directory)?.iter().try_for_each(|path| Version::of(path).map(|version| self.synced(version)))
+        files(directory)?.iter().try_for_each(|path| self.version(path).map(|version| self.synced(version)))
     }
 
     /// Each file loses all of its unsynced writes (in half of all cases), some, or none.
     pub fn lose_power(&mut self, directory: &Path, rng: &mut Rng) -> io::Result<()> {
         for path in files(directory)? {
-            let (current, outcome, cut) = (Version::of(&path)?, rng.below(4), rng.next());
+            let (current, outcome, cut) = (self.version(&path)?, rng.below(4), rng.next());
             let (length, content) =
                 self.durable.get(&current.file).map_or((0, &[][..]), |old| (old.length, &old.content));
             let is_overwritten = current.length <= MAX_OVERWRITTEN_BYTES && !current.content.starts_with(content);
@@ -66,11 +65,10 @@ impl Disks {
                 let kept = if outcome == 1 { cut % (current.length - length) } else { 0 };
                 File::options().write(true).open(&path)?.set_len(length + kept)?;
             }
-            // A write here would date the file by the real clock.
+            // A write here has set the mtime from the real clock.
             File::open(&path)?.set_modified(current.modified)?;
-            self.synced(Version::of(&path)?);
         }
-        Ok(())
+        self.sync_all(directory)
     }
 }
 

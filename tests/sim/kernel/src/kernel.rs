@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use socket2::{Socket, Type};
 
@@ -14,10 +15,12 @@ use crate::network::Network;
 use crate::os::{self, Epoll, context};
 use crate::process::Process;
 use crate::protocol::{Call, Host, MILLISECOND, NEVER, PROCESS_SOCKET, Response, SECOND};
-use crate::world::{Links, MachineId, START, World};
+use crate::world::{Links, MachineId, SCRIPT, START, World};
 
 /// The wall clock at the start: 2030-01-01T00:00:00Z.
 const EPOCH: u64 = 1_893_456_000 * SECOND;
+/// The limit in real time. Daemons always have timers, so a script that waits forever is no deadlock.
+const DEFAULT_MINUTES: u64 = 15;
 const SYNC: u64 = MILLISECOND;
 /// The epoll token of the socket for faults. The others are process IDs.
 const FAULTS: u64 = 0;
@@ -31,7 +34,7 @@ pub struct Kernel {
     listener: Socket,
     faults: Socket,
     epoll: Epoll,
-    outside: [u64; 3],
+    outside: [[u64; 2]; 3],
 }
 
 impl Kernel {
@@ -47,14 +50,24 @@ impl Kernel {
             listener: os::listen(Type::SEQPACKET, PROCESS_SOCKET)?,
             faults,
             epoll,
-            outside: [0, 1, 2].map(|fd| std::fs::metadata(format!("/proc/self/fd/{fd}")).map_or(0, |file| file.ino())),
+            outside: [0, 1, 2].map(|fd| {
+                std::fs::metadata(format!("/proc/self/fd/{fd}")).map_or([0; 2], |file| [file.dev(), file.ino()])
+            }),
         })
     }
 
     /// Runs until the process `script` has ended.
     pub fn run(&mut self, script: i32) -> io::Result<()> {
         self.spawned(script)?;
+        let minutes = std::env::var("RAFTSMAN_SIM_MINUTES").map_or(Ok(DEFAULT_MINUTES), |text| text.parse());
+        let (minutes, began) =
+            (minutes.map_err(io::Error::other).map_err(context("RAFTSMAN_SIM_MINUTES"))?, Instant::now());
         while self.processes.contains_key(&script) {
+            if began.elapsed().as_secs() / 60 >= minutes {
+                return Err(io::Error::other(format!(
+                    "still running after {minutes} real minutes (RAFTSMAN_SIM_MINUTES)"
+                )));
+            }
             self.poll()?;
             let active = self.processes.iter().filter(|(_, process)| !process.is_paused);
             let runnable: Vec<_> = active.clone().filter(|(_, process)| process.until <= self.world.now).collect();
@@ -67,7 +80,12 @@ impl Kernel {
                 self.step(pid).map_err(|error| context(describe(pid))(error))?;
             }
         }
-        Ok(())
+        match self.world.machines.iter().find(|machine| !machine.exists) {
+            Some(unknown) => {
+                Err(io::Error::other(format!("a fault named {:?}, which is not a data directory", unknown.directory)))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Ends the remaining processes, and returns the summary of the run.
@@ -129,7 +147,7 @@ impl Kernel {
                 Call::Bound { address } => self.network.bound(address, id),
                 Call::Connect { from, to } => value = self.network.connect(id, from, to, &self.world)? as u64,
                 Call::BeginSync { thread, fd } => {
-                    process.syncs.insert(thread, Version::of(format!("/proc/{pid}/fd/{fd}").as_ref())?);
+                    process.syncs.insert(thread, self.disks.version(format!("/proc/{pid}/fd/{fd}").as_ref())?);
                     value = self.world.rng.delay(SYNC + self.world.machines[id].max_sync_delay);
                 }
                 Call::EndSync { thread } => {
@@ -162,6 +180,7 @@ impl Kernel {
         self.epoll.add(&process.epoll, pid as u64)?;
         self.logs.add(pid)?;
         let machine = &mut self.world.machines[process.machine];
+        machine.exists = true;
         let (was_off, directory) = (std::mem::take(&mut machine.is_off), machine.directory.clone());
         self.world.record((pid, "runs on", process.machine, directory), &[])?;
         if was_off {
@@ -200,6 +219,7 @@ impl Kernel {
                 let to = world.machine(&to);
                 world.machines[id].links.max_delay.insert(to, max.as_nanos() as u64);
             }
+            Fault::Isolate if id == SCRIPT => return Err(io::Error::other("the script cannot be isolated")),
             Fault::Isolate => world.machines[id].links.is_isolated = true,
             Fault::ResetConnections => self.network.reset(id),
             Fault::HealNetwork => {

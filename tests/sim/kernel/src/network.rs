@@ -37,6 +37,8 @@ struct End {
 struct Connection {
     /// The client's and the server's.
     ends: [End; 2],
+    /// The client's.
+    port: u16,
     /// The addresses, until the connection is established.
     pending: Option<(Address, Address)>,
 }
@@ -64,8 +66,12 @@ impl Network {
     }
 
     pub fn next_port(&mut self) -> u16 {
-        self.last_port = self.last_port.wrapping_add(1).max(FIRST_PORT);
-        self.last_port
+        loop {
+            self.last_port = self.last_port.wrapping_add(1).max(FIRST_PORT);
+            if self.connections.values().all(|connection| connection.port != self.last_port) {
+                return self.last_port;
+            }
+        }
     }
 
     pub fn bound(&mut self, address: Address, machine: MachineId) {
@@ -82,7 +88,7 @@ impl Network {
         self.last_id += 1;
         self.epoll.add(&socket, self.last_id * 2)?;
         let ends = [End { machine, socket: Some(socket), ..End::default() }, End::default()];
-        let mut connection = Connection { ends, pending: Some((from, to)) };
+        let mut connection = Connection { ends, port: from.get().port(), pending: Some((from, to)) };
         let errno = self.establish(self.last_id, &mut connection, world)?;
         if errno != libc::ECONNREFUSED {
             self.connections.insert(self.last_id, connection);

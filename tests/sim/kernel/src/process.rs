@@ -21,7 +21,7 @@ pub struct Process {
     /// Readable when one of its threads can continue.
     pub epoll: OwnedFd,
     pub machine: MachineId,
-    /// It can run from then on.
+    /// The earliest time at which it is runnable.
     pub until: u64,
     pub is_paused: bool,
     /// What its next waits return: first its seed, then signals.
@@ -40,7 +40,7 @@ impl Process {
         let (socket, _) = listener.accept()?;
         socket.set_read_timeout(Some(WATCHDOG))?;
         let Some(Request { call: Call::Start { epoll }, .. }) = receive(&socket)? else {
-            return Err(io::Error::other("the process did not introduce itself"));
+            return Err(io::Error::other("the process sent no Start request"));
         };
         Ok(Some(Process {
             pid,

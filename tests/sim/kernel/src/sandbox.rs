@@ -1,4 +1,4 @@
-//! Gives every simulation the same surroundings: process IDs, host name, paths, memory layout, environment and one CPU.
+//! Gives every simulation the same environment: process IDs, host name, paths, memory layout, variables and one CPU.
 
 use std::ffi::{CStr, OsStr};
 use std::os::fd::AsRawFd;
@@ -18,7 +18,9 @@ pub const TEMP_DIR: &str = "/dev/shm";
 /// its descendants and frees their files.
 pub fn run(init: impl FnOnce() -> io::Result<u8>) -> io::Result<u8> {
     let _slot = pin_to_a_cpu()?;
-    unshare().map_err(context("cannot create namespaces; run as root, or allow user namespaces"))?;
+    unshare().map_err(context(
+        "cannot create namespaces; run as root (in Docker, with --privileged), or allow unprivileged user namespaces",
+    ))?;
     // SAFETY: this process has one thread, and the status outlives the call.
     unsafe {
         check(libc::personality(libc::ADDR_NO_RANDOMIZE as _)).map_err(context("cannot turn ASLR off"))?;
@@ -93,6 +95,8 @@ fn set_up() -> io::Result<()> {
         // A failpoint aborts.
         check(libc::setrlimit(libc::RLIMIT_CORE, &std::mem::zeroed()))?;
         check(libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: 4096, rlim_max: 4096 }))?;
+        // It moves the memory mappings.
+        check(libc::setrlimit(libc::RLIMIT_STACK, &libc::rlimit { rlim_cur: 8 << 20, rlim_max: 8 << 20 }))?;
         // Descriptors that the caller has leaked would shift the numbers of all others.
         libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC);
     }
@@ -103,12 +107,15 @@ fn set_up() -> io::Result<()> {
 pub fn command(seed: u64, program: &OsStr) -> io::Result<Command> {
     let library = std::env::current_exe()?.with_file_name("deps/libsim_preload.so");
     fs::metadata(&library).map_err(context(library.display()))?;
-    let is_passed = |name: &str| match name.strip_prefix("RAFTSMAN_") {
-        Some(rest) => !rest.starts_with("SIM_") && rest != "TURN_LOG",
-        None => matches!(name, "RUST_LOG" | "RUST_BACKTRACE"),
+    // Numbers set how many rounds a test runs. Other settings could point a daemon at real directories.
+    let is_passed = |name: &str, value: &str| {
+        matches!(name, "RAFTSMAN_BIN" | "RUST_LOG" | "RUST_BACKTRACE")
+            || (name.starts_with("RAFTSMAN_") && value.parse::<u64>().is_ok())
     };
     let mut command = Command::new(program);
-    command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed)));
+    command
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, value)| is_passed(&name.to_string_lossy(), &value.to_string_lossy())));
     command.env("LD_PRELOAD", library).env("RAFTSMAN_SEED", seed.to_string());
     command.envs([("RAFTSMAN_SIMULATED", "1"), ("TMPDIR", TEMP_DIR), ("HOME", TEMP_DIR), ("TZ", "UTC0")]);
     // jemalloc would start its thread before the library has loaded.

@@ -15,11 +15,13 @@ const LATENCY: u64 = 250 * MICROSECOND;
 
 pub type MachineId = usize;
 /// The machine without a data directory.
-const SCRIPT: MachineId = 0;
+pub const SCRIPT: MachineId = 0;
 
 #[derive(Default)]
 pub struct Machine {
     pub directory: PathBuf,
+    /// Whether it has had a directory or a process. Otherwise a script has mistyped it.
+    pub exists: bool,
     pub boot_id: u64,
     pub is_off: bool,
     pub links: Links,
@@ -52,10 +54,15 @@ impl World {
         Ok(World { now: START, rng, machines, hash: DefaultHasher::new(), trace_file })
     }
 
-    /// The machine of a data directory. It exists from its first mention.
+    /// The machine of a data directory.
     pub fn machine(&mut self, directory: &Path) -> MachineId {
         self.machines.iter().position(|machine| machine.directory == directory).unwrap_or_else(|| {
-            self.machines.push(Machine { directory: directory.into(), boot_id: self.rng.next(), ..Machine::default() });
+            self.machines.push(Machine {
+                directory: directory.into(),
+                exists: directory.is_dir(),
+                boot_id: self.rng.next(),
+                ..Machine::default()
+            });
             self.machines.len() - 1
         })
     }

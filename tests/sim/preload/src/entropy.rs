@@ -3,10 +3,11 @@
 use std::ffi::CStr;
 use std::io::Write;
 
-use libc::{c_char, c_int, c_uint};
+use libc::{c_int, c_uint};
 
 use crate::kernel::HOST;
 use crate::protocol::Rng;
+use crate::real::fail;
 use crate::scheduler;
 
 /// # Safety
@@ -18,7 +19,16 @@ pub unsafe fn fill(buffer: *mut u8, length: usize) -> isize {
     length as isize
 }
 
-/// Opens a file that holds a UUID.
+/// Opens the substitute of a file whose real content differs between runs.
+pub fn open_substitute(path: &CStr) -> Option<c_int> {
+    match path.to_bytes() {
+        b"/proc/sys/kernel/random/uuid" => Some(uuid_file(scheduler::random())),
+        b"/proc/sys/kernel/random/boot_id" => Some(uuid_file(HOST.get().boot_id)),
+        b"/proc/self/stat" => Some(fail(libc::ENOENT)),
+        _ => None,
+    }
+}
+
 fn uuid_file(value: u64) -> c_int {
     let mut text = [0; 37];
     let written = writeln!(&mut text[..], "{:08x}-0000-4000-8000-{:012x}", value >> 32, value as u32);
@@ -34,13 +44,5 @@ fn uuid_file(value: u64) -> c_int {
 interpose! {
     fn getrandom(buffer: *mut u8, length: usize, _flags: c_uint) -> isize {
         fill(buffer, length)
-    }
-
-    fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
-        match CStr::from_ptr(path).to_bytes() {
-            b"/proc/sys/kernel/random/uuid" => uuid_file(scheduler::random()),
-            b"/proc/sys/kernel/random/boot_id" => uuid_file(HOST.get().boot_id),
-            _ => real::open64(path, flags, mode),
-        }
     }
 }

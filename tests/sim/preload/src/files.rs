@@ -1,11 +1,13 @@
 //! Reads, writes, polls and syncs. Descriptors are real, but a call that would block waits in simulated time first.
 
+use std::ffi::CStr;
+
 use libc::{POLLIN, POLLOUT, c_char, c_int, c_short, c_uint, c_void, epoll_event, iovec, nfds_t, off_t, pollfd};
 
 use crate::kernel::{self, HOST, NOW};
 use crate::protocol::{Call, MICROSECOND, MILLISECOND, NEVER, SECOND};
 use crate::real::fail;
-use crate::{clock, scheduler};
+use crate::{clock, entropy, scheduler};
 
 enum Kind {
     File,
@@ -35,7 +37,9 @@ fn kind(fd: c_int) -> Kind {
     let status = status(fd);
     match status.st_mode & libc::S_IFMT {
         libc::S_IFREG => Kind::File,
-        libc::S_IFIFO | libc::S_IFSOCK if !HOST.get().outside.contains(&status.st_ino) => Kind::Blocking,
+        libc::S_IFIFO | libc::S_IFSOCK if !HOST.get().outside.contains(&[status.st_dev, status.st_ino]) => {
+            Kind::Blocking
+        }
         _ => Kind::Other,
     }
 }
@@ -92,7 +96,7 @@ fn writing(fd: c_int, write: impl FnOnce(usize) -> isize) -> isize {
     }
 }
 
-/// Dates a file on a simulated disk by the simulated clock.
+/// Sets the mtime of a temporary file from the simulated clock, if the write has succeeded.
 fn set_modified(fd: c_int, written: isize) -> isize {
     // SAFETY: zeros are a valid `statfs`, and futimens takes two times.
     unsafe {
@@ -105,6 +109,23 @@ fn set_modified(fd: c_int, written: isize) -> isize {
 }
 
 interpose! {
+    fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+        let fd = entropy::open_substitute(CStr::from_ptr(path)).unwrap_or_else(|| real::open64(path, flags, mode));
+        if fd >= 0 && flags & (libc::O_CREAT | libc::O_TRUNC) != 0 && status(fd).st_size == 0 {
+            set_modified(fd, 1);
+        }
+        fd
+    }
+
+    /// C++ streams open files with this, or with `fopen64`.
+    fn fopen(path: *const c_char, mode: *const c_char) -> *mut libc::FILE {
+        entropy::open_substitute(CStr::from_ptr(path)).map_or_else(|| real::fopen(path, mode), |fd| libc::fdopen(fd, mode))
+    }
+
+    fn fopen64(path: *const c_char, mode: *const c_char) -> *mut libc::FILE {
+        fopen(path, mode)
+    }
+
     fn epoll_wait(fd: c_int, events: *mut epoll_event, count: c_int, timeout: c_int) -> c_int {
         // A runtime that is never idle still polls like this, and time must pass for it.
         if timeout == 0 {
@@ -173,8 +194,8 @@ interpose! {
         fsync(fd)
     }
 
-    /// Reserves nothing, because each server would otherwise clear over 100 MB of memory when it starts.
+    /// Ignores RocksDB's preallocation, which is only a hint and would take much memory.
     fn fallocate(fd: c_int, mode: c_int, offset: off_t, length: off_t) -> c_int {
-        if mode == 0 && status(fd).st_size < offset + length { libc::ftruncate(fd, offset + length) } else { 0 }
+        if mode == libc::FALLOC_FL_KEEP_SIZE { 0 } else { real::fallocate(fd, mode, offset, length) }
     }
 }

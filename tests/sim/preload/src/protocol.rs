@@ -79,8 +79,8 @@ pub struct Host {
     pub wall_offset: u64,
     pub max_stall: u64,
     pub boot_id: u64,
-    /// The inodes of the simulation's own stdin, stdout and stderr. Waiting for them takes no simulated time.
-    pub outside: [u64; 3],
+    /// The device and inode of the simulation's own stdin, stdout and stderr. Waiting for them takes no simulated time.
+    pub outside: [[u64; 2]; 3],
 }
 
 /// An IPv4 address and a port, in network byte order.

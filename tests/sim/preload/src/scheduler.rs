@@ -29,7 +29,7 @@ pub enum Wait {
 #[derive(Clone, Copy)]
 struct Thread {
     wait: Wait,
-    /// It can run from then on.
+    /// The earliest time at which it is runnable.
     until: u64,
     /// The poll events of `Wait::Descriptor`.
     events: i16,

@@ -3,12 +3,14 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tests::cluster::Cluster;
 use tests::patience::seconds;
+use tests::process::{Ran, binary};
 use tests::sim::{self, Machine, Summary, scenario};
 use tests::simulated::job;
 
@@ -26,6 +28,11 @@ fn a_seed_fixes_the_trace() {
         machine.power_off();
         cluster.kill_and_restart(&["--runtime", "simulated"]);
         cluster.client().wait_for_job("work", "Complete", seconds(60));
+        // These carry RocksDB's random IDs and the process's resource usage.
+        cluster.client().get_raw("/metrics").unwrap();
+        let mut save = Command::new(binary("raftsman"));
+        save.args(["snapshot", "save", "--store-endpoints", &cluster.daemon.ready.field("client"), "--pki-dir"]);
+        Ran::run(save.arg(cluster.data().join("pki")).arg(cluster.folder.path().join("backup"))).ok();
         return;
     }
     let [first, again, other] = [1, 1, 2].map(|seed| Summary::parse(&sim::run_current_test(seed).stderr).unwrap());
@@ -77,7 +84,12 @@ fn delays_and_clock_offsets_reach_the_server() {
         machine.delay_to(&Machine::script(), seconds(2));
         assert!((1000..2500).contains(&write("slow-network")));
         sim::heal_network();
+        machine.stall_threads(Duration::from_millis(400));
+        assert!((0..50).any(|number| write(&format!("stalled-{number}")) >= 200));
+        machine.stall_threads(Duration::ZERO);
         machine.set_clock_offset(86_400_000);
+        // The API server follows a step of the clock after its next comparison of clocks.
+        sleep(seconds(30));
         write("tomorrow");
         let created = client.get("configmap", "tomorrow")["metadata"]["creationTimestamp"].take();
         assert!(created.as_str().unwrap().starts_with("2030-01-02T00:00"), "{created}");
@@ -94,6 +106,11 @@ fn a_partition_and_a_power_loss_are_silent() {
             stream.set_read_timeout(Some(seconds(1))).unwrap();
             stream.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
         };
+
+        let reset = connect().unwrap();
+        assert!(is_silent(&reset));
+        machine.reset_connections();
+        assert!(!is_silent(&reset));
 
         let mut rejected = connect().unwrap();
         machine.block_to(&Machine::script());
