@@ -4,6 +4,9 @@
 # make images          build the image of deploy/docker-compose.yml
 # make test            run all tests
 # make test-quick      run the unit and component tests that need no root, Go, Docker or browser
+# make sim SEED=n      replay one seed of the simulation, and shrink it if it fails
+# make sim             run seeds on an optimized build: MINUTES=10 FROM=1 TWICE=0
+# make sim-planted     check that the simulation finds the bugs in tests/planted
 # make verify          check formatting, lints and structure; changes nothing
 # make audit           check the licences, sources and advisories of the dependencies
 # make fix             fix what the formatter and the linter can
@@ -25,7 +28,6 @@
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
 # make test-dns-outage  test DNS and connections with the agent stopped for two minutes
-# make test-webhook-outage  test a webhook receiver that is down for a minute, across a leader change
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
 # make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
 # make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
@@ -54,7 +56,7 @@ LAST_RELEASE := 5b3836f
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-quick durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-webhook-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify audit fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo build dist test test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify audit fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -94,6 +96,16 @@ test: rocksdb python
 test-quick: rocksdb python
 	@scripts/run_tests.py quick
 
+# The two profiles give a seed different runs. `make test` uses dev.
+sim: PROFILE = $(if $(SEED),dev,sim)
+sim: rocksdb
+	cargo build --locked --workspace --profile $(PROFILE) --bin raftsman --bin sim-kernel --bin sim-seeds
+	"$(TARGET)/$(PROFILE:dev=debug)/sim-seeds" \
+	  $(if $(SEED),replay $(SEED),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10) --twice $(or $(TWICE),0)) $(FLAGS)
+
+sim-planted: rocksdb
+	tests/planted/run.sh
+
 durations: rocksdb python
 	@scripts/run_tests.py durations
 
@@ -128,7 +140,7 @@ test-console: rocksdb
 test-queues: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 cargo test --locked --workspace --test suites -- --nocapture gangs::faults::a_new_leader queue_jobs::
+	RAFTSMAN_SIM_MINUTES=60 RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 cargo test --locked --workspace --test scenarios -- --nocapture gangs::faults::a_new_leader queue_jobs::
 
 test-chaos: rocksdb peers
 	@scripts/needs.sh test
@@ -147,11 +159,6 @@ test-cgroup2: rocksdb peers
 test-nfs: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/vm/nfs.sh "$(TARGET)/debug"
-
-test-webhook-outage: rocksdb peers
-	scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	RAFTSMAN_WEBHOOK_OUTAGE_SECONDS=60 cargo test --locked --workspace --test suites -- webhooks::failover
 
 test-dns-outage: rocksdb peers
 	scripts/needs.sh test
@@ -189,19 +196,19 @@ docs: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
 
-# --all-targets leaves out the suites, even if they are named beside it.
+# --all-targets leaves out the suites and the scenarios, even if they are named beside it.
 verify: rocksdb
 	@scripts/needs.sh verify
 	time scripts/lint.sh
 	time scripts/console.sh verify
 	time cargo fmt --all --check
 	time cargo clippy --locked --workspace --all-targets -- -D warnings
-	time cargo clippy --locked --workspace --test suites -- -D warnings
+	time cargo clippy --locked --workspace --test suites --test scenarios -- -D warnings
 	time cargo test --locked --package tidy
 
 fix: rocksdb
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
-	cargo clippy --workspace --test suites --fix --allow-dirty --allow-staged
+	cargo clippy --workspace --test suites --test scenarios --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 bench-queues: build

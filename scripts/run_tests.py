@@ -36,6 +36,9 @@ NOT_QUICK = {
     "store/suite": ["peer::", "a_disk_that_others_fill"],
 }
 SUITES = "tests/suites"
+SCENARIOS = "scenarios/scenarios"
+# About three minutes on two cores. The first two seeds run twice, to compare their traces.
+SEEDS = ["run", "--from=1", "--count=12", "--twice=2"]
 # Shorter tests are not listed in tests/durations.txt.
 LONG_SECONDS = 30
 
@@ -55,6 +58,9 @@ class Build:
 
     binaries: list[Binary] = field(default_factory=list)
     files: dict[str, str] = field(default_factory=dict)
+
+    def binary(self, name: str) -> Binary:
+        return next(binary for binary in self.binaries if binary.name == name)
 
     def add(self, line: str) -> None:
         message = json.loads(line)
@@ -175,7 +181,7 @@ def prepare(report: Report) -> Build | None:
 
     with ThreadPoolExecutor() as pool:
         installed = pool.submit(install)
-        built = report.build("build the product and the suites", "--bins", "--test=suites", "--timings")
+        built = report.build("build the product and the suites", "--bins", "--test=suites", "--test=scenarios", "--timings")
         return built if installed.result() else None
 
 
@@ -214,16 +220,23 @@ def run_suites(report: Report, suites: Binary) -> None:
     report.test(suites, 2000, ["--skip=docker::"], "the suites")
 
 
+def run_simulations(report: Report, scenarios: Binary) -> None:
+    # A simulation keeps exactly one CPU busy.
+    report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios")
+    report.step("the simulation's fixed seeds", [scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
+
+
 def run_all(report: Report) -> None:
     if not (built := prepare(report)):
         return
     check_demo_build(report, built)
-    [suites] = built.binaries
+    suites = built.binary(SUITES)
     with ThreadPoolExecutor() as pool:
         compiled = pool.submit(report.build, "build the unit tests", "--tests", niceness=19)
         # Apart from the others, because its six daemons share the CPU weight of one cgroup.
         report.test(suites, 4, ["docker::"], "the Docker suite")
         run_suites(report, suites)
+        run_simulations(report, built.binary(SCENARIOS))
         if units := compiled.result():
             run_units(report, units, {})
     report.step("the console's unit tests", [ROOT / "scripts/console.sh", "unit"])
@@ -237,7 +250,7 @@ def run_quick(report: Report) -> None:
 
 def record_durations(report: Report) -> None:
     if built := prepare(report):
-        run_suites(report, built.binaries[0])
+        run_suites(report, built.binary(SUITES))
     if not report.failures:
         long = sorted((test, round(seconds)) for (_, test), seconds in report.tests.items() if seconds >= LONG_SECONDS)
         (ROOT / "tests/durations.txt").write_text("".join(f"{seconds} {test}\n" for test, seconds in long))

@@ -54,7 +54,8 @@ pub fn scenario(script: impl FnOnce()) {
         return script();
     }
     let seed = std::env::var("RAFTSMAN_SEED").map_or(1, |seed| seed.parse().expect("RAFTSMAN_SEED is a number"));
-    println!("{}", run_current_test(seed).stderr);
+    let Ran { stdout, stderr, .. } = run_current_test(seed);
+    println!("{stdout}{stderr}");
 }
 
 /// Runs the calling test in a simulation, and panics unless it passes.
