@@ -140,14 +140,9 @@ impl Service {
                 self.metrics.passed(&pass, now, begun.elapsed());
                 if !pass.is_empty() {
                     let (client, recorder) = (self.client.clone(), self.recorder.clone());
-                    self.passes.spawn(act::carry_out(
-                        client,
-                        fence.clone(),
-                        recorder,
-                        self.shutdown.clone(),
-                        pass,
-                        now,
-                    ));
+                    let (fence, pods, shutdown) = (fence.clone(), self.pods.clone(), self.shutdown.clone());
+                    let api = act::Api { client, fence, recorder, pods, shutdown };
+                    self.passes.spawn(act::carry_out(api, pass, now));
                     self.metrics.state(&self.scheduler, true);
                     continue;
                 }

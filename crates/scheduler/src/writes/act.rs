@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use api::condition;
 use api::meta::object_reference;
-use api::proto::core_v1::{Pod, PodCondition};
+use api::proto::core_v1::{Namespace, Pod, PodCondition};
 use api::proto::raftsman_v1::write::Op;
 use chrono::{DateTime, Utc};
 use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
-use client::{Client, EventDraft, Fence, Group, GroupResult, Recorder, Write};
+use client::{Client, EventDraft, Fence, Group, GroupResult, Informer, ListOptions, Recorder, Write};
 use futures::FutureExt;
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
-use crate::model::pod::Uid;
+use crate::model::pod::{SeenPod, Uid};
 use crate::pass::preempt_plan::{Preemption, Survivor, Victim};
 use crate::pass::{Pass, Placement, Refusal};
 use crate::writes::gang_writes::{Step, bind, bind_gang, bind_with_claims, delete_together};
@@ -47,11 +47,12 @@ pub trait Sink {
     fn record(&self, event: EventDraft);
 }
 
-struct Api {
-    client: Client,
-    fence: Fence,
-    recorder: Recorder,
-    shutdown: CancellationToken,
+pub struct Api {
+    pub client: Client,
+    pub fence: Fence,
+    pub recorder: Recorder,
+    pub pods: Informer<SeenPod>,
+    pub shutdown: CancellationToken,
 }
 
 impl Api {
@@ -73,8 +74,27 @@ impl Api {
                 return Ok(results);
             }
             let resent = self.commit_once(open.iter().map(|(_, writes)| writes.clone()).collect()).await?;
-            open.iter().zip(resent).for_each(|((index, _), result)| results[*index] = result);
+            // A conflict may mean that an earlier copy is stored. The informer must show that before the Pod is requeued.
+            if resent.iter().any(GroupResult::is_conflict)
+                && self.shutdown.run_until_cancelled(self.sync_pods()).await.flatten().is_none()
+            {
+                continue;
+            }
+            for ((index, _), result) in open.iter().zip(resent) {
+                // An overloaded server or a full store says nothing about the earlier copies.
+                if !matches!(&result, GroupResult::Refused { status, .. } if matches!(status.code, 401 | 429 | 500..)) {
+                    results[*index] = result;
+                }
+            }
         }
+    }
+
+    /// Waits until the informer has reached the store's current revision. `None` if that cannot be read.
+    async fn sync_pods(&self) -> Option<()> {
+        let one = ListOptions { field_selector: "metadata.name=default".to_owned(), ..Default::default() };
+        let revision = self.client.list::<Namespace>(one).await.ok()?.metadata.resource_version.parse().ok()?;
+        self.pods.progress().caught_up(revision).await;
+        Some(())
     }
 }
 
@@ -92,15 +112,8 @@ impl Sink for Api {
     }
 }
 
-pub async fn carry_out(
-    client: Client,
-    fence: Fence,
-    recorder: Recorder,
-    shutdown: CancellationToken,
-    pass: Pass,
-    now: DateTime<Utc>,
-) -> Outcome {
-    unbroken(&pass, write_pass(&Api { client, fence, recorder, shutdown }, &pass, now)).await
+pub async fn carry_out(api: Api, pass: Pass, now: DateTime<Utc>) -> Outcome {
+    unbroken(&pass, write_pass(&api, &pass, now)).await
 }
 
 /// After a panic it is unknown what has been written, so everything counts as failed and is tried again. Otherwise the Pods
