@@ -1,11 +1,12 @@
 //! An acknowledged write is in the history once, a refused one never, and any other at most once. At the end, every member holds
-//! what that history leads to.
+//! what that history leads to. A restore returns to a state of that history.
 
 use std::collections::BTreeMap;
 
 use crate::record::{Branch, Findings, MemberContent, Operation, Record, Request, Versions};
 
 pub fn check(record: &Record, findings: &mut Findings) {
+    record.branches.windows(2).for_each(|pair| check_restore(&pair[0], &pair[1], findings));
     for (index, branch) in record.branches.iter().enumerate() {
         let mut written: BTreeMap<_, Vec<i64>> = BTreeMap::new();
         for (revision, change) in branch.changes() {
@@ -33,6 +34,23 @@ pub fn check(record: &Record, findings: &mut Findings) {
     }
 }
 
+/// Compares the keys outside `/registry/`, which a restore does not rewrite.
+fn check_restore(old: &Branch, new: &Branch, findings: &mut Findings) {
+    let kept = new.initial.values().map(|stored| stored.revision).filter(|revision| *revision <= old.last_revision());
+    let newest = kept.max().unwrap_or(old.last_revision());
+    let difference = |revision| {
+        let keys = old.last.keys().chain(new.initial.keys());
+        keys.filter(|key| !key.starts_with("/registry/")).find(|key| {
+            old.value_at(key, revision).map(|stored| &stored.bytes) != new.initial.get(*key).map(|stored| &stored.bytes)
+        })
+    };
+    // The snapshot's last revisions may have been deletions.
+    let holds = (newest..=old.last_revision()).any(|revision| difference(revision).is_none());
+    findings.require(holds, new.started, difference(newest).map_or("", |key| key), || {
+        format!("the restored state matches no revision from {newest} on")
+    });
+}
+
 fn check_content(branch: &Branch, content: &MemberContent, findings: &mut Findings) {
     let mut expected: Versions = branch.initial.iter().map(|(key, stored)| (key.clone(), stored.revision)).collect();
     for (revision, change) in branch.changes().take_while(|(revision, _)| revision.number <= content.revision) {
@@ -54,6 +72,17 @@ mod tests {
     use super::*;
     use crate::checkers::test_records::{history, violations};
     use crate::record::Response;
+
+    #[test]
+    fn a_restore_returns_to_an_earlier_state() {
+        for (value, expected) in [("a", 0), ("c", 1), ("", 1)] {
+            let mut record = history("k", &["a", "b"]);
+            record
+                .branches
+                .push(Branch { initial: history("k", &[value]).branches.remove(0).last, ..Branch::default() });
+            assert_eq!(violations(check, &record), expected);
+        }
+    }
 
     #[test]
     fn a_write_is_neither_lost_nor_repeated() {
