@@ -205,9 +205,15 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// A fault has taken effect.
-    Fault { kind: &'static str, detail: String },
+    Fault {
+        kind: &'static str,
+        detail: String,
+    },
     /// A daemon or command has failed, and no fault explains it.
-    Broken { machine: String, problem: String },
+    Broken {
+        machine: String,
+        problem: String,
+    },
     /// The cluster is about to start from a snapshot that was requested at `taken`.
     Restore {
         taken: Duration,
@@ -236,7 +242,11 @@ pub enum Event {
         error: Option<String>,
     },
     /// The API has accepted a write.
-    Acknowledged { started: Duration, is_deletion: bool, response: serde_json::Value },
+    Acknowledged {
+        started: Duration,
+        is_deletion: bool,
+        response: serde_json::Value,
+    },
     /// A request to the webhook receiver.
     Delivery {
         body: serde_json::Value,

@@ -7,5 +7,5 @@ mod cron_day;
 mod operations;
 mod regressions;
 mod rules;
-mod store;
 mod simulator;
+mod store;

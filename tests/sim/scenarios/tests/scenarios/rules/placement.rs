@@ -80,7 +80,7 @@ fn by_resources_ports_and_taints(client: &Client, [first, second, third]: [&str;
     client.raftsman(&["node", "cordon", first]).ok();
     client.patch("node", third, &json!({"spec": {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}}));
     refused(
-        &client,
+        client,
         "huge",
         "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s), 1 node(s) were unschedulable.",
     );
@@ -97,7 +97,7 @@ fn by_resources_ports_and_taints(client: &Client, [first, second, third]: [&str;
     assert_eq!(node_of(client, "port-a"), second);
     client.create(&pod("port-b", port));
     refused(
-        &client,
+        client,
         "port-b",
         "0/3 nodes are available: 1 node(s) didn't have free ports for the requested pod ports, \
          1 node(s) had untolerated taint(s), 1 node(s) were unschedulable.",
