@@ -81,7 +81,8 @@ impl Host {
     }
 
     pub fn log(&self) -> String {
-        fs::read_to_string(self.log_path()).unwrap_or_default()
+        let has_started = self.exits > 0 || self.is_running();
+        if has_started { fs::read_to_string(self.log_path()).expect("a daemon's log is text") } else { String::new() }
     }
 
     pub fn is_in_use(&self) -> bool {

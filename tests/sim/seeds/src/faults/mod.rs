@@ -27,6 +27,8 @@ const FAILPOINTS: [(&str, u64); 9] = [
     ("compact-before-write", 1),
 ];
 const INSTALL_FAILPOINTS: [&str; 3] = ["snapshot-before-install", "snapshot-after-install", "purge-before-write"];
+/// Long enough for a write to time out and then commit.
+const DISK_STALL: Duration = Duration::from_secs(20);
 const MEMBER_ROLES: [Role; 3] = [Role::Joining, Role::Server, Role::Leaving];
 
 type Conditions = Vec<(usize, Condition)>;
@@ -88,6 +90,11 @@ impl Injection<'_> {
             Kind::PowerLossAtSync => {
                 let armed = self.hosts.iter().map(|host| (*host, Condition::PowerLossAtSync(rng.roll(4) as u32)));
                 self.hold(armed.collect(), || sleep(lasts.max(seconds(2))));
+            }
+            Kind::SlowDisk if rng.roll(6) == 0 => {
+                self.impose("stalled disk", &Condition::SlowDisk(DISK_STALL));
+                // The last fsync is still waiting.
+                sleep(DISK_STALL);
             }
             Kind::SlowDisk => self.impose("slow disk", &Condition::SlowDisk(delay)),
             Kind::FullDisk => self.fill_disks(rng),
