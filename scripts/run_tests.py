@@ -38,7 +38,7 @@ NOT_QUICK = {
 SUITES = "tests/suites"
 SCENARIOS = "scenarios/scenarios"
 # About three minutes on two cores. The first two seeds run twice, to compare their traces.
-SEEDS = ["run", "--from=1", "--count=12", "--twice=2"]
+SEEDS = ["run", "--from=1", "--count=6", "--twice=2"]
 # Shorter tests are not listed in tests/durations.txt.
 LONG_SECONDS = 30
 

@@ -234,7 +234,8 @@ async fn open(config: &Config, introduction: Introduction, marker: Marker) -> Re
     let (compactions, compacted) = signal::channel(shared.compacted().max(0));
     let (feed, news) = watch::feed(compactions);
     let (hub, threads) = Hub::start(view.clone(), news, config.progress_interval)?;
-    let (pruned, pruner) = Pruner::start(shared.clone(), disk.clone(), compacted)?;
+    let prune_failure = Arc::default();
+    let (pruned, pruner) = Pruner::start(shared.clone(), disk.clone(), compacted, Arc::clone(&prune_failure))?;
     let feed = feed.followed_by(threads).followed_by([pruner]);
     let pending = Pending::new(marker.member_id, rand::random());
     let worker = Handle::new(machine, disk.clone(), feed, pending.clone(), metrics.clone());
@@ -266,6 +267,7 @@ async fn open(config: &Config, introduction: Introduction, marker: Marker) -> Re
         leases,
         renewals: Renewals::default(),
         pruned,
+        prune_failure,
         snapshots,
         quota,
         metrics,

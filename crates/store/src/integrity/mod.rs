@@ -17,6 +17,8 @@ use crate::services::Context;
 
 /// How often the reports are looked at.
 const INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
+/// How long Raft may take to report why its state machine has stopped.
+const CAUSE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Reports, compares and refuses for as long as it is polled. Returns when this member's state can't be read any more,
 /// with the reason.
@@ -52,7 +54,12 @@ async fn report(context: &Context) -> String {
             tracing::debug!("cannot report the hash of revision {revision}: {error}");
         }
     }
-    "cannot remove compacted revisions because the state database cannot be read".into()
+    // The cause decides whether the member restarts. Unless the pruner has failed, it has ended with the state machine.
+    if let Some(failure) = context.prune_failure.get() {
+        return failure.clone();
+    }
+    let cause = tokio::time::timeout(CAUSE_TIMEOUT, context.node.failed()).await;
+    cause.unwrap_or_else(|_| "the state machine has stopped".into())
 }
 
 /// Compares the reports, where this member leads.

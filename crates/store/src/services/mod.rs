@@ -73,6 +73,8 @@ pub struct Context {
     pub changes: tokio::sync::Mutex<()>,
     /// Revision up to which garbage is gone.
     pub pruned: signal::Receiver<i64>,
+    /// Why the pruner has ended, if it has failed.
+    pub prune_failure: Arc<std::sync::OnceLock<String>>,
     /// Where snapshots lie.
     pub snapshots: SnapshotDir,
     /// How much space there is.

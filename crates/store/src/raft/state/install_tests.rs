@@ -47,7 +47,7 @@ fn open() -> Store {
     let machine = Machine::open(disk.clone(), disk.stored().unwrap()).unwrap();
     let shared = machine.shared().clone();
     let (compactions, compacted) = watch::channel(0);
-    let (pruned, pruner) = Pruner::start(shared.clone(), disk.clone(), compacted).unwrap();
+    let (pruned, pruner) = Pruner::start(shared.clone(), disk.clone(), compacted, Arc::default()).unwrap();
     let worker = Handle::new(
         machine,
         disk.clone(),

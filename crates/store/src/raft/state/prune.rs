@@ -1,7 +1,7 @@
 //! The thread that removes what compactions left: in small steps, beside everything else.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use tokio::sync::watch;
@@ -20,24 +20,27 @@ pub struct Pruner {
 
 impl Pruner {
     /// Starts the thread. `compacted` is the compacted revision; the answer follows it when the garbage is gone.
+    /// If the thread fails, it sets `failure` before it closes that channel.
     pub fn start(
         shared: Arc<Shared>,
         disk: Arc<RocksDisk>,
         compacted: watch::Receiver<i64>,
+        failure: Arc<OnceLock<String>>,
     ) -> io::Result<(watch::Receiver<i64>, JoinHandle<()>)> {
         let pruned = disk.pruned().map_err(io::Error::other)?;
         let (done, follow) = watch::channel(pruned);
         let pruner = Self { shared, disk, compacted, done };
-        let thread = threads::start("prune", move || pruner.run())?;
+        let thread = threads::start("prune", move || pruner.run(&failure))?;
         Ok((follow, thread))
     }
 
-    fn run(mut self) {
+    fn run(mut self, failure: &OnceLock<String>) {
         loop {
             let target = *self.compacted.borrow_and_update();
             if let Err(error) = self.follow(target) {
-                // Whoever follows learns it by the end of this thread.
-                tracing::error!("cannot remove compacted revisions up to {target}: {error}");
+                let reason =
+                    failure.get_or_init(|| format!("cannot remove compacted revisions up to {target}: {error}"));
+                tracing::error!("{reason}");
                 return;
             }
             // The thread belongs to no runtime, and the wait must end when the store does.

@@ -1,6 +1,7 @@
-//! One scenario for each bug that the simulation has found.
+//! One scenario for each bug that the simulation has found or reproduced.
 
 mod backdated_retry;
 mod fencing_without_shim;
+mod full_disk_cause;
 mod interrupted_join;
 mod late_bind;
