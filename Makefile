@@ -96,7 +96,7 @@ test: rocksdb python
 test-quick: rocksdb python
 	@scripts/run_tests.py quick
 
-# The two profiles give a seed different runs. `make test` uses dev.
+# A replay reuses the build of `make test`. Only many seeds repay the optimized build.
 sim: PROFILE = $(if $(SEED),dev,sim)
 sim: rocksdb
 	cargo build --locked --workspace --profile $(PROFILE) --bin raftsman --bin sim-kernel --bin sim-seeds
