@@ -108,7 +108,7 @@ fn dependents_wait_and_a_failed_dependency_fails_them() {
     client.wait_for_job("late", "Complete", seconds(60));
     client.wait_for_job("after-failure", "Complete", seconds(60));
     let doomed = client.wait_for_job("doomed", "Failed", seconds(60));
-    assert!(condition(&doomed, "Failed")["message"].as_str().unwrap().contains("bad"), "{doomed}");
+    assert!(condition(&doomed["status"], "Failed")["message"].as_str().unwrap().contains("bad"), "{doomed}");
     assert!(pods(&client, "doomed").is_empty());
 }
 
