@@ -8,6 +8,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use fault::Fault;
@@ -51,11 +52,29 @@ impl Summary {
 #[track_caller]
 pub fn scenario(script: impl FnOnce()) {
     if is_active() {
-        return script();
+        return run_script(script);
     }
-    let seed = std::env::var("RAFTSMAN_SEED").map_or(1, |seed| seed.parse().expect("RAFTSMAN_SEED is a number"));
+    let seed = std::env::var("RAFTSMAN_SEED").map_or(1, |seed| {
+        seed.parse().unwrap_or_else(|_| panic!("RAFTSMAN_SEED must be an unsigned integer, not {seed:?}"))
+    });
     let Ran { stdout, stderr, .. } = run_current_test(seed);
     println!("{stdout}{stderr}");
+}
+
+/// Also fails if another thread has panicked, which libtest ignores unless the script joins it.
+fn run_script(script: impl FnOnce()) {
+    static FIRST_PANIC: OnceLock<String> = OnceLock::new();
+    let (own, report) = (std::thread::current().id(), std::panic::take_hook());
+    std::panic::set_hook(Box::new(move |panic| {
+        if std::thread::current().id() != own {
+            FIRST_PANIC.get_or_init(|| panic.to_string());
+        }
+        report(panic);
+    }));
+    script();
+    if let Some(panic) = FIRST_PANIC.get() {
+        panic!("a thread or task of the script {panic}");
+    }
 }
 
 /// Runs the calling test in a simulation, and panics unless it passes.
@@ -63,7 +82,7 @@ pub fn scenario(script: impl FnOnce()) {
 pub fn run_current_test(seed: u64) -> Ran {
     let (thread, program) = (std::thread::current(), std::env::current_exe().expect("a test knows its own path"));
     let test = thread.name().expect("libtest names a thread after its test");
-    let ran = Ran::run(command(seed, &program).args(["--exact", test, "--nocapture"]));
+    let ran = Ran::run(command(seed, &program).args(["--exact", test, "--include-ignored", "--nocapture"]));
     assert!(ran.code == Some(0) && ran.stdout.contains(" 1 passed;"), "{ran}");
     ran
 }

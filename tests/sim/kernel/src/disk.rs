@@ -72,6 +72,14 @@ impl Disks {
     }
 }
 
+/// Whether the script has mounted a disk at `directory`.
+pub fn is_mounted(directory: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    directory
+        .parent()
+        .is_some_and(|parent| parent.starts_with(TEMP_DIR) && directory.is_dir() && device(directory) != device(parent))
+}
+
 fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let directory = match directory.canonicalize() {
         Ok(directory) if directory.starts_with(TEMP_DIR) => directory,

@@ -45,7 +45,7 @@ impl Kernel {
             world: World::new(seed)?,
             network: Network::new()?,
             disks: Disks::default(),
-            logs: Logs::default(),
+            logs: Logs::new().map_err(context("RAFTSMAN_SIM_LOGS"))?,
             processes: BTreeMap::new(),
             listener: os::listen(Type::SEQPACKET, PROCESS_SOCKET)?,
             faults,

@@ -7,6 +7,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+use crate::disk;
+use crate::os::context;
 use crate::protocol::{MICROSECOND, Rng, SECOND};
 
 /// Not 0, because code subtracts from `Instant::now()`.
@@ -20,7 +22,7 @@ pub const SCRIPT: MachineId = 0;
 #[derive(Default)]
 pub struct Machine {
     pub directory: PathBuf,
-    /// Whether it has had a directory or a process. Otherwise a script has mistyped it.
+    /// Whether it has had a mounted disk or a process. Otherwise a script has named the wrong directory.
     pub exists: bool,
     pub boot_id: u64,
     pub is_off: bool,
@@ -49,7 +51,8 @@ pub struct World {
 
 impl World {
     pub fn new(seed: u64) -> io::Result<World> {
-        let trace_file = std::env::var_os("RAFTSMAN_SIM_TRACE").map(File::create).transpose()?.map(BufWriter::new);
+        let trace_file = std::env::var_os("RAFTSMAN_SIM_TRACE").map(File::create).transpose();
+        let trace_file = trace_file.map_err(context("RAFTSMAN_SIM_TRACE"))?.map(BufWriter::new);
         let (rng, machines) = (Rng(Rng(seed).next()), vec![Machine::default()]);
         Ok(World { now: START, rng, machines, hash: DefaultHasher::new(), trace_file })
     }
@@ -59,7 +62,7 @@ impl World {
         self.machines.iter().position(|machine| machine.directory == directory).unwrap_or_else(|| {
             self.machines.push(Machine {
                 directory: directory.into(),
-                exists: directory.is_dir(),
+                exists: disk::is_mounted(directory),
                 boot_id: self.rng.next(),
                 ..Machine::default()
             });

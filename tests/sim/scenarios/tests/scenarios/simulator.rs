@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tests::cluster::Cluster;
 use tests::patience::seconds;
-use tests::process::{Ran, binary};
+use tests::process::{Ran, assert_has, binary};
 use tests::sim::{self, Machine, Summary, scenario};
 use tests::simulated::job;
 
@@ -134,4 +134,49 @@ fn a_partition_and_a_power_loss_are_silent() {
         idle.write_all(b"x").unwrap();
         assert!(!is_silent(&idle));
     });
+}
+
+/// Runs a scenario that must fail with this message.
+fn fails_with(message: &str, script: fn()) {
+    if sim::is_active() {
+        return scenario(script);
+    }
+    let panic = std::panic::catch_unwind(|| scenario(script)).expect_err("the scenario has passed");
+    assert_has(&panic.downcast::<String>().unwrap(), &[message]);
+}
+
+#[test]
+fn a_panic_in_a_detached_thread_fails_the_scenario() {
+    fails_with("a thread or task of the script panicked", || {
+        std::thread::spawn(|| panic!("a broken invariant"));
+        sleep(seconds(1));
+    });
+}
+
+#[test]
+fn a_fault_on_the_wrong_directory_fails_the_scenario() {
+    fails_with("which is not a data directory", || Machine::at(tempfile::tempdir().unwrap().path()).isolate());
+}
+
+#[test]
+fn logs_with_the_same_name_are_all_saved() {
+    if sim::is_active() {
+        for directory in [(); 2].map(|()| tempfile::tempdir().unwrap()) {
+            let log = File::create(directory.path().join("dev.log")).unwrap();
+            Command::new(binary("raftsman")).arg("--version").stderr(log).status().unwrap();
+        }
+        return;
+    }
+    let (logs, mut command) = (tempfile::tempdir().unwrap(), sim::command(1, &std::env::current_exe().unwrap()));
+    Ran::run(command.arg(std::thread::current().name().unwrap()).env("RAFTSMAN_SIM_LOGS", logs.path())).ok();
+    assert!(logs.path().join("dev.log").exists() && logs.path().join("dev.log.2").exists());
+}
+
+#[test]
+fn an_unusable_output_path_is_reported_before_the_run() {
+    for name in ["RAFTSMAN_SIM_LOGS", "RAFTSMAN_SIM_TRACE"] {
+        let ran = Ran::run(sim::command(1, &binary("raftsman")).arg("--version").env(name, "/dev/null/out"));
+        assert_eq!(ran.stdout, "");
+        assert_has(&ran.fails(70), &[name]);
+    }
 }
