@@ -101,7 +101,7 @@ sim: PROFILE = $(if $(SEED),dev,sim)
 sim: rocksdb
 	cargo build --locked --workspace --profile $(PROFILE) --bin raftsman --bin sim-kernel --bin sim-seeds
 	"$(TARGET)/$(PROFILE:dev=debug)/sim-seeds" \
-	  $(if $(SEED),replay $(SEED),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10) --twice $(or $(TWICE),0)) $(FLAGS)
+	  $(if $(SEED),replay $(SEED) $(if $(TWICE:0=),--twice),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10) --twice $(or $(TWICE),0)) $(FLAGS)
 
 sim-planted: rocksdb
 	tests/planted/run.sh

@@ -15,7 +15,7 @@ use tests::sim::{self, Summary};
 use crate::plan::Plan;
 use crate::record::Violation;
 use crate::run::{Counts, Report};
-use crate::shrink::shrink;
+use crate::shrink::{groups, shrink};
 
 const VIOLATIONS_SHOWN: usize = 10;
 
@@ -34,6 +34,9 @@ pub struct Replay {
     /// Print the whole timeline, also if the seed passes
     #[arg(long)]
     timeline: bool,
+    /// Run it twice, and compare the traces
+    #[arg(long)]
+    twice: bool,
 }
 
 #[derive(Args)]
@@ -72,6 +75,14 @@ impl Outcome {
         match report {
             Some(report) => outcome.report = report,
             None => outcome.fail("harness", stderr.trim().to_owned()),
+        }
+        outcome
+    }
+
+    fn checked(plan: &Plan, twice: bool) -> Outcome {
+        let mut outcome = Outcome::of(plan);
+        if let Some(second) = twice.then(|| Outcome::of(plan)).filter(|second| second.summary != outcome.summary) {
+            outcome.fail("determinism", format!("a second run has the trace {}", second.summary.trace));
         }
         outcome
     }
@@ -121,19 +132,28 @@ impl Replay {
     /// Returns whether the seed passes.
     pub fn run(&self) -> bool {
         let plan = Plan::generate(self.seed);
+        if let Some(step) = self.steps.iter().flatten().find(|step| **step >= plan.steps.len()) {
+            eprintln!("--steps: step {step} not found; `sim-seeds plan {}` lists the steps", self.seed);
+            return false;
+        }
         println!("{:?}", plan.settings);
-        let mut outcome = Outcome::of(&self.steps.as_ref().map_or_else(|| plan.clone(), |steps| plan.only(steps)));
+        let chosen = self.steps.as_ref().map_or_else(|| plan.clone(), |steps| plan.only(steps));
+        let mut outcome = Outcome::checked(&chosen, self.twice);
         if self.timeline {
             println!("{}", outcome.report.timeline.join("\n"));
         }
         println!("{outcome}");
         outcome.report.violations.iter().take(VIOLATIONS_SHOWN).skip(1).for_each(|violation| println!("  {violation}"));
         let Some(first) = outcome.report.violations.first().cloned() else { return true };
-        if self.no_shrink || self.steps.is_some() || first.checker == "harness" {
+        // Further runs would overwrite these files.
+        let saves_files =
+            ["RAFTSMAN_SIM_LOGS", "RAFTSMAN_SIM_TRACE"].iter().any(|name| std::env::var_os(name).is_some());
+        if self.no_shrink || saves_files || self.steps.is_some() || matches!(&*first.checker, "harness" | "determinism")
+        {
             return false;
         }
         println!("shrinking {} steps in at most {} runs", plan.steps.len(), self.shrink_runs);
-        let kept = shrink(plan.steps.len(), self.shrink_runs, |kept| {
+        let kept = shrink(plan.steps.len(), &groups(&plan, &first.to_string()), self.shrink_runs, |kept| {
             let smaller = Outcome::of(&plan.only(kept));
             let fails = smaller.report.violations.first().is_some_and(|violation| violation.checker == first.checker);
             if fails {
@@ -158,7 +178,8 @@ impl Campaign {
             let is_over = self.count.is_some_and(|count| index >= count)
                 || self.minutes.is_some_and(|minutes| started.elapsed().as_secs() / 60 >= minutes)
                 || (self.fail_fast && has_failed.load(Ordering::SeqCst));
-            let outcome = (!is_over).then(|| self.run_seed(index))?;
+            let plan = (!is_over).then(|| Plan::generate(self.from.wrapping_add(index)))?;
+            let outcome = Outcome::checked(&plan, index < self.twice);
             has_failed.fetch_or(!outcome.report.violations.is_empty(), Ordering::SeqCst);
             println!("{outcome}");
             Some(outcome)
@@ -170,16 +191,6 @@ impl Campaign {
         });
         summarize(&outcomes);
         !outcomes.is_empty() && !has_failed.into_inner()
-    }
-
-    fn run_seed(&self, index: u64) -> Outcome {
-        let plan = Plan::generate(self.from.wrapping_add(index));
-        let mut outcome = Outcome::of(&plan);
-        let second = (index < self.twice).then(|| Outcome::of(&plan));
-        if let Some(second) = second.filter(|second| second.summary != outcome.summary) {
-            outcome.fail("determinism", format!("a second run has the trace {}", second.summary.trace));
-        }
-        outcome
     }
 }
 

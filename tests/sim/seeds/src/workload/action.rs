@@ -25,6 +25,20 @@ pub enum Action {
     Respond(u16),
 }
 
+impl Action {
+    /// The name of the Job or CronJob that it concerns.
+    pub fn job(&self) -> Option<String> {
+        let target = match self {
+            Action::Create(objects) => &Target::of(objects.first()?),
+            Action::Patch(it, _) | Action::Cancel(it) | Action::Retry(it) | Action::Delete(it, _) | Action::Run(it) => {
+                it
+            }
+            Action::Drain(_) | Action::AddWebhook | Action::Respond(_) => return None,
+        };
+        matches!(&*target.kind, "Job" | "CronJob" | "Pod").then(|| target.name.trim_end_matches("-*").to_owned())
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Target {
     pub kind: String,
