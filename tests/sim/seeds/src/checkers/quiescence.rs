@@ -26,6 +26,7 @@ pub fn leftover(object: &Value, all: &[&Value], now: i64) -> Option<&'static str
     // A clock that was ahead may have dated the end.
     let has_ended = || object.list("status.conditions").iter().all(|it| it.time("lastTransitionTime") <= Some(now));
     let is_zero = |paths: &[&str]| paths.iter().all(|path| object.number(path) == 0);
+    let is_unused = || object.at("status.used").as_object().is_none_or(|used| used.values().all(|it| it == "0"));
     Some(match object.text("kind") {
         _ if object.is_deleting() => "is still being deleted",
         "Job" if object.result().is_none() => "has not finished",
@@ -33,7 +34,7 @@ pub fn leftover(object: &Value, all: &[&Value], now: i64) -> Option<&'static str
         "Pod" if object.is_live() => "has not ended",
         "CronJob" if !object.is_suspended() => "has not caught up with its schedule",
         "CronJob" if !object.list("status.active").is_empty() => "has active runs",
-        "ResourceQuota" if !is_zero(&["status.used.pods"]) => "is still in use",
+        "ResourceQuota" if !is_unused() => "is still in use",
         "ClusterQueue" if !is_zero(&["status.reservingWorkloads", "status.pendingWorkloads"]) => "is still in use",
         _ if !object.list("metadata.finalizers").is_empty() => "still has a finalizer",
         _ if !owner.is_empty() && all.iter().all(|other| other.uid() != owner) => "has outlived its owner",

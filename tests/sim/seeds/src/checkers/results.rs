@@ -1,10 +1,12 @@
-//! The result of a Job or Pod is final, and a Job's result follows from its counters.
+//! The result of a Job or Pod is final, and a Job's result follows from its counters, its deadline or a cancellation.
+
+use std::time::Duration;
 
 use serde_json::Value;
 
-use super::replay::replay;
-use crate::object::Object;
-use crate::record::{Findings, Record};
+use super::replay::{clock_errors, replay};
+use crate::object::{Object, unix_time};
+use crate::record::{Event, Findings, Record};
 
 pub fn check(record: &Record, findings: &mut Findings) {
     for branch in &record.branches {
@@ -22,7 +24,9 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 ] {
                     let (holds, problem) = match (job.old.condition(end), job.new.condition(end)) {
                         (None, None) => continue,
-                        (None, Some(new)) => (is_justified(job.new, end, new.text("reason")), "has no cause"),
+                        (None, Some(new)) => {
+                            (is_justified(record, step.at, job.new, end, new.text("reason")), "has no cause")
+                        }
                         (old, new) => (old == new && job.new.condition(opposite).is_none(), "was not final"),
                     };
                     findings.require(holds, step.at, job.key, || format!("{end} {problem}: {}", job.new["status"]));
@@ -37,7 +41,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
     }
 }
 
-fn is_justified(job: &Value, condition: &str, reason: &str) -> bool {
+fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, reason: &str) -> bool {
     let (succeeded, failed) = (job.number("status.succeeded"), job.number("status.failed"));
     let (completed, lost) = (job.indexes("status.completedIndexes"), job.indexes("status.failedIndexes").len() as i64);
     let is_indexed = job.text("spec.completionMode") == "Indexed";
@@ -55,10 +59,21 @@ fn is_justified(job: &Value, condition: &str, reason: &str) -> bool {
         (_, "FailedIndexes") => lost > 0 && done + lost >= job.number("spec.completions"),
         (_, "MaxFailedIndexesExceeded") => lost > job.number("spec.maxFailedIndexes"),
         (_, "PodFailurePolicy") => failed > 0 && job.has("spec.podFailurePolicy"),
-        (_, "DeadlineExceeded") => job.has("spec.activeDeadlineSeconds"),
-        // `dependencies` checks the second.
-        _ => matches!(reason, "Cancelled" | "DependencyFailed"),
+        (_, "DeadlineExceeded") => {
+            let latest = unix_time(at) + clock_errors(record, at).1;
+            let limit = job.at("spec.activeDeadlineSeconds").as_i64();
+            job.time("status.startTime").zip(limit).is_some_and(|(start, limit)| start + limit <= latest)
+        }
+        (_, "Cancelled") => record.journal.iter().any(|entry| cancels(&entry.event, job.name(), at)),
+        // `dependencies` checks it.
+        _ => reason == "DependencyFailed",
     }
+}
+
+fn cancels(event: &Event, job: &str, by: Duration) -> bool {
+    let Event::Action { verb, object, started, .. } = event else { return false };
+    let name = object.trim_start_matches("Job ");
+    verb == "cancel" && *started <= by && name.strip_suffix('*').map_or(name == job, |prefix| job.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -66,6 +81,16 @@ mod tests {
     use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_job_must_not_fail_before_its_deadline_or_without_a_cancellation() {
+        for reason in ["DeadlineExceeded", "Cancelled"] {
+            let conditions = json!([{"type": "FailureTarget", "status": "True", "reason": reason}]);
+            let status = json!({"startTime": "2030-01-01T00:00:00Z", "conditions": conditions});
+            let job = object("Job", "j", "", json!({"spec": {"activeDeadlineSeconds": 1_001}, "status": status}));
+            assert_last_violates(super::check, [job], "has no cause");
+        }
+    }
 
     #[test]
     fn an_ended_pod_must_not_run_again() {

@@ -13,6 +13,8 @@ use crate::object::{Object, unix_time};
 /// A timer can be late by the five minutes of clock skew that the controllers tolerate.
 const STALL_TIMEOUT: Duration = Duration::from_secs(400);
 const TIMEOUT: Duration = Duration::from_secs(1_200);
+/// Listing Pods is expensive, so it waits until all Jobs have ended, or have been unchanged for this long.
+const LIST_PODS_AFTER: Duration = Duration::from_secs(60);
 /// After so many failures in a row, the back-off is 80 s or more.
 const LONG_BACK_OFF: i64 = 4;
 
@@ -20,7 +22,7 @@ const LONG_BACK_OFF: i64 = 4;
 pub fn settle(user: &User, has_webhook: bool) {
     let (started, mut progressed, mut before) = (Instant::now(), Instant::now(), None);
     while started.elapsed() < TIMEOUT && progressed.elapsed() < STALL_TIMEOUT {
-        let pending = poll(user).ok();
+        let pending = poll(user, progressed.elapsed() > LIST_PODS_AFTER).ok();
         if pending != before {
             (progressed, before) = (Instant::now(), pending);
         } else if pending.is_some_and(|pending| pending.is_empty()) && (!has_webhook || is_delivered(user)) {
@@ -31,10 +33,13 @@ pub fn settle(user: &User, has_webhook: bool) {
 }
 
 /// Returns the versions of the objects that are not at rest.
-fn poll(user: &User) -> Result<Vec<i64>, Failure> {
+fn poll(user: &User, is_stalled: bool) -> Result<Vec<i64>, Failure> {
     let (mut objects, now) = (Vec::new(), unix_time(tests::sim::now()));
     for kind in ["Node", "Namespace", "ClusterQueue", "LocalQueue", "CronJob", "Job"] {
         objects.extend(user.list(kind)?);
+    }
+    if is_stalled {
+        user.list("Pod")?.iter().filter_map(|pod| remedy(pod, &[], now)).for_each(|action| user.perform(&action));
     }
     if objects.iter().all(|object| object["kind"] != "Job" || object.result().is_some()) {
         objects.extend(user.list("Pod")?.into_iter().chain(user.list("ResourceQuota")?));
@@ -61,9 +66,17 @@ fn remedy(object: &Value, all: &[&Value], now: i64) -> Option<Action> {
         "Job" if object.result().is_some() || object.condition("FailureTarget").is_some() => return None,
         "Job" if object.is_suspended() => json!({"suspend": false}),
         "Job" if is_blocked(object, all) => return Some(Action::Cancel(Target::of(object))),
+        // Only a Job limits restarts.
+        "Pod" if object.owner().is_empty() && is_restarting(object) => {
+            return Some(Action::Delete(Target::of(object), "Background".to_owned()));
+        }
         _ => return None,
     };
     Some(Action::Patch(Target::of(object), spec))
+}
+
+fn is_restarting(pod: &Value) -> bool {
+    pod.is_live() && pod.at("status.containerStatuses")[0].number("restartCount") > 0
 }
 
 fn has_caught_up(cron_job: &Value, now: i64) -> bool {
