@@ -59,7 +59,10 @@ impl Disks {
             let (length, content) =
                 self.durable.get(&current.file).map_or((0, &[][..]), |old| (old.length, &old.content));
             let is_overwritten = current.length <= MAX_OVERWRITTEN_BYTES && !current.content.starts_with(content);
-            if outcome != 0 && is_overwritten {
+            if outcome == 1 && is_overwritten && current.length != length {
+                // It was truncated and written again, and only the truncation has reached the disk.
+                fs::write(&path, [])?;
+            } else if outcome != 0 && is_overwritten {
                 fs::write(&path, content)?;
             } else if outcome != 0 && current.length > length {
                 let kept = if outcome == 1 { cut % (current.length - length) } else { 0 };

@@ -107,10 +107,13 @@ fn set_up() -> io::Result<()> {
 pub fn command(seed: u64, program: &OsStr) -> io::Result<Command> {
     let library = std::env::current_exe()?.with_file_name("deps/libsim_preload.so");
     fs::metadata(&library).map_err(context(library.display()))?;
-    // Numbers set how many rounds a test runs. Other settings could point a daemon at real directories.
+    // Numbers set how many rounds a test runs, and the script rejects a mistyped one.
+    // Other settings could point a daemon at real directories.
     let is_passed = |name: &str, value: &str| {
         matches!(name, "RAFTSMAN_BIN" | "RUST_LOG" | "RUST_BACKTRACE")
-            || (name.starts_with("RAFTSMAN_") && value.parse::<u64>().is_ok())
+            || (name.starts_with("RAFTSMAN_")
+                && value.starts_with(|c: char| c.is_ascii_digit())
+                && value.chars().all(char::is_alphanumeric))
     };
     let mut command = Command::new(program);
     command

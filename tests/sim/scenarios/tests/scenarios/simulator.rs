@@ -58,7 +58,7 @@ fn a_power_loss_drops_only_unsynced_writes() {
         let mut found: Vec<_> = (0..200).map(|n| fs::read_to_string(disk.join(n.to_string())).unwrap()).collect();
         found.sort();
         found.dedup();
-        assert_eq!(found, ["new", "synced", "synced1", "synced12"]);
+        assert_eq!(found, ["", "new", "synced", "synced1", "synced12"]);
 
         Machine::at(&disk).set_free_space(Some(0));
         assert_eq!(fs::write(disk.join("more"), "x").unwrap_err().kind(), ErrorKind::StorageFull);
