@@ -219,7 +219,7 @@ fn single_faults(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> 
         add(3, &node_outages, &[Node], 5_000..end - 28_000, 20_000..30_000);
     }
     let one_in = if settings.nodes > 0 { 8 } else { 2 };
-    add(one_in, &[Lag], &[Leader, Follower], 0..end - 10_000, 0..1_000);
+    add(one_in, &[Lag], &[Leader, Follower], 0..end - 10_000, 1_500..3_000);
     // An agent that misses both a restore and a replacement may know none of the remaining servers.
     if !add(8, &[Restore], &[Servers], 5_000..end - 25_000, 1_000..12_000) {
         for _ in 0..2 {

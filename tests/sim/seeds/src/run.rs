@@ -16,9 +16,10 @@ use crate::workload::Workload;
 use crate::{checkers, timeline};
 
 /// Effects that only the daemons' logs show.
-const LOGGED: [(&str, &str); 7] = [
+const LOGGED: [(&str, &str); 8] = [
     ("Raft snapshot built", "spawned building snapshot task"),
     ("Raft snapshot installed", "Done install complete snapshot"),
+    ("watch cache relisted", "the watch cache fell behind a compaction"),
     ("server certificates renewed", "renewed certificates"),
     ("node certificate renewed", "renewed the node's certificate"),
     ("cluster version raised", "it is now in effect"),

@@ -240,7 +240,12 @@ impl Injection<'_> {
     fn lag(&self, rng: &mut Dice) {
         let fall_behind = || {
             self.cluster.record("partition", &self.hosts, "until it needs a snapshot");
-            self.hold(self.cut(|from, to| self.separates(from, to)), || raft::outrun_log(self.cluster));
+            self.hold(self.cut(|from, to| self.separates(from, to)), || {
+                sleep(self.lasts);
+                // The snapshot then lacks the history that the member's watch cache needs.
+                raft::compact(self.cluster, || self.observer.revision());
+                raft::outrun_log(self.cluster);
+            });
         };
         match rng.roll(2) {
             0 => fall_behind(),
