@@ -10,7 +10,7 @@ use super::hub::{Shared, State};
 use super::watcher::{RESPONSE_BYTES, Watcher};
 use crate::machine::{Disk, DiskError, Event, Record, Revision};
 
-/// Pause while all that are behind have full streams.
+/// Pause while all that are behind have full streams, or cannot advance.
 const FULL_PAUSE: Duration = Duration::from_millis(10);
 /// Watchers brought up in one round.
 const ROUND_WATCHERS: usize = 512;
@@ -21,13 +21,16 @@ const ROUND_PARTS: usize = 8;
 
 /// Runs until the hub stops.
 pub fn run(shared: &Shared) {
+    let mut previous = Vec::new();
     loop {
         let mut state = shared.state.lock();
         if state.stopped {
             return;
         }
         let round = take(&state);
-        if round.is_empty() {
+        let positions: Vec<_> = round.iter().map(|(number, watcher)| (*number, watcher.next)).collect();
+        if round.is_empty() || positions == previous {
+            previous.clear();
             if state.unsynced.is_empty() {
                 shared.behind.wait(&mut state);
             } else {
@@ -36,6 +39,7 @@ pub fn run(shared: &Shared) {
             continue;
         }
         drop(state);
+        previous = positions;
         if let Err(error) = bring_up(shared, round) {
             tracing::error!("watches cannot catch up: {error}");
             let mut state = shared.state.lock();

@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
@@ -19,6 +18,7 @@ use proto::raftsman_store_v1 as pb;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
+use super::inflight::{Inflight, Pause};
 use super::{Identity, MESSAGE_BYTES_MAX, transfer, wire};
 use crate::failpoint::delaypoint;
 use crate::raft::state::SnapshotFolder;
@@ -75,19 +75,15 @@ impl PeerClient {
         read.map_err(|status| failure(&self.name, &status))
     }
 
-    /// Opens a stream of entries. The counter tells how many of its requests wait for an answer.
-    async fn open<S>(&self, input: S) -> Result<(Streaming<pb::AppendResponse>, Arc<AtomicUsize>), RPCError<TypeConfig>>
+    /// Opens a stream of entries.
+    async fn open<S>(&self, input: S) -> Result<(Streaming<pb::AppendResponse>, Inflight), RPCError<TypeConfig>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
     {
-        let waiting = Arc::new(AtomicUsize::new(0));
-        let counter = waiting.clone();
-        let requests = input.then(move |request| {
-            counter.fetch_add(1, Ordering::Relaxed);
-            async move {
-                delaypoint!("send-append");
-                wire::append_request(&request)
-            }
+        let waiting = Inflight::default();
+        let requests = waiting.clone().track(input).then(|request| async move {
+            delaypoint!("send-append");
+            wire::append_request(&request)
         });
         let mut calls = self.calls.clone();
         let request = self.request(requests);
@@ -109,40 +105,39 @@ fn failure(name: &str, status: &Status) -> RPCError<TypeConfig> {
 fn answers(
     name: String,
     responses: Streaming<pb::AppendResponse>,
-    waiting: Arc<AtomicUsize>,
+    waiting: Inflight,
 ) -> BoxStream<'static, AppendResult> {
-    let next = move |state: Option<Streaming<pb::AppendResponse>>| {
+    let next = move |state: Option<(Streaming<pb::AppendResponse>, Option<Pause>)>| {
         let (name, waiting) = (name.clone(), waiting.clone());
         async move {
-            let mut responses = state?;
-            let result = match next_answer(&mut responses, &waiting).await {
-                Ok(None) => return None,
-                Ok(Some(response)) => wire::read_append_response(&response),
-                Err(status) => Err(status),
-            };
-            let result = result.map_err(|status| failure(&name, &status));
-            let ended = !matches!(result, Ok(Ok(_)));
-            Some((result, (!ended).then_some(responses)))
+            let (mut responses, pause) = state?;
+            drop(pause);
+            let mut matched = None;
+            loop {
+                let response = next_answer(&mut responses, &waiting).await.transpose()?;
+                match response.and_then(|response| wire::read_append_response(&response)) {
+                    Ok(Ok(matching)) => matched = matched.max(matching),
+                    last => return Some((last.map_err(|status| failure(&name, &status)), None)),
+                }
+                if let Some(pause) = waiting.acknowledge(matched) {
+                    return Some((Ok(Ok(matched)), Some((responses, Some(pause)))));
+                }
+            }
         }
     };
-    Box::pin(futures::stream::unfold(Some(responses), next))
+    Box::pin(futures::stream::unfold(Some((responses, None)), next))
 }
 
 /// The next answer. Fails if requests waited a whole period without one.
 async fn next_answer(
     responses: &mut Streaming<pb::AppendResponse>,
-    waiting: &AtomicUsize,
+    waiting: &Inflight,
 ) -> Result<Option<pb::AppendResponse>, Status> {
     let mut stalled = false;
     loop {
         match tokio::time::timeout(STALL_MAX, responses.message()).await {
-            Ok(answer) => {
-                if matches!(answer, Ok(Some(_))) {
-                    waiting.fetch_sub(1, Ordering::Relaxed);
-                }
-                return answer;
-            }
-            Err(_) if waiting.load(Ordering::Relaxed) == 0 => stalled = false,
+            Ok(answer) => return answer,
+            Err(_) if waiting.is_empty() => stalled = false,
             Err(_) if stalled => {
                 return Err(Status::deadline_exceeded("the member accepts entries but does not respond"));
             }

@@ -6,6 +6,7 @@
 
 mod client;
 mod identity;
+mod inflight;
 mod link;
 mod service;
 mod transfer;
