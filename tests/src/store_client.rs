@@ -40,6 +40,14 @@ impl Identity {
             key: read("store-client.key"),
         }
     }
+
+    /// Fails if the key does not match the certificate.
+    pub fn endpoint(&self, url: &str) -> Result<Endpoint, tonic::transport::Error> {
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(&self.authority))
+            .identity(tonic::transport::Identity::from_pem(&self.certificate, &self.key));
+        Endpoint::from_shared(url.to_owned())?.tls_config(tls)
+    }
 }
 
 /// One member's services.
@@ -51,11 +59,8 @@ pub struct StoreClient {
 impl StoreClient {
     /// Connects when first used, and again whenever the connection is lost. Must be called in a runtime.
     pub fn new(url: &str, identity: &Identity) -> StoreClient {
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&identity.authority))
-            .identity(tonic::transport::Identity::from_pem(&identity.certificate, &identity.key));
-        let endpoint = Endpoint::from_shared(url.to_owned())
-            .and_then(|endpoint| endpoint.tls_config(tls))
+        let endpoint = identity
+            .endpoint(url)
             .unwrap_or_else(|error| panic!("{url}: {error}"))
             .connect_timeout(CONNECT_WITHIN)
             .http2_keep_alive_interval(Duration::from_secs(2))

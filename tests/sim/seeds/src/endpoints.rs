@@ -22,7 +22,10 @@ pub struct Server {
 impl Server {
     /// Read it again for each new client, because certificates expire.
     pub fn identity(&self) -> Identity {
-        Identity::of(&self.pki_dir)
+        // A renewal replaces the key and the certificate one after the other.
+        static LAST_MATCHING: Mutex<Option<Identity>> = Mutex::new(None);
+        let (read, mut last) = (Identity::of(&self.pki_dir), LAST_MATCHING.lock().expect("a panic ends the process"));
+        if read.endpoint(&self.store_url).is_ok() { last.insert(read) } else { last.get_or_insert(read) }.clone()
     }
 }
 

@@ -14,6 +14,9 @@ use tests::sim::{self, Machine};
 
 use crate::record::{Event, Journal};
 
+/// Long enough for a write to time out and then commit.
+pub const DISK_STALL: Duration = Duration::from_secs(20);
+
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Role {
     #[default]
@@ -61,6 +64,7 @@ struct Process {
     log_start: usize,
     is_stopping: bool,
     had_full_disk: bool,
+    had_stalled_disk: bool,
 }
 
 impl Host {
@@ -116,7 +120,8 @@ impl Host {
         let log_start = fs::metadata(self.log_path()).map_or(0, |log| log.len() as usize);
         let daemon = Daemon::launch(self.data_dir.parent().expect("it is in the root"), &self.name, command);
         let had_full_disk = self.conditions.iter().any(|condition| matches!(condition, Condition::FreeSpace(_)));
-        self.process = Some(Process { daemon, log_start, is_stopping: false, had_full_disk });
+        let had_stalled_disk = self.conditions.contains(&Condition::SlowDisk(DISK_STALL));
+        self.process = Some(Process { daemon, log_start, is_stopping: false, had_full_disk, had_stalled_disk });
     }
 
     fn reap(&mut self) {
@@ -148,6 +153,8 @@ impl Host {
             (_, Some(SIGKILL), _) if is_armed => record("power loss at an fsync", ""),
             (Some(0), ..) | (_, Some(SIGTERM), _) if process.is_stopping => {}
             (Some(1), ..) if process.had_full_disk && error.contains("No space left") => self.keep_down(seconds(2)),
+            (Some(1), ..)
+                if process.is_stopping && process.had_stalled_disk && error.contains("store did not stop") => {}
             (Some(1), ..) if self.role == Role::Leaving && error.contains("was removed") => self.role = Role::Retired,
             _ => {
                 self.report(format!("ended with {status}: {}", log.lines().last().unwrap_or_default()));
@@ -218,7 +225,10 @@ impl Host {
                 self.process.iter().for_each(|process| process.daemon.signal(if is_on { SIGSTOP } else { SIGCONT }));
                 self.journal.add(if is_on { Event::Paused { machine } } else { Event::Resumed { machine } });
             }
-            Condition::SlowDisk(max) => sim.slow_disk(max * factor),
+            Condition::SlowDisk(max) => {
+                self.process.iter_mut().for_each(|process| process.had_stalled_disk |= max == DISK_STALL);
+                sim.slow_disk(max * factor);
+            }
             Condition::FreeSpace(bytes) => {
                 self.process.iter_mut().for_each(|process| process.had_full_disk = true);
                 sim.set_free_space(is_on.then_some(bytes));

@@ -10,7 +10,7 @@ use tests::dice::Dice;
 use tests::patience::seconds;
 
 use crate::cluster::{Cluster, Stuck, wait_until};
-use crate::host::{Condition, Host, Role};
+use crate::host::{Condition, DISK_STALL, Host, Role};
 use crate::observe::Observer;
 use crate::plan::{Fault, Kind, Target, pick};
 
@@ -27,8 +27,6 @@ const FAILPOINTS: [(&str, u64); 9] = [
     ("compact-before-write", 1),
 ];
 const INSTALL_FAILPOINTS: [&str; 3] = ["snapshot-before-install", "snapshot-after-install", "purge-before-write"];
-/// Long enough for a write to time out and then commit.
-const DISK_STALL: Duration = Duration::from_secs(20);
 const MEMBER_ROLES: [Role; 3] = [Role::Joining, Role::Server, Role::Leaving];
 
 type Conditions = Vec<(usize, Condition)>;

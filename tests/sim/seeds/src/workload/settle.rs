@@ -66,8 +66,8 @@ fn remedy(object: &Value, all: &[&Value], now: i64) -> Option<Action> {
         "Job" if object.result().is_some() || object.condition("FailureTarget").is_some() => return None,
         "Job" if object.is_suspended() => json!({"suspend": false}),
         "Job" if is_blocked(object, all) => return Some(Action::Cancel(Target::of(object))),
-        // Only a Job limits restarts.
-        "Pod" if object.owner().is_empty() && is_restarting(object) => {
+        // Only a Job limits restarts, and replaces the missing members of a gang.
+        "Pod" if object.owner().is_empty() && (is_restarting(object) || lacks_members(object)) => {
             return Some(Action::Delete(Target::of(object), "Background".to_owned()));
         }
         _ => return None,
@@ -77,6 +77,12 @@ fn remedy(object: &Value, all: &[&Value], now: i64) -> Option<Action> {
 
 fn is_restarting(pod: &Value) -> bool {
     pod.is_live() && pod.at("status.containerStatuses")[0].number("restartCount") > 0
+}
+
+fn lacks_members(pod: &Value) -> bool {
+    pod.list("status.conditions")
+        .iter()
+        .any(|it| it.text("message").starts_with("Waiting for the other Pods of the gang"))
 }
 
 fn has_caught_up(cron_job: &Value, now: i64) -> bool {
