@@ -29,7 +29,7 @@ for patch in "${patches[@]}"; do
     status=1
     continue
   fi
-  "$work/target/sim/sim-seeds" run --from 1 --count "$seeds" --fail-fast >"$work/$name.log" || true
+  "$work/target/sim/sim-seeds" run --from "${FROM:-1}" --count "$seeds" --fail-fast >"$work/$name.log" || true
   seed=$(awk '$1 == "seed" && /FAILED/ { print $2 + 0 }' "$work/$name.log" | sort -n | head -1)
   if [ -z "$seed" ]; then
     echo "$name: NOT FOUND in $seeds seeds; see $work/$name.log"
