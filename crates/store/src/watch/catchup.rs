@@ -55,11 +55,14 @@ pub fn run(shared: &Shared) {
     }
 }
 
-/// Watchers that are behind and whose stream has room.
+/// Watchers that are behind and whose stream has room. A closed stream would keep every round at its revision.
 fn take(state: &State) -> BTreeMap<u64, Watcher> {
     let ready = |number: &u64| {
         let watcher = state.watchers.get(number)?;
-        let room = state.streams.get(&watcher.stream).is_none_or(|stream| stream.queue.capacity() > 0);
+        let room = state
+            .streams
+            .get(&watcher.stream)
+            .is_some_and(|stream| !stream.queue.is_closed() && stream.queue.capacity() > 0);
         room.then(|| (*number, watcher.clone()))
     };
     state.unsynced.iter().filter_map(ready).take(ROUND_WATCHERS).collect()

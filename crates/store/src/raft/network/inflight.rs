@@ -40,6 +40,7 @@ impl Inflight {
                 state.sender = Some(context.waker().clone());
                 return Poll::Pending;
             }
+            // Under the lock, so that `acknowledge` sees every request that openraft has recorded.
             let next = requests.poll_next_unpin(context);
             if let Poll::Ready(Some(request)) = &next {
                 state.ends.push_back(request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id));
