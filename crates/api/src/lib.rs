@@ -23,6 +23,7 @@ pub mod meta;
 pub mod names;
 pub mod network;
 pub mod node_features;
+pub mod pipeline;
 pub mod placement;
 pub mod pod_security;
 pub mod ports;
@@ -51,6 +52,10 @@ pub mod warnings;
 pub mod why;
 pub mod workload;
 
+/// The scheduled times that got no Job.
+pub use kinds::cron_job::gaps as cron_gaps;
+/// Whether a CronJob is failing.
+pub use kinds::cron_job::health as cron_health;
 /// A CronJob's thresholds for `late` alerts.
 pub use kinds::cron_job::lateness as cron_lateness;
 /// The results of a CronJob's runs.
@@ -75,3 +80,5 @@ pub use kinds::node::readiness as node_readiness;
 pub use kinds::pod::default_tolerations;
 /// The messages themselves, for crates that depend on this one only.
 pub use proto;
+/// How a run went.
+pub use why::verdict;

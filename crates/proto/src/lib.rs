@@ -37,8 +37,9 @@ pub const TIME_HEADER: &str = "raftsman-time";
 
 /// The highest cluster version that this release supports. Release 0.1 supports version 1.
 ///
-/// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`.
-pub const CLUSTER_VERSION: u32 = 2;
+/// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and
+/// retries with changes.
+pub const CLUSTER_VERSION: u32 = 3;
 
 /// Response header of the store's `MemberList` and `Status`: the cluster version in effect. Release 0.1 sends none.
 pub const CLUSTER_VERSION_HEADER: &str = "raftsman-cluster-version";

@@ -9,12 +9,17 @@ use crate::machine::Revision;
 pub const FORMAT: u32 = 3;
 
 /// The formats of data directories and snapshots that this release opens without a migration.
-pub const FORMATS: std::ops::RangeInclusive<u32> = FORMAT..=format_at(2);
+pub const FORMATS: std::ops::RangeInclusive<u32> = FORMAT..=format_at(proto::CLUSTER_VERSION);
 
 /// The format that marks a data directory or snapshot of a cluster at this version. Format 4 has the layout of format 3,
-/// but its log may hold commands of cluster version 2, so releases that know only version 1 must refuse it.
+/// but its log may hold commands of cluster version 2, so releases that know only version 1 must refuse it. Format 5
+/// has that layout too, and holds fields that a release of version 2 would drop.
 pub const fn format_at(cluster_version: u32) -> u32 {
-    if cluster_version < 2 { FORMAT } else { 4 }
+    match cluster_version {
+        ..2 => FORMAT,
+        2 => 4,
+        _ => 5,
+    }
 }
 
 /// The raft log's database (`log/`).

@@ -73,6 +73,7 @@ const SERVICES: Layers = &[
         "health",
         "log_archive",
         "network",
+        "pipeline",
         "queues",
         "quota_status",
         "role_aggregation",

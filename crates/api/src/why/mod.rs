@@ -19,6 +19,7 @@ mod result;
 #[cfg(test)]
 mod tests;
 pub mod unsent_data;
+pub mod verdict;
 mod waiting;
 
 use proto::batch_v1::{Job, JobStatus};

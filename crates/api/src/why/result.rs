@@ -4,7 +4,7 @@ use proto::batch_v1::{Job, JobStatus};
 
 use super::{Cause, command, reason, waiting};
 use crate::dependency::{self, STATE_FAILED};
-use crate::job_state::JobState;
+use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::{job_demand, queue, text};
 
@@ -24,6 +24,7 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Cause>) -> Cause {
     let indexes = indexes.unwrap_or_default();
     match (why, lead) {
         ("Cancelled", _) => Cause::new(why, message, format!("Run it again with {retry}.")),
+        (job_state::REPLACED, lead) => replaced(job, status, message, lead),
         ("DependencyFailed", _) => Cause::new(why, message, dependency_step(job, status)),
         (reason::DEADLINE_EXCEEDED, lead) => past_deadline(job, status, lead),
         (_, Some(mut lead)) => {
@@ -77,6 +78,21 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
         (None, None) => (line, format!("Raise {raise}, or see where it hung: {}.", command(job, "logs"))),
     };
     Cause::new(reason::DEADLINE_EXCEEDED, line, step)
+}
+
+fn replaced(job: &Job, status: &JobStatus, message: &str, lead: Option<Cause>) -> Cause {
+    let (line, step) = match (&status.waiting, lead) {
+        (Some(waiting), lead) => {
+            let cause = waiting::reported(job, waiting, lead);
+            (format!("{message}; at that time: {}", cause.line), cause.next_step)
+        }
+        (None, Some(lead)) => (format!("{message}; before that: {}", lead.line), lead.next_step),
+        (None, None) => {
+            let logs = command(job, "logs");
+            (message.to_owned(), format!("See where it hung: {logs}. If it only needs longer, schedule it less often."))
+        }
+    };
+    Cause::new(job_state::REPLACED, line, step)
 }
 
 fn dependency_step(job: &Job, status: &JobStatus) -> String {

@@ -12,6 +12,7 @@ pub mod join;
 pub mod log_archive;
 pub mod network;
 pub(crate) mod network_view;
+pub(crate) mod pipeline;
 pub(crate) mod queues;
 pub(crate) mod quota_status;
 pub(crate) mod reconciler;

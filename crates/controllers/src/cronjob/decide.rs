@@ -109,8 +109,7 @@ impl<'s> Decision<'s> {
     }
 
     fn remember(&mut self, job: &Job) {
-        let detailed = self.is_detailed();
-        cron_records::remember(&mut self.status.runs, job, detailed);
+        cron_records::remember(&mut self.status.runs, job, self.snapshot.cluster_version);
     }
 
     fn note_success(&mut self, job: &Job) {

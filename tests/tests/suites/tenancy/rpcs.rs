@@ -47,6 +47,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("ExplainService", "Explain")
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
+        ("HistoryService", "GetPipeline") => Denied(vec![json!({"namespace": namespace, "cronJob": "any"})]),
         ("HistoryService", "List" | "Get") => Denied(vec![named, json!({"namespace": namespace})]),
         ("QueueService", "List") => Denied(vec![json!({"namespace": namespace})]),
         ("QueueService", "Get") => Denied(vec![named]),

@@ -1,6 +1,8 @@
 //! CronJobs.
 
 mod columns;
+pub mod gaps;
+pub mod health;
 pub mod lateness;
 pub mod records;
 pub mod run;

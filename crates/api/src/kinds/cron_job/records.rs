@@ -1,12 +1,14 @@
 //! The results of a CronJob's runs, kept in its status for Jobs that depend on a run whose Job was deleted.
 
 use prost::Message;
-use proto::batch_v1::{CronJob, CronJobRun, Job, JobSummary};
+use proto::batch_v1::{CronJob, CronJobRun, Job, JobSummary, JobVerdict};
 
-use super::run;
-use crate::kinds::job::state::{JobState, ended_at};
+use super::{gaps, health, run};
+use crate::kinds::job::state::{self as job_state, JobState, ended_at};
 use crate::kinds::job::{retry, summary};
 use crate::meta::Object;
+use crate::time::Instant;
+use crate::verdict::{self, Verdict};
 use crate::{schedule, time};
 
 /// Records of scheduled runs, unless another CronJob depends on this one.
@@ -18,15 +20,27 @@ const SUMMARY_BYTES: usize = 256 << 10;
 /// A summary that does not fit still keeps a list of indexes of this length.
 const SHORT_INDEXES: usize = 64;
 
+/// Records that keep the message of their verdict.
+const MESSAGES: usize = 20;
+
 /// The reason of a stand-in for a run of which nothing is known.
 pub const NOT_FOUND: &str = "NotFound";
 
-/// Records the result of a finished Job, unless a later result of that run is recorded. `detailed`: the cluster stores
-/// summaries.
-pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, detailed: bool) {
+/// Records the result of a finished Job, unless a later result of that run is recorded. The cluster `version` decides
+/// whether its summary and its verdict are stored.
+pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
+    let (detailed, is_judged) = (version >= summary::SINCE, version >= verdict::SINCE);
     let (name, result) = (retry::known_as(job), JobState::of(job).word());
     let finished = ended_at(job).filter(|_| detailed);
+    let has_verdict = is_judged && JobState::of(job) != JobState::Complete;
+    let has_changes = job.status.as_ref().is_some_and(|status| !status.changes.is_empty());
     let record = || CronJobRun {
+        verdict: has_verdict.then(|| {
+            let verdict = verdict::of(job, finished.unwrap_or_default());
+            verdict::shortened(JobVerdict { cron_job: String::new(), scheduled_time: None, ..verdict })
+        }),
+        root_cause: verdict::root_cause(job).filter(|_| is_judged).cloned(),
+        changed: is_judged && has_changes && name == job.name(),
         name: name.to_owned(),
         result: result.to_owned(),
         finish_time: finished.map(time::to_time),
@@ -39,14 +53,56 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, detailed: bool) {
         return runs.insert(runs.len() - usize::from(is_older), record());
     };
     let is_later = match (finished, time::opt(&known.finish_time)) {
+        // The Job may have finished just before it was deleted.
+        _ if known.verdict.as_ref().is_some_and(|known| known.uid == job.uid() && !known.uid.is_empty()) => {
+            Some(kind(known)) != Verdict::ended(job) && matches!(kind(known), Verdict::Replaced | Verdict::Cancelled)
+        }
         (Some(new), Some(old)) if new != old => new > old,
+        // It was recorded before the cluster stored verdicts.
+        (Some(_), Some(_)) if known.result == result => has_verdict && known.verdict.is_none(),
         (Some(_), None) if known.result == result => true,
         // A failed run can be retried, so a success is the later of the two.
         _ => known.result != result && result == JobState::Complete.word(),
     };
     if is_later {
-        *known = record();
+        let mut new = CronJobRun { changed: known.changed, ..record() };
+        if known.verdict.is_some() && !kind(&new).supersedes(kind(known)) {
+            (new.verdict, new.root_cause) = (known.verdict.take(), known.root_cause.take());
+        }
+        *known = new;
     }
+}
+
+/// Records a run that is deleted at `now` before it has finished. Needs cluster version 3.
+pub fn remember_deleted(runs: &mut Vec<CronJobRun>, job: &Job, now: Instant) {
+    let mut ended = job.clone();
+    ended.status.get_or_insert_default().conditions.insert(0, job_state::end_by_deletion(job, now));
+    remember(runs, &ended, verdict::SINCE);
+}
+
+/// The verdict in a record.
+pub fn kind(run: &CronJobRun) -> Verdict {
+    match &run.verdict {
+        Some(verdict) => Verdict::stored(verdict),
+        None if run.result == JobState::Complete.word() => Verdict::Succeeded,
+        None => Verdict::Failed,
+    }
+}
+
+/// The same with its cause.
+pub fn verdict(cron_job: &CronJob, run: &CronJobRun) -> JobVerdict {
+    let stored = run.verdict.clone().unwrap_or_else(|| JobVerdict { job: run.name.clone(), ..JobVerdict::default() });
+    JobVerdict {
+        verdict: kind(run).word().to_owned(),
+        cron_job: cron_job.name().to_owned(),
+        scheduled_time: time_of(run).map(time::to_time),
+        ..stored
+    }
+}
+
+/// The scheduled time of a recorded run.
+pub fn time_of(run: &CronJobRun) -> Option<Instant> {
+    run.manual_time.as_ref().and_then(time::from_micro_time).or_else(|| run::time_in(&run.name))
 }
 
 /// Drops the oldest records and outputs beyond the limits. `is_awaited`: another CronJob depends on this one.
@@ -57,7 +113,11 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
         time::opt(&run.finish_time)
             .map(|finished| (!crate::clock::is_future(finished, now), finished, run.name.clone()))
     });
+    let deciding = health::latest_conclusive(runs).map(|run| run.name.clone());
     runs.reverse();
+    for run in runs.iter_mut().skip(MESSAGES).filter(|run| Some(&run.name) != deciding.as_ref()) {
+        run.verdict.iter_mut().chain(&mut run.root_cause).for_each(|verdict| verdict.message.clear());
+    }
     let (mut manual, mut scheduled, mut bytes) = (MANY, if is_awaited { MANY } else { FEW }, SUMMARY_BYTES);
     // Future records have their own limit, because they keep their times from starting again.
     let mut future = scheduled;
@@ -67,7 +127,7 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
             Some(finished) if crate::clock::is_future(finished, now) => &mut future,
             _ => &mut scheduled,
         };
-        let Some(fewer) = left.checked_sub(1) else { return false };
+        let Some(fewer) = left.checked_sub(1) else { return Some(&run.name) == deciding.as_ref() };
         *left = fewer;
         if let Some(summary) = &mut run.summary {
             match bytes.checked_sub(summary.encoded_len()) {
@@ -110,14 +170,38 @@ pub fn recall(cron_job: &CronJob, name: &str) -> Option<Job> {
     let Some(record) = status.and_then(|status| status.runs.iter().find(|run| run.name == name)) else {
         // A manual run has any name, and existed when the dependency was resolved.
         let is_to_come = run::time_of(cron_job, name).is_some_and(|at| Some(at) > schedule::settled(cron_job));
-        return (!is_to_come).then(|| summary::stand_in(name, "Failed", NOT_FOUND, JobSummary::default()));
+        let job = summary::stand_in(name, "Failed", NOT_FOUND, JobSummary::default());
+        return (!is_to_come).then(|| caused_by(job, Some(absent(cron_job, name))));
     };
     let mut summary = record.summary.clone().unwrap_or_default();
     if record.finish_time.is_none() {
         // The record does not say whether there were outputs.
         summary.outputs_left_out = 1;
     }
-    Some(summary::stand_in(name, &record.result, "Deleted", summary))
+    let reason = if kind(record) == Verdict::Replaced { job_state::REPLACED } else { "Deleted" };
+    let cause = record.root_cause.clone().or_else(|| record.verdict.as_ref().map(|_| verdict(cron_job, record)));
+    Some(caused_by(summary::stand_in(name, &record.result, reason, summary), cause))
+}
+
+/// The dependents of a stand-in take this as their root cause.
+fn caused_by(mut stand_in: Job, cause: Option<JobVerdict>) -> Job {
+    stand_in.status.get_or_insert_default().root_cause = cause;
+    stand_in
+}
+
+/// The verdict of a run that has no Job and no record.
+pub fn absent(cron_job: &CronJob, name: &str) -> JobVerdict {
+    let at = run::time_of(cron_job, name);
+    let gap = at.and_then(|at| Some(gaps::verdict(cron_job, gaps::find(cron_job, at)?, at)));
+    gap.unwrap_or_else(|| JobVerdict {
+        verdict: Verdict::Missed.word().to_owned(),
+        job: name.to_owned(),
+        cron_job: cron_job.name().to_owned(),
+        scheduled_time: at.map(time::to_time),
+        reason: NOT_FOUND.to_owned(),
+        message: "it did not run, or is no longer recorded".to_owned(),
+        ..JobVerdict::default()
+    })
 }
 
 #[cfg(test)]

@@ -16,6 +16,11 @@ pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
 /// The annotation of a Job's Pod that was deleted before it had finished.
 pub const INTERRUPTED: &str = "raftsman.io/interrupted";
 
+/// The reason with which a CronJob deletes a run to make room for the next one.
+pub const REPLACED: &str = "Replaced";
+/// The condition of such a run while it is being deleted.
+const REPLACED_CONDITION: &str = "raftsman.io/Replaced";
+
 /// What a Job is doing, or how it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobState {
@@ -139,6 +144,34 @@ pub fn cancel(job: &mut Job, now: Instant) -> bool {
     }
     let cancelled = condition::job(JobState::Failing.word(), true, "Cancelled", "The Job was cancelled", now);
     condition::set(&mut status.conditions, cancelled, now)
+}
+
+/// Records that the Job is deleted because the next run of its CronJob is due, unless it has finished.
+pub fn mark_replaced(job: &mut Job, message: &str, now: Instant) {
+    if !JobState::of(job).is_finished() {
+        let replaced = condition::job(REPLACED_CONDITION, true, REPLACED, message, now);
+        condition::set(&mut job.status.get_or_insert_default().conditions, replaced, now);
+    }
+}
+
+/// The condition that [`mark_replaced`] has set.
+pub fn replacement(job: &Job) -> Option<&JobCondition> {
+    condition::find(&job.status.as_ref()?.conditions, REPLACED_CONDITION)
+}
+
+/// The Failed condition that stands for the end of a Job that is deleted before it has finished.
+pub fn end_by_deletion(job: &Job, now: Instant) -> JobCondition {
+    let (reason, message) = match replacement(job) {
+        Some(replaced) => (REPLACED, replaced.message.as_str()),
+        None => ("Cancelled", "The Job was deleted before it finished"),
+    };
+    condition::job(JobState::Failed.word(), true, reason, message, now)
+}
+
+/// How long the Job ran, or has run so far. `None` if it has not started.
+pub fn run_time(job: &Job, now: Instant) -> Option<chrono::TimeDelta> {
+    let started = time::opt(&job.status.as_ref()?.start_time)?;
+    Some((ended_at(job).unwrap_or(now) - started).max(chrono::TimeDelta::zero()))
 }
 
 /// Whether the Job has begun its work. A suspension clears its start time, but not its successes.

@@ -3,6 +3,8 @@
 mod list;
 mod pruner;
 
+use std::sync::Arc;
+
 use api::status::{self, StatusError};
 use api::time::Instant;
 use proto::batch_v1::Job;
@@ -14,6 +16,7 @@ pub(crate) use pruner::prune;
 use crate::model::context::{Identity, RequestContext};
 use crate::model::resource::{Target, resource_of};
 use crate::registry::Registry;
+use crate::storage::job_record::index::Entry;
 
 /// A live Job, or what is left of a deleted one.
 #[derive(Clone, Debug)]
@@ -114,6 +117,19 @@ pub(crate) fn last_runs(
     .collect()
 }
 
+/// The records of a CronJob's Jobs, in the order of their ends. Empty if the caller may not get its Jobs.
+pub(crate) fn records_of(
+    registry: &Registry,
+    ctx: &RequestContext,
+    namespace: &str,
+    cron_job: &str,
+) -> Vec<Arc<Entry>> {
+    let uid = registry.namespace_uid(namespace).filter(|_| may_get(registry, &ctx.identity, namespace, ""));
+    let (index, cutoff) = (registry.history.index(), registry.history.cutoff(registry.now()));
+    let runs = uid.and_then(|uid| index.namespace(&uid)?.runs.get(cron_job));
+    runs.into_iter().flatten().filter(|run| run.end >= cutoff).cloned().collect()
+}
+
 async fn read(
     registry: &Registry,
     namespace_uid: &str,
@@ -127,7 +143,7 @@ async fn read(
 }
 
 /// Waits until the watch cache and the index have all that was written before now.
-async fn catch_up(registry: &Registry) -> Result<(), StatusError> {
+pub(crate) async fn catch_up(registry: &Registry) -> Result<(), StatusError> {
     registry.history.reached(registry.caches.consistent().await?).await
 }
 
@@ -136,7 +152,12 @@ fn jobs<'a>(namespace: &'a str, name: &'a str) -> Target<'a> {
 }
 
 /// With an empty `name`, a role that is limited by `resourceNames` does not suffice.
-fn require_get(registry: &Registry, ctx: &RequestContext, namespace: &str, name: &str) -> Result<(), StatusError> {
+pub(crate) fn require_get(
+    registry: &Registry,
+    ctx: &RequestContext,
+    namespace: &str,
+    name: &str,
+) -> Result<(), StatusError> {
     let permit = registry.permit(ctx, "get", jobs(namespace, name), "")?;
     registry.authorizer.require(&registry.caches, &ctx.identity, &permit, None)
 }

@@ -43,6 +43,8 @@ fn title(event: &Event) -> String {
         EventType::Recovered => format!("{subject} recovered"),
         EventType::Late => format!("{subject} is late"),
         EventType::Missed => format!("{subject} missed its schedule"),
+        EventType::Stuck => format!("{subject} cannot start"),
+        EventType::Succeeded => format!("{subject} succeeded"),
         EventType::Test => "Raftsman webhook test".to_owned(),
     }
 }

@@ -1,12 +1,16 @@
 //! What filters and retention need to know of each record. The records themselves stay in the store.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api::job_record::{CANCELLED, RESULTS};
 use api::meta::Object;
 use api::time::{self, Instant};
+use api::verdict::{self, Verdict};
+use chrono::TimeDelta;
 use prost::Message;
+use proto::batch_v1::{JobUsage, JobVerdict};
 use proto::mvccpb::KeyValue;
 use proto::raftsman_v1::JobRecord;
 
@@ -16,7 +20,7 @@ use super::keys::{self, Key};
 const KEY_OVERHEAD: usize = 256;
 
 /// One record. Entries sort from the oldest to the newest.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Entry {
     pub end: Instant,
     /// The revision that created the record. It orders Jobs that ended in the same second.
@@ -29,7 +33,39 @@ pub(crate) struct Entry {
     pub start: Option<Instant>,
     pub template: Option<Arc<str>>,
     pub bytes: u32,
+    pub verdict: Verdict,
+    /// The cause of the verdict, in one word and in one line.
+    pub reason: Box<str>,
+    pub message: Box<str>,
+    pub root_cause: Option<Box<JobVerdict>>,
+    /// Of a CronJob's run.
+    pub scheduled: Option<Instant>,
+    pub run_time: Option<TimeDelta>,
+    /// Those that the record itself has.
+    pub labels: Box<[(String, String)]>,
+    pub usage: Option<JobUsage>,
+    pub changes: Box<[String]>,
 }
+
+impl Ord for Entry {
+    fn cmp(&self, other: &Entry) -> Ordering {
+        (self.end, self.revision, &self.uid).cmp(&(other.end, other.revision, &other.uid))
+    }
+}
+
+impl PartialOrd for Entry {
+    fn partial_cmp(&self, other: &Entry) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Entry {
+    fn eq(&self, other: &Entry) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Entry {}
 
 /// A template, and who refers to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -143,8 +179,19 @@ impl Namespace {
             hash
         });
         let status = job.status.as_ref();
+        let end = time::opt(&record.end_time).unwrap_or_default();
+        let why = api::why::of(&job, end);
         let entry = Arc::new(Entry {
-            end: time::opt(&record.end_time).unwrap_or_default(),
+            end,
+            verdict: Verdict::of(&job, end),
+            reason: why.reason.into(),
+            message: why.line.into(),
+            root_cause: verdict::root_cause(&job).cloned().map(Box::new),
+            scheduled: verdict::scheduled_time(&job),
+            run_time: api::job_state::run_time(&job, end),
+            labels: job.meta().labels.clone().into_iter().collect(),
+            usage: status.and_then(|status| status.usage),
+            changes: status.map(|status| status.changes.clone()).unwrap_or_default().into(),
             revision: kv.create_revision,
             uid: uid.into(),
             name: job.name().into(),

@@ -22,6 +22,8 @@ pub(crate) enum EventType {
     Recovered,
     Late,
     Missed,
+    Stuck,
+    Succeeded,
     Test,
 }
 
@@ -35,6 +37,8 @@ impl EventType {
             EventType::Recovered => "recovered",
             EventType::Late => "late",
             EventType::Missed => "missed",
+            EventType::Stuck => "stuck",
+            EventType::Succeeded => "succeeded",
             EventType::Test => "test",
         }
     }

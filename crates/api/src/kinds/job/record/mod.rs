@@ -12,7 +12,7 @@ use proto::raftsman_v1::JobRecord;
 
 use super::generated::{self, CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
 use super::retry::LAST_APPLIED;
-use super::state::{JobState, ended_at};
+use super::state::{JobState, REPLACED, end_by_deletion, ended_at};
 use crate::indexes::Indexes;
 use crate::meta::{self, Object};
 use crate::time::{self, Instant};
@@ -35,7 +35,6 @@ pub const RECORD_MAX: usize = 32 << 10;
 /// The maximum size of an encoded template.
 pub const TEMPLATE_MAX: usize = 128 << 10;
 
-const DELETED: &str = "The Job was deleted before it finished";
 const CUT_COMPLETED: &str = "status.completedIndexes";
 const CUT_OUTPUTS: &str = "status.outputs";
 /// Bytes of each of labels, annotations, owners, dependsOn and a condition's message.
@@ -52,7 +51,8 @@ pub fn result(job: &Job) -> Option<&'static str> {
     if JobState::Complete.condition(status).is_some() {
         return Some(COMPLETE);
     }
-    JobState::Failed.condition(status).map(|failed| if failed.reason == CANCELLED { CANCELLED } else { FAILED })
+    let failed = JobState::Failed.condition(status)?;
+    Some(if [CANCELLED, REPLACED].contains(&failed.reason.as_str()) { CANCELLED } else { FAILED })
 }
 
 /// The name of the CronJob that owns the Job.
@@ -92,7 +92,8 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
         ];
         cut.extend(lost.into_iter().filter_map(|(is_lost, path)| is_lost.then_some(path)));
     }
-    let status = reduce_status(job.status.as_ref().unwrap_or(&JobStatus::default()), now, &mut cut);
+    let status =
+        reduce_status(job.status.as_ref().unwrap_or(&JobStatus::default()), &end_by_deletion(job, now), &mut cut);
     let record = JobRecord {
         job: Some(Job { metadata: Some(metadata), spec: Some(spec), status: Some(status) }),
         result: result(job).unwrap_or(CANCELLED).to_owned(),
@@ -102,6 +103,7 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
         template_hash: String::new(),
         cut: cut.into_iter().map(str::to_owned).collect(),
         started_by: started_by(job),
+        verdict: None,
     };
     (record, fits.then(|| template.encode_to_vec()))
 }
@@ -202,14 +204,13 @@ fn split_spec(spec: &mut JobSpec) -> JobSpec {
     }
 }
 
-fn reduce_status(status: &JobStatus, now: Instant, cut: &mut Vec<&'static str>) -> JobStatus {
-    let deleted = condition::job(JobState::Failed.word(), true, CANCELLED, DELETED, now);
-    let end = JobState::Complete.condition(status).or_else(|| JobState::Failed.condition(status)).unwrap_or(&deleted);
+fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'static str>) -> JobStatus {
+    let end = JobState::Complete.condition(status).or_else(|| JobState::Failed.condition(status)).unwrap_or(deleted);
     let conditions = std::iter::once(end).chain(condition::find(&status.conditions, dependency::OUTPUTS_CONDITION));
     let loss = condition::find(&status.conditions, unsent_data::CONDITION);
     let conditions = conditions.chain(loss.filter(|loss| entry_len(*loss) <= unsent_data::ENCODED_MAX));
-    // What the Pods waited for explains a missed deadline, and no other end.
-    let is_late = end.reason == crate::why::reason::DEADLINE_EXCEEDED;
+    // What the Pods waited for explains a missed deadline or a replacement, and no other end.
+    let is_late = [crate::why::reason::DEADLINE_EXCEEDED, REPLACED].contains(&end.reason.as_str());
     let waiting = prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL, "status.waiting", cut).pop();
     JobStatus {
         conditions: conditions.map(|condition| reduce_condition(condition, cut)).collect(),
@@ -226,6 +227,8 @@ fn reduce_status(status: &JobStatus, now: Instant, cut: &mut Vec<&'static str>) 
         failures: prefix(&status.failures, CAUSES - waiting.as_ref().map_or(0, entry_len), "status.failures", cut),
         waiting,
         usage: status.usage,
+        root_cause: prefix(status.root_cause.as_slice(), SMALL + 256, "status.rootCause", cut).pop(),
+        changes: prefix(&status.changes, SMALL, "status.changes", cut),
         ..JobStatus::default()
     }
 }

@@ -208,7 +208,7 @@ fn no_job_is_early_where_the_leaders_clock_runs_ahead() {
 fn member_list_shows_dead_members_also_without_a_quorum() {
     scenario(|| {
         let mut group = Members::start(Program::Store);
-        group.wait_listed(0, "clusterVersion", &json!([2, 2, 2]));
+        group.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
         until_ok(|| group.member(&[0], &["list", "--check"]));
 
         group.kill(2);
@@ -246,7 +246,7 @@ fn member_list_shows_dead_members_also_without_a_quorum() {
 fn a_corrupt_alarm_clears_when_its_member_is_removed_or_by_command() {
     scenario(|| {
         let group = Members::start(Program::Store);
-        group.wait_listed(0, "clusterVersion", &json!([2, 2, 2]));
+        group.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
         let (url, identity) = group.stores().swap_remove(2);
         let write = || block_on(async { group.store(0).put("k", "v").await });
         let accuse = || {
