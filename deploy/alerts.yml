@@ -6,10 +6,15 @@
 groups:
   - name: raftsman-jobs
     rules:
+      # A blocked Job or CronJob raises an alert only if its root cause does not.
       - alert: RaftsmanJobFailed
         expr: |
           max by (cluster, namespace, job_name) (max_over_time(kube_job_failed{condition="true"}[2m])) > 0
           unless on (cluster, namespace, job_name) max_over_time(kube_job_owner{owner_kind="CronJob"}[2m])
+          unless on (cluster, namespace, job_name) max_over_time(raftsman_job_verdict{verdict=~"Skipped|Cancelled"}[2m])
+          unless on (cluster, namespace, job_name) (
+            max_over_time(raftsman_job_verdict{verdict="Blocked"}[2m]) and on (cluster, namespace, root_job)
+            label_replace(max_over_time(raftsman_job_verdict{verdict="Failed"}[2m]), "root_job", "$1", "job_name", "(.+)"))
         labels: {severity: warning}
         annotations:
           summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed."
@@ -24,14 +29,21 @@ groups:
           summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has been active for more than 12 hours."
 
       - alert: RaftsmanCronJobFailed
-        expr: max by (cluster, namespace, cronjob) (max_over_time(raftsman_cronjob_last_run_failed[2m])) > 0
+        expr: |
+          max by (cluster, namespace, cronjob) (max_over_time(raftsman_cronjob_last_run_failed[2m])) > 0
+          unless on (cluster, namespace, cronjob) (
+            max_over_time(raftsman_cronjob_verdict{verdict="Blocked"}[2m]) and on (cluster, namespace, root_cronjob)
+            label_replace(max_over_time(raftsman_cronjob_verdict{verdict=~"Failed|Replaced|Rejected"}[2m]),
+              "root_cronjob", "$1", "cronjob", "(.+)"))
         labels: {severity: warning}
         annotations:
           summary: "The latest run of CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has failed."
-          description: "Run: raftsman job history -n {{ $labels.namespace }} --cron {{ $labels.cronjob }} --failed"
+          description: "Run: raftsman cron history -n {{ $labels.namespace }} {{ $labels.cronjob }}"
 
       - alert: RaftsmanCronJobLate
-        expr: time() - max by (cluster, namespace, cronjob) (max_over_time(kube_cronjob_next_schedule_time[2m])) > 600
+        expr: |
+          time() - max by (cluster, namespace, cronjob) (max_over_time(kube_cronjob_next_schedule_time[2m])) > 600
+          unless on (cluster, namespace, cronjob) max_over_time(raftsman_cronjob_verdict{verdict="Rejected"}[2m])
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -43,6 +55,7 @@ groups:
           max by (cluster, namespace, cronjob) (max_over_time(raftsman_cronjob_scheduled_runs_total{outcome="missed"}[2m]))
             > min by (cluster, namespace, cronjob) (min_over_time(raftsman_cronjob_scheduled_runs_total{outcome="missed"}[1h]))
           unless on (cluster, namespace, cronjob) max_over_time(kube_cronjob_spec_suspend[70m]) > 0
+          unless on (cluster, namespace, cronjob) max_over_time(raftsman_cronjob_verdict{verdict="Rejected"}[2m])
         for: 3m
         labels: {severity: warning}
         annotations:

@@ -120,11 +120,19 @@ pub fn name_runs(job: &mut Job, old: Option<&Job>, latest: impl Fn(&str) -> Stri
 
 /// The CronJobs for whose runs the runs of this one wait.
 pub fn cron_jobs(cron_job: &CronJob) -> Vec<String> {
-    let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.as_ref());
-    let dependencies =
-        template.map_or_else(Vec::new, |template| asked(template.spec.as_ref(), template.metadata.as_ref()));
-    let names = dependencies.into_iter().map(|on| on.cron_job);
+    let names = of_template(cron_job).into_iter().map(|on| on.cron_job);
     names.filter(|name| !name.is_empty()).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The dependencies that a CronJob gives its runs.
+pub fn of_template(cron_job: &CronJob) -> Vec<JobDependency> {
+    let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.as_ref());
+    template.map_or_else(Vec::new, |template| asked(template.spec.as_ref(), template.metadata.as_ref()))
+}
+
+/// Whether a failure of the other Job keeps the dependent one from running.
+pub fn needs_success(on: &JobDependency) -> bool {
+    [COMPLETE, INDEX_COMPLETE].contains(&on.condition.as_str())
 }
 
 /// The name under which Pods get the outputs of a dependency. Each run of a CronJob has another name, so the CronJob's counts.

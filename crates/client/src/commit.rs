@@ -73,7 +73,8 @@ impl Write {
         Write { kind, op: Op::Delete(delete) }
     }
 
-    /// The same for a Pod that has to go for no fault of its own: its condition `DisruptionTarget` says why.
+    /// The same for a Pod that has to go for no fault of its own: its condition `DisruptionTarget` says why. A Job
+    /// that is deleted with the reason `Replaced` gets that verdict.
     #[must_use]
     pub fn because(mut self, reason: &str, message: &str) -> Write {
         if let Op::Delete(delete) = &mut self.op {

@@ -4,12 +4,12 @@
 
 use std::fmt;
 
-use proto::batch_v1::{Job, JobCondition, JobVerdict};
+use proto::batch_v1::{Job, JobCondition, JobDependency, JobVerdict};
 
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::time::{self, Instant};
-use crate::{cron_run, job_record, retry, text};
+use crate::{cron_records, cron_run, job_record, retry, text};
 
 /// The cluster version from which verdicts, root causes and gaps are stored.
 pub const SINCE: u32 = 3;
@@ -173,6 +173,27 @@ pub fn scheduled_time(job: &Job) -> Option<Instant> {
 /// The run that decided the verdict of a Job that is blocked or skipped.
 pub fn root_cause(job: &Job) -> Option<&JobVerdict> {
     job.status.as_ref()?.root_cause.as_ref()
+}
+
+/// The root cause of a Job whose dependency `on` is not met by `parent`, which is `None` if nothing is known of it.
+pub fn passed_on(on: &JobDependency, parent: Option<&Job>, now: Instant) -> JobVerdict {
+    if let Some(inherited) = parent.and_then(root_cause) {
+        return inherited.clone();
+    }
+    let mut root = parent.map_or_else(
+        || JobVerdict {
+            verdict: Verdict::Missed.word().to_owned(),
+            job: on.name.clone(),
+            reason: cron_records::NOT_FOUND.to_owned(),
+            message: "it does not exist".to_owned(),
+            ..JobVerdict::default()
+        },
+        |parent| shortened(of(parent, now)),
+    );
+    if root.cron_job.is_empty() && !on.cron_job.is_empty() {
+        (root.cron_job, root.scheduled_time) = (on.cron_job.clone(), cron_run::time_in(&on.name).map(time::to_time));
+    }
+    root
 }
 
 /// Bounds a verdict that is to be stored in a status.

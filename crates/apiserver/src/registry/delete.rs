@@ -7,8 +7,9 @@
 //!  update that takes the last finalizer of a deleting object --> it goes (is_due)
 //! ```
 
-use api::status;
 use api::time::{Instant, later, to_time};
+use api::{job_state, status};
+use proto::batch_v1::Job;
 use proto::core_v1::{Pod, PodCondition};
 use proto::raftsman_v1::Disruption;
 
@@ -94,6 +95,12 @@ pub(super) fn begin(object: &mut dyn Object, resource: &Resource, options: &Dele
     strategy.on_delete(object);
     if let (Some(why), Some(pod)) = (&options.disruption, object.downcast_mut::<Pod>()) {
         disrupt(pod, why, now);
+    }
+    if let (Some(why), Some(job)) = (&options.disruption, object.downcast_mut::<Job>())
+        && why.reason == job_state::REPLACED
+        && !api::meta::Object::is_deleting(job)
+    {
+        job_state::mark_replaced(job, &api::text::line(&why.message, api::verdict::MESSAGE_MAX), now);
     }
     let grace = strategy.grace(object, options.grace_period_seconds);
     let meta = object.metadata_mut();

@@ -1,9 +1,10 @@
 //! The one place where the end of a Job is seen. It attaches the Job's record and webhook events to the write.
 
-use api::job_record;
-use api::job_state::{JobState, ended_at};
+use api::job_state::{self, JobState, ended_at};
 use api::meta::{self, Object as _};
-use api::time::Instant;
+use api::schedule::{self, Schedule};
+use api::time::{self, Instant};
+use api::{cron_gaps, job_record, verdict};
 use proto::batch_v1::{CronJob, Job};
 
 use super::Registry;
@@ -33,8 +34,9 @@ impl Registry {
     /// What accompanies a write that changes `old` into `new`, and that removes the object if `is_removed`.
     pub(super) fn attachment(&self, old: &AnyObject, new: &AnyObject, is_removed: bool, now: Instant) -> Attachment {
         if let (Some(old), Some(new)) = (old.downcast_ref::<CronJob>(), new.downcast_ref::<CronJob>()) {
-            let event = if is_removed { None } else { webhook_event::cron_job_updated(&self.caches, old, new, now) };
-            return Attachment { event, ..Attachment::default() };
+            let events =
+                if is_removed { Vec::new() } else { self.events(old.namespace(), now).cron_job_updated(old, new) };
+            return Attachment { events, ..Attachment::default() };
         }
         let (Some(old), Some(new)) = (old.downcast_ref::<Job>(), new.downcast_ref::<Job>()) else {
             return Attachment::default();
@@ -44,24 +46,48 @@ impl Registry {
         let is_due = finishes || (is_removed && (!had_finished || self.may_lack_record(old, now)));
         let namespace = is_due.then(|| self.recording_namespace(new.namespace())).flatten();
         let mut attachment = namespace.map(|uid| self.history.attachment(&uid, new, now)).unwrap_or_default();
-        if finishes {
-            attachment.event =
-                webhook_event::job_finished(&self.caches, new, &|name| self.recorded_result(new, name), now);
+        let is_replaced = |job: &Job| job_state::replacement(job).is_some();
+        if finishes || (is_replaced(new) && !is_replaced(old)) {
+            attachment.events = self.events(new.namespace(), now).job_ended(new);
         }
         attachment
     }
 
-    /// The newest result of the Job `name`, which is an earlier run or attempt of `job`.
-    fn recorded_result(&self, job: &Job, name: &str) -> Option<&'static str> {
-        let uid = self.namespace_uid(job.namespace())?;
-        let index = self.history.index();
-        let namespace = index.namespace(&uid)?;
-        // A CronJob's runs are sorted, which saves a scan of the namespace in every run's Commit.
-        let entry = match job_record::cron_job(job) {
-            Some(cron_job) => namespace.runs.get(cron_job)?.iter().rev().find(|run| *run.name == *name),
-            None => namespace.find(name, ""),
+    fn events<'a>(&'a self, namespace: &'a str, now: Instant) -> webhook_event::Source<'a> {
+        let recorded = move |name: &str, cron_job: Option<&str>| {
+            let (uid, index) = (self.namespace_uid(namespace), self.history.index());
+            let Some(namespace) = uid.and_then(|uid| index.namespace(&uid)) else { return Vec::new() };
+            // A CronJob's runs are indexed, which saves a scan of the namespace in every run's Commit.
+            let entries: Box<dyn Iterator<Item = _>> = match cron_job {
+                Some(cron_job) => Box::new(namespace.runs.get(cron_job).into_iter().flatten()),
+                None => Box::new(namespace.records.values()),
+            };
+            let attempts = entries.filter(|entry| *entry.name == *name || *entry.retry_of == *name);
+            attempts.map(|entry| (entry.end, entry.name.to_string(), entry.verdict)).collect()
         };
-        entry.map(|entry| entry.result)
+        let has_verdicts = version::current(&self.caches) >= verdict::SINCE;
+        webhook_event::Source { caches: &self.caches, recorded: Box::new(recorded), has_verdicts, now }
+    }
+
+    /// Records when a CronJob is resumed, so that the times of its suspension are neither late nor missed, and the times that an
+    /// edit of its schedule gives up.
+    pub(super) fn note_schedule_change(&self, new: &mut AnyObject, old: &AnyObject, now: Instant) {
+        let (Some(new), Some(old)) = (new.downcast_mut::<CronJob>(), old.downcast_ref::<CronJob>()) else { return };
+        let has_gaps = version::current(&self.caches) >= verdict::SINCE;
+        if webhook_event::is_suspended(old) {
+            // Webhooks exist only from cluster version 2 on, which the field needs too.
+            if !webhook_event::is_suspended(new) && (has_gaps || webhook_event::has_webhooks(&self.caches)) {
+                new.status.get_or_insert_default().resumed_time = Some(time::to_time(now));
+            }
+        } else if has_gaps
+            && webhook_event::given_up(old, new) != (0, 0)
+            && let (Ok(schedule), Some(settled)) = (Schedule::of(old), schedule::settled(old))
+        {
+            let until =
+                old.spec.as_ref().and_then(|spec| time::opt(&spec.stop_after)).map_or(now, |stop| stop.min(now));
+            let status = new.status.get_or_insert_default();
+            cron_gaps::record(status, &schedule, (settled, until), cron_gaps::SCHEDULE_CHANGED);
+        }
     }
 
     /// The UID of the namespace of this name.

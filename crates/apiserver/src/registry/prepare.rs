@@ -218,7 +218,7 @@ impl Registry {
         }
         history::keep_creator(&mut new, old);
         if changed == Part::Main {
-            crate::storage::webhook_event::note_resume(&self.caches, &mut *new, &**old, ctx.now);
+            self.note_schedule_change(&mut new, old, ctx.now);
         }
         admission.mutate(&mut *new)?;
         let errors = match changed {
@@ -286,6 +286,7 @@ impl Registry {
         } else if prepared.object.encode() == *current.raw() {
             prepared.keep(&current);
         } else {
+            prepared.attachment = self.attachment(&old, &prepared.object, false, ctx.now);
             prepared.changes.push(put(resource, target.namespace, target.name, &prepared.object));
         }
         Ok(prepared)

@@ -161,7 +161,7 @@ fn chain(jobs: &mut [Job], parallel: usize) {
 }
 
 /// A time as a person writes it.
-fn read(text: &str, zone: &Zone) -> Result<Instant, Failure> {
+pub(super) fn read(text: &str, zone: &Zone) -> Result<Instant, Failure> {
     if let Some(at) = time::parse_rfc3339(text) {
         return Ok(at);
     }

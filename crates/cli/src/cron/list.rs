@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::time::{self, Instant};
-use api::{cron_run, duration, schedule};
+use api::verdict::{self, Verdict};
+use api::{cron_health, cron_run, duration, schedule};
 use chrono::Utc;
 use client::{Client, ListOptions};
 use exit_code::Failure;
-use proto::batch_v1::{CronJob, CronJobRun, Job};
+use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::Event;
 
 use super::pause::NOTE;
@@ -26,7 +27,9 @@ pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
     if args.is_table() && !crons.is_empty() {
         let namespace = args.filter.namespace(&session);
         runs = latest(session.client.list::<Job>(ListOptions::namespace(namespace)).await?.items);
-        rejections = latest_rejections(&session.client, namespace).await?;
+        if session.client.cluster_version().await? < verdict::SINCE {
+            rejections = latest_rejections(&session.client, namespace).await?;
+        }
     }
     args.print(crons, failures, |crons, wide| table(crons, &runs, &rejections, wide))
 }
@@ -34,7 +37,7 @@ pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
 /// When and why the API server last rejected the Job of a run, by the uid of the CronJob.
 type Rejections = HashMap<String, (Instant, String)>;
 
-/// Only events record a rejection. A user who may not list them sees none.
+/// Below cluster version 3, only events record a rejection. A user who may not list them sees none.
 async fn latest_rejections(client: &Client, namespace: &str) -> Result<Rejections, Failure> {
     let field_selector = "involvedObject.kind=CronJob,reason=FailedCreate".to_owned();
     let mut events =
@@ -60,7 +63,7 @@ struct Run {
     created: Option<Instant>,
     /// A retry or a manual run, whose start says nothing about the schedule.
     is_by_user: bool,
-    state: JobState,
+    verdict: Verdict,
     why: String,
 }
 
@@ -72,34 +75,38 @@ fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
         let created = job.created_at();
         if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
             let is_by_user = cron_run::is_by_user(&job);
-            let why = api::why::of(&job, now);
-            let run = Run { scheduled, created, is_by_user, state: why.state, why: why.line };
+            let (verdict, why) = (Verdict::of(&job, now), verdict::explain(&job, now).line);
+            let run = Run { scheduled, created, is_by_user, verdict, why };
             latest.insert(owner.uid.clone(), run);
         }
     }
     latest
 }
 
-/// The latest run that the CronJob has recorded, with its scheduled time. It outlives a TTL and the history limits.
-fn last_recorded(cron: &CronJob) -> Option<(Instant, &CronJobRun)> {
-    let scheduled = |run: &CronJobRun| {
-        run.manual_time.as_ref().and_then(time::from_micro_time).or_else(|| cron_run::time_of(cron, &run.name))
-    };
-    let runs = cron.status.iter().flat_map(|status| &status.runs);
-    runs.filter_map(|run| Some((scheduled(run)?, run))).max_by_key(|(at, _)| *at)
-}
-
-/// The result of the latest run and why it waits or failed. `run` is the latest one whose Job exists.
+/// The verdict to show, and its cause: the CronJob's health, or that of a newer run whose Job exists. A failure is shown until
+/// it is being retried or has ended.
 fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
-    match (run, last_recorded(cron)) {
-        (Some(run), recorded) if recorded.is_none_or(|(at, _)| at <= run.scheduled) => {
-            (run.state.word().to_owned(), run.why.clone())
+    let health = cron_health::of(cron);
+    let replaces = |run: &&Run| {
+        let Some(health) = &health else { return true };
+        // Records have the time in seconds.
+        let order = Some(run.scheduled.timestamp()).cmp(&time::opt(&health.scheduled_time).map(|at| at.timestamp()));
+        match Verdict::stored(health) {
+            // Below cluster version 3 a record has no cause, and calls every other end a failure.
+            failure if failure.is_failure() => order.is_eq() && (!run.verdict.is_final() || health.reason.is_empty()),
+            _ => order.is_ge(),
         }
-        (_, Some((_, recorded))) if recorded.result == JobState::Failed.word() => {
-            (recorded.result.clone(), format!("see `raftsman job why {} -n {}`", recorded.name, cron.namespace()))
+    };
+    let (verdict, why) = match (run.filter(replaces), &health) {
+        (Some(run), _) => (run.verdict, run.why.clone()),
+        (None, Some(health)) if health.message.is_empty() && Verdict::stored(health).is_failure() => {
+            (Verdict::stored(health), format!("see `raftsman job why {} -n {}`", health.job, cron.namespace()))
         }
-        (_, recorded) => (recorded.map_or(NONE, |(_, recorded)| &recorded.result).to_owned(), String::new()),
-    }
+        (None, Some(health)) => (Verdict::stored(health), health.message.clone()),
+        (None, None) => return (NONE.to_owned(), String::new()),
+    };
+    // Scripts know this column's word for a success.
+    (if verdict == Verdict::Succeeded { JobState::Complete.word() } else { verdict.word() }.to_owned(), why)
 }
 
 fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections, wide: bool) -> Table {
@@ -158,7 +165,7 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections
 #[cfg(test)]
 mod tests {
     use api::condition;
-    use proto::batch_v1::JobStatus;
+    use proto::batch_v1::{CronJobRun, JobStatus};
 
     use super::*;
 
@@ -176,7 +183,7 @@ mod tests {
             job
         };
         let latest = latest(vec![run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
-        assert_eq!((latest[""].state, latest[""].is_by_user), (JobState::Complete, true));
+        assert_eq!((latest[""].verdict, latest[""].is_by_user), (Verdict::Succeeded, true));
     }
 
     #[test]
@@ -189,10 +196,11 @@ mod tests {
         cron.status.get_or_insert_default().runs = vec![recorded("c-20", "Failed"), recorded("c-10", "Complete")];
         let existing = |minute: i64| {
             let scheduled = Instant::from_timestamp(minute * 60, 0).unwrap();
-            Run { scheduled, created: None, is_by_user: false, state: JobState::Running, why: String::new() }
+            Run { scheduled, created: None, is_by_user: false, verdict: Verdict::Running, why: String::new() }
         };
         assert_eq!(last_result(&cron, None).0, "Failed");
         assert_eq!(last_result(&cron, Some(&existing(10))).0, "Failed");
         assert_eq!(last_result(&cron, Some(&existing(20))).0, "Running", "its retry");
+        assert_eq!(last_result(&cron, Some(&existing(30))).0, "Failed", "a later run has repaired nothing yet");
     }
 }

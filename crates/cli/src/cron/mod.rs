@@ -12,6 +12,7 @@ pub mod backfill;
 mod chain;
 mod create;
 mod delete;
+mod history;
 mod import;
 pub mod list;
 pub mod next;
@@ -32,6 +33,10 @@ pub enum CronCommand {
     /// Like `list`, but print a single named CronJob as an object instead of a List
     #[command(after_help = "Example:\n  raftsman cron get hello -o yaml")]
     Get(ListArgs<CronJob>),
+    /// Show the verdict of each scheduled time, for a CronJob and all that dependencies link to it
+    #[command(after_help = "Examples:\n  raftsman cron history load\n  \
+        raftsman cron history load --from 2026-12-01 -o wide")]
+    History(history::HistoryArgs),
     /// Print the next scheduled times of CronJobs, or preview a schedule
     #[command(after_help = "With --schedule and no CronJob, the command needs no cluster.\n\n\
         Examples:\n  raftsman cron next hello\n  \
@@ -67,6 +72,7 @@ pub async fn run(command: CronCommand) -> Result<(), Failure> {
         CronCommand::Import(args) => import::run(*args).await,
         CronCommand::List(args) => list::run(args).await,
         CronCommand::Get(args) => list::run(args.for_get()).await,
+        CronCommand::History(args) => history::run(args).await,
         CronCommand::Next(args) => next::run(args).await,
         CronCommand::Run(args) => run::run(args).await,
         CronCommand::Backfill(args) => backfill::run(args).await,

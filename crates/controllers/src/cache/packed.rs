@@ -64,7 +64,7 @@ pub struct PackedCronJob {
     pub view: ObjectView,
     /// The keys of the CronJobs on whose runs its own depend.
     pub awaits: Box<[String]>,
-    /// The run that finished last has failed.
+    /// Its health is a failure.
     pub last_run_failed: bool,
     message: Box<[u8]>,
 }
@@ -79,7 +79,7 @@ impl PackedCronJob {
         let mut packed = PackedCronJob { view, awaits: Box::default(), last_run_failed: false, message };
         let read = packed.read();
         packed.awaits = read.awaits().iter().map(|name| key_of(&packed.view.namespace, name)).collect();
-        packed.last_run_failed = read.status.is_some_and(|it| it.runs.last().is_some_and(|run| run.result == "Failed"));
+        packed.last_run_failed = api::cron_health::verdict(&read).is_some_and(api::verdict::Verdict::is_failure);
         packed
     }
 

@@ -8,9 +8,9 @@ use api::kind::Kind;
 use api::meta::{Object, object_reference};
 use api::proto::batch_v1::{CronJob, CronJobCounts, CronJobSpec, CronJobStatus, Job};
 use api::proto::core_v1::ObjectReference;
-use api::proto::meta_v1::{DeleteOptions, Preconditions};
+use api::proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use api::schedule::{self, Schedule, ScheduleError};
-use api::{clock, cron_records, cron_run, cron_slot, job_summary, time};
+use api::{clock, cron_gaps, cron_records, cron_run, cron_slot, job_summary, time, verdict};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::clock_step::{self, Step};
@@ -101,7 +101,29 @@ impl<'s> Decision<'s> {
         let is_gone = |active: &mut ObjectReference| jobs.iter().all(|job| job.name() != active.name);
         for missing in self.status.active.extract_if(.., is_gone).collect::<Vec<_>>() {
             self.tell("MissingJob", format!("Active job went missing: {}", missing.name));
+            if self.has_verdicts() && cron_run::time_of(&self.snapshot.cron_job, &missing.name).is_some() {
+                let metadata = ObjectMeta { name: missing.name, uid: missing.uid, ..ObjectMeta::default() };
+                let job = Job { metadata: Some(metadata), ..Job::default() };
+                cron_records::remember_deleted(&mut self.status.runs, &job, self.snapshot.now);
+            }
         }
+    }
+
+    fn has_verdicts(&self) -> bool {
+        self.snapshot.cluster_version >= verdict::SINCE
+    }
+
+    /// Records why the times from the last settled one up to `last` have no Job.
+    fn note_gap(&mut self, schedule: &Schedule, last: DateTime<Utc>, cause: (&str, &str)) {
+        let settled = time::opt(&self.status.settled_time).or(schedule::settled(&self.snapshot.cron_job));
+        if let Some(settled) = settled.filter(|_| self.has_verdicts()) {
+            cron_gaps::record(&mut self.status, schedule, (settled, last), cause);
+        }
+    }
+
+    /// Records why the Job for `scheduled`, which is the next time, cannot be created.
+    fn note_rejection(&mut self, schedule: &Schedule, scheduled: DateTime<Utc>, error: &str) {
+        self.note_gap(schedule, scheduled, (cron_gaps::REJECTED, &format!("the Job could not be created: {error}")));
     }
 
     fn is_detailed(&self) -> bool {
@@ -160,7 +182,7 @@ impl<'s> Decision<'s> {
         }
         let is_blocked = due.at.is_some() && self.is_blocked();
         if let Some(last) = due.last_given_up {
-            self.give_up(due.given_up, last, is_blocked);
+            self.give_up(&schedule, due.given_up, last, is_blocked);
         }
         match due {
             Due { at: Some(at), .. } => self.start_at(at, &schedule, now, is_new_time),
@@ -200,7 +222,8 @@ impl<'s> Decision<'s> {
     }
 
     /// Settles `count` times up to `last` without a Job. `is_skipped`: because other runs still ran.
-    fn give_up(&mut self, count: usize, last: DateTime<Utc>, is_skipped: bool) {
+    fn give_up(&mut self, schedule: &Schedule, count: usize, last: DateTime<Utc>, is_skipped: bool) {
+        self.note_gap(schedule, last, cron_gaps::cause(&self.snapshot.cron_job, is_skipped));
         self.status.settled_time = Some(time::to_time(last));
         let counts = self.counts();
         let counter = if is_skipped { &mut counts.skipped } else { &mut counts.missed };
@@ -282,9 +305,9 @@ impl<'s> Decision<'s> {
     }
 
     /// So many Jobs run that `at` can't be started yet. It is kept until one ends.
-    fn wait(&mut self, at: DateTime<Utc>, is_new_time: bool) -> &'static str {
+    fn wait(&mut self, schedule: &Schedule, at: DateTime<Utc>, is_new_time: bool) -> &'static str {
         if self.spec.catch_up.as_deref() == Some("None") {
-            self.give_up(1, at, true);
+            self.give_up(schedule, 1, at, true);
         }
         if is_new_time {
             let why = match self.spec.max_concurrent_runs {
@@ -305,16 +328,19 @@ impl<'s> Decision<'s> {
         is_new_time: bool,
     ) -> &'static str {
         let name = cron_run::name(&self.snapshot.cron_job, schedule, scheduled);
-        if let Some(why) = self.settle_existing(&name, scheduled) {
+        if let Some(why) = self.settle_existing(schedule, &name, scheduled) {
             return why;
         }
         if !self.snapshot.rejected.allows_create(Job::INFO) {
+            if let Some(error) = self.snapshot.rejected.create_error() {
+                self.note_rejection(schedule, scheduled, error);
+            }
             return "waiting to retry the rejected Job";
         }
         self.grant_slots(Some(scheduled));
         while self.is_full() {
-            let Some(replaced) = self.replaceable() else { return self.wait(scheduled, is_new_time) };
-            if !self.stop(replaced, now - scheduled) {
+            let Some(replaced) = self.replaceable() else { return self.wait(schedule, scheduled, is_new_time) };
+            if !self.replace(replaced, &name, now - scheduled) {
                 return "replacing previous Jobs in batches";
             }
             self.status.active.retain(|active| active.name != replaced.name());
@@ -344,7 +370,7 @@ impl<'s> Decision<'s> {
     }
 
     /// Settles a time whose name is in use. `None`: the name is free.
-    fn settle_existing(&mut self, name: &str, scheduled: DateTime<Utc>) -> Option<&'static str> {
+    fn settle_existing(&mut self, schedule: &Schedule, name: &str, scheduled: DateTime<Utc>) -> Option<&'static str> {
         let job = self.snapshot.jobs.iter().find(|job| job.name() == name);
         if job.is_some() || self.status.runs.iter().any(|run| run.name == name) {
             // It was started by a backfill, or by us, and somebody has emptied the status. If it has ended, it may be deleted already.
@@ -357,13 +383,31 @@ impl<'s> Decision<'s> {
             return Some("the run has already started");
         }
         (self.exists)(name).then(|| {
-            self.warn(
-                "FailedCreate",
-                format!("Error creating job: {name} already exists and is not owned by this CronJob"),
-            );
-            self.give_up(1, scheduled, false);
+            let error = format!("{name} already exists and is not owned by this CronJob");
+            self.warn("FailedCreate", format!("Error creating job: {error}"));
+            self.note_rejection(schedule, scheduled, &error);
+            self.give_up(schedule, 1, scheduled, false);
             "the Job name is already in use"
         })
+    }
+
+    /// Stops a run for the sake of the run `next`, and records that.
+    fn replace(&mut self, job: &Job, next: &str, delay: TimeDelta) -> bool {
+        if !self.stop(job, delay) {
+            return false;
+        }
+        let message = format!("did not finish before the next run {next} replaced it (concurrencyPolicy: Replace)");
+        let delete = self.plan.writes.pop().map(|delete| delete.because(job_state::REPLACED, &message));
+        self.plan.writes.extend(delete);
+        if self.has_verdicts() {
+            let mut job = job.clone();
+            // A run that a user has deleted first stays cancelled.
+            if !job.is_deleting() {
+                job_state::mark_replaced(&mut job, &message, self.snapshot.now);
+            }
+            cron_records::remember_deleted(&mut self.status.runs, &job, self.snapshot.now);
+        }
+        true
     }
 
     /// Deletes a run so that its Pods stop. `delay`: how long the run that replaces it has been due.
@@ -406,6 +450,7 @@ impl<'s> Decision<'s> {
     /// If anything is written, the CronJob is written too, under the resourceVersion that was seen.
     fn finish(mut self, why: &str) -> Plan {
         cron_records::trim(&mut self.status.runs, self.snapshot.is_awaited, self.snapshot.now);
+        cron_gaps::trim(&mut self.status, &self.snapshot.cron_job, self.snapshot.now);
         let has_news = self.has_news();
         let Self { snapshot, status, mut plan, deletes, .. } = self;
         why.clone_into(&mut plan.why);

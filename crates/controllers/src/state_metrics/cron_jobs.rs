@@ -5,8 +5,10 @@ use std::sync::Arc;
 use api::meta::Object;
 use api::proto::batch_v1::CronJob;
 use api::schedule::{self, Schedule};
+use api::verdict::Verdict;
+use api::{cron_health, cron_records};
 
-use super::family::{Family, Sample, label, time, value};
+use super::family::{Family, Sample, label, time, value, verdict};
 use super::quota::{self, Class, Selection};
 use crate::cache::packed::PackedCronJob;
 
@@ -77,17 +79,22 @@ pub const FAMILIES: &[Family<CronJob>] = &[
     },
     Family {
         name: "raftsman_cronjob_last_run_failed",
-        help: "1 if the run that finished last has failed, and 0 if it has succeeded, also after its Job was deleted.",
-        samples: |cron_job| {
-            value(cron_job.status.as_ref().and_then(|status| status.runs.last()).map(|run| run.result == "Failed"))
-        },
+        help: "1 if the verdict that decides the CronJob's health is Failed, Blocked, Replaced or Rejected, otherwise 0. It \
+               outlives the Job.",
+        samples: |cron_job| value(cron_health::verdict(cron_job).map(Verdict::is_failure)),
+    },
+    Family {
+        name: "raftsman_cronjob_verdict",
+        help: "The verdict that decides the CronJob's health: that of its latest scheduled time with a final one. For \
+               Blocked and Skipped, the labels name the root cause. The value is always 1.",
+        samples: |cron_job| verdict(cron_health::verdict(cron_job), cron_health::root_cause(cron_job)),
     },
     Family {
         name: "raftsman_cronjob_last_failure_timestamp_seconds",
         help: "Unix time of the latest failure among the runs in the CronJob's status.runs.",
         samples: |cron_job| {
             let mut runs = cron_job.status.iter().flat_map(|status| &status.runs);
-            time(runs.rfind(|run| run.result == "Failed").and_then(|run| run.finish_time.as_ref()))
+            time(runs.rfind(|run| cron_records::kind(run).is_failure()).and_then(|run| run.finish_time.as_ref()))
         },
     },
     Family {

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use api::meta::Object;
+use api::proto::batch_v1::JobVerdict;
 use api::proto::meta_v1::Time;
+use api::verdict::Verdict;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -30,6 +32,13 @@ pub fn value<'a>(value: Option<impl Into<i64>>) -> Vec<Sample<'a>> {
 /// The same for a time, as Unix seconds.
 pub fn time<'a>(time: Option<&Time>) -> Vec<Sample<'a>> {
     value(time.and_then(api::time::from_time).map(|at| at.timestamp()))
+}
+
+/// One sample that names a verdict and its root cause, or none.
+pub fn verdict(verdict: Option<Verdict>, root: Option<&JobVerdict>) -> Vec<Sample<'_>> {
+    let (job, cron_job) = root.map_or(("", ""), |root| (label(&root.job), label(&root.cron_job)));
+    let labels = |verdict: Verdict| vec![("verdict", verdict.word()), ("root_job", job), ("root_cronjob", cron_job)];
+    verdict.map(|verdict| (labels(verdict), 1)).into_iter().collect()
 }
 
 /// A user's text as a label value.

@@ -8,8 +8,9 @@ use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobCondition};
 use api::time::Instant;
+use api::verdict::{Verdict, root_cause};
 
-use super::family::{Family, Sample, label, time, value};
+use super::family::{Family, Sample, label, time, value, verdict};
 use super::quota::{self, Class, Selection};
 use crate::cache::job_view::JobView;
 
@@ -130,6 +131,12 @@ pub const FAMILIES: &[Family<Job>] = &[
         name: "kube_job_failed",
         help: "1 for the status of the Job's condition Failed, if it has one.",
         samples: |job| statuses(job, "Failed"),
+    },
+    Family {
+        name: "raftsman_job_verdict",
+        help: "The verdict of a Job that has ended. For Blocked and Skipped, the labels name the root cause. The value is \
+               always 1.",
+        samples: |job| verdict(Verdict::ended(job), root_cause(job)),
     },
 ];
 

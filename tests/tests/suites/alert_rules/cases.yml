@@ -58,6 +58,35 @@ tests:
       - {expr: 'ALERTS{job_name!=""}', eval_time: 2m, exp_samples: []}
       - {expr: ALERTS, eval_time: 13m, exp_samples: []}
 
+  - name: each root cause raises one alert, and a blocked run only if its root cause does not
+    interval: 1m
+    input_series:
+      - {series: 'kube_job_failed{namespace="n", job_name="root", condition="true"}', values: 1x30}
+      - {series: 'kube_job_failed{namespace="n", job_name="blocked", condition="true"}', values: 1x30}
+      - {series: 'kube_job_failed{namespace="n", job_name="handler", condition="true"}', values: 1x30}
+      - {series: 'kube_job_failed{namespace="n", job_name="cancelled", condition="true"}', values: 1x30}
+      - {series: 'kube_job_failed{namespace="n", job_name="orphan", condition="true"}', values: 1x30}
+      - {series: 'raftsman_job_verdict{namespace="n", job_name="root", verdict="Failed"}', values: 1x30}
+      - {series: 'raftsman_job_verdict{namespace="n", job_name="blocked", verdict="Blocked", root_job="root"}', values: 1x30}
+      - {series: 'raftsman_job_verdict{namespace="n", job_name="handler", verdict="Skipped", root_job="fine"}', values: 1x30}
+      - {series: 'raftsman_job_verdict{namespace="n", job_name="cancelled", verdict="Cancelled"}', values: 1x30}
+      - {series: 'raftsman_job_verdict{namespace="n", job_name="orphan", verdict="Blocked", root_job="cancelled"}', values: 1x30}
+      - {series: 'raftsman_cronjob_last_run_failed{namespace="n", cronjob="extract"}', values: 1x30}
+      - {series: 'raftsman_cronjob_last_run_failed{namespace="n", cronjob="load"}', values: 1x30}
+      - {series: 'raftsman_cronjob_last_run_failed{namespace="n", cronjob="report"}', values: 1x30}
+      - {series: 'raftsman_cronjob_verdict{namespace="n", cronjob="extract", verdict="Rejected"}', values: 1x30}
+      - {series: 'kube_cronjob_next_schedule_time{namespace="n", cronjob="extract"}', values: 0x30}
+      - {series: 'raftsman_cronjob_verdict{namespace="n", cronjob="load", verdict="Blocked", root_cronjob="extract"}', values: 1x30}
+      - {series: 'raftsman_cronjob_verdict{namespace="n", cronjob="report", verdict="Blocked", root_cronjob="gone"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, job_name, cronjob) (ALERTS)
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanJobFailed", job_name="root"}', value: 1}
+          - {labels: '{alertname="RaftsmanJobFailed", job_name="orphan"}', value: 1}
+          - {labels: '{alertname="RaftsmanCronJobFailed", cronjob="extract"}', value: 1}
+          - {labels: '{alertname="RaftsmanCronJobFailed", cronjob="report"}', value: 1}
+
   - name: only a Job that is still active after 12 hours is not completed
     interval: 1m
     input_series:

@@ -239,7 +239,7 @@ mod tests {
     fn extract(jobs: impl IntoIterator<Item = Job>, detailed: bool, is_awaited: bool) -> CronJob {
         let mut status = CronJobStatus { last_schedule_time: Some(time::to_time(at(300_000))), ..Default::default() };
         for job in jobs {
-            remember(&mut status.runs, &job, detailed);
+            remember(&mut status.runs, &job, 1 + u32::from(detailed));
             trim(&mut status.runs, is_awaited, time::Instant::MAX_UTC);
         }
         let metadata = ObjectMeta { name: "extract".into(), ..Default::default() };

@@ -4,31 +4,36 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cron_gaps::CONCURRENCY_LIMIT;
 use api::meta::Object;
 use api::time::{self, Instant};
+use api::verdict::Verdict;
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
+use super::causes::Causes;
 use super::late::{self, Reported};
 use super::metrics::Metrics;
-use super::outbox::{self, Error, LATE, Outbox, STATUS};
+use super::outbox::{self, CAUSES, Error, LATE, Outbox, STATUS};
 use super::queue::{Queue, Status, Stored};
 use super::send::{Failure, Sender};
+use super::stuck::Watch;
 use crate::registry::Registry;
 use crate::storage::cache::CachedObject;
 use crate::storage::commit::Condition;
 use crate::storage::records;
-use crate::storage::webhook_event::{
-    CONCURRENCY_LIMIT, CONFIG, Entry, Event, EventType, Webhook, cache_of, cached, cron_job_labels,
-};
+use crate::storage::webhook_event::{CONFIG, Entry, Event, EventType, Webhook, cache_of, cached, cron_job_labels};
 
 /// How often new events are read, and deliveries are recorded.
 const TICK: Duration = Duration::from_millis(500);
 const LATE_CHECK_INTERVAL: TimeDelta = TimeDelta::seconds(2);
 /// After an outage, the controllers get this long to catch up before runs count as late.
 const LATE_CHECK_DELAY: TimeDelta = TimeDelta::seconds(10);
+
+/// How long the event of a blocked Job waits for a root cause that is still running.
+const HOLD_MAX: TimeDelta = TimeDelta::minutes(5);
 
 struct Receiver {
     webhook: Webhook,
@@ -58,14 +63,22 @@ pub(super) struct Dispatcher {
     /// CronJobs that need no check while they have this revision, until this time.
     idle: HashMap<String, (i64, Option<Instant>)>,
     next_late_check: Instant,
+    stuck: Watch,
+    causes: Causes,
+    /// The events of blocked Jobs, with the UIDs of their webhooks, until it is known whether their root cause has an event.
+    held: Vec<(String, Arc<Stored>)>,
     attempts: JoinSet<Attempt>,
 }
 
 impl Dispatcher {
     /// Returns when the leader lock is lost, or the last webhook has been removed and its keys are deleted.
     pub async fn run(registry: Arc<Registry>, metrics: Metrics, fence: Condition) {
-        let loaded = futures::try_join!(outbox::read_all(&registry, STATUS), outbox::read_all(&registry, LATE));
-        let Ok((statuses, reported)) = loaded else { return };
+        let loaded = futures::try_join!(
+            outbox::read_all(&registry, STATUS),
+            outbox::read_all(&registry, LATE),
+            outbox::read_all(&registry, CAUSES)
+        );
+        let Ok((statuses, reported, notes)) = loaded else { return };
         // The first tick must know every webhook, or it would delete the keys of some.
         if registry.caches.consistent().await.is_err() {
             return;
@@ -81,6 +94,9 @@ impl Dispatcher {
             reported,
             dirty_reported: BTreeSet::new(),
             idle: HashMap::new(),
+            stuck: Watch::default(),
+            causes: Causes::new(notes),
+            held: Vec::new(),
             attempts: JoinSet::new(),
         };
         let mut ticks = tokio::time::interval(TICK);
@@ -114,16 +130,24 @@ impl Dispatcher {
         // These are taken before the outbox is read, so that every `missed` event of theirs is known when they are checked.
         let cron_jobs =
             (now >= self.next_late_check).then(|| cache_of::<CronJob>(&self.registry.caches).view("", 0).objects);
+        // Likewise, so that the event of each root cause that has ended is known.
+        let ripe = self.ripe(now);
         // An event is written together with its object, so there is none while the cache stands still.
         let has_changed = cron_jobs.is_some() || self.registry.caches.revision() > self.outbox.revision();
         let new = if has_changed { self.outbox.read_new(&self.registry).await? } else { Vec::new() };
         self.sync_receivers().await;
         self.enqueue(new);
+        let released: Vec<_> =
+            self.held.extract_if(.., |(uid, stored)| ripe.contains(&(uid.clone(), stored.key.clone()))).collect();
+        for (uid, stored) in released {
+            self.admit(&uid, &stored);
+        }
         for uid in self.receivers.keys().cloned().collect::<Vec<_>>() {
             self.start(&uid);
         }
         if let Some(cron_jobs) = cron_jobs {
             self.check_late(&cron_jobs).await?;
+            self.check_stuck().await?;
         }
         self.save().await
     }
@@ -150,24 +174,56 @@ impl Dispatcher {
             queue.retry_now(registry.now());
             self.metrics.add(&webhook.name);
             self.idle.clear();
+            self.stuck = Watch::default();
             self.receivers
                 .insert(webhook.uid.clone(), Receiver { webhook, revision, sender, queue, is_failing: false });
         }
     }
 
     fn enqueue(&mut self, entries: Vec<Entry<Arc<Stored>>>) {
-        let now = self.registry.now();
         for Entry { receivers, event: stored } in entries {
+            let Event { r#type, data, .. } = &stored.event;
             for uid in receivers {
-                match self.receivers.get_mut(&uid) {
-                    Some(receiver) => receiver.queue.push(stored.clone(), now),
-                    None => self.outbox.release(&stored.key, &uid),
+                if (*r#type == EventType::Failed && data.root_cause.is_some()) || data.was_blocked {
+                    self.held.push((uid.clone(), stored.clone()));
+                } else {
+                    self.admit(&uid, &stored);
                 }
                 if stored.event.r#type == EventType::Missed && stored.event.data.reason != CONCURRENCY_LIMIT {
                     self.cover_late_start(&stored.event, &uid);
                 }
             }
         }
+    }
+
+    /// Queues an event, unless the webhook knows of its root cause.
+    fn admit(&mut self, uid: &str, stored: &Arc<Stored>) {
+        match self.receivers.get_mut(uid).filter(|_| self.causes.admit(uid, &stored.event)) {
+            Some(receiver) => receiver.queue.push(stored.clone(), self.registry.now()),
+            None => self.outbox.release(&stored.key, uid),
+        }
+    }
+
+    /// The held events that can be decided, by webhook and outbox key. With `IndexComplete` a Job can fail before its root cause
+    /// does. Its event then waits for that, within [`HOLD_MAX`], and so do the later ones of that Job.
+    fn ripe(&self, now: Instant) -> HashSet<(String, String)> {
+        let mut waiting = HashSet::new();
+        let is_ripe = |(uid, stored): &&(String, Arc<Stored>)| {
+            let Event { timestamp, data, .. } = &stored.event;
+            let root =
+                data.root_cause.as_ref().filter(|root| Verdict::parse(&root.verdict).is_some_and(|it| !it.is_final()));
+            let runs = root.is_some_and(|root| {
+                let job = cached::<Job>(&self.registry.caches, &data.namespace, &root.job);
+                job.is_some_and(|job| job.uid() == root.job_uid && Verdict::ended(&job).is_none())
+            });
+            let subject = (uid.clone(), data.namespace.clone(), data.subject().1.to_owned());
+            if runs && time::parse_rfc3339(timestamp).is_some_and(|at| (now - at).abs() < HOLD_MAX) {
+                waiting.insert(subject);
+                return false;
+            }
+            !waiting.contains(&subject)
+        };
+        self.held.iter().filter(is_ripe).map(|(uid, stored)| (uid.clone(), stored.key.clone())).collect()
     }
 
     /// The `missed` event of an outage also stands for the delayed start of the run that follows, so it is reported once.
@@ -254,11 +310,33 @@ impl Dispatcher {
         self.reported.extend(notes);
         self.forget_deleted(cron_jobs);
         if !changes.is_empty() {
-            let new = self.outbox.read_new(&self.registry).await?;
-            self.sync_receivers().await;
-            self.enqueue(new);
+            self.read_own().await?;
         }
         self.next_late_check = now + LATE_CHECK_INTERVAL;
+        Ok(())
+    }
+
+    /// Writes the events that are due for Jobs that cannot start.
+    async fn check_stuck(&mut self) -> Result<(), Error> {
+        self.causes.prune(|uid| self.receivers.contains_key(uid), self.registry.now());
+        let is_wanted = |webhook: &&Webhook| {
+            [EventType::Late, EventType::Stuck].iter().any(|r#type| webhook.settings.events.contains(r#type))
+        };
+        let webhooks: Vec<&Webhook> = self.receivers.values().map(|it| &it.webhook).filter(is_wanted).collect();
+        if webhooks.is_empty() {
+            return Ok(());
+        }
+        let events = self.stuck.check(&self.registry, &webhooks, &self.causes).await;
+        let put = |(uid, event): &(String, Event)| Entry { receivers: vec![uid.clone()], event }.put(&event.key(uid));
+        outbox::write(&self.registry, &self.fence, &events.iter().map(put).collect::<Vec<_>>()).await?;
+        if events.is_empty() { Ok(()) } else { self.read_own().await }
+    }
+
+    /// Queues the events that a check has just written.
+    async fn read_own(&mut self) -> Result<(), Error> {
+        let new = self.outbox.read_new(&self.registry).await?;
+        self.sync_receivers().await;
+        self.enqueue(new);
         Ok(())
     }
 
@@ -308,10 +386,15 @@ impl Dispatcher {
         changes.extend(
             self.dirty_reported.iter().map(|key| outbox::change(format!("{LATE}{key}"), self.reported.get(key))),
         );
+        if self.receivers.is_empty() {
+            self.causes.prune(|_| false, self.registry.now());
+        }
+        changes.extend(self.causes.changes().map(|(key, note)| outbox::change(format!("{CAUSES}{key}"), note)));
         changes.extend(self.outbox.changes());
         outbox::write(&self.registry, &self.fence, &changes).await?;
         self.statuses = statuses;
         self.dirty_reported.clear();
+        self.causes.mark_written();
         self.outbox.mark_written();
         Ok(())
     }

@@ -39,6 +39,7 @@ fn title(event: &Event) -> String {
         (cron_job, job) => format!("CronJob {namespace}/{cron_job} (Job {job})"),
     };
     match event.r#type {
+        EventType::Failed if event.data.root_cause.is_some() => format!("{subject} is blocked"),
         EventType::Failed => format!("{subject} failed"),
         EventType::Recovered => format!("{subject} recovered"),
         EventType::Late => format!("{subject} is late"),
@@ -49,12 +50,23 @@ fn title(event: &Event) -> String {
     }
 }
 
+/// Such as `Blocks 25 Jobs: a, b, ... Later steps: load.`
+fn blocked(data: &Details) -> String {
+    let jobs = data.blocked_count.map(|count| {
+        let (noun, more) =
+            (if count == 1 { "Job" } else { "Jobs" }, if count > data.blocked_jobs.len() { ", .." } else { "" });
+        format!("Blocks {count} {noun}: {}{more}.", data.blocked_jobs.join(", "))
+    });
+    let cron_jobs = Some(data.blocked_cron_jobs.join(", ")).filter(|names| !names.is_empty());
+    jobs.into_iter().chain(cron_jobs.map(|names| format!("Later steps: {names}."))).collect::<Vec<_>>().join(" ")
+}
+
 /// Text that users control appears only in `plain_text` objects and in the notification text, for which markup is turned off.
 fn slack(event: &Event) -> Value {
     let plain = |text: &str| json!({"type": "plain_text", "text": text, "emoji": false});
     let data = &event.data;
     let (title, message) = (escape(&title(event)), escape(&data.message));
-    let texts = [title.clone(), message.clone(), escape(&data.next_step)];
+    let texts = [title.clone(), message.clone(), escape(&blocked(data)), escape(&data.next_step)];
     let texts = texts.iter().filter(|text| !text.is_empty());
     let mut blocks: Vec<Value> = texts.map(|text| json!({"type": "section", "text": plain(text)})).collect();
     let mut context = Vec::new();
@@ -89,7 +101,7 @@ mod tests {
 
     fn rendered(message: &str, format: Format) -> Value {
         let job = finished("etl", "Failed", "", 1);
-        let data = Details { message: message.into(), next_step: message.into(), ..Details::of_job(&job, None) };
+        let data = Details { message: message.into(), next_step: message.into(), ..Details::of_job(&job, None, at(1)) };
         let settings = Settings { format, console_url: "https://batch.example.com".into(), ..Settings::default() };
         serde_json::from_slice(&body(&Event::new(EventType::Failed, &["etl"], at(1), data), &settings)).unwrap()
     }

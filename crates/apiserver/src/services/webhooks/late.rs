@@ -1,17 +1,20 @@
 //! `late`: a scheduled run that has not started, or not finished, in time. Pure.
 //!
 //! No write marks the moment when a run becomes late, so the delivering server checks periodically. One event covers all runs of
-//! the CronJob that are late at that moment, and [`Reported`] keeps them from being reported again.
+//! the CronJob that are late at that moment, and [`Reported`] keeps them from being reported again. A run's thresholds count from
+//! when its dependencies are met; until then [`super::stuck`] watches it.
 
 use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
-use api::{clock, cron_lateness, cron_run, duration, why};
+use api::verdict::Verdict;
+use api::{clock, condition, cron_gaps, cron_lateness, cron_run, dependency, duration, why};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job};
 use serde::{Deserialize, Serialize};
 
+use super::stall;
 use crate::storage::webhook_event::{Details, Event, EventType, Webhook, is_suspended, resumed_at};
 
 /// What one webhook has been told about one CronJob, in seconds since 1970.
@@ -20,7 +23,7 @@ use crate::storage::webhook_event::{Details, Event, EventType, Webhook, is_suspe
 pub(super) struct Reported {
     /// Runs that were due up to this time get no further event for their start.
     start: i64,
-    /// Jobs that were created up to this time get no further event for their finish.
+    /// Jobs that could start up to this time get no further event for their finish.
     finish: i64,
 }
 
@@ -80,8 +83,8 @@ pub(super) fn check(
     if let Some(limit) = start_limit(cron_job, webhook) {
         let jitter = schedule::jitter(cron_job);
         let is_new = |scheduled: Instant| (scheduled + jitter).timestamp() > reported.start;
-        let mut unreported = runs.iter().filter(|run| is_new(run.scheduled));
-        let with_job = unreported.find_map(|run| Some((run.scheduled, run.late_start(webhook, limit, now)?)));
+        let with_job =
+            runs.iter().find_map(|run| Some((run.scheduled, run.late_start(webhook, reported, limit, now)?)));
         let overdue = next_scheduled(cron_job).filter(|next| is_new(*next) && now - (*next + jitter) > limit);
         if let Some((scheduled, data)) = with_job.or_else(|| overdue.map(|next| (next, no_job(cron_job, next, limit))))
         {
@@ -89,33 +92,40 @@ pub(super) fn check(
             return Some((event(scheduled, "start", data), reported));
         }
     }
-    let limit = limit(cron_job, cron_lateness::FINISH_WITHIN, webhook.settings.finish_within_seconds)?;
-    let is_late = |run: &&Run<'_>| run.is_open() && now - run.created > limit;
-    let run = runs.iter().filter(is_late).find(|run| run.created.timestamp() > reported.finish)?;
+    let limit = limit(Some(cron_job), cron_lateness::FINISH_WITHIN, webhook.settings.finish_within_seconds)?;
+    let is_late = |run: &&Run<'_>| run.is_open() && now - run.ready > limit;
+    let run = runs.iter().filter(is_late).find(|run| run.ready.timestamp() > reported.finish)?;
     reported.finish = (now - limit).timestamp();
     let message = format!("has not finished within {}", duration::human(limit));
     Some((event(run.scheduled, "finish", run.details("NotFinished", &message, now)), reported))
 }
 
 fn start_limit(cron_job: &CronJob, webhook: &Webhook) -> Option<TimeDelta> {
-    limit(cron_job, cron_lateness::START_WITHIN, webhook.settings.start_within_seconds)
+    limit(Some(cron_job), cron_lateness::START_WITHIN, webhook.settings.start_within_seconds)
 }
 
 /// `None` if the check is off.
-fn limit(cron_job: &CronJob, annotation: &str, default: i64) -> Option<TimeDelta> {
-    let seconds = cron_lateness::seconds(cron_job, annotation).unwrap_or(default);
+pub(super) fn limit(cron_job: Option<&CronJob>, annotation: &str, default: i64) -> Option<TimeDelta> {
+    let seconds = cron_job.and_then(|cron_job| cron_lateness::seconds(cron_job, annotation)).unwrap_or(default);
     TimeDelta::try_seconds(seconds).filter(|_| seconds > 0)
 }
 
 fn no_job(cron_job: &CronJob, scheduled: Instant, limit: TimeDelta) -> Details {
     let active = cron_job.status.as_ref().and_then(|status| status.active.first());
-    let cause = match active.filter(|_| cron_job.spec.as_ref().and_then(api::cron_slot::limit).is_some()) {
-        Some(active) => format!("the earlier run {} is still active", active.name),
-        None => "no Job has been created".to_owned(),
+    let active = active.filter(|_| cron_job.spec.as_ref().and_then(api::cron_slot::limit).is_some());
+    let (verdict, cause) = match (cron_gaps::find(cron_job, scheduled), active) {
+        (Some(gap), _) => (cron_gaps::kind(gap), gap.message.clone()),
+        (None, Some(active)) => (Verdict::Waiting, format!("the earlier run {} is still active", active.name)),
+        (None, None) => (Verdict::Waiting, "no Job has been created".to_owned()),
     };
     let (scheduled, limit) = (time::rfc3339(scheduled), duration::human(limit));
     let message = format!("the run scheduled for {scheduled} has not started within {limit}: {cause}");
-    Details { reason: "NotStarted".to_owned(), message, ..Details::of_cron_job(cron_job) }
+    Details {
+        verdict: verdict.word().to_owned(),
+        reason: "NotStarted".to_owned(),
+        message,
+        ..Details::of_cron_job(cron_job)
+    }
 }
 
 /// A Job that the schedule has started.
@@ -124,6 +134,8 @@ struct Run<'a> {
     cron_job: &'a CronJob,
     scheduled: Instant,
     created: Instant,
+    /// When its dependencies were met, or else when it was created.
+    ready: Instant,
 }
 
 impl<'a> Run<'a> {
@@ -132,24 +144,33 @@ impl<'a> Run<'a> {
         let (scheduled, created) = (cron_run::scheduled_time(job)?, job.created_at()?);
         let is_owned = job.controller().is_some_and(|owner| owner.uid == cron_job.uid());
         let catches_up = resumed_at(cron_job).is_some_and(|resumed| (scheduled..=created).contains(&resumed));
-        (is_owned && !cron_run::is_by_user(job) && !catches_up).then_some(Run { job, cron_job, scheduled, created })
+        // With IndexComplete, a run starts before its dependencies are met.
+        let ready = job.status.as_ref().and_then(|status| {
+            let met = condition::find(&status.conditions, dependency::CONDITION)?;
+            let met = time::opt(&met.last_transition_time).filter(|_| met.status == "True");
+            met.into_iter().chain(time::opt(&status.start_time)).min()
+        });
+        let run = Run { job, cron_job, scheduled, created, ready: ready.map_or(created, |ready| ready.max(created)) };
+        (is_owned && !cron_run::is_by_user(job) && !catches_up).then_some(run)
     }
 
-    /// It is still expected to finish.
+    /// It is still expected to finish, and waits for no other Job.
     fn is_open(&self) -> bool {
-        matches!(JobState::of(self.job), JobState::Waiting | JobState::Running)
+        matches!(JobState::of(self.job), JobState::Waiting | JobState::Running) && !stall::awaits_dependencies(self.job)
     }
 
     /// Its Job was created too late, or no Pod of it has run since.
-    fn late_start(&self, webhook: &Webhook, limit: TimeDelta, now: Instant) -> Option<Details> {
-        let delay = self.created - (self.scheduled + schedule::jitter(self.cron_job));
-        if delay > limit && self.created.timestamp() >= webhook.created {
+    fn late_start(&self, webhook: &Webhook, reported: Reported, limit: TimeDelta, now: Instant) -> Option<Details> {
+        let due = self.scheduled + schedule::jitter(self.cron_job);
+        let (delay, is_new) = (self.created - due, |due: Instant| due.timestamp() > reported.start);
+        if is_new(due) && delay > limit && self.created.timestamp() >= webhook.created {
             return Some(self.details("StartedLate", &format!("started {} late", duration::human(delay)), now));
         }
         let status = self.job.status.as_ref();
         let has_run = status.is_some_and(|status| status.succeeded > 0 || status.failed > 0);
         let is_stuck = || !status.is_some_and(job_state::has_started) || why::state(self.job, now) == JobState::Waiting;
-        (self.is_open() && now - self.created > limit && !has_run && is_stuck())
+        let due = if self.ready > self.created { self.ready } else { due };
+        (is_new(due) && self.is_open() && now - self.ready > limit && !has_run && is_stuck())
             .then(|| self.details("NotStarted", &format!("has not started within {}", duration::human(limit)), now))
     }
 
@@ -157,7 +178,7 @@ impl<'a> Run<'a> {
         let why = why::of(self.job, now);
         let separator = if why.line.is_empty() { "" } else { ": " };
         let message = format!("the run scheduled for {} {what}{separator}{}", time::rfc3339(self.scheduled), why.line);
-        let job = Details::of_job(self.job, Some(self.cron_job));
+        let job = Details::of_job(self.job, Some(self.cron_job), now);
         Details { reason: reason.to_owned(), message, next_step: why.next_step, ..job }
     }
 }
@@ -209,6 +230,18 @@ mod tests {
         let waiting = JobWaiting { reason: "Unschedulable".into(), pods: 1, ..Default::default() };
         job.status.get_or_insert_default().waiting = Some(waiting);
         assert_eq!(events(&cron_job, &[job], HOUR..2 * HOUR), ["3910 NotStarted", "4210 NotFinished"]);
+    }
+
+    #[test]
+    fn lateness_starts_when_dependencies_are_met() {
+        let (mut cron_job, mut job) = started(HOUR, HOUR);
+        cron_job.metadata.get_or_insert_default().annotations.insert(cron_lateness::FINISH_WITHIN.into(), "600".into());
+        let known = proto::batch_v1::JobDependencyStatus { state: "Waiting".into(), ..Default::default() };
+        job.status = Some(JobStatus { dependencies: vec![known], ..Default::default() });
+        assert!(events(&cron_job, &[job.clone()], HOUR..2 * HOUR).is_empty());
+        let conditions = vec![condition::job(dependency::CONDITION, true, "", "", at(HOUR + 2000))];
+        job.status = Some(JobStatus { conditions, ..Default::default() });
+        assert_eq!(events(&cron_job, &[job], HOUR..2 * HOUR), ["5910 NotStarted", "6210 NotFinished"]);
     }
 
     #[test]

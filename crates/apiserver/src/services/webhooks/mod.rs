@@ -3,14 +3,15 @@
 //! ```text
 //!  Commit that ends a Job, or gives up a scheduled time --(webhook_event)--+
 //!                                                                          v
-//!  CronJobs in the watch cache --(late)--------------------------------> outbox in the store
-//!                                                                          |
+//!  CronJobs and Jobs in the watch cache --(late, stuck)----------------> outbox in the store
+//!                                                                          | (causes: one alert for each)
 //!  the server that holds the leader lock (dispatch):  one queue per receiver --(format, send)--> HTTP POST
 //! ```
 //!
 //! An event leaves the outbox only after its receivers have accepted it or it is counted as dropped. So a new leader may send
 //! an event again, with the same id, but loses none.
 
+mod causes;
 mod credentials;
 mod dispatch;
 mod format;
@@ -22,6 +23,8 @@ mod outbox;
 mod queue;
 mod send;
 mod settings;
+mod stall;
+mod stuck;
 
 pub(crate) use leader::run;
 pub(crate) use metrics::Metrics;

@@ -4,6 +4,7 @@
 //!  /raftsman.io/webhooks/outbox/HASH                   an event, and the webhooks that still need it
 //!  /raftsman.io/webhooks/status/WEBHOOK_UID            counters and the last error
 //!  /raftsman.io/webhooks/late/CRONJOB_UID/WEBHOOK_UID  which runs have been reported as late
+//!  /raftsman.io/webhooks/causes/WEBHOOK_UID/...        which root causes have been reported
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -23,6 +24,7 @@ use crate::storage::commit::{Change, Condition, Outcome, PreparedGroup};
 use crate::storage::webhook_event::{Entry, OUTBOX};
 
 pub(super) const STATUS: &str = "/raftsman.io/webhooks/status/";
+pub(super) const CAUSES: &str = "/raftsman.io/webhooks/causes/";
 pub(super) const LATE: &str = "/raftsman.io/webhooks/late/";
 /// Changes per transaction. It is below etcd's limit, and even, so that a pair of changes stays together.
 const BATCH: usize = 100;

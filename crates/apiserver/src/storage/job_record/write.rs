@@ -20,8 +20,8 @@ pub(crate) struct Attachment {
     pub template: Option<Change>,
     /// The mod_revision of the template, if it is already stored.
     pub stored: Option<i64>,
-    /// A webhook event.
-    pub event: Option<Change>,
+    /// Webhook events.
+    pub events: Vec<Change>,
     /// Why a record that is due is not written: a label of `raftsman_history_dropped_total`.
     pub dropped: Option<&'static str>,
 }
@@ -58,13 +58,13 @@ impl Records {
 
 impl Attachment {
     pub fn is_empty(&self) -> bool {
-        self.record.is_none() && self.event.is_none()
+        self.record.is_none() && self.events.is_empty()
     }
 
     /// Moves the changes out. Without `may_conflict` the template is written even if it is stored, and not compared.
     pub fn take(&mut self, may_conflict: bool) -> Attachment {
-        let (record, template, event) = (self.record.take(), self.template.take(), self.event.take());
-        Attachment { record, template, event, stored: self.stored.filter(|_| may_conflict), dropped: None }
+        let (record, template, events) = (self.record.take(), self.template.take(), std::mem::take(&mut self.events));
+        Attachment { record, template, events, stored: self.stored.filter(|_| may_conflict), dropped: None }
     }
 
     /// Adds it to `group`, if the group then still has fewer than `room` compares and operations.
@@ -76,7 +76,7 @@ impl Attachment {
             group.conditions.extend((!group.conditions.contains(&condition)).then_some(condition));
             template = None;
         }
-        for change in [self.record.as_ref(), template, self.event.as_ref()].into_iter().flatten() {
+        for change in self.record.iter().chain(template).chain(&self.events) {
             if !group.changes.iter().any(|other| other.key() == change.key()) {
                 group.changes.push(change.clone());
             }

@@ -2,8 +2,9 @@
 
 use api::meta::Object;
 use api::time::{self, Instant};
+use api::verdict::Verdict;
 use api::{cron_run, retry};
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, Job, JobVerdict};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -14,6 +15,8 @@ pub(crate) const OUTBOX: &str = "/raftsman.io/webhooks/outbox/";
 /// Bytes of an event's message, and of its next step.
 const TEXT_MAX: usize = 1000;
 const REASON_MAX: usize = 128;
+/// Blocked Jobs that an event names, and likewise CronJobs.
+pub(super) const NAMES_MAX: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -76,8 +79,23 @@ pub(crate) struct Details {
     pub count: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_scheduled_time: Option<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub verdict: String,
     pub reason: String,
     pub message: String,
+    /// The upstream run that keeps this Job from running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub root_cause: Option<Root>,
+    /// The first few of the other Jobs that the same cause keeps from running.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blocked_jobs: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_count: Option<usize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blocked_cron_jobs: Vec<String>,
+    /// Of a recovery: the failures were all those of upstream runs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_blocked: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub next_step: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -87,24 +105,70 @@ pub(crate) struct Details {
     pub url: String,
 }
 
+/// A root cause in an event.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Root {
+    pub verdict: String,
+    pub job: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub job_uid: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cron_job: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduled_time: Option<String>,
+    pub reason: String,
+    pub message: String,
+}
+
+impl From<&JobVerdict> for Root {
+    /// A client that may write a Job's status can put anything there, so all texts are cut.
+    fn from(root: &JobVerdict) -> Root {
+        let word = |text: &str| api::text::line(text, REASON_MAX);
+        Root {
+            verdict: word(&root.verdict),
+            job: word(&root.job),
+            job_uid: word(&root.uid),
+            cron_job: word(&root.cron_job),
+            scheduled_time: time::opt(&root.scheduled_time).map(time::rfc3339),
+            reason: word(&root.reason),
+            message: api::text::line(&root.message, TEXT_MAX),
+        }
+    }
+}
+
+/// The names of what a root cause keeps from running.
+#[derive(Debug, Default)]
+pub(crate) struct Blocked {
+    pub jobs: Vec<String>,
+    pub cron_jobs: Vec<String>,
+}
+
 impl Details {
+    pub fn blocking(self, Blocked { mut jobs, cron_jobs }: Blocked) -> Details {
+        let blocked_count = Some(jobs.len()).filter(|count| *count > 0);
+        jobs.truncate(NAMES_MAX);
+        Details { blocked_jobs: jobs, blocked_count, blocked_cron_jobs: cron_jobs, ..self }
+    }
+
     pub fn of_cron_job(cron_job: &CronJob) -> Details {
         let (namespace, name) = (cron_job.namespace(), cron_job.name());
         Details {
             namespace: namespace.to_owned(),
             cron_job: name.to_owned(),
             cron_job_uid: cron_job.uid().to_owned(),
-            command: format!("kubectl describe cronjob {name} -n {namespace}"),
+            command: format!("raftsman cron history {name} -n {namespace}"),
             ..Details::default()
         }
     }
 
-    pub fn of_job(job: &Job, cron_job: Option<&CronJob>) -> Details {
+    pub fn of_job(job: &Job, cron_job: Option<&CronJob>, now: Instant) -> Details {
         let (namespace, name, original) = (job.namespace(), job.name(), retry::known_as(job));
         Details {
             namespace: namespace.to_owned(),
             job: name.to_owned(),
             job_uid: job.uid().to_owned(),
+            verdict: Verdict::of(job, now).word().to_owned(),
             retry_of: if original == name { String::new() } else { api::text::line(original, REASON_MAX) },
             scheduled_time: cron_job.and(cron_run::scheduled_time(job)).map(time::rfc3339),
             command: format!("raftsman job why {name} -n {namespace} --uid {}", job.uid()),
@@ -120,7 +184,7 @@ impl Details {
 }
 
 /// A hash of the parts that identify a fact, so that every server gives that fact the same id.
-fn id(parts: &[&str]) -> String {
+pub(crate) fn id(parts: &[&str]) -> String {
     format!("msg_{}", hex::encode(&Sha256::digest(parts.join("\n"))[..16]))
 }
 

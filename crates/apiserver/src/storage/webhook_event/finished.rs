@@ -1,142 +1,117 @@
-//! `failed` and `recovered`: the events of a Job that has finished. Pure.
+//! `failed`, `succeeded` and `recovered`: the events of a run that has ended. Pure.
 
-use api::job_record::{self, CANCELLED, FAILED};
-use api::job_state::{JobState, ended_at};
+use api::cron_health::Recovery;
 use api::meta::Object;
 use api::time::{self, Instant};
-use api::{retry, why};
+use api::verdict::{self, Verdict};
+use api::{cron_records, duration, job_state, retry};
 use proto::batch_v1::{CronJob, Job};
 
-use super::event::{Details, Event, EventType};
+use super::Attempt;
+use super::event::{Blocked, Details, Event, EventType, Root};
 
-/// Looks up the other Jobs of a namespace by name.
-pub(super) struct Others<'a> {
-    pub find: &'a dyn Fn(&str) -> Option<Job>,
-    /// The result of a finished Job, also after its deletion.
-    pub result: &'a dyn Fn(&str) -> Option<&'static str>,
-}
-
-/// `None` for a Job that was cancelled, because a person has asked for that.
-pub(super) fn failed(job: &Job, cron_job: Option<&CronJob>, now: Instant) -> Option<Event> {
-    (job_record::result(job) == Some(FAILED)).then(|| {
-        let why = why::of(job, now);
-        let data = Details {
-            reason: why.reason,
-            message: why.line,
-            next_step: why.next_step,
-            ..Details::of_job(job, cron_job)
-        };
-        Event::new(EventType::Failed, &[job.uid()], now, data)
-    })
-}
-
-/// The event of a Job that has succeeded, if it follows a failure. `previous` is the result of the attempt that a retry
-/// repeats, if it is known.
-pub(super) fn recovered(
-    job: &Job,
-    cron_job: Option<&CronJob>,
-    previous: Option<&str>,
-    others: &Others<'_>,
-    now: Instant,
-) -> Option<Event> {
-    let event = |fact: &[&str], reason: &str, message: String| {
-        let data = Details { reason: reason.to_owned(), message, ..Details::of_job(job, cron_job) };
-        Event::new(EventType::Recovered, fact, now, data)
+/// For a Job that has failed, is blocked or was replaced.
+pub(super) fn failed(job: &Job, cron_job: Option<&CronJob>, blocked: Blocked, now: Instant) -> Event {
+    let why = verdict::explain(job, now);
+    let data = Details {
+        reason: why.reason,
+        message: why.line,
+        next_step: why.next_step,
+        root_cause: verdict::root_cause(job).map(Root::from),
+        ..Details::of_job(job, cron_job, now)
     };
-    // A retry also repeats Jobs that had not failed, such as failure handlers.
-    if is_retry(job) && previous.is_none_or(|result| result == FAILED) {
-        let message = format!("the retry of {} succeeded", retry::known_as(job));
-        return Some(event(&[job.uid()], "RetrySucceeded", message));
-    }
-    let cron_job = cron_job?;
-    let last = last_run(cron_job, job, others).filter(|last| last.failed)?;
-    // The id names the failure, so runs that succeed at the same moment report one recovery.
-    let finished = last.finished.map(time::rfc3339).unwrap_or_default();
-    let message = format!("succeeded after the run {} had failed", last.name);
-    Some(event(&[cron_job.uid(), &last.name, &finished], "RunSucceeded", message))
+    Event::new(EventType::Failed, &[job.uid()], now, data.blocking(blocked))
+}
+
+pub(super) fn succeeded(job: &Job, cron_job: Option<&CronJob>, now: Instant) -> Event {
+    let time = job_state::run_time(job, now).map(|time| format!(" in {}", duration::human(time)));
+    let message = format!("succeeded{}", time.unwrap_or_default());
+    let data = Details { reason: "Succeeded".to_owned(), message, ..Details::of_job(job, cron_job, now) };
+    Event::new(EventType::Succeeded, &[job.uid()], now, data)
 }
 
 pub(super) fn is_retry(job: &Job) -> bool {
     retry::known_as(job) != job.name()
 }
 
-/// Ordered by finish time. Within one second a failure counts as later, so that its recovery is never lost.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Run {
-    finished: Option<Instant>,
-    failed: bool,
-    name: String,
+/// For a successful retry of a Job without a CronJob, if its earlier `attempts` ended in failure. A retry also repeats Jobs that
+/// had not failed, such as handlers.
+pub(super) fn retry_recovered(job: &Job, mut attempts: Vec<Attempt>, now: Instant) -> Option<Event> {
+    let original = retry::known_as(job);
+    attempts.sort_by_key(|(ended, name, _)| (*ended, name.len(), name.clone()));
+    // What came before the first attempt belongs to another Job of that name.
+    let first = attempts.iter().rposition(|(_, name, _)| name == original).unwrap_or(0);
+    let series = attempts[first..].iter().rev().map(|(.., verdict)| *verdict).take_while(|it| !it.is_success());
+    let failures: Vec<Verdict> = series.filter(|verdict| verdict.is_failure()).collect();
+    if failures.is_empty() && !attempts.is_empty() {
+        return None;
+    }
+    let was_only_blocked = !failures.is_empty() && failures.iter().all(|verdict| *verdict == Verdict::Blocked);
+    let (reason, message) = recovery_text(Verdict::of(job, now), original, true);
+    let data = Details { reason, message, was_blocked: was_only_blocked, ..Details::of_job(job, None, now) };
+    Some(Event::new(EventType::Recovered, &[job.uid()], now, data))
 }
 
-/// The latest finished run before `job`, without cancelled ones.
-fn last_run(cron_job: &CronJob, job: &Job, others: &Others<'_>) -> Option<Run> {
-    let status = cron_job.status.as_ref()?;
-    let recorded = status.runs.iter().map(|run| Run {
-        finished: time::opt(&run.finish_time),
-        failed: run.result == JobState::Failed.word(),
-        name: run.name.clone(),
-    });
-    // A Job stays in `active` until the controller has recorded its result.
-    let active = status.active.iter().filter(|active| active.name != job.name());
-    let unrecorded = active.filter_map(|active| (others.find)(&active.name)).filter_map(|other| {
-        let failed = JobState::of(&other) == JobState::Failed;
-        Some(Run { finished: Some(ended_at(&other)?), failed, name: retry::known_as(&other).to_owned() })
-    });
-    let mut runs: Vec<Run> = recorded.chain(unrecorded).collect();
-    runs.sort();
-    runs.into_iter().rev().find(|run| !(run.failed && (others.result)(&run.name) == Some(CANCELLED)))
+/// `job` is that of the successful run, unless it has been deleted.
+pub(super) fn run_recovered(cron_job: &CronJob, recovery: &Recovery<'_>, job: Option<&Job>, now: Instant) -> Event {
+    let Recovery { run, failure, was_only_blocked } = recovery;
+    let verdict = cron_records::kind(run);
+    let (reason, message) = recovery_text(verdict, &failure.name, run.name == failure.name && job.is_none_or(is_retry));
+    let deleted = || Details {
+        verdict: verdict.word().to_owned(),
+        scheduled_time: cron_records::time_of(run).map(time::rfc3339),
+        ..Details::of_cron_job(cron_job)
+    };
+    let about = job.map_or_else(deleted, |job| Details::of_job(job, Some(cron_job), now));
+    // The id names the failure, so runs that succeed at the same moment report one recovery.
+    let finished = time::opt(&failure.finish_time).map(time::rfc3339).unwrap_or_default();
+    // Without a root cause, the blocked run had an alert of its own.
+    let was_blocked = *was_only_blocked && failure.root_cause.is_some();
+    let data = Details { reason, message, was_blocked, ..about };
+    Event::new(EventType::Recovered, &[cron_job.uid(), &failure.name, &finished], now, data)
+}
+
+fn recovery_text(verdict: Verdict, failed: &str, is_retry: bool) -> (String, String) {
+    let (reason, message) = match verdict {
+        Verdict::Skipped => ("RunSkipped", format!("is not needed any more, after the run {failed} had failed")),
+        _ if is_retry => ("RetrySucceeded", format!("the retry of {failed} succeeded")),
+        _ => ("RunSucceeded", format!("succeeded after the run {failed} had failed")),
+    };
+    (reason.to_owned(), message)
 }
 
 #[cfg(test)]
 mod tests {
-    use api::cron_records;
-    use api::meta::object_reference;
-
-    use super::super::fixtures::{at, cron_job, finished};
+    use super::super::fixtures::{at, finished};
     use super::*;
 
-    fn recovery(job: &Job, recorded: &[Job], active: &[Job]) -> Option<Event> {
-        let mut cron_job = cron_job("* * * * *");
-        let status = cron_job.status.get_or_insert_default();
-        recorded.iter().for_each(|job| cron_records::remember(&mut status.runs, job, true));
-        status.active = active.iter().chain([job]).map(object_reference).collect();
-        let find = |name: &str| recorded.iter().chain(active).find(|job| job.name() == name).cloned();
-        let result = |name: &str| job_record::result(&find(name)?);
-        recovered(job, Some(&cron_job), None, &Others { find: &find, result: &result }, at(100))
-    }
-
     #[test]
-    fn a_failure_has_one_id_and_a_cancellation_has_no_event() {
+    fn a_failure_has_one_id_and_names_a_bounded_number_of_blocked_jobs() {
         let job = finished("a", "Failed", "BackoffLimitExceeded", 1);
-        let [first, again] = [5, 9].map(|second| failed(&job, None, at(second)).unwrap());
+        let blocked = || Blocked { jobs: (0..50).map(|number| number.to_string()).collect(), cron_jobs: Vec::new() };
+        let [first, again] = [5, 9].map(|second| failed(&job, None, blocked(), at(second)));
         assert_eq!(first.id, again.id);
-        assert_eq!(first.data.command, "raftsman job why a -n team --uid uid-a");
-        assert_ne!(failed(&finished("b", "Failed", "BackoffLimitExceeded", 1), None, at(5)).unwrap().id, first.id);
-        assert_eq!(failed(&finished("a", "Failed", "Cancelled", 1), None, at(5)), None);
-    }
-
-    #[test]
-    fn only_the_first_success_after_a_failure_is_a_recovery() {
-        let bad = || finished("bad", "Failed", "BackoffLimitExceeded", 2);
-        let good = |name: &str, second| finished(name, "Complete", "", second);
-        let cancelled = || finished("cancelled", "Failed", "Cancelled", 3);
-        let job = good("now", 9);
-        let event = recovery(&job, &[good("old", 1), bad()], &[]).unwrap();
-        assert_eq!(recovery(&job, &[good("old", 1)], &[bad()]).unwrap().id, event.id, "it is not recorded yet");
-        assert_eq!(recovery(&good("twin", 9), &[bad(), cancelled()], &[]).unwrap().id, event.id);
-        assert_eq!(recovery(&job, &[], &[]), None);
-        assert_eq!(recovery(&job, &[bad(), good("later", 3)], &[]), None);
-        assert_eq!(recovery(&job, &[bad()], &[good("later", 3)]), None);
-        assert_eq!(recovery(&job, &[good("old", 1), cancelled()], &[]), None);
+        assert_eq!((first.data.blocked_jobs.len(), first.data.blocked_count), (20, Some(50)));
     }
 
     #[test]
     fn a_retry_recovers_only_from_a_failure() {
-        let mut retry = finished("a-retry-1", "Complete", "", 9);
-        retry.status.get_or_insert_default().retry_of = "a".to_owned();
-        let others = Others { find: &|_| None, result: &|_| None };
-        let previous = [None, Some(FAILED), Some(job_record::COMPLETE), Some(CANCELLED)];
-        let recovers = previous.map(|previous| recovered(&retry, None, previous, &others, at(9)).is_some());
-        assert_eq!(recovers, [true, true, false, false]);
+        use Verdict::{Blocked, Cancelled, Failed, Skipped, Succeeded};
+        let mut job = finished("a-r9", "Complete", "", 100);
+        job.status.get_or_insert_default().retry_of = "a".to_owned();
+        for (earlier, expected) in [
+            (&[][..], Some(false)),
+            (&[("a", Failed)], Some(false)),
+            (&[("a", Failed), ("a-r1", Cancelled)], Some(false)),
+            (&[("a", Failed), ("a-r1", Blocked)], Some(false)),
+            (&[("a", Blocked)], Some(true)),
+            (&[("a", Failed), ("a-r1", Succeeded)], None),
+            (&[("a", Failed), ("a", Cancelled)], None),
+            (&[("a", Skipped)], None),
+        ] {
+            let attempts = (0..).zip(earlier).map(|(second, (name, it))| (at(second), (*name).to_owned(), *it));
+            let event = retry_recovered(&job, attempts.collect(), at(100));
+            assert_eq!(event.map(|event| event.data.was_blocked), expected, "{earlier:?}");
+        }
     }
 }

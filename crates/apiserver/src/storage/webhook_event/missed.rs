@@ -2,20 +2,19 @@
 //!
 //! The controller gives up all overdue times in one write, so an outage of any length gives one event per CronJob.
 
+use api::cron_gaps;
 use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
+use api::verdict::Verdict;
 use chrono::TimeDelta;
 use proto::batch_v1::CronJob;
 
 use super::event::{Details, Event, EventType};
 use super::{is_suspended, resumed_at};
 
-/// The reason of times that were skipped because other runs were active.
-pub(crate) const CONCURRENCY_LIMIT: &str = "ConcurrencyLimit";
-
 /// By how much a write raises `status.counts.missed` and `status.counts.skipped`.
-pub(super) fn increase(old: &CronJob, new: &CronJob) -> (usize, usize) {
+pub(crate) fn given_up(old: &CronJob, new: &CronJob) -> (usize, usize) {
     let counts = |cron_job: &CronJob| {
         let counts = cron_job.status.as_ref().and_then(|status| status.counts.as_ref());
         counts.map_or((0, 0), |counts| (counts.missed, counts.skipped))
@@ -30,43 +29,37 @@ pub(super) fn event(old: &CronJob, new: &CronJob, now: Instant) -> Option<Event>
     if is_suspended(old) {
         return None;
     }
-    let (missed, skipped) = increase(old, new);
+    let (missed, skipped) = given_up(old, new);
     let (schedule, status) = (Schedule::of(old).ok()?, new.status.as_ref()?);
     let since = schedule::settled(old).max(resumed_at(old))?;
     // A write that also starts a run has given up the times before that run.
     let before_start = || time::opt(&status.last_schedule_time)?.checked_sub_signed(TimeDelta::milliseconds(1));
     let until = time::opt(&status.settled_time).or_else(before_start).filter(|until| *until > since)?;
     let passed = schedule.passed(since, until, 1);
-    let (first, last) = (time::rfc3339(schedule.next_after(since)?), time::rfc3339(*passed.times.last()?));
+    let (first, last) = (schedule.next_after(since)?, *passed.times.last()?);
+    let rejected = cron_gaps::find(new, last).filter(|gap| cron_gaps::kind(gap) == Verdict::Rejected);
+    let (first, last) = (time::rfc3339(first), time::rfc3339(last));
     let count = passed.count.min(missed.saturating_add(skipped));
     let times = match count {
         0 => return None,
         1 => format!("the run scheduled for {first} was missed"),
         _ => format!("{count} runs scheduled from {first} to {last} were missed"),
     };
-    let (reason, cause) = cause(old, new, skipped > 0);
+    let is_edit = new.meta().generation != old.meta().generation && skipped == 0;
+    let (reason, cause) = if is_edit { cron_gaps::SCHEDULE_CHANGED } else { cron_gaps::cause(old, skipped > 0) };
+    let (verdict, cause) = rejected.map_or((Verdict::Missed, cause), |gap| (Verdict::Rejected, gap.message.as_str()));
+    let backfill = format!("raftsman cron backfill {} -n {} --from {first} --to {last}", old.name(), old.namespace());
     let data = Details {
         scheduled_time: Some(first.clone()),
         last_scheduled_time: Some(last),
         count: Some(count),
+        verdict: verdict.word().to_owned(),
         reason: reason.to_owned(),
         message: format!("{times}: {cause}"),
-        next_step: format!("To run missed times, see `raftsman cron backfill {} --help`.", old.name()),
+        next_step: format!("Run them later with `{backfill}`."),
         ..Details::of_cron_job(old)
     };
     Some(Event::new(EventType::Missed, &[old.uid(), &first], now, data))
-}
-
-fn cause(old: &CronJob, new: &CronJob, is_skipped: bool) -> (&'static str, &'static str) {
-    if is_skipped {
-        (CONCURRENCY_LIMIT, "an earlier run was still active")
-    } else if new.meta().generation != old.meta().generation {
-        ("ScheduleChanged", "the schedule was changed first")
-    } else if old.spec.as_ref().is_some_and(|spec| spec.starting_deadline_seconds.is_some()) {
-        ("StartingDeadlineExceeded", "no Job could be created within startingDeadlineSeconds")
-    } else {
-        ("NotStarted", "the controllers were down, or the Job could not be created")
-    }
 }
 
 #[cfg(test)]

@@ -136,7 +136,7 @@ fn failure(parent: Option<&Job>, on: &JobDependency) -> String {
     let how = match (failed, parent.map(JobState::of)) {
         (Some(failed), _) if failed.reason == cron_records::NOT_FOUND => not_found(on),
         (Some(failed), _) => format!("failed: {}", failed.reason),
-        (None, Some(JobState::Complete)) => "completed, but the dependency requires it to fail".to_owned(),
+        (None, Some(JobState::Complete)) => api::verdict::NOT_NEEDED.to_owned(),
         _ => "finished without meeting the required condition".to_owned(),
     };
     format!("The Job {} that this one depends on {how}", on.name)

@@ -47,6 +47,7 @@ mod ledger;
 mod placement;
 mod policy;
 mod room;
+mod root_cause;
 mod scale;
 mod slots;
 mod turn;
@@ -256,6 +257,7 @@ fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) ->
         all,
     })?;
     turn.set_condition(end.state.word(), true, end.reason, &end.message);
+    turn.status.root_cause = root_cause::find(turn, end.reason, gate, all);
     Some(end.state)
 }
 

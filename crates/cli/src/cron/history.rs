@@ -1,0 +1,172 @@
+//! `raftsman cron history`
+
+use api::schedule::{self, Zone};
+use api::time::{self, Instant};
+use api::verdict::Verdict;
+use api::{duration, text};
+use chrono::TimeDelta;
+use clap::{Args, ValueEnum};
+use exit_code::Failure;
+use proto::batch_v1::{CronJob, JobVerdict};
+use proto::raftsman_v1::{Pipeline, PipelineRequest, PipelineRun, PipelineStep};
+use serde_json::{Value, json};
+
+use crate::connection::Connection;
+use crate::name;
+use crate::print::{self, Format, Table};
+
+/// Root causes that are listed below the table.
+const CAUSES_MAX: usize = 5;
+
+#[derive(Debug, Args)]
+pub struct HistoryArgs {
+    /// Any CronJob of the pipeline
+    #[arg(value_name = "NAME", value_parser = name::parse::<CronJob>)]
+    name: String,
+    /// First scheduled time: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
+    #[arg(long, value_name = "TIME")]
+    from: Option<String>,
+    /// Last scheduled time; a date alone means 00:00 of that day
+    #[arg(long, value_name = "TIME")]
+    to: Option<String>,
+    /// Show at most this many scheduled times, the latest, up to 1000 [default: 30, or 1000 with --from]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: Option<u32>,
+    /// Show and read times in UTC instead of the CronJob's time zone
+    #[arg(long)]
+    utc: bool,
+    /// Output format
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value = "table")]
+    output: GridFormat,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum GridFormat {
+    Table,
+    /// A table with durations, attempts and changes
+    Wide,
+    Json,
+    Yaml,
+}
+
+pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
+    let session = args.connection.open()?;
+    let cron_job: CronJob = session.client.get(&session.namespace, &args.name).await?;
+    let zone = cron_job.spec.and_then(|spec| spec.time_zone).filter(|_| !args.utc);
+    let zone = schedule::zone(zone.as_deref()).map_err(Failure::failed)?;
+    let read = |text: &Option<String>| text.as_deref().map(|text| super::backfill::read(text, &zone)).transpose();
+    let request = PipelineRequest {
+        namespace: session.namespace.clone(),
+        cron_job: args.name.clone(),
+        from: read(&args.from)?.map(time::to_time),
+        to: read(&args.to)?.map(time::to_time),
+        limit: args.limit.unwrap_or(if args.from.is_some() { 1000 } else { 30 }),
+    };
+    let pipeline = session.client.pipeline(request).await.map_err(|error| match error.is_unimplemented() {
+        true => Failure::failed("the server is too old for `cron history`; upgrade it, or use `job history --cron`"),
+        false => error.into(),
+    })?;
+    match args.output {
+        GridFormat::Json => print::value(&json(&pipeline), Format::Json)?,
+        GridFormat::Yaml => print::value(&json(&pipeline), Format::Yaml)?,
+        _ if pipeline.columns.is_empty() => eprintln!("No runs found."),
+        format => {
+            print!("{}", table(&pipeline, &zone, format == GridFormat::Wide).render());
+            print!("{}", causes(&pipeline, &session.namespace, &zone));
+        }
+    }
+    if pipeline.has_older {
+        eprintln!("There are older runs; use --limit, --from or --to.");
+    }
+    if pipeline.omitted_steps > 0 {
+        eprintln!("{} more steps are not shown; name one of them to see those around it.", pipeline.omitted_steps);
+    }
+    Ok(())
+}
+
+/// The names are those of the RPC's response. Every key is always present.
+fn json(pipeline: &Pipeline) -> Value {
+    let verdict = |it: &JobVerdict| {
+        let scheduled = time::opt(&it.scheduled_time).map(time::rfc3339);
+        json!({
+            "verdict": it.verdict, "job": it.job, "uid": it.uid, "cronJob": it.cron_job, "scheduledTime": scheduled,
+            "reason": it.reason, "message": it.message,
+        })
+    };
+    let run = |run: &PipelineRun| {
+        json!({
+            "column": run.column, "verdict": run.verdict.as_ref().map(verdict), "rootCause": run.root_cause.as_ref().map(verdict),
+            "durationSeconds": run.duration_seconds, "attempts": run.attempts, "changes": run.changes,
+        })
+    };
+    let step = |step: &PipelineStep| {
+        json!({
+            "name": step.name, "uid": step.uid, "schedule": step.schedule, "timeZone": step.time_zone,
+            "suspended": step.suspended, "dependsOn": step.depends_on, "health": step.health.as_ref().map(verdict),
+            "runs": step.runs.iter().map(run).collect::<Vec<_>>(),
+        })
+    };
+    let columns = pipeline.columns.iter();
+    let columns = columns.map(|it| json!({"time": time::opt(&it.time).map(time::rfc3339), "manual": it.manual}));
+    json!({
+        "steps": pipeline.steps.iter().map(step).collect::<Vec<_>>(),
+        "columns": columns.collect::<Vec<_>>(),
+        "hasOlder": pipeline.has_older,
+        "omittedSteps": pipeline.omitted_steps,
+    })
+}
+
+fn local(at: Option<Instant>, zone: &Zone) -> String {
+    at.map(|at| zone.local(at).format("%Y-%m-%d %H:%M:%S").to_string()).unwrap_or_default()
+}
+
+/// One row for each column of the grid, because a terminal has more lines than width.
+fn table(pipeline: &Pipeline, zone: &Zone, wide: bool) -> Table {
+    let title = format!("SCHEDULED ({zone})");
+    let header: Vec<&str> = [title.as_str()].into_iter().chain(pipeline.steps.iter().map(|step| &*step.name)).collect();
+    let mut table = Table::new(&header);
+    for (position, column) in (0..).zip(&pipeline.columns) {
+        let time = local(time::opt(&column.time), zone) + if column.manual { " manual" } else { "" };
+        let runs = pipeline.steps.iter().map(|step| step.runs.iter().find(|run| run.column == position));
+        table.row([time].into_iter().chain(runs.map(|run| run.map_or_else(|| "-".to_owned(), |run| cell(run, wide)))));
+    }
+    table
+}
+
+fn cell(run: &PipelineRun, wide: bool) -> String {
+    let word = run.verdict.as_ref().map(|verdict| verdict.verdict.clone()).unwrap_or_default();
+    let time = run.duration_seconds.and_then(TimeDelta::try_seconds).map(duration::human);
+    let attempts = (run.attempts > 1).then(|| format!("attempt {}", run.attempts));
+    let details: Vec<String> = time.into_iter().chain(attempts).chain(run.changes.iter().cloned()).collect();
+    if wide && !details.is_empty() { format!("{word} ({})", details.join(", ")) } else { word }
+}
+
+/// The latest runs that need a person, each with its cause and the command to continue with. A blocked run is listed only if its
+/// root cause is not.
+fn causes(pipeline: &Pipeline, namespace: &str, zone: &Zone) -> String {
+    let runs =
+        || pipeline.steps.iter().flat_map(|step| &step.runs).filter_map(|run| Some((run, run.verdict.as_ref()?)));
+    let is_open = |verdict: Verdict| verdict.is_failure() || verdict == Verdict::Missed;
+    let open: Vec<_> = runs().filter(|(_, verdict)| is_open(Verdict::stored(verdict))).collect();
+    let is_listed = |job: &str| open.iter().any(|(_, verdict)| verdict.job == job);
+    let mut roots: Vec<_> =
+        open.iter().filter(|(run, _)| run.root_cause.as_ref().is_none_or(|it| !is_listed(&it.job))).collect();
+    roots.sort_by_key(|(run, _)| std::cmp::Reverse(run.column));
+    let mut lines = String::new();
+    for (_, it) in roots.iter().take(CAUSES_MAX) {
+        let at = time::opt(&it.scheduled_time);
+        let command = match at.map(time::rfc3339).filter(|_| it.uid.is_empty()) {
+            Some(at) => format!("raftsman cron backfill {} -n {namespace} --from {at} --to {at}", it.cron_job),
+            None => format!("raftsman job why {} -n {namespace} --uid {}", it.job, it.uid),
+        };
+        let cause = if it.message.is_empty() { String::new() } else { format!(": {}", it.message) };
+        let line = format!("{} {}: {}{cause}", it.cron_job, local(at, zone), it.verdict);
+        lines += &format!("\n{}\n  {}\n", text::printable(&line), text::printable(&command));
+    }
+    if let Some(more @ 1..) = roots.len().checked_sub(CAUSES_MAX) {
+        lines += &format!("\n{more} more failed or were missed; -o json has their causes.\n");
+    }
+    lines
+}

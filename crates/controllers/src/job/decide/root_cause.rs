@@ -1,0 +1,45 @@
+//! `status.rootCause`: which upstream run has decided that a Job fails.
+
+use api::dependency::{self, FAILED, INDEX_COMPLETE, STATE_FAILED, STATE_MET};
+use api::job_state::JobState;
+use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobVerdict};
+use api::verdict::{self, Verdict};
+
+use super::gate::Gate;
+use super::ledger::Ledger;
+use super::turn::Turn;
+
+/// For a Job that now fails for `reason`. `None` if it fails by itself, which includes missing outputs.
+pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> Option<JobVerdict> {
+    let is_inherited = match reason {
+        "DependencyFailed" => true,
+        "FailedIndexes" | "MaxFailedIndexesExceeded" => all.lost().is_some_and(|lost| lost.common(&gate.lost) == *lost),
+        _ => false,
+    };
+    if !is_inherited || turn.snapshot.cluster_version < verdict::SINCE {
+        return None;
+    }
+    let dependencies = dependency::of(&turn.snapshot.job);
+    let unmet = dependencies.iter().zip(&turn.status.dependencies).filter_map(|(on, known)| {
+        let parent = turn.parent(&on.name);
+        is_unmet(on, known, parent).then(|| verdict::passed_on(on, parent, turn.snapshot.now))
+    });
+    // A Job that is not needed would not have run in any case.
+    unmet.min_by_key(|root| Verdict::stored(root) != Verdict::Succeeded)
+}
+
+fn is_unmet(on: &JobDependency, known: &JobDependencyStatus, parent: Option<&Job>) -> bool {
+    let is_complete = parent.is_some_and(|parent| JobState::of(parent) == JobState::Complete);
+    match on.condition.as_str() {
+        FAILED => known.state == STATE_FAILED && is_complete,
+        INDEX_COMPLETE if on.when_failed != "Wait" && !is_complete => match parent {
+            Some(parent) => {
+                let failed_indexes = parent.status.as_ref().and_then(|status| status.failed_indexes.as_deref());
+                JobState::of(parent) == JobState::Failed || failed_indexes.is_some_and(|indexes| !indexes.is_empty())
+            }
+            None => known.state == STATE_MET && known.result != JobState::Complete.word(),
+        },
+        dependency::COMPLETE => known.state == STATE_FAILED && !is_complete,
+        _ => false,
+    }
+}
