@@ -1,5 +1,6 @@
 //! The rules and timers of the controllers and the scheduler.
 
+mod alerts;
 mod cron;
 mod gangs;
 mod garbage;
