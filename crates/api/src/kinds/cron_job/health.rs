@@ -103,7 +103,10 @@ pub fn recovery<'a>(old: &'a [CronJobRun], new: &'a [CronJobRun]) -> Option<Reco
     let open = runs(old).chain(runs(new)).filter(|(at, run)| is_failure(run) && Some(*at) > last_success);
     let repaired = old.iter().filter(|run| is_failure(run)).filter_map(|failure| {
         let run = new.iter().find(|run| run.name == failure.name).filter(|run| records::kind(run).is_success())?;
-        Some((failure, run))
+        // The first success of a later time was the recovery, unless it came before the failure.
+        let later = runs(old).filter(|(at, run)| *at > records::time_of(failure) && records::kind(run).is_success());
+        let first = later.map(|(_, run)| time::opt(&run.finish_time)).min();
+        first.is_none_or(|first| first <= time::opt(&failure.finish_time)).then_some((failure, run))
     });
     let ended: Vec<(&CronJobRun, &CronJobRun)> = open.map(|(_, failure)| (failure, latest)).chain(repaired).collect();
     let (failure, run) = ended.iter().max_by_key(|(failure, _)| records::time_of(failure))?;
@@ -154,6 +157,7 @@ mod tests {
             (&[(5, Succeeded), (1, Failed), (1, Succeeded)], Succeeded, Some(false)),
             (&[(1, Failed), (5, Failed), (1, Succeeded)], Failed, None),
             (&[(5, Failed), (5, Succeeded)], Succeeded, Some(false)),
+            (&[(5, Failed), (6, Succeeded), (5, Succeeded)], Succeeded, None),
             (&[(5, Replaced), (6, Succeeded)], Succeeded, Some(false)),
             (&[(5, Failed), (6, Succeeded), (7, Succeeded)], Succeeded, None),
             (&[(5, Failed), (6, Cancelled), (7, Missed)], Failed, None),

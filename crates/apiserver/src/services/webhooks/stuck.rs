@@ -80,8 +80,6 @@ impl Watch {
             let (namespace, mut seen) =
                 (job.namespace(), Seen { revision: object.revision(), until: None, causes: Vec::new() });
             if why::state(&job, now) == JobState::Waiting {
-                let age = job.created_at().map_or(RECHECK_MAX, |created| (now - created) / 20);
-                seen.until = Some(now + age.min(RECHECK_MAX));
                 let cron_job = owner(&registry.caches, &job);
                 for stall in stall::find(&job, cron_job.as_ref(), &Cached(registry, namespace), now) {
                     let root = Root::from(&stall.root);
@@ -94,6 +92,8 @@ impl Watch {
                     }
                     seen.causes.push(cause);
                 }
+                let pause = job.created_at().map_or(RECHECK_MAX, |created| (now - created) / 20).min(RECHECK_MAX);
+                seen.until = (!seen.causes.is_empty() || stall::awaits_dependencies(&job)).then_some(now + pause);
             }
             self.0.insert(object.key().to_owned(), seen);
             tokio::task::coop::consume_budget().await;
