@@ -25,8 +25,11 @@ const COMMIT_PODS: usize = GROUP_PODS * client::commit::COMMIT_GROUPS_MAX;
 /// A moment for more statuses to come together; far below what a person notices.
 const LINGER: Duration = Duration::from_millis(8);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
-/// After a server has refused the usage fields, which need cluster version 2, they are left out for this long.
-const OMIT_USAGE_FOR: Duration = Duration::from_secs(10);
+/// After a server has refused fields that need a higher cluster version, they are left out for this long.
+const OMIT_FOR: Duration = Duration::from_secs(10);
+/// The fields of a container's status that need a cluster version, the lowest version first.
+const GATED: [(u32, &[&str]); 2] =
+    [(2, &["peakMemoryBytes", "cpuMilliseconds"]), (3, &["endedRuns", "failedCheck", "peakUncertain"])];
 
 /// The API's answer to a report.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -63,7 +66,8 @@ struct Pending {
 pub struct Reporter {
     pending: Mutex<HashMap<String, Pending>>,
     wake: Notify,
-    usage_refused_at: Mutex<Option<Instant>>,
+    /// The lowest cluster version whose fields were refused, and when.
+    refused: Mutex<Option<(u32, Instant)>>,
 }
 
 impl Reporter {
@@ -133,8 +137,9 @@ impl Reporter {
                 _ => chunks.push(vec![report]),
             }
         }
-        let has_usage = self.usage_refused_at.lock().is_none_or(|at| at.elapsed() > OMIT_USAGE_FOR);
-        let write = |pending| write(pending, has_usage);
+        let refused = self.refused.lock().filter(|(_, at)| at.elapsed() <= OMIT_FOR);
+        let omit_from = refused.map_or(u32::MAX, |(version, _)| version);
+        let write = |pending| write(pending, omit_from);
         let groups = chunks
             .iter()
             .map(|chunk| Group { writes: chunk.iter().map(write).collect(), ..Group::default() })
@@ -149,8 +154,8 @@ impl Reporter {
             match result {
                 GroupResult::Committed { .. } => answer(chunk, Answer::Stored),
                 // Asking for the version first would not do: each server learns of a new one at its own time.
-                GroupResult::Refused { status, .. } if has_usage && refuses_usage(&status) => {
-                    *self.usage_refused_at.lock() = Some(Instant::now());
+                GroupResult::Refused { status, .. } if refused_version(&status) < omit_from => {
+                    *self.refused.lock() = Some((refused_version(&status), Instant::now()));
                     unknown += self.put_back(chunk);
                 }
                 GroupResult::Refused { .. } if chunk.len() > 1 => alone.extend(chunk),
@@ -209,21 +214,29 @@ fn verdict(status: &proto::meta_v1::Status) -> Option<Answer> {
     }
 }
 
-fn refuses_usage(status: &proto::meta_v1::Status) -> bool {
-    status.code == 422 && ["peakMemoryBytes", "cpuMilliseconds"].iter().any(|field| status.message.contains(field))
+/// The lowest cluster version that the refused fields need; `u32::MAX` for any other refusal.
+fn refused_version(status: &proto::meta_v1::Status) -> u32 {
+    let is_named = |fields: &[&str]| status.code == 422 && fields.iter().any(|field| status.message.contains(field));
+    GATED.iter().find(|(_, fields)| is_named(fields)).map_or(u32::MAX, |(version, _)| *version)
 }
 
-fn without_usage(mut status: PodStatus) -> PodStatus {
+/// Clears the fields that need the cluster version `from` or a higher one.
+fn without_gated(mut status: PodStatus, from: u32) -> PodStatus {
     let containers = status.container_statuses.iter_mut().chain(&mut status.init_container_statuses);
-    let containers = containers.chain(&mut status.ephemeral_container_statuses);
-    let states = containers.flat_map(|container| container.state.iter_mut().chain(&mut container.last_state));
-    for terminated in states.filter_map(|state| state.terminated.as_mut()) {
-        (terminated.peak_memory_bytes, terminated.cpu_milliseconds) = (None, None);
+    for container in containers.chain(&mut status.ephemeral_container_statuses).filter(|_| from <= 3) {
+        container.ended_runs = None;
+        let states = container.state.iter_mut().chain(&mut container.last_state);
+        for terminated in states.filter_map(|state| state.terminated.as_mut()) {
+            (terminated.failed_check, terminated.peak_uncertain) = (String::new(), false);
+            if from <= 2 {
+                (terminated.peak_memory_bytes, terminated.cpu_milliseconds) = (None, None);
+            }
+        }
     }
     status
 }
 
-fn write(pending: &Pending, has_usage: bool) -> Write {
+fn write(pending: &Pending, omit_from: u32) -> Write {
     let pod = &pending.pod;
     match &pending.report {
         Report::Status(status) => Write::update_status(Pod {
@@ -234,7 +247,7 @@ fn write(pending: &Pending, has_usage: bool) -> Write {
                 ..ObjectMeta::default()
             }),
             spec: None,
-            status: Some(if has_usage { (**status).clone() } else { without_usage((**status).clone()) }),
+            status: Some(without_gated((**status).clone(), omit_from)),
         }),
         Report::Over => Write::delete(
             Pod::INFO,

@@ -12,6 +12,7 @@
 //! | `stdin` | agent | a FIFO, where the container has a stdin: who attaches writes to it |
 //! | `start` | shim | durable before the container's program runs |
 //! | `output.N` | shim | what the container prints; N grows by one when a file is full |
+//! | `run/usage` | shim | after each sample that differs: the memory and CPU time so far |
 //! | `termination-log` | container | its last words; like its output, they are durable before `exit` |
 //! | `interruption` | agent | durable before the agent stops the container on its own initiative |
 //! | `exit` | shim | durable, last of all, when no process of the container is left and its persistent volumes are synced |

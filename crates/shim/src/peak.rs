@@ -14,6 +14,11 @@
 //!
 //! A file that is written and deleted between two samples looks the same. A spike therefore counts only as far as page faults,
 //! or the resident size of a process, confirm it.
+//!
+//! Once the cache has shrunk, a spike can stay below the cgroup's old peak. It then counts as far as both confirm it.
+
+/// Shared libraries count in a resident size even if another cgroup is charged for them.
+const LIBRARY_BYTES: u64 = 32 << 20;
 
 /// One reading, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -43,6 +48,8 @@ pub struct Peak {
     confirmed: u64,
     /// The highest spike, confirmed or not.
     spike: u64,
+    /// The highest spike that the page faults allow and that would not have raised the cgroup's peak.
+    hidden: u64,
     mapped: u64,
 }
 
@@ -59,6 +66,10 @@ impl Peak {
             self.confirmed = self.confirmed.max(spike.min(reachable));
             self.spike = self.spike.max(spike);
         }
+        if let Some(now) = sample.cgroup {
+            let reachable = previous.used.saturating_add(now.faulted.saturating_sub(before.faulted));
+            self.hidden = self.hidden.max(now.peak.saturating_sub(now.cache).min(reachable));
+        }
         sample != previous
     }
 
@@ -66,11 +77,20 @@ impl Peak {
     pub fn bytes(&self, resident: u64) -> Option<u64> {
         let (largest, charged) = match self.latest.cgroup {
             // A huge page takes one fault, so page faults alone would confirm too little.
-            Some(counters) => (resident.min(self.spike), counters.peak),
+            Some(counters) => {
+                (resident.min(self.spike).max(resident.saturating_sub(self.mapped).min(self.hidden)), counters.peak)
+            }
             None => (resident.saturating_sub(self.mapped), u64::MAX),
         };
         // A very short container can stay within what the kernel charges in advance.
         [self.confirmed.max(largest), resident.min(charged)].into_iter().find(|bytes| *bytes > 0)
+    }
+
+    /// Whether a process was far larger than the estimate, and no sample has shown mapped files that explain it.
+    pub fn is_uncertain(&self, resident: u64) -> bool {
+        let charged = self.latest.cgroup.map_or(0, |counters| counters.peak);
+        let estimate = self.bytes(resident).unwrap_or(0);
+        resident.saturating_sub(self.mapped).min(charged) > estimate.saturating_mul(2).saturating_add(LIBRARY_BYTES)
     }
 }
 
@@ -101,6 +121,23 @@ mod tests {
         assert_eq!(estimate(&[[5, 50, 55, 5], [0, 50, 355, 305]], 100), Some(305), "three processes");
         assert_eq!(estimate(&[[0, 0, 400, 2]], 403), Some(400), "huge pages");
         assert_eq!(estimate(&[[5, 0, 200, 200], [0, 2000, 2005, 200]], 200), Some(200), "before a file is written");
+    }
+
+    #[test]
+    fn a_spike_below_an_earlier_peak_of_the_cache_counts() {
+        let written = [20, 400, 420, 21];
+        assert_eq!(estimate(&[written, written, [0, 0, 420, 225]], 201), Some(201));
+        assert_eq!(estimate(&[written, written, [0, 0, 420, 9000]], 21), Some(21), "many small processes");
+    }
+
+    #[test]
+    fn a_large_process_that_no_sample_explains_makes_the_peak_uncertain() {
+        let is_uncertain = |mapped: u64| {
+            let (mut peak, cgroup) = (Peak::default(), Counters { cache: 400 << 20, peak: 420 << 20, faulted: 0 });
+            peak.add(Sample { used: 20 << 20, mapped, cgroup: Some(cgroup) });
+            peak.is_uncertain(300 << 20)
+        };
+        assert_eq!((is_uncertain(0), is_uncertain(280 << 20)), (true, false));
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::io;
 use std::path::Path;
 use std::str::FromStr;
 
+use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
+
 use crate::disk::{read_text, write_durably};
 use crate::{clock, process};
 
@@ -52,6 +54,39 @@ pub struct Usage {
     /// Without the page cache.
     pub peak_memory_bytes: Option<u64>,
     pub cpu_milliseconds: Option<u64>,
+    /// The page cache may have hidden a higher peak.
+    pub is_peak_uncertain: bool,
+}
+
+/// What a running container has used until the shim's last sample.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Progress {
+    pub memory_bytes: u64,
+    pub peak_memory_bytes: u64,
+    pub cpu_milliseconds: u64,
+}
+
+impl Progress {
+    /// `run` is in memory, so a sample causes no disk write.
+    const FILE: &str = "run/usage";
+
+    pub fn write(&self, dir: &Path) -> io::Result<()> {
+        let Progress { memory_bytes, peak_memory_bytes, cpu_milliseconds } = self;
+        let text =
+            format!("memory_bytes={memory_bytes}\npeak_memory_bytes={peak_memory_bytes}\ncpu_ms={cpu_milliseconds}\n");
+        write_atomic(&dir.join(Self::FILE), &text, DEFAULT_MODE, Durability::Unsynced)
+    }
+
+    /// `None`: there is no sample yet, or an older shim runs the container.
+    pub fn read(dir: &Path) -> io::Result<Option<Progress>> {
+        read(dir, Self::FILE, |record| {
+            Some(Progress {
+                memory_bytes: record.number("memory_bytes")?,
+                peak_memory_bytes: record.number("peak_memory_bytes")?,
+                cpu_milliseconds: record.number("cpu_ms")?,
+            })
+        })
+    }
 }
 
 /// Why the node stops a container that has not finished. After its stop signal, exit code 0 no longer means that the work is done.
@@ -180,7 +215,9 @@ impl Exit {
         // Agents before 0.2.0 take `code=0` for success, and may read this record after a rollback.
         let code = if *code == 0 && reason == FENCED { "143\nfenced_code=0".to_owned() } else { code.to_string() };
         let line = |key: &str, value: Option<u64>| value.map(|value| format!("{key}={value}\n")).unwrap_or_default();
-        let usage = line("peak_memory_bytes", usage.peak_memory_bytes) + &line("cpu_ms", usage.cpu_milliseconds);
+        let usage = line("peak_memory_bytes", usage.peak_memory_bytes)
+            + &line("cpu_ms", usage.cpu_milliseconds)
+            + &line("peak_uncertain", usage.is_peak_uncertain.then_some(1));
         format!(
             "code={code}\nsignal={signal}\nstarted_ns={started_ns}\nfinished_ns={finished_ns}\nreason={reason}\nmessage={message}\n{usage}"
         )
@@ -199,6 +236,7 @@ impl Exit {
                 usage: Usage {
                     peak_memory_bytes: record.number("peak_memory_bytes"),
                     cpu_milliseconds: record.number("cpu_ms"),
+                    is_peak_uncertain: record.value("peak_uncertain").is_some(),
                 },
             })
         })
@@ -260,7 +298,7 @@ mod tests {
 
     fn exit(message: &str) -> Exit {
         let reason = "Error".to_owned();
-        let usage = Usage { peak_memory_bytes: Some(1 << 40), cpu_milliseconds: None };
+        let usage = Usage { peak_memory_bytes: Some(1 << 40), cpu_milliseconds: None, is_peak_uncertain: true };
         Exit { code: 137, signal: 9, started_ns: 1, finished_ns: 2, reason, message: message.to_owned(), usage }
     }
 

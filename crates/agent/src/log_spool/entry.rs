@@ -13,7 +13,7 @@ use shim::output;
 use shim::record::{self, Interruption};
 
 use crate::runtime::{LOG_RUN, LOG_RUN_DONE};
-use crate::types::{Exit, StartId};
+use crate::types::{Exit, StartId, UNHEALTHY};
 
 /// A run counts as at least this much, so that the spool's size also bounds its number of entries, and so the agent's memory.
 const BYTES_MIN: u64 = 32 << 10;
@@ -36,6 +36,10 @@ impl Entry {
         let Some(mut exit) = record::Exit::read(dir)? else { return Ok(None) };
         if let Some(interruption) = Interruption::read(dir)? {
             exit = exit.interrupted(&interruption.reason);
+            // A Pod's status keeps Kubernetes' reason here, and has the cause in `failedCheck`.
+            if interruption.reason == UNHEALTHY && exit.reason == "Error" {
+                exit.reason = interruption.reason;
+            }
         }
         let mut size = Size { bytes: 0, files: 3 };
         for number in output::numbers(dir)? {

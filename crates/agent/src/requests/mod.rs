@@ -147,7 +147,9 @@ impl Requests {
             Asked::Forward(request) => self.session(id, request.window, |outlet, inlet| async move {
                 forward::answer(request, &*runtime, &sandboxes, &outlet, inlet).await
             }),
-            Asked::Usage(_) => self.begin(id, 1, |outlet| async move { usage::answer(&*runtime, &outlet).await }),
+            Asked::Usage(request) => {
+                self.begin(id, 1, |outlet| async move { usage::answer(request, runtime, &outlet).await })
+            }
             Asked::Input(piece) => {
                 let input = self.running.get(&id).and_then(|request| request.input.as_ref());
                 if input.is_some_and(|input| !input.piece(piece)) {

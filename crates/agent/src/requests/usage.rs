@@ -1,13 +1,15 @@
-//! `kubectl top`: what this node and its containers use now. It is measured when somebody asks.
+//! `kubectl top` and `raftsman job why`: what this node and its containers use now. It is measured when somebody asks.
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
 use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Answer;
-use proto::raftsman_v1::{ContainerUsage, NodeUsage};
+use proto::raftsman_v1::{ContainerUsage, NodeUsage, UsageRequest};
+use shim::record::Progress;
 use tokio::time::Instant;
 
 use super::errors::internal;
@@ -20,13 +22,32 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// In `/proc/stat` the kernel counts CPU time in hundredths of a second.
 const TICK_NS: u64 = 10_000_000;
 
-pub async fn answer(runtime: &dyn Runtime, outlet: &Outlet) -> Result<(), Status> {
+pub async fn answer(request: UsageRequest, runtime: Arc<dyn Runtime>, outlet: &Outlet) -> Result<(), Status> {
     if runtime.is_simulated() {
         return Ok(());
     }
-    let usage = measure(runtime).await.map_err(|error| internal(format!("cannot read resource usage: {error}")))?;
+    let usage = if request.containers.is_empty() {
+        measure(&*runtime).await
+    } else {
+        threads::blocking(move || sampled(request.containers, &*runtime)).await.map_err(io::Error::other)
+    };
+    let usage = usage.map_err(|error| internal(format!("cannot read resource usage: {error}")))?;
     outlet.send(Answer::Output(usage.encode_to_vec())).await;
     Ok(())
+}
+
+/// The shims' last samples. A container that has none is left out. Blocking.
+fn sampled(containers: Vec<ContainerUsage>, runtime: &dyn Runtime) -> NodeUsage {
+    let sample = |asked: ContainerUsage| {
+        let progress = Progress::read(&runtime.running(&asked.pod_uid, &asked.container)?).ok()??;
+        Some(ContainerUsage {
+            memory_bytes: progress.memory_bytes,
+            peak_memory_bytes: Some(progress.peak_memory_bytes),
+            cpu_milliseconds: Some(progress.cpu_milliseconds),
+            ..asked
+        })
+    };
+    NodeUsage { containers: containers.into_iter().filter_map(sample).collect(), ..NodeUsage::default() }
 }
 
 async fn measure(runtime: &dyn Runtime) -> io::Result<NodeUsage> {
@@ -44,6 +65,7 @@ async fn measure(runtime: &dyn Runtime) -> io::Result<NodeUsage> {
         memory_bytes: usage.memory_bytes,
         pod_uid: usage.id.pod_uid,
         container: usage.id.container,
+        ..ContainerUsage::default()
     });
     Ok(NodeUsage {
         cpu_nanos: rate(busy_ns()?.saturating_sub(busy)),

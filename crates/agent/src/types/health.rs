@@ -1,5 +1,6 @@
 //! The results of a container's probes and hooks.
 
+use api::why::reason;
 use proto::core_v1::{ContainerStatus, Pod};
 
 /// What is known of a start's health.
@@ -24,6 +25,17 @@ pub enum Cause {
     Liveness,
     Startup,
     PostStart,
+}
+
+impl Cause {
+    /// The value of `failedCheck` in a container's status.
+    pub fn word(self) -> &'static str {
+        match self {
+            Cause::Liveness => reason::LIVENESS_PROBE,
+            Cause::Startup => reason::STARTUP_PROBE,
+            Cause::PostStart => reason::POST_START_HOOK,
+        }
+    }
 }
 
 impl Health {

@@ -39,6 +39,8 @@ pub struct Exit {
     pub started_at: DateTime<Utc>,
     pub finished_at: DateTime<Utc>,
     pub usage: Usage,
+    /// The probe or hook whose failure made the node stop it, if any.
+    pub failed_check: String,
 }
 
 impl Exit {
@@ -53,7 +55,9 @@ impl Exit {
             usage: Usage {
                 peak_memory_bytes: terminated.peak_memory_bytes.map(i64::unsigned_abs),
                 cpu_milliseconds: terminated.cpu_milliseconds.map(i64::unsigned_abs),
+                is_peak_uncertain: terminated.peak_uncertain,
             },
+            failed_check: terminated.failed_check.clone(),
         }
     }
 
@@ -86,7 +90,7 @@ impl Exit {
             message: "The container could not be located when the pod was terminated".to_owned(),
             started_at: now,
             finished_at: now,
-            usage: Usage::default(),
+            ..Exit::default()
         }
     }
 }
@@ -100,6 +104,7 @@ impl From<shim::record::Exit> for Exit {
             started_at: DateTime::from_timestamp_nanos(exit.started_ns),
             finished_at: DateTime::from_timestamp_nanos(exit.finished_ns),
             usage: exit.usage,
+            failed_check: String::new(),
         }
     }
 }

@@ -30,6 +30,7 @@ const NEW: Life = Life {
     starts: 0,
     current: None,
     previous: None,
+    earlier: None,
     crashes: 0,
     failures: 0,
     blocked: None,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use api::why::unsent_data;
+use api::why::{reason, unsent_data};
 use chrono::{DateTime, Utc};
-use proto::core_v1::{Pod, PodCondition, PodStatus};
+use proto::core_v1::{ContainerRuns, Pod, PodCondition, PodStatus};
 
 use super::backoff;
-use crate::types::{Exit, Health, Run, UNHEALTHY, container_statuses, is_terminal, members, spec};
+use crate::types::{CANNOT_RUN, Exit, Health, Run, UNHEALTHY, container_statuses, is_terminal, members, spec};
 
 /// Why a container that should run is not even tried: told as its waiting state.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +28,8 @@ pub struct Life {
     pub current: Option<Run>,
     /// How the start before it ended.
     pub previous: Option<Exit>,
+    /// Totals of the starts before the latest.
+    pub earlier: Option<ContainerRuns>,
     /// Restarts that count for the back-off: since the last run of ten minutes.
     pub crashes: u32,
     /// Restarts that followed a failure, over all its life: what a Job with restartPolicy Always counts.
@@ -72,8 +74,24 @@ impl Life {
         self.exit().is_some_and(Exit::is_fenced)
     }
 
+    /// Totals of all starts that have ended. After a restart of the agent, `earlier` may include the latest already.
+    pub fn ended_runs(&self) -> Option<ContainerRuns> {
+        let (runs, starts) = (self.earlier.unwrap_or_default(), i32::try_from(self.starts).unwrap_or(i32::MAX));
+        let Some(exit) = self.exit().filter(|_| runs.count < starts) else { return self.earlier };
+        let amount = |amount: Option<u64>| amount.map_or(0, |amount| i64::try_from(amount).unwrap_or(i64::MAX));
+        let is_measured = exit.usage.peak_memory_bytes.is_some() && !exit.usage.is_peak_uncertain;
+        Some(ContainerRuns {
+            count: starts,
+            oom_kills: runs.oom_kills.saturating_add((exit.reason == reason::OOM_KILLED).into()),
+            peak_memory_bytes: runs.peak_memory_bytes.max(amount(exit.usage.peak_memory_bytes)),
+            cpu_milliseconds: runs.cpu_milliseconds.saturating_add(amount(exit.usage.cpu_milliseconds)),
+            incomplete: runs.incomplete || runs.count + 1 < starts || !(is_measured || exit.reason == CANNOT_RUN),
+        })
+    }
+
     /// The latest start, which has ended, is followed by another.
     pub fn lay_aside(&mut self) {
+        self.earlier = self.ended_runs();
         if let Some(Run::Exited(exit)) = self.current.take() {
             self.crashes = backoff::crashes_after(self.crashes, &exit);
             self.failures += u32::from(exit.code != 0 || exit.reason == UNHEALTHY);

@@ -223,7 +223,11 @@ impl Worker {
         }
     }
 
-    fn ended(&mut self, index: usize, exit: Exit) {
+    fn ended(&mut self, index: usize, mut exit: Exit) {
+        let life = &self.lives[index];
+        if let Some(condemned) = life.health.condemned.filter(|_| life.stop_by.is_some()) {
+            condemned.cause.word().clone_into(&mut exit.failed_check);
+        }
         let member = self.member(index);
         self.shared.metrics.exited(member.role, &exit);
         let is_delayed = backoff::restart_at(self.lives[index].crashes, &exit) > exit.finished_at;

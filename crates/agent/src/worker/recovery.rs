@@ -17,7 +17,7 @@ use super::decide::after_reboot;
 use super::life::{self, DISRUPTION};
 use crate::complaint::Complaint;
 use crate::runtime::last_words;
-use crate::types::{Exit, Health, Role, Run, StartId, is_terminal, members, spec};
+use crate::types::{Exit, Health, Role, Run, StartId, container_statuses, is_terminal, members, spec};
 
 /// In a Pod's directory: how the Pod ended, where its containers' exit codes do not tell. No container's name has a dot.
 const OUTCOME: &str = "outcome.pb";
@@ -29,6 +29,12 @@ impl Worker {
         let found = self.read_records().await;
         let has_records = !found.is_empty();
         Box::pin(self.sandbox.recover(&self.pod, has_records)).await;
+        // The node keeps the records of the last starts only.
+        for member in members(spec(&self.pod)) {
+            let mut reported = self.pod.status.iter().flat_map(container_statuses);
+            let reported = reported.find(|status| status.name == member.container.name);
+            self.lives[member.index].earlier = reported.and_then(|status| status.ended_runs);
+        }
         self.adopt(found).await;
         let mut is_unrecorded = vec![false; self.lives.len()];
         for reported in life::reported(&self.pod, self.shared.containers.runtime.name(), Utc::now()) {

@@ -156,6 +156,7 @@ impl Context<'_> {
             ready,
             restart_count: i32::try_from(life.starts.saturating_sub(1)).unwrap_or(i32::MAX),
             failed_restarts: i32::try_from(life.failures).unwrap_or(i32::MAX),
+            ended_runs: life.ended_runs().filter(|_| life.starts > 1),
             image: member.container.image.clone(),
             image_id: self.image_id(member, life),
             container_id: if life.starts > 0 {
@@ -238,7 +239,16 @@ impl Context<'_> {
     }
 
     fn terminated(&self, member: Member, exit: &Exit, number: u32) -> ContainerStateTerminated {
+        let container_id = self.container_id(member, number);
+        // The shim's record does not have it, so after a restart of the agent only the status does.
+        let reported = || {
+            let states = self.pod.status.iter().flat_map(container_statuses).flat_map(|it| [&it.state, &it.last_state]);
+            let mut exits = states.flatten().filter_map(|state| state.terminated.as_ref());
+            exits.find(|it| it.container_id == container_id).map(|it| it.failed_check.clone()).unwrap_or_default()
+        };
         ContainerStateTerminated {
+            failed_check: if exit.failed_check.is_empty() { reported() } else { exit.failed_check.clone() },
+            peak_uncertain: exit.usage.is_peak_uncertain,
             exit_code: exit.code,
             // Container engines fold the signal into the exit code and leave this field alone.
             signal: 0,
@@ -246,7 +256,7 @@ impl Context<'_> {
             message: exit.message.clone(),
             started_at: Some(to_time(exit.started_at)),
             finished_at: Some(to_time(exit.finished_at)),
-            container_id: self.container_id(member, number),
+            container_id,
             peak_memory_bytes: exit.usage.peak_memory_bytes.and_then(|bytes| bytes.try_into().ok()),
             cpu_milliseconds: exit.usage.cpu_milliseconds.and_then(|milliseconds| milliseconds.try_into().ok()),
         }

@@ -261,3 +261,34 @@ fn a_sidecar_whose_files_were_not_synced_fails_the_pod() {
     let last = of(&pod, &lives, true);
     assert_eq!((last.phase.as_str(), last.reason.as_str()), ("Failed", SYNC_FAILED));
 }
+
+#[test]
+fn the_totals_cover_every_run_once_also_after_a_restart_of_the_agent() {
+    let run = |reason: &str, peak| {
+        let usage =
+            shim::record::Usage { peak_memory_bytes: Some(peak), cpu_milliseconds: Some(10), ..Default::default() };
+        Run::Exited(Exit { reason: reason.into(), usage, ..exit(1) })
+    };
+    let totals = |life: &Life| {
+        of(&pod("OnFailure", &[], &["a"]), std::slice::from_ref(life), false).container_statuses[0].ended_runs
+    };
+    let mut life = Life::default();
+    life.started(run("OOMKilled", 200));
+    assert_eq!(totals(&life), None);
+    life.started(run("Error", 1));
+    life.started(run("Error", 2));
+    let all = totals(&life).unwrap();
+    assert_eq!(
+        (all.count, all.oom_kills, all.peak_memory_bytes, all.cpu_milliseconds, all.incomplete),
+        (3, 1, 200, 30, false)
+    );
+
+    let recover = |earlier| {
+        let mut life = Life { starts: 1, earlier, ..Life::default() };
+        life.started(run("Error", 1));
+        life.started(run("Error", 2));
+        totals(&life).unwrap()
+    };
+    assert_eq!(recover(Some(all)), all);
+    assert!(recover(None).incomplete, "the first run is lost");
+}

@@ -1,26 +1,26 @@
 //! The full explanation of a Job: [`super::of`], with each group of failures and its last log lines.
 //!
-//! A group is split by its last log line only if the logs of all its Pods were read. Otherwise its summary says how many were.
+//! A group is split by the log line that names the cause only if the logs of all its Pods were read. Otherwise its summary says how many were.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::TimeDelta;
-use proto::batch_v1::{Job, JobFailure};
-use proto::meta_v1::Time;
-use proto::raftsman_v1::{FailureGroup, JobExplanation, LogRun};
-use serde_json::{Value, json};
+use proto::batch_v1::{Job, JobFailure, JobVerdict};
+use proto::core_v1::{ContainerStatus, Pod};
+use proto::raftsman_v1::{FailureGroup, JobExplanation};
 
-use super::{Cause, REASON_MAX, TEXT_MAX, failure, queue, queue_text, reason, with_lead};
-use crate::job_state::JobState;
+pub use super::explanation_json::to_json;
+pub use super::log_tail::LogTail;
+use super::{Cause, REASON_MAX, STEP_MAX, TEXT_MAX, failure, pod, queue, reason, verdict, with_lead};
+use crate::indexes::Indexes;
+use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::text;
 use crate::time::{self, Instant};
 
 /// The most groups that one entry of `status.failures` is split into.
 const SPLITS_MAX: usize = 5;
-/// Bytes of a log line.
-const LOG_LINE_MAX: usize = 500;
 /// Bytes of a log line in a summary.
 const QUOTE_MAX: usize = 200;
 /// A controller that runs has started a new Job by this age.
@@ -32,34 +32,6 @@ pub struct Evidence {
     pub failure: JobFailure,
     /// At most one for each Pod.
     pub logs: Vec<LogTail>,
-}
-
-/// The end of a Pod's log.
-#[derive(Clone, Debug, Default)]
-pub struct LogTail {
-    pub pod: String,
-    pub node: String,
-    pub finished_at: Option<Time>,
-    lines: Vec<String>,
-}
-
-impl LogTail {
-    pub fn new(run: &LogRun, lines: &[String]) -> LogTail {
-        let mut lines: Vec<String> = lines.iter().map(|line| text::log_line(line, LOG_LINE_MAX)).collect();
-        while lines.pop_if(|line| line.is_empty()).is_some() {}
-        let (pod, node) = (text::line(&run.pod, TEXT_MAX), text::line(&run.node, TEXT_MAX));
-        LogTail { pod, node, finished_at: run.finished_at, lines }
-    }
-
-    fn words(&self) -> Vec<&str> {
-        self.lines.last().map(|line| line.split_whitespace().collect()).unwrap_or_default()
-    }
-
-    /// The last line without the words that contain a digit, such as times, addresses and indexes.
-    fn pattern(&self) -> Vec<&str> {
-        let mask = |word| if str::contains(word, |c: char| c.is_ascii_digit()) { "*" } else { word };
-        self.words().into_iter().map(mask).collect()
-    }
 }
 
 /// The groups of `status.failures`, without logs.
@@ -74,6 +46,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
     let succeeded = job.status.as_ref().map_or(0, |status| status.succeeded);
     let total = failure::total(job).max(failed.saturating_add(succeeded));
     evidence.iter_mut().for_each(|group| group.logs.sort_by_key(|log| Reverse(time::opt(&log.finished_at))));
+    mark_decisive(job, &mut evidence);
     let mut groups: Vec<FailureGroup> = evidence.iter().flat_map(|group| split(job, group, total)).collect();
     groups.sort_by_key(|group| group.failure.as_ref().map(|failure| failure::rank(job, failure)));
     let lead = groups.iter().find_map(|group| {
@@ -100,7 +73,78 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         condition_reason: condition.map(|it| text::line(&it.reason, REASON_MAX)).unwrap_or_default(),
         failures: groups,
         usage: status.and_then(|status| status.usage),
+        verdict: Some(printable(&verdict::of(job, now))),
+        root_cause: verdict::root_cause(job).map(printable),
+        changes: status.iter().flat_map(|status| &status.changes).map(|it| text::line(it, TEXT_MAX)).collect(),
+        notes: status.iter().flat_map(|status| &status.incidents).map(|it| incident(job, it)).collect(),
+        run_seconds: job_state::run_time(job, now).map(|time| time.num_seconds()),
         ..JobExplanation::default()
+    }
+}
+
+/// Whoever may write a Job's status can put any text there.
+fn printable(verdict: &JobVerdict) -> JobVerdict {
+    let mut copy = verdict.clone();
+    let JobVerdict { verdict, job, uid, cron_job, reason, message, .. } = &mut copy;
+    for field in [verdict, job, uid, cron_job, reason, message] {
+        *field = text::line(field, TEXT_MAX);
+    }
+    copy
+}
+
+fn incident(job: &Job, incident: &JobFailure) -> String {
+    let pod = match (incident.last_pod.as_str(), incident.pods) {
+        ("", _) => String::new(),
+        (pod, ..=1) => format!(", in Pod {pod}"),
+        (pod, _) => format!(", last in Pod {pod}"),
+    };
+    text::line(&(failure::note(job, incident) + &pod), TEXT_MAX)
+}
+
+/// Adds what has gone wrong in Pods that still run, and that the Job's status therefore does not have yet.
+pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod]) {
+    let mut groups = Vec::new();
+    for pod in pods.iter().filter(|pod| pod.meta().finalizers.iter().any(|it| it == job_state::JOB_TRACKING)) {
+        let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { continue };
+        for cause in pod::incidents(spec, status, pod.is_deleting()) {
+            // Here `decisive_pods` counts the containers that stay down, and so will fail their Pod.
+            let is_down = |it: &ContainerStatus| it.name == cause.container && pod::ended(it).is_some();
+            let is_final = spec.restart_policy == "Never" && status.container_statuses.iter().any(is_down);
+            let (last_pod, decisive_pods) = (pod.name().to_owned(), is_final.into());
+            failure::record(&mut groups, JobFailure { pods: 1, decisive_pods, last_pod, ..cause });
+        }
+    }
+    groups.sort_by_key(|group| Reverse((group.decisive_pods, group.reason == reason::OOM_KILLED, group.pods)));
+    for group in &groups {
+        let then = match group.decisive_pods {
+            0 => "the node restarts the container",
+            _ => "the Pod fails when its other containers have exited",
+        };
+        let note = format!("{}; {then}", incident(job, group));
+        if explained.message.is_empty() {
+            (explained.reason, explained.message) = (group.reason.clone(), note);
+            explained.next_step = text::line(&failure::next_step(job, group), STEP_MAX);
+        } else if !explained.message.contains(&failure::describe(group)) {
+            explained.notes.push(note);
+        }
+    }
+}
+
+/// Marks the logs of the Pods that `decisivePods` counts: the last of each failed index, and the one that a group names.
+fn mark_decisive(job: &Job, evidence: &mut [Evidence]) {
+    let failed = Indexes::known(job.status.as_ref().map_or("", |status| status.failed_indexes()), i32::MAX);
+    let mut last_attempts = BTreeMap::new();
+    for log in evidence.iter().flat_map(|group| &group.logs) {
+        let Some(index) = log.index.filter(|index| failed.contains(*index)) else { continue };
+        let last = last_attempts.entry(Some(index)).or_insert(None);
+        *last = time::opt(&log.finished_at).max(*last);
+    }
+    for Evidence { failure, logs } in evidence.iter_mut().filter(|group| group.failure.decisive_pods > 0) {
+        for log in &mut *logs {
+            let is_last_attempt = last_attempts.get(&log.index) == Some(&time::opt(&log.finished_at));
+            log.is_decisive = is_last_attempt || log.pod == failure.last_pod;
+        }
+        logs.sort_by_key(|log| !log.is_decisive);
     }
 }
 
@@ -110,21 +154,24 @@ pub fn set_queue_cause(explained: &mut JobExplanation, job: &Job, reason: &str, 
     let cause = queue::waiting(job, place, reason, message);
     explained.reason = text::line(&cause.reason, REASON_MAX);
     explained.message = text::line(&cause.line, TEXT_MAX);
-    explained.next_step = text::line(&cause.next_step, TEXT_MAX);
+    explained.next_step = text::line(&cause.next_step, STEP_MAX);
 }
 
 fn split(job: &Job, evidence: &Evidence, total: i32) -> Vec<FailureGroup> {
     let Evidence { failure, logs } = evidence;
     let mut alike = by_last_line(logs);
-    if count(logs) != failure.pods || alike.len() <= 1 {
+    // For other reasons the log shows only what the program happened to be doing.
+    if count(logs) != failure.pods || alike.len() <= 1 || failure.reason != reason::ERROR {
         return vec![group(job, failure.clone(), &alike, total)];
     }
     let rest = alike.split_off(alike.len().min(SPLITS_MAX - 1));
     let part = |alike: &[Vec<&LogTail>]| {
-        let latest = alike.iter().flatten().max_by_key(|log| time::opt(&log.finished_at))?;
+        let latest = alike.iter().flatten().max_by_key(|log| (log.is_decisive, time::opt(&log.finished_at)))?;
         let part = JobFailure {
             pods: alike.iter().map(|logs| count(logs)).sum(),
+            decisive_pods: alike.iter().map(|logs| decisive(logs)).sum(),
             last_pod: latest.pod.clone(),
+            last_index: latest.index,
             last_node: latest.node.clone(),
             last_time: latest.finished_at,
             // The latest message may be that of a Pod in another part.
@@ -137,7 +184,7 @@ fn split(job: &Job, evidence: &Evidence, total: i32) -> Vec<FailureGroup> {
     alike.chunks(1).chain([rest.as_slice()]).filter_map(part).collect()
 }
 
-/// The logs that end alike, the most common ending first.
+/// The logs that end alike, the most decisive and then the most common ending first.
 fn by_last_line(logs: &[LogTail]) -> Vec<Vec<&LogTail>> {
     let mut patterns: BTreeMap<Vec<&str>, Vec<&LogTail>> = BTreeMap::new();
     logs.iter().for_each(|log| patterns.entry(log.pattern()).or_default().push(log));
@@ -151,8 +198,12 @@ fn by_last_line(logs: &[LogTail]) -> Vec<Vec<&LogTail>> {
             alike.push(logs);
         }
     }
-    alike.sort_by_key(|logs| Reverse(logs.len()));
+    alike.sort_by_key(|logs| Reverse((decisive(logs), logs.len())));
     alike
+}
+
+fn decisive(logs: &[&LogTail]) -> i32 {
+    logs.iter().map(|log| i32::from(log.is_decisive)).sum()
 }
 
 /// The last line of logs that end alike, with `*` for the words that differ. Those at its start, usually times, are left out.
@@ -180,7 +231,6 @@ fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32
     let (logs_read, logs_matching) = (alike.iter().map(|logs| count(logs)).sum(), count(common));
     let mut summary = failure::summary(job, &failure, total);
     let line = common_line(common);
-    // Elsewhere the last line is only what the program happened to be doing.
     let is_telling = failure.reason == reason::ERROR && !line.is_empty() && !failure.message.contains(&line);
     if is_telling && logs_matching == failure.pods {
         summary += &format!(", {line}");
@@ -190,7 +240,7 @@ fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32
     }
     FailureGroup {
         summary: text::line(&summary, TEXT_MAX),
-        next_step: text::line(&failure::next_step(job, &failure), TEXT_MAX),
+        next_step: text::line(&failure::next_step(job, &failure), STEP_MAX),
         log_pod: common.first().map(|log| log.pod.clone()).unwrap_or_default(),
         log_lines: common.first().map(|log| log.lines.clone()).unwrap_or_default(),
         logs_read,
@@ -201,49 +251,4 @@ fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32
 
 fn count<T>(items: &[T]) -> i32 {
     i32::try_from(items.len()).unwrap_or(i32::MAX)
-}
-
-/// What `job why -o json` prints. Every key is always present.
-pub fn to_json(explanation: &JobExplanation) -> Value {
-    let usage = explanation
-        .usage
-        .map(|usage| json!({"peakMemoryBytes": usage.peak_memory_bytes, "cpuMilliseconds": usage.cpu_milliseconds}));
-    json!({
-        "namespace": explanation.namespace,
-        "name": explanation.name,
-        "uid": explanation.uid,
-        "deleted": explanation.deleted,
-        "state": explanation.state,
-        "reason": explanation.reason,
-        "message": explanation.message,
-        "nextStep": explanation.next_step,
-        "conditionReason": explanation.condition_reason,
-        "failures": explanation.failures.iter().map(group_to_json).collect::<Vec<_>>(),
-        "usage": usage,
-        "logNotice": explanation.log_notice,
-        "queue": explanation.queue.as_ref().map(queue_text::place_json),
-    })
-}
-
-fn group_to_json(group: &FailureGroup) -> Value {
-    let failure = group.failure.clone().unwrap_or_default();
-    json!({
-        "summary": group.summary,
-        "nextStep": group.next_step,
-        "reason": failure.reason,
-        "container": failure.container,
-        "init": failure.init,
-        "exitCode": failure.exit_code,
-        "signal": failure.exit_code.and_then(failure::signal_name).unwrap_or_default(),
-        "message": failure.message,
-        "pods": failure.pods,
-        "ignored": failure.ignored,
-        "lastPod": failure.last_pod,
-        "lastNode": failure.last_node,
-        "lastTime": time::opt(&failure.last_time).map(time::rfc3339).unwrap_or_default(),
-        "logPod": group.log_pod,
-        "logLines": group.log_lines,
-        "logsRead": group.logs_read,
-        "logsMatching": group.logs_matching,
-    })
 }

@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 
 use proto::batch_v1::{Job, JobCondition, JobFailure};
 
-use super::{Cause, command, describe_pods, pod_spec, reason, waiting};
+use super::{Cause, commands, pod_spec, reason, waiting};
 use crate::job_state::JobState;
-use crate::meta::Object;
+use crate::quantity::Quantity;
+use crate::resources::is_sidecar;
 use crate::silence::NODE_LOST;
 use crate::time;
 
@@ -28,39 +29,42 @@ pub fn signal_name(exit_code: i32) -> Option<&'static str> {
 /// Adds failed Pods to their group. If a new group has no room, the smallest one moves into `Other`, so the latest cause
 /// is always there and the Pods still add up.
 pub fn record(groups: &mut Vec<JobFailure>, new: JobFailure) {
-    let is_same = |group: &&mut JobFailure| {
-        (&group.reason, &group.container, group.exit_code, group.ignored)
-            == (&new.reason, &new.container, new.exit_code, new.ignored)
-    };
-    if let Some(group) = groups.iter_mut().find(is_same) {
+    if let Some(group) = groups.iter_mut().find(|group| is_same(group, &new) && group.ignored == new.ignored) {
+        let decisive_pods = group.decisive_pods.saturating_add(new.decisive_pods);
         let pods = group.pods.saturating_add(new.pods);
         let messages_differ = group.messages_differ || group.message != new.message;
-        if time::opt(&new.last_time) >= time::opt(&group.last_time) {
+        let order = |it: &JobFailure| (it.decisive_pods > 0, time::opt(&it.last_time));
+        if order(&new) >= order(group) {
             *group = new;
         }
-        (group.pods, group.messages_differ) = (pods, messages_differ);
+        (group.pods, group.decisive_pods, group.messages_differ) = (pods, decisive_pods, messages_differ);
         return;
     }
     // More than one moves if another writer has filled the list. One group too many would make every later status invalid.
     while new.reason != reason::OTHER
         && let Some(at) = smallest_if_full(groups)
     {
-        let JobFailure { pods, last_pod, last_node, last_time, .. } = groups.remove(at);
+        let JobFailure { pods, decisive_pods, last_pod, last_node, last_time, .. } = groups.remove(at);
         let other = JobFailure { reason: reason::OTHER.to_owned(), ..JobFailure::default() };
-        record(groups, JobFailure { pods, last_pod, last_node, last_time, ..other });
+        record(groups, JobFailure { pods, decisive_pods, last_pod, last_node, last_time, ..other });
     }
     groups.push(new);
+}
+
+/// Whether the two have the same reason, container and exit code.
+pub fn is_same(one: &JobFailure, other: &JobFailure) -> bool {
+    (&one.reason, &one.container, one.exit_code) == (&other.reason, &other.container, other.exit_code)
 }
 
 /// The position of the group that must make room for a new one.
 fn smallest_if_full(groups: &[JobFailure]) -> Option<usize> {
     let named = || groups.iter().enumerate().filter(|(_, group)| group.reason != reason::OTHER);
-    let (at, _) = named().min_by_key(|(_, group)| (group.pods, time::opt(&group.last_time)))?;
+    let (at, _) = named().min_by_key(|(_, group)| (group.decisive_pods, group.pods, time::opt(&group.last_time)))?;
     (named().count() >= GROUPS_MAX).then_some(at)
 }
 
 /// The Pods were stopped because the Job had failed, so they do not explain why it did.
-pub(super) fn is_consequence(failure: &JobFailure) -> bool {
+pub fn is_consequence(failure: &JobFailure) -> bool {
     failure.reason == reason::STOPPED || (failure.reason == reason::DEADLINE_EXCEEDED && failure.message.is_empty())
 }
 
@@ -69,6 +73,11 @@ pub(super) fn ranked(job: &Job) -> Vec<&JobFailure> {
     let mut groups: Vec<&JobFailure> = job.status.iter().flat_map(|status| &status.failures).collect();
     groups.sort_by_key(|group| rank(job, group));
     groups
+}
+
+/// The groups that can explain a failure, the most relevant first.
+pub(super) fn causes(job: &Job) -> impl Iterator<Item = &JobFailure> {
+    ranked(job).into_iter().filter(|group| !is_consequence(group))
 }
 
 /// The condition that says why the Job fails. A record has only Failed, and a Job that still stops its Pods only FailureTarget.
@@ -84,7 +93,10 @@ pub(super) fn rank(job: &Job, group: &JobFailure) -> impl Ord + use<> {
         group.exit_code.is_some_and(has_code) || policy.message.contains(&format!("/{} ", group.last_pod))
     });
     let is_vague = (group.reason == reason::STOPPED, group.reason == reason::OTHER, group.ignored);
-    (!fails_job, is_vague, Reverse((group.pods, time::opt(&group.last_time))))
+    // If no group is marked, restarts have exceeded the limit, or an older controller has counted them. The latest did it.
+    let is_limit = failing_condition(job).is_some_and(|condition| condition.reason == "BackoffLimitExceeded");
+    let at = time::opt(&group.last_time);
+    (!fails_job, is_vague, Reverse((group.decisive_pods, at.filter(|_| is_limit), group.pods, at)))
 }
 
 /// The number of the Job's Pods that have ended.
@@ -96,6 +108,11 @@ pub(super) fn total(job: &Job) -> i32 {
 
 /// A failure in a few words, such as `exit 139 (SIGSEGV)`.
 pub fn describe(failure: &JobFailure) -> String {
+    let init = if failure.init { format!("init container {}: ", failure.container) } else { String::new() };
+    init + &without_container(failure)
+}
+
+fn without_container(failure: &JobFailure) -> String {
     let (what, separator) = match failure.reason.as_str() {
         reason::ERROR | "Completed" => (exit(failure.exit_code), ", "),
         reason::OOM_KILLED => ("out of memory (OOMKilled)".to_owned(), ", "),
@@ -106,15 +123,26 @@ pub fn describe(failure: &JobFailure) -> String {
         reason::OTHER => ("other causes".to_owned(), ": "),
         reason::DEADLINE_EXCEEDED if failure.message.is_empty() => return "stopped at the Job's deadline".to_owned(),
         reason::DEADLINE_EXCEEDED => return "exceeded the Pod's deadline (activeDeadlineSeconds)".to_owned(),
-        "Unhealthy" => ("stopped after a failed probe or postStart hook".to_owned(), ": "),
+        reason::UNHEALTHY if failure.message.ends_with(" failed") => ("stopped as unhealthy".to_owned(), ": "),
+        reason::UNHEALTHY => ("stopped after a failed probe or postStart hook".to_owned(), ": "),
+        reason::PREEMPTED => ("preempted".to_owned(), " "),
         other => (other.to_owned(), ": "),
     };
-    let init = if failure.init { format!("init container {}: ", failure.container) } else { String::new() };
     match failure.message.as_str() {
-        "" => format!("{init}{what}"),
-        message if failure.messages_differ => format!("{init}{what} (most recently: {message})"),
-        message => format!("{init}{what}{separator}{message}"),
+        "" => what,
+        message if failure.messages_differ => format!("{what} (most recently: {message})"),
+        message => format!("{what}{separator}{message}"),
     }
+}
+
+/// The limit in the message of an OOM kill, or in a line that describes one.
+pub(super) fn memory_limit(text: &str) -> Option<i64> {
+    let limit = text.split_once("limit ")?.1.split([' ', ';', ')']).next()?;
+    Quantity::parse(limit).ok().map(|limit| limit.value()).filter(|bytes| *bytes > 0)
+}
+
+pub(super) fn is_preemption(group: &JobFailure) -> bool {
+    group.reason == reason::EVICTED && group.message.to_lowercase().contains("preempt")
 }
 
 fn exit(code: Option<i32>) -> String {
@@ -135,58 +163,77 @@ pub(super) fn summary(job: &Job, group: &JobFailure, total: i32) -> String {
     format!("{count}{container}{}", describe(group))
 }
 
+/// A group beside the leading one, or an incident, such as `sidecar proxy: exit 2 (3 Pods)`.
+pub(super) fn note(job: &Job, group: &JobFailure) -> String {
+    let mut init_containers = pod_spec(job).into_iter().flat_map(|spec| &spec.init_containers);
+    let is_sidecar = init_containers.any(|init| init.name == group.container && is_sidecar(init));
+    let container = match commands::container(job, group) {
+        Some(name) if is_sidecar => format!("sidecar {name}: "),
+        Some(name) => format!("container {name}: "),
+        None => String::new(),
+    };
+    let unit = if group.reason == reason::PREEMPTED { "times" } else { "Pods" };
+    let count = if group.pods > 1 { format!(" ({} {unit})", group.pods) } else { String::new() };
+    format!("{container}{}{count}", without_container(group))
+}
+
 pub(super) fn cause(job: &Job, group: &JobFailure, line: String) -> Cause {
     Cause::new(&group.reason, line, next_step(job, group))
 }
 
 /// A sentence that says how to remove the cause.
 pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
-    let container = if group.init { format!(" -c {}", group.container) } else { String::new() };
-    let logs = format!("`raftsman job logs {}{container} -n {}`", job.name(), job.namespace());
-    let node = if group.last_node.is_empty() { "NODE" } else { &group.last_node };
+    let logs = commands::logs_of(job, group);
+    let node = match group.last_node.as_str() {
+        "" => "`kubectl describe nodes`".to_owned(),
+        node => format!("`kubectl describe node {node}`"),
+    };
     let tolerate = "To keep such failures from counting, add a podFailurePolicy rule that ignores DisruptionTarget.";
     match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
         (reason::OOM_KILLED, _) if group.message.is_empty() => {
             "Set resources.requests.memory to what the program needs, so that the node reserves it.".to_owned()
         }
-        (reason::OOM_KILLED, _) => format!(
-            "Raise resources.limits.memory of container {} (`--memory` for `job run`), or make it use less memory.",
-            group.container
-        ),
+        (reason::OOM_KILLED, _) => {
+            format!("Raise resources.limits.memory of container {}, or make it use less memory.", group.container)
+        }
         (reason::START_ERROR, _) => {
             "Correct the container's command: it must exist in the image and be executable.".to_owned()
         }
         (reason::DEADLINE_EXCEEDED, _) if group.message.is_empty() => {
-            format!("Raise spec.activeDeadlineSeconds (`--timeout` for `job run`), or see where it hung: {logs}.")
+            format!("Raise spec.activeDeadlineSeconds, or see where it hung: {logs}.")
         }
         (reason::DEADLINE_EXCEEDED, _) => {
             format!("Raise activeDeadlineSeconds in the Pod template, or see where it hung: {logs}.")
         }
         ("StartDeadlineExceeded", _) => waiting::container_step(job, &group.message),
-        (reason::EVICTED, _) if group.message.to_lowercase().contains("preempt") => {
+        (reason::EVICTED, _) if is_preemption(group) => {
             format!("A Pod of higher priority needed the node. Give the Job a higher priorityClassName. {tolerate}")
         }
         (reason::EVICTED, _) if group.message.contains("limit") => {
             "Raise the storage limit that the message names, or write less data.".to_owned()
         }
-        (reason::EVICTED, _) => format!("See why the node evicted the Pod: `kubectl describe node {node}`. {tolerate}"),
+        (reason::EVICTED, _) => format!("See why the node evicted the Pod: {node}. {tolerate}"),
         (NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" | "ContainerStatusUnknown" | "Unknown", _) => {
-            format!("Check the node and its agent: `kubectl describe node {node}`. {tolerate}")
+            format!("Check the node and its agent: {node}. {tolerate}")
         }
+        (reason::DELETED, _) if JobState::of(job).is_finished() => "A deleted Pod counts as failed.".to_owned(),
         (reason::DELETED, _) => {
-            format!("A deleted Pod counts as failed. To stop Pods without that, use {}.", command(job, "suspend"))
+            format!(
+                "A deleted Pod counts as failed. To stop Pods without that, use {}.",
+                commands::steer(job, "suspend")
+            )
         }
         (reason::STOPPED, _) => String::new(),
-        ("Unhealthy", _) => format!("Check the container's probes and hooks, and read its logs: {logs}."),
+        (reason::UNHEALTHY, _) => format!("Check the container's probes and hooks, and read its logs: {logs}."),
         (reason::ERROR, Some("SIGKILL" | "SIGTERM")) => format!(
-            "Find what sent the signal: the program itself, a failed probe, or a process on the node. See {} and {logs}.",
-            describe_pods(job)
+            "Find what sent the signal: the program itself, a failed probe, or a process on the node. Read the logs: {logs}.{}",
+            commands::see_events(job)
         ),
         (reason::ERROR, Some(_)) => format!("The program crashed or was signaled. Read its logs: {logs}."),
         (reason::ERROR, None) if matches!(group.exit_code, Some(126 | 127)) => format!(
             "A shell exits with 127 if a command is not found, and with 126 if it is not executable. See which: {logs}."
         ),
         (reason::ERROR | reason::OTHER, None) => format!("Read the logs and fix the cause: {logs}."),
-        _ => format!("See the events of the Pods: {}.", describe_pods(job)),
+        _ => format!("Read the logs: {logs}.{}", commands::see_events(job)),
     }
 }

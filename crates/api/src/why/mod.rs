@@ -8,8 +8,13 @@
 //!
 //! [`of`] needs only the Job, so it also works after the Pods are gone, and on a record without a Pod template.
 
+#[cfg(test)]
+mod cause_tests;
+pub mod commands;
 pub mod explanation;
+mod explanation_json;
 pub mod failure;
+mod log_tail;
 pub mod node;
 pub mod pod;
 mod queue;
@@ -19,6 +24,8 @@ mod result;
 #[cfg(test)]
 mod tests;
 pub mod unsent_data;
+mod upstream;
+pub mod usage;
 pub mod verdict;
 mod waiting;
 
@@ -28,13 +35,14 @@ use proto::core_v1::PodSpec;
 pub use failure::{describe, signal_name};
 
 use crate::job_state::JobState;
-use crate::meta::Object;
 use crate::text;
 use crate::time::Instant;
 use waiting::Obstacle;
 
-/// Bytes of a line or a next step.
+/// Bytes of a line.
 const TEXT_MAX: usize = 700;
+/// Bytes of a next step. It has room for three commands with the longest names, because a command that is cut does not work.
+const STEP_MAX: usize = 1500;
 /// Bytes of a reason.
 pub const REASON_MAX: usize = 64;
 /// A Job's Pod template is immutable.
@@ -71,8 +79,7 @@ impl Cause {
 /// Explains a Job.
 pub fn of(job: &Job, now: Instant) -> Why {
     let total = failure::total(job);
-    let causes = failure::ranked(job).into_iter().filter(|failure| !failure::is_consequence(failure));
-    let lead = causes.map(|cause| failure::cause(job, cause, failure::summary(job, cause, total))).next();
+    let lead = failure::causes(job).map(|cause| failure::cause(job, cause, failure::summary(job, cause, total))).next();
     with_lead(job, now, lead)
 }
 
@@ -100,7 +107,7 @@ fn with_lead(job: &Job, now: Instant, lead: Option<Cause>) -> Why {
         state: state(job, now),
         reason: text::line(&cause.reason, REASON_MAX),
         line: text::line(&cause.line, TEXT_MAX),
-        next_step: text::line(&cause.next_step, TEXT_MAX),
+        next_step: text::line(&cause.next_step, STEP_MAX),
         running: running(job),
     }
 }
@@ -121,14 +128,4 @@ fn running(job: &Job) -> i32 {
 /// A record has no template.
 fn pod_spec(job: &Job) -> Option<&PodSpec> {
     job.spec.as_ref()?.template.as_ref()?.spec.as_ref()
-}
-
-/// A `raftsman job` command for this Job, in backticks.
-fn command(job: &Job, verb: &str) -> String {
-    format!("`raftsman job {verb} {} -n {}`", job.name(), job.namespace())
-}
-
-/// The command that shows the events of the Job's Pods, in backticks.
-fn describe_pods(job: &Job) -> String {
-    format!("`kubectl describe pods -l job-name={} -n {}`", job.name(), job.namespace())
 }

@@ -1,7 +1,7 @@
-//! What one Pod contributes to the status of its Job: why it waits, how it failed and what it used.
+//! What one Pod contributes to the status of its Job: why it waits and how it failed.
 
 use chrono::TimeDelta;
-use proto::batch_v1::{JobFailure, JobUsage};
+use proto::batch_v1::JobFailure;
 use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
 
 use super::waiting::NOMINATED;
@@ -40,7 +40,7 @@ impl Wait {
 /// How a Pod has failed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// Only the fields that describe the cause are set.
+    /// Only the fields that describe the cause are set, and the time at which its container exited.
     pub cause: JobFailure,
     /// The container has been restarted since, or is a sidecar. So this may not be why the Pod ends.
     pub is_past: bool,
@@ -129,18 +129,62 @@ pub fn failure(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Option<
     let exits = containers(status).filter_map(|container| {
         let exit = ended(container).or_else(|| previous(container)).filter(|exit| is_failure(exit))?;
         let runs = container.state.as_ref().is_some_and(|state| state.running.is_some());
-        let is_sidecar = spec.init_containers.iter().any(|init| init.name == container.name && is_sidecar(init));
-        Some((container, exit, runs || is_sidecar))
+        Some((container, exit, runs || is_sidecar_of(spec, container)))
     });
     let (container, exit, is_past) = exits
         .min_by_key(|(_, exit, is_past)| (*is_past, exit.reason != reason::OOM_KILLED, time::opt(&exit.finished_at)))?;
     Some(Failure { cause: of_container(spec, container, exit), is_past })
 }
 
+/// Each way in which the Pod's containers have failed by themselves, also before a restart. `interrupted`: it was deleted.
+pub fn incidents(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Vec<JobFailure> {
+    // `None` while a main container runs.
+    let ends = status.container_statuses.iter().map(|container| time::opt(&ended(container)?.finished_at));
+    let end = ends.collect::<Option<Vec<Instant>>>().and_then(|ends| ends.into_iter().max());
+    let mut all: Vec<JobFailure> = Vec::new();
+    for container in containers(status) {
+        let was_told_to_stop = interrupted || !status.reason.is_empty() || is_sidecar_of(spec, container);
+        let is_own = |exit: &&ContainerStateTerminated| {
+            let is_early = end.is_none_or(|end| time::opt(&exit.finished_at).is_some_and(|at| at < end));
+            let is_crash = exit.reason == reason::ERROR && ![137, 143].contains(&exit.exit_code) && is_early;
+            !was_told_to_stop || is_crash || exit.reason == reason::OOM_KILLED || !exit.failed_check.is_empty()
+        };
+        // The status has only the last two exits.
+        let oom_kill = container.ended_runs.filter(|runs| runs.oom_kills > 0).map(|_| ContainerStateTerminated {
+            exit_code: 137,
+            reason: reason::OOM_KILLED.to_owned(),
+            ..ContainerStateTerminated::default()
+        });
+        let exits = [ended(container).filter(is_own), previous(container), oom_kill.as_ref()];
+        for exit in exits.into_iter().flatten().filter(|exit| is_failure(exit)) {
+            let incident = of_container(spec, container, exit);
+            if !all.iter().any(|known| failure::is_same(known, &incident)) {
+                all.push(incident);
+            }
+        }
+    }
+    all
+}
+
+fn is_sidecar_of(spec: &PodSpec, container: &ContainerStatus) -> bool {
+    spec.init_containers.iter().any(|init| init.name == container.name && is_sidecar(init))
+}
+
 fn of_container(spec: &PodSpec, status: &ContainerStatus, exit: &ContainerStateTerminated) -> JobFailure {
     let init = spec.init_containers.iter().find(|container| container.name == status.name);
     let container = init.or_else(|| spec.containers.iter().find(|container| container.name == status.name));
-    let message = match exit.reason.as_str() {
+    let reason = match exit.reason.as_str() {
+        "" | "Completed" | reason::ERROR if !exit.failed_check.is_empty() => reason::UNHEALTHY,
+        "" => reason::ERROR,
+        reason => reason,
+    };
+    let message = match reason {
+        reason::UNHEALTHY => match exit.failed_check.as_str() {
+            reason::LIVENESS_PROBE => "its liveness probe failed".to_owned(),
+            reason::STARTUP_PROBE => "its startup probe failed".to_owned(),
+            reason::POST_START_HOOK => "its postStart hook failed".to_owned(),
+            _ => String::new(),
+        },
         reason::OOM_KILLED => {
             let limit = container.and_then(|container| container.resources.as_ref()?.limits.get("memory"));
             limit.map(|limit| format!("limit {}", limit.string)).unwrap_or_default()
@@ -151,28 +195,14 @@ fn of_container(spec: &PodSpec, status: &ContainerStatus, exit: &ContainerStateT
         _ => exit.message.trim_end().lines().next_back().unwrap_or_default().to_owned(),
     };
     JobFailure {
-        reason: text::line(if exit.reason.is_empty() { reason::ERROR } else { &exit.reason }, REASON_MAX),
+        reason: text::line(reason, REASON_MAX),
         container: text::line(&status.name, REASON_MAX),
         init: init.is_some(),
         exit_code: Some(exit.exit_code),
+        last_time: exit.finished_at,
         message: text::line(&message, failure::MESSAGE_MAX),
         ..JobFailure::default()
     }
-}
-
-/// What the finished runs of the Pod's containers have used. A status has the last two runs of each container.
-pub fn usage(status: &PodStatus) -> JobUsage {
-    let mut usage = JobUsage::default();
-    for exit in containers(status).flat_map(|container| [ended(container), previous(container)]).flatten() {
-        let (peak_memory_bytes, cpu_milliseconds) = (exit.peak_memory_bytes(), exit.cpu_milliseconds());
-        add_usage(&mut usage, &JobUsage { peak_memory_bytes, cpu_milliseconds });
-    }
-    usage
-}
-
-pub fn add_usage(total: &mut JobUsage, more: &JobUsage) {
-    total.peak_memory_bytes = total.peak_memory_bytes.max(more.peak_memory_bytes);
-    total.cpu_milliseconds = total.cpu_milliseconds.saturating_add(more.cpu_milliseconds.max(0));
 }
 
 fn falls_back_to_logs(container: &Container) -> bool {
@@ -181,17 +211,17 @@ fn falls_back_to_logs(container: &Container) -> bool {
 
 /// A container that the node has stopped can exit with 0. Its reason tells.
 fn is_failure(exit: &ContainerStateTerminated) -> bool {
-    exit.exit_code != 0 || !matches!(exit.reason.as_str(), "" | "Completed")
+    exit.exit_code != 0 || !matches!(exit.reason.as_str(), "" | "Completed") || !exit.failed_check.is_empty()
 }
 
-fn containers(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
+pub(super) fn containers(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
     status.init_container_statuses.iter().chain(&status.container_statuses)
 }
 
-fn ended(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+pub(super) fn ended(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     container.state.as_ref()?.terminated.as_ref()
 }
 
-fn previous(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+pub(super) fn previous(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     container.last_state.as_ref()?.terminated.as_ref()
 }

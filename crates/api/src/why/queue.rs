@@ -80,7 +80,7 @@ fn next_step(job: &Job, queue: &str, reason: &str, message: &str) -> String {
              move the Job to another queue: {relabel}."
         ),
         reason::MISCONFIGURED => format!(
-            "Have an administrator create or repair the queue (`raftsman queue create`); the Job keeps its place. Or \
+            "Have an administrator create or repair the queue (see `raftsman queue create --help`); the Job keeps its place. Or \
              move it to one that `raftsman queue list -n {namespace}` shows: {relabel}."
         ),
         reason::INADMISSIBLE => "It asks for quota when it has Pods to run. Check its parallelism.".to_owned(),

@@ -42,6 +42,8 @@ pub const PREEMPTED: &str = "Preempted";
 // Failures.
 pub const ERROR: &str = "Error";
 pub const OOM_KILLED: &str = "OOMKilled";
+/// The node stopped the container after a failed probe or postStart hook.
+pub const UNHEALTHY: &str = "Unhealthy";
 pub const START_ERROR: &str = "StartError";
 pub const EVICTED: &str = "Evicted";
 pub const DELETED: &str = "Deleted";
@@ -51,3 +53,8 @@ pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
 pub const STOPPED: &str = "Stopped";
 /// The failures for which `status.failures` has no room.
 pub const OTHER: &str = "Other";
+
+// Of `failedCheck` in a container's status.
+pub const LIVENESS_PROBE: &str = "LivenessProbe";
+pub const STARTUP_PROBE: &str = "StartupProbe";
+pub const POST_START_HOOK: &str = "PostStartHook";

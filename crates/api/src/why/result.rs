@@ -1,15 +1,18 @@
 //! Why a Job has failed or is being deleted.
 
-use proto::batch_v1::{Job, JobStatus};
+use proto::batch_v1::{Job, JobFailure, JobStatus};
 
-use super::{Cause, command, reason, waiting};
-use crate::dependency::{self, STATE_FAILED};
+use super::commands::{self, logs, retry};
+use super::{Cause, failure, reason, upstream, usage, waiting};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::{job_demand, queue, text};
 
 /// Bytes of a list of indexes in a line.
 const INDEXES_MAX: usize = 60;
+/// Further causes that a line names.
+const ALSO_MAX: usize = 2;
+const PAST_DEADLINE: &str = "exceeded its deadline";
 
 /// `state`: Failing or Failed. `lead`: the most relevant failure of its Pods.
 pub(super) fn failed(job: &Job, state: JobState, lead: Option<Cause>) -> Cause {
@@ -18,66 +21,109 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Cause>) -> Cause {
         return Cause::default();
     };
     let (why, message) = (condition.reason.as_str(), condition.message.as_str());
-    let retry = command(job, "retry");
-    let indexes = status.failed_indexes.as_deref().filter(|indexes| !indexes.is_empty());
-    let indexes = indexes.map(|indexes| format!("; failed indexes: {}", text::line(indexes, INDEXES_MAX)));
-    let indexes = indexes.unwrap_or_default();
-    match (why, lead) {
-        ("Cancelled", _) => Cause::new(why, message, format!("Run it again with {retry}.")),
+    let indexes = failed_indexes(status);
+    let also = further_causes(job, status, lead.is_some());
+    let mut cause = match (why, lead) {
+        ("Cancelled", _) => return Cause::new(why, message, format!("Run it again with {}.", retry(job, ""))),
         (job_state::REPLACED, lead) => replaced(job, status, message, lead),
-        ("DependencyFailed", _) => Cause::new(why, message, dependency_step(job, status)),
+        _ if why == "DependencyFailed" || status.root_cause.is_some() => {
+            return upstream::cause(job, status, why, message);
+        }
         (reason::DEADLINE_EXCEEDED, lead) => past_deadline(job, status, lead),
         (_, Some(mut lead)) => {
             lead.line += &indexes;
             if let Some((_, rule)) = message.rsplit_once(" rule at index ").filter(|_| why == "PodFailurePolicy") {
                 lead.line += &format!("; podFailurePolicy rule {rule} failed the Job");
             }
-            lead.next_step += &if needs_new_spec(&lead.reason) {
-                " Then submit the Job again.".to_owned()
-            } else {
-                format!(" Then run {retry}, or submit a corrected Job.")
-            };
+            lead.next_step += &repair(job, &lead.reason, &also);
             lead
         }
         // With IndexComplete, indexes fail without a Pod.
         (_, None) if status.failed == 0 && !status.dependencies.is_empty() => {
-            Cause::new(why, format!("indexes failed in a dependency{indexes}"), dependency_step(job, status))
+            return upstream::cause(job, status, why, &format!("indexes failed in a dependency{indexes}"));
         }
         (_, None) => {
-            let step = format!("Read the logs with {}, then run {retry}.", command(job, "logs"));
+            let step = format!("Read the logs with {}, then run {}.", logs(job), retry(job, ""));
             Cause::new(why, format!("{message}{indexes}"), step)
         }
+    };
+    for other in also.iter().take(ALSO_MAX) {
+        cause.line += &format!("; also {}", failure::note(job, other));
     }
+    cause
 }
 
-/// A retry has the same spec, so it would fail in the same way.
-fn needs_new_spec(reason: &str) -> bool {
-    [reason::OOM_KILLED, reason::START_ERROR, reason::DEADLINE_EXCEEDED].contains(&reason)
+/// Such as `; failed indexes: 1-3`.
+pub(super) fn failed_indexes(status: &JobStatus) -> String {
+    let indexes = status.failed_indexes.as_deref().filter(|indexes| !indexes.is_empty());
+    indexes.map(|indexes| format!("; failed indexes: {}", text::line(indexes, INDEXES_MAX))).unwrap_or_default()
+}
+
+/// What contributed to the failure apart from its leading cause. Failures of indexes that succeeded later did not.
+fn further_causes<'a>(job: &'a Job, status: &'a JobStatus, has_lead: bool) -> Vec<&'a JobFailure> {
+    let is_per_index = job.spec.as_ref().is_some_and(|spec| spec.backoff_limit_per_index.is_some());
+    let is_notable = |group: &JobFailure| {
+        [reason::OOM_KILLED, reason::UNHEALTHY].contains(&&*group.reason) || failure::is_preemption(group)
+    };
+    let others = failure::causes(job).skip(has_lead.into());
+    let others = others.filter(|it| it.decisive_pods > 0 || (!is_per_index && !it.ignored && is_notable(it)));
+    let mut all: Vec<&JobFailure> = others.chain(status.incidents.iter().filter(|it| it.decisive_pods > 0)).collect();
+    all.sort_by_key(|group| !is_notable(group));
+    all
+}
+
+/// The sentence that follows the remedy for the leading cause.
+fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
+    let more_memory = |group: &JobFailure| {
+        let container = commands::container(job, group).map(|name| format!(" --container {name}"));
+        let flags = commands::memory_flag(usage::more_memory(job, group)?) + &container.unwrap_or_default();
+        Some(retry(job, &flags))
+    };
+    let oom_kill = failure::causes(job).take(1).chain(also.iter().copied()).find_map(more_memory);
+    match (lead, oom_kill) {
+        (reason::OOM_KILLED, Some(retry)) => format!(" To repeat the failed work with more memory, run {retry}."),
+        // A retry cannot change the command or the Pod's own deadline.
+        (reason::START_ERROR, _) => {
+            format!(" Then submit the Job again. If the image is wrong, add --image to {}.", retry(job, ""))
+        }
+        (reason::OOM_KILLED | reason::DEADLINE_EXCEEDED, _) => " Then submit the Job again.".to_owned(),
+        (_, Some(retry)) => format!(" If the OOM kill caused it, retry with more memory: {retry}."),
+        (_, None) => format!(" Then run {}, or submit a corrected Job.", retry(job, "")),
+    }
 }
 
 fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
     let active = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
     let execution = status.queue.as_ref().and_then(|_| queue::max_exec_seconds(job.meta()));
     let is_execution = execution.is_some() && (active.is_none() || job_demand::max_run_seconds(job) < active);
-    let (seconds, setting, raise) = if is_execution {
-        (execution, queue::MAX_EXEC_TIME_LABEL, "that label and submit the Job again")
-    } else {
-        (active, "activeDeadlineSeconds", "activeDeadlineSeconds (`--timeout` for `job run`) and submit the Job again")
+    let (seconds, setting) =
+        if is_execution { (execution, queue::MAX_EXEC_TIME_LABEL) } else { (active, "activeDeadlineSeconds") };
+    let raise = match seconds.filter(|_| !is_execution) {
+        Some(seconds) => format!("raise {setting}: {}", retry(job, &commands::longer_timeout_flag(seconds))),
+        None => format!("raise {setting} and submit the Job again"),
     };
     let seconds = seconds.map(|seconds| format!(" of {seconds}s")).unwrap_or_default();
-    let line = format!("exceeded its deadline{seconds} ({setting})");
+    let line = format!("{PAST_DEADLINE}{seconds} ({setting})");
     let (line, step) = match (&status.waiting, lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);
-            let step = format!("{} Then run {}, or raise {raise}.", cause.next_step, command(job, "retry"));
+            let image = if waiting.reason.contains("Image") { ", with --image if the image is wrong" } else { "" };
+            let step =
+                format!("{} Then run {}{image}. If it only needs longer, {raise}.", cause.next_step, retry(job, ""));
             (format!("{line}; at that time: {}", cause.line), step)
         }
-        (None, Some(lead)) => {
-            (format!("{line}; before that: {}", lead.line), format!("{} Or raise {raise}.", lead.next_step))
-        }
-        (None, None) => (line, format!("Raise {raise}, or see where it hung: {}.", command(job, "logs"))),
+        (None, Some(lead)) => (
+            format!("{line}; before that: {}", lead.line),
+            format!("{} If it only needs longer, {raise}.", lead.next_step),
+        ),
+        (None, None) => (line, format!("See where it hung: {}. If it only needs longer, {raise}.", logs(job))),
     };
     Cause::new(reason::DEADLINE_EXCEEDED, line, step)
+}
+
+/// The `activeDeadlineSeconds` in a line of [`past_deadline`].
+pub(super) fn passed_deadline(line: &str) -> Option<i64> {
+    line.strip_prefix(PAST_DEADLINE)?.strip_prefix(" of ")?.split_once("s (activeDeadlineSeconds)")?.0.parse().ok()
 }
 
 fn replaced(job: &Job, status: &JobStatus, message: &str, lead: Option<Cause>) -> Cause {
@@ -88,21 +134,12 @@ fn replaced(job: &Job, status: &JobStatus, message: &str, lead: Option<Cause>) -
         }
         (None, Some(lead)) => (format!("{message}; before that: {}", lead.line), lead.next_step),
         (None, None) => {
-            let logs = command(job, "logs");
-            (message.to_owned(), format!("See where it hung: {logs}. If it only needs longer, schedule it less often."))
+            let longer =
+                "If it only needs longer, schedule it less often, or change concurrencyPolicy from Replace to Forbid.";
+            (message.to_owned(), format!("See where it hung: {}. {longer}", logs(job)))
         }
     };
     Cause::new(job_state::REPLACED, line, step)
-}
-
-fn dependency_step(job: &Job, status: &JobStatus) -> String {
-    let failed = status.dependencies.iter().find(|known| known.state == STATE_FAILED).or(status.dependencies.first());
-    let name = failed.map(|known| known.name.clone()).or_else(|| Some(dependency::of(job).first()?.name.clone()));
-    let (name, namespace) = (name.unwrap_or_else(|| "DEPENDENCY".to_owned()), job.namespace());
-    format!(
-        "See `raftsman job why {name} -n {namespace}`. If it failed, `raftsman job retry {name} -n {namespace}` also \
-         retries this Job."
-    )
 }
 
 pub(super) fn terminating(job: &Job) -> Cause {

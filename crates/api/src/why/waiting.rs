@@ -3,7 +3,7 @@
 use proto::batch_v1::{Job, JobWaiting};
 
 use super::node::TROUBLES;
-use super::{Cause, RESUBMIT, command, describe_pods, pod_spec, queue, reason, running, unsent_data};
+use super::{Cause, RESUBMIT, commands, pod_spec, queue, reason, running, unsent_data};
 use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
@@ -89,7 +89,7 @@ impl<'a> Obstacle<'a> {
             Obstacle::TerminatingPods => Cause::new(
                 "PodsTerminating",
                 "waits for deleted Pods to terminate",
-                format!("If they outlast their grace period, check their nodes: {}.", describe_pods(job)),
+                format!("If they outlast their grace period, check their nodes.{}", commands::see_events(job)),
             ),
             Obstacle::Indexes(other) => {
                 Cause::new("WaitingForDependencies", format!("waits for more indexes of {other}"), follow(job, other))
@@ -101,7 +101,7 @@ impl<'a> Obstacle<'a> {
 pub(super) fn suspended(job: &Job) -> Cause {
     let condition = job.status.as_ref().and_then(|status| JobState::Suspended.condition(status));
     let line = condition.map_or("Job suspended", |condition| &condition.message);
-    Cause::new("Suspended", line, format!("Resume it: {}.", command(job, "resume")))
+    Cause::new("Suspended", line, format!("Resume it: {}.", commands::steer(job, "resume")))
 }
 
 /// A Job that waits for its dependencies, for a slot of its CronJob, or in its queue.
@@ -132,7 +132,10 @@ pub(super) fn not_started(job: &Job) -> Cause {
             "Create the Job {name}, or correct spec.dependsOn if the name is misspelled. If it failed and was deleted, \
              run `raftsman job retry {name} -n {namespace}`."
         ),
-        (None, Some(name)) => format!("Retry the failed dependency: `raftsman job retry {name} -n {namespace}`."),
+        (None, Some(name)) => format!(
+            "Retry the failed dependency: `raftsman job retry {name} -n {namespace}`. If it was blocked itself, \
+             `raftsman job why {name} -n {namespace}` names the Job to retry."
+        ),
         (None, None) => follow(job, &awaited.name),
     };
     Cause::new("WaitingForDependencies", line, step)
@@ -158,7 +161,7 @@ fn back_off(job: &Job, until: Option<Instant>, lead: Option<Cause>) -> Cause {
 }
 
 fn read_logs(job: &Job) -> String {
-    format!("Read the logs and fix the cause: {}.", command(job, "logs"))
+    format!("Read the logs and fix the cause: {}.", commands::logs(job))
 }
 
 /// Words `status.waiting`.
@@ -167,13 +170,9 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
     let agent = format!("Check that the agent on {message} runs and reaches a server: `raftsman node list`.");
     let (line, step) = match waiting.reason.as_str() {
         reason::UNSCHEDULABLE => (unschedulable(job, message), placement_step(job, message)),
-        reason::SCHEDULING_GATED => (
-            format!("waits for its scheduling gates to be removed: {message}"),
-            format!(
-                r#"Remove them from each Pod: `kubectl patch pod POD -n {} --type=merge -p '{{"spec":{{"schedulingGates":null}}}}'`."#,
-                job.namespace()
-            ),
-        ),
+        reason::SCHEDULING_GATED => {
+            (format!("waits for its scheduling gates to be removed: {message}"), gates_step(job))
+        }
         reason::OTHER_SCHEDULER => (
             format!("waits for the scheduler {message} (schedulerName)"),
             format!("Start that scheduler, or remove schedulerName from the Pod template {RESUBMIT}."),
@@ -199,7 +198,7 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
         reason::NOT_STARTED => (format!("waits for node {message} to start the Pod"), agent),
         reason::CONTAINER_CREATING => (
             format!("waits for its container to be created ({message})"),
-            format!("A large image takes time to pull. The Pod's events show each step: {}.", describe_pods(job)),
+            format!("A large image takes time to pull.{}", commands::see_events(job)),
         ),
         reason::FAILED_CREATE => (format!("cannot create Pods: {message}"), creation_step(job, message)),
         reason::IMAGE_PULL => (format!("cannot pull the image {message} (ImagePullBackOff)"), image_step()),
@@ -218,6 +217,13 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
         _ => (format!("cannot start a container: {message}"), container_step(job, message)),
     };
     Cause::new(&waiting.reason, line, step)
+}
+
+fn gates_step(job: &Job) -> String {
+    let Some(pods) = commands::select_pods(job) else { return "Check the controller that removes them.".to_owned() };
+    let patch =
+        format!(r#"kubectl patch -n {} --type=merge -p '{{"spec":{{"schedulingGates":null}}}}'"#, job.namespace());
+    format!("Remove them from each Pod: `kubectl get pods {pods} -o name | xargs {patch}`.")
 }
 
 /// The size of the Job's gang, if several Pods must start together.
@@ -260,7 +266,7 @@ fn scheduling_step(job: &Job, message: &str) -> String {
     if let Some(step) = volume_step(job, message) {
         step
     } else if message.contains("no nodes available") {
-        "Add a node: run `raftsman agent` on a machine. `raftsman node list` shows it when it has joined.".to_owned()
+        "Add a node: start an agent on a machine, as `raftsman agent --help` shows. `raftsman node list` shows it when it has joined.".to_owned()
     } else {
         let steps = node_steps(job, message);
         let steps = steps.into_iter().flatten().take(STEPS_MAX).collect::<Vec<_>>().join(" For other nodes: ");
@@ -328,7 +334,7 @@ fn node_steps(job: &Job, message: &str) -> [Option<String>; 8] {
             )
         }),
         has("were unschedulable").then(|| {
-            "Find the cordoned nodes with `raftsman node list`, and run `raftsman node uncordon NODE`.".to_owned()
+            "Find the cordoned nodes with `raftsman node list`, and uncordon one: see `raftsman node uncordon --help`.".to_owned()
         }),
     ]
 }
@@ -396,14 +402,16 @@ fn creation_step(job: &Job, message: &str) -> String {
             "Remove what the policy forbids from the Pod template {RESUBMIT}, or have an administrator change the \
              label pod-security.kubernetes.io/enforce of the namespace {namespace}."
         )
+    } else if JobState::of(job).is_finished() {
+        "Remove the cause.".to_owned()
     } else {
         format!("Remove the cause; the Job keeps trying. See `kubectl describe job {name} -n {namespace}`.")
     }
 }
 
 fn image_step() -> String {
-    "Check the image's name and tag, and the Pod's imagePullSecrets. On a node without access to the registry, use \
-     `raftsman image import`."
+    "Check the image's name and tag, and the Pod's imagePullSecrets. On a node without access to the registry, import it: \
+     see `raftsman image import --help`."
         .to_owned()
 }
 
@@ -421,7 +429,7 @@ pub(super) fn container_step(job: &Job, message: &str) -> String {
     } else if message.contains("ErrImage") || message.contains(reason::IMAGE_PULL) {
         image_step()
     } else {
-        format!("Fix the cause on the node, or correct the Pod template {RESUBMIT}. See {}.", describe_pods(job))
+        format!("Fix the cause on the node, or correct the Pod template {RESUBMIT}.{}", commands::see_events(job))
     }
 }
 

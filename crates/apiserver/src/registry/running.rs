@@ -3,12 +3,15 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::ready;
+use std::time::Duration;
 
 use api::{ephemeral_containers, status};
 use futures::StreamExt;
 use proto::core_v1::{Container, Pod};
 use proto::raftsman_v1::server_message::Message;
-use proto::raftsman_v1::{AttachRequest, ExecRequest, ForwardRequest, NodeUsage, OutputRequest};
+use proto::raftsman_v1::{
+    AttachRequest, ContainerUsage, ExecRequest, ForwardRequest, NodeUsage, OutputRequest, UsageRequest,
+};
 
 use super::{Freshness, Registry, StatusError};
 use crate::auth::Permit;
@@ -111,8 +114,19 @@ impl Registry {
 
     /// What these nodes and their containers use now. Nodes whose agents do not tell are missing.
     pub async fn usage(&self, nodes: BTreeSet<String>) -> HashMap<String, NodeUsage> {
-        let asked = nodes.into_iter().map(|node| async { self.agents.usage(&node).await.map(|usage| (node, usage)) });
+        let asked = nodes
+            .into_iter()
+            .map(|node| async { self.agents.usage(&node, UsageRequest::default()).await.map(|usage| (node, usage)) });
         futures::stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).filter_map(ready).collect().await
+    }
+
+    /// The last samples of the containers that each node is asked for. Those that do not arrive in time are missing.
+    pub(crate) async fn samples(&self, nodes: HashMap<String, UsageRequest>, timeout: Duration) -> Vec<ContainerUsage> {
+        let ask = |(node, request): (String, UsageRequest)| async move {
+            tokio::time::timeout(timeout, self.agents.usage(&node, request)).await.ok().flatten()
+        };
+        let responses = futures::future::join_all(nodes.into_iter().map(ask)).await;
+        responses.into_iter().flatten().flat_map(|usage| usage.containers).collect()
     }
 
     /// `PodService/Peers`: the Pods that this one finds by name, as encoded answers. They end with the Pod.

@@ -3,19 +3,20 @@
 //! The wording and grouping are in [`api::why::explanation`]. This module chooses which logs to read, within bounds.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::indexes::Indexes;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::why::explanation::{self, Evidence, LogTail};
-use api::why::{failure, reason};
+use api::why::{failure, reason, usage};
 use api::{job_record, text, time};
 use futures::StreamExt;
 use proto::batch_v1::{Job, JobFailure};
-use proto::core_v1::Node;
-use proto::raftsman_v1::{JobExplanation, LogRun, LogRunFilter};
+use proto::core_v1::{Node, Pod};
+use proto::raftsman_v1::{ContainerUsage, JobExplanation, LiveUsage, LogRun, LogRunFilter, UsageRequest};
 use tracing::Instrument;
 
 use crate::model::context::RequestContext;
@@ -27,10 +28,15 @@ use crate::services::queues::{self, Places};
 
 /// Logs that one request reads. Each group gets at least one.
 const LOGS_MAX: usize = 100;
-/// Running Pods whose nodes one request checks for network problems.
+/// Running Pods that one request checks for failed containers, and whose nodes it checks for network problems.
 const PODS_MAX: usize = 1000;
+/// Running Pods whose usage one request asks for.
+const MEASURED_PODS_MAX: usize = 200;
+/// An older agent measures for a second.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const READS_AT_ONCE: usize = 16;
-const LINES: usize = 10;
+/// The end of a log that is searched for an error.
+const LINES: usize = 100;
 /// For listing the failed runs. After that, a node may still have the latest Pod of each group.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// For choosing the runs, which includes that list.
@@ -71,8 +77,12 @@ impl Explainer {
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {
             explained.state = record.result;
         }
+        explained.suggestion = usage::suggest(&job, &history::earlier_runs(&self.registry, ctx, &job));
         if !explained.deleted && JobState::of(&job) != JobState::Complete {
-            api::why::node::add_network_problem(&mut explained, self.nodes_of(&job));
+            let pods = self.active_pods(&job);
+            explanation::add_running_pods(&mut explained, &job, &pods);
+            api::why::node::add_network_problem(&mut explained, self.nodes_of(&job, &pods));
+            explained.live = self.live_usage(ctx, &job, &pods).await;
         }
         if explained.deleted || api::queue::of_job(&job).is_none() || JobState::of(&job).is_finished() {
             return Ok(explained);
@@ -88,17 +98,47 @@ impl Explainer {
         .await
     }
 
-    /// The nodes on which Pods of the Job run, or have last failed.
-    fn nodes_of(&self, job: &Job) -> impl Iterator<Item = Node> {
-        let caches = &self.registry.caches;
+    /// The Job's Pods that are on a node and have not ended.
+    fn active_pods(&self, job: &Job) -> Vec<Pod> {
         // A long name is shortened in the names of its Pods.
-        let alike = caches.kind(pods()).prefixed(&api::meta::key_of(job.namespace(), api::meta::cut(job.name(), 40)));
-        let running = alike.iter().filter(|pod| pod.field("status.phase") == "Running").take(PODS_MAX);
-        let own = running.filter(|pod| pod.labels().values().any(|value| value == job.uid()));
-        let mut names: BTreeSet<String> = own.map(|pod| pod.field("spec.nodeName").to_owned()).collect();
+        let prefix = api::meta::key_of(job.namespace(), api::meta::cut(job.name(), 40));
+        let alike = self.registry.caches.kind(pods()).prefixed(&prefix);
+        let is_manual = job.spec.as_ref().is_some_and(|spec| spec.manual_selector == Some(true));
+        let active = alike.iter().filter(|pod| {
+            let is_labelled = is_manual || pod.labels().values().any(|value| value == job.uid());
+            is_labelled
+                && !pod.field("spec.nodeName").is_empty()
+                && ["Pending", "Running"].contains(&pod.field("status.phase"))
+        });
+        let decoded = active.take(PODS_MAX).filter_map(|pod| pod.decode().downcast::<Pod>());
+        decoded.filter(|pod| pod.controller().is_some_and(|owner| owner.uid == job.uid())).collect()
+    }
+
+    /// The nodes on which Pods of the Job run, or have last failed.
+    fn nodes_of(&self, job: &Job, pods: &[Pod]) -> impl Iterator<Item = Node> {
+        let running = pods.iter().filter(|pod| pod.status.as_ref().is_some_and(|status| status.phase == "Running"));
+        let mut names: BTreeSet<String> = running.map(|pod| node_of(pod).to_owned()).collect();
         names.extend(job.status.iter().flat_map(|status| &status.failures).map(|failure| failure.last_node.clone()));
-        let nodes = caches.kind(resource_of::<Node>());
+        let nodes = self.registry.caches.kind(resource_of::<Node>());
         names.into_iter().filter_map(move |name| nodes.get(&name)?.decode().downcast_ref::<Node>().cloned())
+    }
+
+    /// Asks the agents, so that nothing has to be stored while a Job runs.
+    async fn live_usage(&self, ctx: &RequestContext, job: &Job, pods: &[Pod]) -> Option<LiveUsage> {
+        let mut nodes: HashMap<String, UsageRequest> = HashMap::new();
+        for pod in pods.iter().filter(|pod| usage::running(pod).next().is_some()).take(MEASURED_PODS_MAX) {
+            let containers = usage::running(pod).map(|(container, ..)| ContainerUsage {
+                pod_uid: pod.uid().to_owned(),
+                container: container.name.clone(),
+                ..ContainerUsage::default()
+            });
+            nodes.entry(node_of(pod).to_owned()).or_default().containers.extend(containers);
+        }
+        let mut live = usage::live(pods, &self.registry.samples(nodes, USAGE_TIMEOUT).await, ctx.now)?;
+        if pods.len() >= PODS_MAX {
+            live.running_pods = live.running_pods.max(job.status.as_ref().map_or(0, |status| status.ready()));
+        }
+        Some(live)
     }
 
     /// The error says why some or all logs are missing.
@@ -141,6 +181,8 @@ impl Explainer {
             add_unrecorded(evidence, &failed);
         }
         let mut chosen = Vec::new();
+        let failed_indexes = Indexes::known(job.status.as_ref().map_or("", |status| status.failed_indexes()), i32::MAX);
+        let has_failed = |index: u32| i32::try_from(index).is_ok_and(|index| failed_indexes.contains(index));
         for (group, Evidence { failure, .. }) in evidence.iter().enumerate() {
             let mut runs = runs_of(failure, &failed);
             if runs.is_empty() && ![reason::OTHER, reason::STOPPED, reason::START_ERROR].contains(&&*failure.reason) {
@@ -150,6 +192,8 @@ impl Explainer {
                     problem.get_or_insert_with(|| format!("the log of Pod {} is no longer stored", failure.last_pod));
                 }
             }
+            // If not all logs are read, those that decided the result must be.
+            runs.sort_by_key(|run| (run.pod != failure.last_pod, !run.index.is_some_and(has_failed)));
             let room = LOGS_MAX.saturating_sub(chosen.len() + evidence.len() - group - 1).max(1);
             chosen.extend(runs.into_iter().take(room).map(|run| (group, run)));
         }
@@ -168,6 +212,10 @@ impl Explainer {
         listed.runs.sort_by_key(|run| Reverse((time::opt(&run.started_at), run.run)));
         Ok((listed.runs, listed.warnings.first().map(|warning| format!("some logs may be missing: {warning}"))))
     }
+}
+
+fn node_of(pod: &Pod) -> &str {
+    pod.spec.as_ref().map_or("", |spec| &spec.node_name)
 }
 
 fn timed_out() -> String {
@@ -210,7 +258,10 @@ fn add_unrecorded(evidence: &mut Vec<Evidence>, failed: &[LogRun]) {
 }
 
 fn is_run_of(failure: &JobFailure, run: &LogRun) -> bool {
-    (&failure.reason, &failure.container, failure.exit_code) == (&run.reason, &run.container, run.exit_code)
+    // Depending on the agent's and the cluster's version, either side may not know of a failed probe.
+    let plain = |reason: &str| reason.replace(reason::UNHEALTHY, reason::ERROR);
+    (&failure.container, failure.exit_code) == (&run.container, run.exit_code)
+        && plain(&failure.reason) == plain(&run.reason)
 }
 
 /// The latest matching run of each Pod of a group. If more Pods match than the group has, nothing tells which are its own.

@@ -7,7 +7,7 @@ use chrono::Utc;
 use exit_code::Failure;
 use proto::batch_v1::Job;
 
-use super::progress::{self, Progress};
+use super::progress::Progress;
 use super::tries;
 use crate::failures::Failures;
 use crate::listing::ListArgs;
@@ -40,7 +40,7 @@ fn table(jobs: &[Job], wide: bool) -> Table {
             job.name().to_owned(),
             progress.state.word().to_owned(),
             progress.completions,
-            progress::duration(job, now).map_or_else(String::new, duration::human),
+            api::job_state::run_time(job, now).map_or_else(String::new, duration::human),
             job.created_at().map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
         ];
         if wide {

@@ -2,7 +2,6 @@
 
 use api::job_state::{self, JobState};
 use api::text::printable;
-use api::time::{self, Instant};
 use api::why::{self, Why};
 use api::{condition, dependency};
 use chrono::Utc;
@@ -63,13 +62,6 @@ impl Progress {
         }
         line
     }
-}
-
-/// How long the Job ran, or has run until now; None before its start.
-pub(crate) fn duration(job: &Job, now: Instant) -> Option<chrono::TimeDelta> {
-    let status = job.status.as_ref()?;
-    let start = time::opt(&status.start_time)?;
-    Some(job_state::ended_at(job).unwrap_or(now) - start)
 }
 
 #[cfg(test)]

@@ -2,13 +2,17 @@
 
 use api::job_state::JobState;
 use api::meta::Object;
+use api::quantity::Quantity;
 use api::text::printable;
-use api::why::{explanation, queue_text};
+use api::why::usage::mebibytes;
+use api::why::{commands, explanation, queue_text};
 use api::{retry, time};
-use chrono::Utc;
+use chrono::{TimeDelta, Utc};
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job, JobUsage};
-use proto::raftsman_v1::{FailureGroup, HistoryListRequest, JobExplanation, QueueEntry, QueuePlace};
+use proto::raftsman_v1::{
+    FailureGroup, HistoryListRequest, JobExplanation, LiveContainer, LiveUsage, QueueEntry, QueuePlace,
+};
 
 use super::tries;
 use crate::connection::{Connection, Session};
@@ -16,8 +20,8 @@ use crate::print::{self, Format};
 
 const AFTER_HELP: &str = "\
 Also explains a Job that has been deleted, from its record. Log lines are shown only if you may read logs. For a Job in \
-a queue, it shows the position, what is ahead, and an expected start if deadlines or earlier runs allow one. Exits with 0 \
-if the Job could be explained, whatever its state.
+a queue, it shows the position, what is ahead, and an expected start if deadlines or earlier runs allow one. It also shows \
+what the Job uses, and a size that earlier runs suggest. Exits with 0 if the Job could be explained, whatever its state.
 
 Examples:
   raftsman job why report
@@ -60,7 +64,7 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
         let name = retry.name();
         explained.next_step = match JobState::of(retry) {
             JobState::Complete => format!("None: its retry {name} has succeeded."),
-            _ => format!("See its retry: `raftsman job why {name} -n {}`.", session.namespace),
+            _ => format!("See its retry: {}.", commands::for_job("why", &session.namespace, (name, retry.uid()), "")),
         };
     }
     match args.output {
@@ -121,16 +125,29 @@ fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
     let has_detail = !condition_reason.is_empty() && condition_reason != state;
     let state = if has_detail { format!("{state} ({condition_reason})") } else { state.clone() };
     let retry = retry.map(|job| format!("{} ({})", job.name(), api::why::state(job, Utc::now()).word()));
-    let fields = [
+    let verdict = explained.verdict.clone().unwrap_or_default();
+    let scheduled = time::opt(&verdict.scheduled_time).map(time::rfc3339);
+    let run_time = explained.run_seconds.and_then(TimeDelta::try_seconds).map(api::duration::human);
+    let root = explained.root_cause.as_ref().map(|root| format!(" (root cause: {})", root.job)).unwrap_or_default();
+    // The verdict is shown where it says more than the state.
+    let is_obvious = ["", "Succeeded", "Failed", "Waiting", "Running"].contains(&verdict.verdict.as_str());
+    let mut fields = vec![
         ("Job:", format!("{namespace}/{name}{deleted}")),
+        ("Scheduled:", scheduled.map(|at| format!("{at} (CronJob {})", verdict.cron_job)).unwrap_or_default()),
+        ("Changes:", explained.changes.join(", ")),
         ("State:", state),
+        ("Verdict:", if is_obvious { String::new() } else { format!("{}{root}", verdict.verdict) }),
         ("Reason:", explained.reason.clone()),
         ("Why:", explained.message.clone()),
         ("Next step:", explained.next_step.clone()),
         ("Retried:", retry.unwrap_or_default()),
-        ("Used:", explained.usage.map(usage).unwrap_or_default()),
-        ("Note:", explained.log_notice.clone()),
     ];
+    fields.extend(explained.notes.iter().map(|note| ("Also:", note.clone())));
+    fields.push(("Duration:", run_time.unwrap_or_default()));
+    fields.push(("Used:", explained.usage.map(usage).unwrap_or_default()));
+    fields.extend(explained.live.iter().flat_map(live_lines).map(|line| ("Using:", line)));
+    fields.extend(explained.suggestion.iter().map(|size| ("Suggested:", size.message.clone())));
+    fields.push(("Note:", explained.log_notice.clone()));
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     let mut lines: Vec<String> = fields.map(|(label, value)| format!("{label:11}{value}")).collect();
     lines.extend(explained.queue.iter().flat_map(|place| queue_lines(place, namespace)));
@@ -213,7 +230,102 @@ fn group_lines(group: &FailureGroup, overall: &str) -> Vec<String> {
 }
 
 fn usage(usage: JobUsage) -> String {
-    let (mebibytes, seconds) =
-        (usage.peak_memory_bytes as f64 / f64::from(1 << 20), usage.cpu_milliseconds as f64 / 1e3);
-    format!("{seconds:.2}s of CPU time, {mebibytes:.1} MiB of RAM at the peak (without the page cache)")
+    let (peak, seconds) = (mebibytes(usage.peak_memory_bytes), usage.cpu_milliseconds as f64 / 1e3);
+    match (usage.incomplete, usage.peak_memory_bytes) {
+        (false, _) => format!("{seconds:.2}s of CPU time, {peak} of RAM at the peak (without the page cache)"),
+        (true, 0) => "unknown: no container was measured to its end".to_owned(),
+        (true, _) => format!(
+            "at least {seconds:.2}s of CPU time and at least {peak} of RAM (some runs were not measured in full)"
+        ),
+    }
+}
+
+fn live_lines(live: &LiveUsage) -> Vec<String> {
+    let LiveUsage { containers, running_pods, measured_pods } = live;
+    let against = |request: i64, limit: i64, quantity: fn(i64) -> Quantity| {
+        let amount =
+            |name, amount| if amount > 0 { format!("{name} {}", quantity(amount)) } else { format!("no {name}") };
+        format!("({}, {})", amount("request", request), amount("limit", limit))
+    };
+    let line = |it: &LiveContainer| {
+        let pods =
+            if it.pods > 1 { format!(" (highest memory and average CPU of {} Pods)", it.pods) } else { String::new() };
+        format!(
+            "container {}{pods}: {} of RAM, peak {} {}; {}m CPU {}, {:.2}s so far",
+            it.name,
+            mebibytes(it.memory_bytes),
+            mebibytes(it.peak_memory_bytes),
+            against(it.memory_request_bytes, it.memory_limit_bytes, Quantity::bytes),
+            it.cpu_millicores,
+            against(it.cpu_request_millicores, it.cpu_limit_millicores, Quantity::milli),
+            it.cpu_milliseconds as f64 / 1e3,
+        )
+    };
+    let partial = format!("incomplete: {measured_pods} of {running_pods} running Pods could be measured in full");
+    containers.iter().map(line).chain((measured_pods < running_pods).then_some(partial)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    enum Noun {
+        #[command(subcommand)]
+        Job(crate::JobCommand),
+        #[command(subcommand)]
+        Cron(crate::CronCommand),
+    }
+
+    fn failed_jobs() -> Vec<Job> {
+        let failure = |reason: &str| {
+            json!([{"reason": reason, "container": "c", "exitCode": 137, "message": "limit 1Gi", "pods": 1,
+                "decisivePods": 1, "lastIndex": 2}])
+        };
+        let reasons = ["Error", "OOMKilled", "StartError", "Unhealthy", "Deleted", "StartDeadlineExceeded", "Odd"];
+        let mut statuses: Vec<Value> = reasons.map(|reason| json!({"failures": failure(reason)})).into();
+        for reason in ["ImagePullBackOff", "ContainerCreating", "SchedulingGated", "FailedCreate", "CrashLoopBackOff"] {
+            statuses.push(json!({"waiting": {"reason": reason}}));
+        }
+        for verdict in ["Failed", "Cancelled", "Replaced", "Missed", "Rejected"] {
+            let root = json!({"verdict": verdict, "job": "root", "uid": "u", "cronJob": "nightly",
+                "scheduledTime": "2026-03-02T00:00:00Z"});
+            statuses.push(json!({"rootCause": root}));
+        }
+        let job = |(reason, status): (&str, &Value)| {
+            let mut status = status.clone();
+            status["conditions"] = json!([{"type": "Failed", "status": "True", "reason": reason}]);
+            let metadata = json!({"name": "j".repeat(63), "namespace": "n".repeat(63), "uid": "u"});
+            let job = json!({"metadata": metadata, "spec": {"activeDeadlineSeconds": 45}, "status": status});
+            proto::json::decode::<Job>(job.to_string().as_bytes()).unwrap().value
+        };
+        let ends = ["BackoffLimitExceeded", "DeadlineExceeded", "DependencyFailed", "Replaced", "Cancelled"];
+        ends.into_iter().flat_map(|end| statuses.iter().map(move |status| (end, status))).map(job).collect()
+    }
+
+    #[test]
+    fn each_command_for_a_finished_job_parses_and_selects_that_run() {
+        let mut parsed = 0;
+        for job in failed_jobs() {
+            let step = api::why::of(&job, Utc::now()).next_step;
+            assert!(step.matches('`').count() % 2 == 0 && !step.contains("describe pods"), "{step}");
+            let is_ours =
+                |command: &&str| ["raftsman job ", "raftsman cron "].iter().any(|noun| command.starts_with(noun));
+            for command in step.split('`').filter(is_ours) {
+                Noun::try_parse_from(command.split(' ')).unwrap_or_else(|error| panic!("{command}: {error}"));
+                assert!(command.contains(" --uid u") || command.contains(" --from "), "{command}");
+                parsed += 1;
+            }
+        }
+        assert!(parsed > 100, "{parsed}");
+    }
+
+    #[test]
+    fn an_incomplete_figure_says_so() {
+        let partial = |peak_memory_bytes| usage(JobUsage { peak_memory_bytes, cpu_milliseconds: 0, incomplete: true });
+        assert!(partial(1 << 20).contains("at least 1.0 MiB") && partial(0).starts_with("unknown"));
+    }
 }

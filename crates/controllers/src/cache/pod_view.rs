@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::job_state::INTERRUPTED;
 use api::kind::Kind;
-use api::proto::batch_v1::JobUsage;
+use api::proto::batch_v1::{JobFailure, JobUsage};
 use api::proto::core_v1::{ContainerStatus, Pod, PodCondition, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
 use api::resources::is_sidecar;
@@ -109,6 +109,8 @@ pub struct PodView {
     pub waits_since: Option<Instant>,
     /// How it or one of its containers has failed.
     pub failure: Option<Box<Failure>>,
+    /// Each way in which its containers have failed, also before a restart. Set only until its Job has counted it.
+    pub incidents: Box<[JobFailure]>,
     /// Its condition `UnsentData`, if data that it sent was lost.
     pub data_loss: Option<Box<PodCondition>>,
     /// What its finished containers have used.
@@ -193,8 +195,13 @@ impl PodView {
             has_claim_error: claim_error.is_some(),
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
+            incidents: if is_tracked {
+                why::pod::incidents(&spec, &status, was_deleted).into()
+            } else {
+                Box::default()
+            },
             data_loss: why::unsent_data::of_pod(&status).cloned().map(Box::new),
-            usage: why::pod::usage(&status),
+            usage: why::usage::of_pod(&status),
             claims: pod_claims::of(&meta.name, &spec),
             address: PodAddress::of(&meta.labels, &spec, &status),
             created: time::opt(&meta.creation_timestamp),

@@ -10,6 +10,7 @@ mod observe;
 mod outputs;
 mod quota_reservations;
 mod quota_waiters;
+mod stopped_peaks;
 mod template;
 mod waiters;
 
@@ -41,6 +42,7 @@ pub struct JobController {
     nodes: nodes::Nodes,
     directives: Directives,
     waiters: waiters::Waiters,
+    stopped_peaks: stopped_peaks::StoppedPeaks,
     reservations: QuotaReservations,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
@@ -49,12 +51,22 @@ pub struct JobController {
 impl JobController {
     /// Puts into `queue` the Jobs that there are, and from now on those that change or whose Pods do.
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue, directives: Directives) -> Self {
+        // First, so that a peak is known when its Job is queued.
+        let stopped_peaks = stopped_peaks::StoppedPeaks::follow(&informers.pods);
         observe::enqueue_changes(informers, &queue);
         let nodes = nodes::Nodes::follow(informers, &queue);
         let waiters = waiters::Waiters::start(informers, &queue);
         directives.notify_jobs(queue);
         let (reservations, group_max) = (QuotaReservations::default(), GROUP_OPS_MAX.into());
-        JobController { informers: informers.clone(), nodes, directives, waiters, reservations, group_max }
+        JobController {
+            informers: informers.clone(),
+            nodes,
+            directives,
+            waiters,
+            stopped_peaks,
+            reservations,
+            group_max,
+        }
     }
 
     fn limits(&self, key: &str, job: &Job) -> decide::Limits {
@@ -81,6 +93,7 @@ impl Controller for JobController {
         let group_max = self.group_max.load(Ordering::Relaxed);
         let job = jobs.get_key(key).map(|job| job.read());
         let (pods, mut orphans) = observe::pods(all_pods, key, job.as_deref());
+        let stopped_peak = self.stopped_peaks.of(key, job.as_deref());
         orphans.retain(|pod| rejected.allows(pod));
         if !orphans.is_empty() {
             return observe::release_orphans(&orphans, group_max);
@@ -107,6 +120,7 @@ impl Controller for JobController {
             job,
             nodes: self.nodes.problems(&pods),
             pods,
+            stopped_peak,
             unowned,
             failed,
             parents,

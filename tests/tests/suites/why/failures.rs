@@ -12,7 +12,14 @@ const STUBBORN: &str = "trap '' TERM; echo step 1; while :; do sleep 1; done";
 fn cases() -> Vec<Case> {
     let init = json!([{"name": "setup", "image": "busybox", "command": ["sh", "-c", "echo no schema; exit 4"]}]);
     let rule = json!({"action": "FailJob", "onExitCodes": {"operator": "In", "values": [42]}});
+    let probe = json!({"exec": {"command": ["false"]}, "periodSeconds": 1, "failureThreshold": 1});
     vec![
+        (
+            Job::new("probe", STUBBORN)
+                .container(json!({"livenessProbe": probe}))
+                .pod(json!({"terminationGracePeriodSeconds": 1})),
+            ["Unhealthy", "its liveness probe failed", "job logs probe"],
+        ),
         (Job::new("code", "echo table is missing; exit 7"), ["Error", "exit 7, table is missing", "job retry code"]),
         (Job::new("signal", "sh -c 'kill -SEGV $$$$'; exit $?"), ["Error", "exit 139 (SIGSEGV)", "job logs signal"]),
         (Job::new("killed", "exit 137"), ["Error", "exit 137 (SIGKILL)", "what sent the signal"]),
@@ -52,9 +59,18 @@ fn cases() -> Vec<Case> {
         ),
         (
             Job::new("dependent", "true").spec(json!({"dependsOn": [{"name": "code"}]})),
-            ["DependencyFailed", "The Job code", "raftsman job why code"],
+            ["DependencyFailed", "blocked by code, which failed: exit 7", "raftsman job retry code"],
         ),
     ]
+}
+
+/// Runs the `raftsman job` commands of a next step as they are, but a retry as a dry run.
+fn run_suggested(client: &Client, why: &Value) {
+    for command in why["nextStep"].as_str().unwrap().split('`').filter(|text| text.starts_with("raftsman job ")) {
+        let mut words: Vec<&str> = command.split(' ').skip(1).collect();
+        words.extend((words[1] == "retry").then_some("--dry-run"));
+        client.raftsman(&words).ok();
+    }
 }
 
 #[test]
@@ -78,7 +94,9 @@ fn each_failure_has_its_cause_and_next_step() {
     explained(&client, "deleted", "Cancelled", ["Cancelled", "deleted before it finished", "job retry deleted"]);
     for (job, expected) in &cases {
         client.wait_for_job(job.name(), "Failed", seconds(180));
-        let why = explained(&client, job.name(), "Failed", *expected).to_string();
+        let why = explained(&client, job.name(), "Failed", *expected);
+        run_suggested(&client, &why);
+        let why = why.to_string();
         assert_eq!(why.contains("OOM"), job.name() == "oom", "exit code 137 does not mean OOM: {why}");
     }
     assert!(why(&client, "oom")["usage"]["peakMemoryBytes"].as_i64() > Some(1 << 20));

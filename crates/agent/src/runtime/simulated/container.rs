@@ -88,7 +88,8 @@ impl Container {
         // From 16 to 79 MiB and from 30 to 93 % of a CPU.
         let spread = self.hash % 64;
         let cpu_milliseconds = Some(length.num_milliseconds().unsigned_abs().saturating_mul(30 + spread) / 100 + 1);
-        let usage = Usage { peak_memory_bytes: memory.or(Some((16 + spread) << 20)), cpu_milliseconds };
-        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage })
+        let usage =
+            Usage { peak_memory_bytes: memory.or(Some((16 + spread) << 20)), cpu_milliseconds, ..Usage::default() };
+        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage, failed_check: String::new() })
     }
 }

@@ -1,6 +1,7 @@
 //! What state a Job is in. Everybody who asks, asks here: kubectl's STATUS column, our own commands, the controllers,
 //! the API server and the metrics.
 
+use chrono::TimeDelta;
 use proto::batch_v1::{Job, JobCondition, JobSpec, JobStatus};
 
 pub use super::generated::{CONTROLLER_UID, JOB_NAME};
@@ -168,10 +169,14 @@ pub fn end_by_deletion(job: &Job, now: Instant) -> JobCondition {
     condition::job(JobState::Failed.word(), true, reason, message, now)
 }
 
-/// How long the Job ran, or has run so far. `None` if it has not started.
-pub fn run_time(job: &Job, now: Instant) -> Option<chrono::TimeDelta> {
-    let started = time::opt(&job.status.as_ref()?.start_time)?;
-    Some((ended_at(job).unwrap_or(now) - started).max(chrono::TimeDelta::zero()))
+/// How long the Job ran, or has run so far, without the time for which it was suspended or evicted. `None` if it has not started.
+pub fn run_time(job: &Job, now: Instant) -> Option<TimeDelta> {
+    let status = job.status.as_ref()?;
+    let earlier = TimeDelta::try_seconds(status.earlier_run_seconds).filter(|earlier| *earlier > TimeDelta::zero());
+    let Some(started) = time::opt(&status.start_time) else { return earlier };
+    // The start has a fraction of a second, and the end may not.
+    let latest = TimeDelta::seconds((ended_at(job).unwrap_or(now).timestamp() - started.timestamp()).max(0));
+    latest.checked_add(&earlier.unwrap_or_default())
 }
 
 /// Whether the Job has begun its work. A suspension clears its start time, but not its successes.

@@ -70,15 +70,17 @@ fn causes(status: &JobStatus, errors: &mut Errors) {
     if let Some(it) = &status.waiting {
         check(&Path::new("status.waiting"), it.pods, &[("reason", &it.reason), ("message", &it.message)]);
     }
-    let at = Path::new("status.failures");
-    for (i, it) in status.failures.iter().take(FAILURES_MAX).enumerate() {
-        let cause = [("reason", &it.reason), ("container", &it.container), ("message", &it.message)];
-        let place = [("lastPod", &it.last_pod), ("lastNode", &it.last_node)];
-        check(&at.index(i), it.pods, &[&cause[..], &place[..]].concat());
+    let mut too_many = Vec::new();
+    for (path, groups) in [("status.failures", &status.failures), ("status.incidents", &status.incidents)] {
+        let at = Path::new(path);
+        for (i, it) in groups.iter().take(FAILURES_MAX).enumerate() {
+            let cause = [("reason", &it.reason), ("container", &it.container), ("message", &it.message)];
+            let place = [("lastPod", &it.last_pod), ("lastNode", &it.last_node)];
+            check(&at.index(i), it.pods, &[&cause[..], &place[..]].concat());
+        }
+        too_many.extend((groups.len() > FAILURES_MAX).then(|| Error::too_many(&at, groups.len(), FAILURES_MAX)));
     }
-    if status.failures.len() > FAILURES_MAX {
-        errors.push(Error::too_many(&at, status.failures.len(), FAILURES_MAX));
-    }
+    errors.extend(too_many);
 }
 
 fn counters(status: &JobStatus, errors: &mut Errors) {

@@ -116,9 +116,9 @@ impl Agents {
     }
 
     /// What a node and its containers use now; `None`: its agent does not tell.
-    pub async fn usage(&self, node: &str) -> Option<NodeUsage> {
+    pub async fn usage(&self, node: &str, request: UsageRequest) -> Option<NodeUsage> {
         use futures::StreamExt;
-        let mut answer = self.ask(node, server_message::Message::Usage(UsageRequest {})).await.ok()?.answer;
+        let mut answer = self.ask(node, server_message::Message::Usage(request)).await.ok()?.answer;
         let piece = tokio::time::timeout(USAGE_MAX, answer.next()).await.ok()??.ok()?;
         NodeUsage::decode(piece.data).ok()
     }

@@ -2,6 +2,7 @@
 
 mod list;
 mod pruner;
+mod sizes;
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use proto::raftsman_v1::JobRecord;
 
 pub(crate) use list::list;
 pub(crate) use pruner::prune;
+pub(crate) use sizes::earlier_runs;
 
 use crate::model::context::{Identity, RequestContext};
 use crate::model::resource::{Target, resource_of};

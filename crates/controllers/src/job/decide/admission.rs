@@ -30,7 +30,7 @@ use queueing::REQUEUED;
 use super::fate::Pods;
 use super::room::{self, Obstacle};
 use super::turn::{Turn, exactly};
-use super::{gang, waiting};
+use super::{failures, gang, waiting};
 use crate::directives::Directive;
 
 const REQUESTS_CHANGED: &str = "RequestsChanged";
@@ -219,6 +219,9 @@ fn evict(turn: &mut Turn<'_>, reason: &str, message: &str) {
     let (message, time) = (text::line(message, WAIT_MESSAGE_MAX), Some(to_time(turn.snapshot.now)));
     turn.set_condition(EVICTED, true, reason, &message);
     turn.normal(&if reason == PREEMPTED { reason.to_owned() } else { format!("EvictedDueTo{reason}") }, &message);
+    if reason == PREEMPTED {
+        failures::add_preemption(turn, &format!("by its queue: {message}"));
+    }
     turn.status.start_time = None;
     let queue = queue(turn);
     queue.evictions = queue.evictions.saturating_add(1);

@@ -118,7 +118,7 @@ fn pods_that_the_failure_stops_are_not_its_cause() {
     pods[..2].iter().for_each(|pod| world.exit(pod, 9));
     world.settle();
     assert_eq!(line(&world), "2 of 5 Pods: exit 9");
-    assert_eq!(status(&world).usage, Some(JobUsage { peak_memory_bytes: 9, cpu_milliseconds: 14 }));
+    assert_eq!(status(&world).usage, Some(JobUsage { peak_memory_bytes: 9, cpu_milliseconds: 14, incomplete: false }));
 }
 
 #[test]
@@ -148,4 +148,56 @@ fn nothing_is_written_below_cluster_version_2() {
         assert_eq!((status.waiting, status.failures, status.usage), (None, Vec::new(), None));
     }
     assert_eq!(status(&world).failed, 2);
+}
+
+#[test]
+fn the_last_attempt_of_a_failed_index_leads_however_rare() {
+    let spec =
+        JobSpec { completion_mode: Some(INDEXED.to_owned()), backoff_limit_per_index: Some(1), ..Default::default() };
+    let mut world = started(4, JobSpec { backoff_limit: Some(99), ..spec });
+    world.created.clone().iter().for_each(|pod| world.exit(pod, 75));
+    pass(&mut world, 10);
+    let second = world.created[4..].to_vec();
+    world.exit(&second[3], 9);
+    pass(&mut world, 1);
+    second[..3].iter().for_each(|pod| world.report(pod, Phase::Succeeded));
+    world.settle();
+    let why = api::why::of(&world.job, world.now);
+    assert_eq!(why.line, "1 of 8 Pods: exit 9; failed indexes: 3");
+    assert!(why.next_step.contains(" --index 3`"), "{why:?}");
+}
+
+#[test]
+fn the_pod_that_exceeds_the_backoff_limit_leads_and_not_those_that_follow_it() {
+    let mut world = started(3, JobSpec { backoff_limit: Some(0), ..Default::default() });
+    let pods = world.created.clone();
+    world.exit(&pods[2], 9);
+    world.now += TimeDelta::seconds(1);
+    pods[..2].iter().for_each(|pod| world.exit(pod, 1));
+    world.settle();
+    assert_eq!(line(&world), "1 of 3 Pods: exit 9");
+}
+
+#[test]
+fn a_suspension_keeps_the_run_time_and_the_incidents_from_cluster_version_3() {
+    for (version, seconds, is_recorded) in [(3, 22, true), (2, 2, false)] {
+        let mut world = started(1, JobSpec::default());
+        world.cluster_version = version;
+        let first = world.created[0].clone();
+        world.report(&first, Phase::Running);
+        let pod = world.pods.get_mut(&first).unwrap();
+        pod.incidents = Box::new([JobFailure { reason: "OOMKilled".into(), ..Default::default() }]);
+        pod.usage.incomplete = true;
+        for (suspend, after) in [(true, 20), (false, 100)] {
+            pass(&mut world, after);
+            world.job.spec.as_mut().unwrap().suspend = Some(suspend);
+            world.settle();
+            world.exit(&first, 143);
+        }
+        pass(&mut world, 2);
+        assert_eq!(api::job_state::run_time(&world.job, world.now), Some(TimeDelta::seconds(seconds)));
+        let status = status(&world);
+        assert_eq!(status.usage.is_some_and(|usage| usage.incomplete), is_recorded);
+        assert_eq!(status.incidents.len(), usize::from(is_recorded));
+    }
 }

@@ -1,35 +1,94 @@
-//! Keeps `status.failures`, `status.usage` and the condition `UnsentData`. A Pod enters them in the Commit that counts it, and so
-//! exactly once.
+//! Keeps `status.failures`, `status.incidents`, `status.usage` and the condition `UnsentData`. A Pod enters them in the Commit
+//! that releases it, and so exactly once.
 
 use api::job_state::JobState;
 use api::proto::batch_v1::{JobFailure, JobStatus, JobUsage};
-use api::time::{Instant, to_time};
-use api::why::{self, reason};
+use api::text;
+use api::time::{self, to_time};
+use api::why::{self, failure, reason};
 
 use super::fate::Ended;
+use super::turn::Turn;
 use crate::cache::pod_view::PodView;
 
 /// The cluster version from which Jobs store `status.waiting`, `status.failures` and `status.usage`.
 pub(super) const SINCE: u32 = 2;
+/// The cluster version from which they store `status.incidents`, `decisivePods` and the like.
+pub(super) const DETAILS_SINCE: u32 = 3;
 
-pub(super) fn count(status: &mut JobStatus, ended: &Ended<'_>, now: Instant) {
-    let pod = ended.pod;
-    if pod.usage != JobUsage::default() {
-        why::pod::add_usage(status.usage.get_or_insert_default(), &pod.usage);
-    }
+/// `failed_before`: `status.failed` before this Pod was counted.
+pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>, failed_before: i32) {
+    let (pod, now) = (ended.pod, turn.snapshot.now);
+    add_usage(turn, pod);
     if let Some(loss) = &pod.data_loss {
-        why::unsent_data::record(status, &pod.name, loss, now);
+        why::unsent_data::record(&mut turn.status, &pod.name, loss, now);
     }
-    let Some(failure) = ended.failure() else { return };
-    let failure = JobFailure {
+    let Some(judged) = ended.failure() else { return add_incidents(turn, pod, None, false) };
+    let cause = cause(&turn.status, pod);
+    let limit = turn.spec.backoff_limit.unwrap_or(6);
+    let exceeds_limit = failed_before <= limit && turn.counted.failed() > limit && !failure::is_consequence(&cause);
+    let is_decisive = judged.loses_index || judged.fails_job.is_some() || exceeds_limit;
+    let counts = !judged.ignored && (is_decisive || turn.spec.backoff_limit_per_index.is_none());
+    add_incidents(turn, pod, Some(&cause), counts);
+    let exited = time::opt(&cause.last_time).map(|at| at.min(now));
+    let last_time = Some(to_time(pod.finished.filter(|_| pod.is_terminal()).or(exited).unwrap_or(now)));
+    let failure = of_pod(turn, pod, JobFailure { ignored: judged.ignored, last_time, ..cause }, is_decisive);
+    failure::record(&mut turn.status.failures, failure);
+}
+
+/// For a Pod that is stopped without a result, as by a suspension.
+pub(super) fn release_uncounted(turn: &mut Turn<'_>, pod: &PodView) {
+    if turn.records_details() {
+        add_usage(turn, pod);
+        add_incidents(turn, pod, None, false);
+    }
+}
+
+pub(super) fn add_stopped_peak(turn: &mut Turn<'_>) {
+    let peak_memory_bytes = turn.snapshot.stopped_peak;
+    if peak_memory_bytes > 0 && turn.records_causes() {
+        let usage = JobUsage { peak_memory_bytes, cpu_milliseconds: 0, incomplete: turn.records_details() };
+        why::usage::add(turn.status.usage.get_or_insert_default(), &usage);
+    }
+}
+
+/// The whole Job is preempted, which does not count as a failure.
+pub(super) fn add_preemption(turn: &mut Turn<'_>, message: &str) {
+    if turn.records_details() {
+        let (reason, message) = (reason::PREEMPTED.to_owned(), text::line(message, failure::MESSAGE_MAX));
+        let last_time = Some(to_time(turn.snapshot.now));
+        let preemption = JobFailure { reason, message, pods: 1, last_time, ..JobFailure::default() };
+        failure::record(&mut turn.status.incidents, preemption);
+    }
+}
+
+fn add_usage(turn: &mut Turn<'_>, pod: &PodView) {
+    let usage = JobUsage { incomplete: pod.usage.incomplete && turn.records_details(), ..pod.usage };
+    if usage != JobUsage::default() {
+        why::usage::add(turn.status.usage.get_or_insert_default(), &usage);
+    }
+}
+
+/// `cause` is left out, because `status.failures` has it. `counts`: the Pod's failure counts towards that of the Job.
+fn add_incidents(turn: &mut Turn<'_>, pod: &PodView, cause: Option<&JobFailure>, counts: bool) {
+    if !turn.records_details() {
+        return;
+    }
+    for incident in pod.incidents.iter().filter(|it| cause.is_none_or(|cause| !failure::is_same(it, cause))) {
+        let incident = of_pod(turn, pod, incident.clone(), counts);
+        failure::record(&mut turn.status.incidents, incident);
+    }
+}
+
+fn of_pod(turn: &Turn<'_>, pod: &PodView, cause: JobFailure, is_decisive: bool) -> JobFailure {
+    JobFailure {
         pods: 1,
-        ignored: failure.ignored,
+        decisive_pods: (is_decisive && turn.records_details()).into(),
         last_pod: pod.name.to_string(),
+        last_index: pod.index.filter(|_| turn.records_details()),
         last_node: pod.node.clone(),
-        last_time: Some(to_time(pod.finished.filter(|_| pod.is_terminal()).unwrap_or(now))),
-        ..cause(status, pod)
-    };
-    why::failure::record(&mut status.failures, failure);
+        ..cause
+    }
 }
 
 /// Why a Pod counts as failed.

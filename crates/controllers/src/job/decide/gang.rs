@@ -84,6 +84,7 @@ fn restart<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, slots: &mut Slots<'a>) 
     if !pods.active.is_empty() {
         pods.ended.retain(|ended| !ended.pod.preempted);
     } else if pods.ended.iter().any(|ended| ended.pod.preempted) {
+        super::failures::add_preemption(turn, "by the scheduler, which restarted the gang");
         turn.normal("Preempted", "The scheduler preempted the gang. It restarts when all its Pods have ended");
     }
 }

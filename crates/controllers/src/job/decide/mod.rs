@@ -105,6 +105,8 @@ pub struct Snapshot {
     pub job: Arc<Job>,
     /// The Pods that this Job (by uid) controls, but for those that are counted and have ended.
     pub pods: Vec<Arc<PodView>>,
+    /// The highest peak memory of its Pods that have stopped after they were released; 0 if there is none.
+    pub stopped_peak: i64,
     pub nodes: NodeProblems,
     /// Pods that nobody owns, and that the Job may select.
     pub unowned: Vec<Arc<PodView>>,
@@ -178,6 +180,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
 /// A Job that has not ended.
 fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) -> Decision {
     let (snapshot, spec) = (turn.snapshot, turn.spec);
+    failures::add_stopped_peak(&mut turn);
     let gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
     if gang::is_preempted(&turn) || gang::is_evicted(&turn) {

@@ -11,7 +11,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
-use super::{backoff, placement, room, waiting};
+use super::{backoff, failures, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{outputs, template};
 use crate::runtime::plan::Write;
@@ -194,6 +194,7 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
             break;
         }
         turn.release(pod);
+        failures::release_uncounted(turn, pod);
         turn.index_failures.save(pod);
         turn.active_change -= 1;
     }
@@ -220,6 +221,7 @@ pub(super) fn release_leaving(turn: &mut Turn<'_>, pods: &Pods<'_>) {
             return turn.more();
         }
         turn.release(pod);
+        failures::release_uncounted(turn, pod);
     }
 }
 

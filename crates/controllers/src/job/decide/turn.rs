@@ -86,6 +86,11 @@ impl<'a> Turn<'a> {
         self.snapshot.cluster_version >= failures::SINCE
     }
 
+    /// Whether it also stores decisive failures, incidents, incomplete usage and the time before a suspension.
+    pub(super) fn records_details(&self) -> bool {
+        self.snapshot.cluster_version >= failures::DETAILS_SINCE
+    }
+
     /// Nothing about the Job has changed in this turn so far.
     pub(super) fn is_unchanged(&self) -> bool {
         let job = &self.snapshot.job;
@@ -124,9 +129,10 @@ impl<'a> Turn<'a> {
     /// Counts a Pod: it is released in the same group in which it enters the ledger.
     pub(super) fn count(&mut self, ended: &Ended<'_>) {
         self.release(ended.pod);
+        let failed_before = self.counted.failed();
         self.counted.add(ended);
         if self.records_causes() {
-            failures::count(&mut self.status, ended, self.snapshot.now);
+            failures::count(self, ended, failed_before);
         }
         self.keep_output(ended);
         self.report_interruption(ended);
@@ -353,6 +359,12 @@ impl<'a> Turn<'a> {
         let before = &*self.snapshot.job;
         let none = JobStatus::default();
         let old = before.status.as_ref().unwrap_or(&none);
+        if let Some(started) = time::opt(&old.start_time).filter(|_| self.status.start_time != old.start_time)
+            && self.records_details()
+        {
+            let seconds = ((self.snapshot.now - started).num_milliseconds().max(0) + 500) / 1000;
+            self.status.earlier_run_seconds = old.earlier_run_seconds.saturating_add(seconds);
+        }
         let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
         let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();
         self.plan.deferrable = !must_write && is_news(old.waiting.as_ref(), waiting.as_ref());

@@ -140,6 +140,7 @@ impl World {
             parents: self.parents.clone(),
             waited_for: self.waited_for,
             has_slot: true,
+            stopped_peak: 0,
             nodes: self.nodes.clone(),
             cluster_version: self.cluster_version,
             rejected: self.rejected.clone(),
@@ -292,7 +293,7 @@ impl World {
         let Some(pod) = self.pods.get_mut(name).filter(|pod| !pod.is_terminal()) else { return };
         let cause = JobFailure { reason: "Error".into(), exit_code: Some(code), ..Default::default() };
         pod.failure = Some(Box::new(Failure { cause, is_past: false }));
-        pod.usage = JobUsage { peak_memory_bytes: code.into(), cpu_milliseconds: 7 };
+        pod.usage = JobUsage { peak_memory_bytes: code.into(), cpu_milliseconds: 7, incomplete: false };
         self.report(name, Phase::Failed);
     }
 

@@ -95,7 +95,7 @@ fn own(dir: &Path) -> Result<(), String> {
             let rules = Rules { first_pid, stop_signal, deadline };
             let orders = control.try_clone().map_err(during("control"))?;
             let sources = Sources { stdout, stderr, input, control, signals };
-            let mut meter = Meter::new(&spec, first_pid);
+            let mut meter = Meter::new(dir, &spec, first_pid);
             let outcome = supervise::supervise(sources, rules, &mut files, &mut meter).map_err(during("supervise"))?;
             let exit = exit_of(&outcome, start.started_ns, &spec, files.lost_bytes);
             volumes.sync(Exit { usage: meter.finish(&outcome.ended), ..exit }, outcome.kill_at, orders)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use shim::clock;
 use shim::peak::{Counters, Peak, Sample};
-use shim::record::Usage;
+use shim::record::{Progress, Usage};
 use shim::spec::Spec;
 
 use crate::reaper::Ended;
@@ -50,7 +50,9 @@ const V2: Names = Names {
 };
 
 pub struct Meter<'a> {
+    dir: &'a Path,
     spec: &'a Spec,
+    published: Progress,
     first_pid: i32,
     peak: Peak,
     /// Without a cgroup: the highest sum over the processes, which includes those that nobody waits for.
@@ -61,9 +63,18 @@ pub struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    pub fn new(spec: &'a Spec, first_pid: i32) -> Meter<'a> {
+    pub fn new(dir: &'a Path, spec: &'a Spec, first_pid: i32) -> Meter<'a> {
         let due_ns = clock::boot_ns() + FIRST_INTERVAL_NS;
-        Meter { spec, first_pid, peak: Peak::default(), sampled_cpu_ns: 0, interval_ns: FIRST_INTERVAL_NS, due_ns }
+        Meter {
+            dir,
+            spec,
+            published: Progress::default(),
+            first_pid,
+            peak: Peak::default(),
+            sampled_cpu_ns: 0,
+            interval_ns: FIRST_INTERVAL_NS,
+            due_ns,
+        }
     }
 
     /// Takes a sample if one is due. The first process must not have been reaped.
@@ -77,6 +88,16 @@ impl<'a> Meter<'a> {
             false => (self.interval_ns * 2).min(IDLE_INTERVAL_NS),
         };
         self.due_ns = now_ns + self.interval_ns;
+        let cpu_ns = self.spec.cpu_usage.as_deref().and_then(cgroup_cpu_ns).unwrap_or(self.sampled_cpu_ns);
+        let progress = Progress {
+            memory_bytes: sample.used,
+            peak_memory_bytes: self.peak.bytes(0).unwrap_or(0),
+            cpu_milliseconds: cpu_ns.div_ceil(1_000_000),
+        };
+        // A write that fails is repeated after the next sample.
+        if progress != self.published && progress.write(self.dir).is_ok() {
+            self.published = progress;
+        }
     }
 
     /// The cgroup still exists: the agent removes it only after the exit is recorded.
@@ -89,6 +110,7 @@ impl<'a> Meter<'a> {
         Usage {
             peak_memory_bytes: self.peak.bytes(ended.resident_bytes),
             cpu_milliseconds: Some(cpu_ns.div_ceil(1_000_000)).filter(|milliseconds| *milliseconds > 0),
+            is_peak_uncertain: self.peak.is_uncertain(ended.resident_bytes),
         }
     }
 
@@ -183,8 +205,8 @@ mod tests {
         let (memory_events, cpu_usage) = (Some(dir.join("memory.events")), Some(dir.join("cpu.stat")));
         let spec = Spec { memory_events, cpu_usage, ..Spec::new("/r".into()) };
         let ended = Ended { code: 0, signal: 0, cpu_ns: 1, resident_bytes: 9007 };
-        let usage = || Meter::new(&spec, 0).finish(&ended);
-        assert_eq!(usage(), Usage { peak_memory_bytes: Some(20_500), cpu_milliseconds: Some(2) });
+        let usage = || Meter::new(&dir, &spec, 0).finish(&ended);
+        assert_eq!(usage(), Usage { peak_memory_bytes: Some(20_500), cpu_milliseconds: Some(2), ..Usage::default() });
         fs::remove_file(dir.join("memory.peak")).unwrap();
         assert_eq!(usage().peak_memory_bytes, Some(9000), "before Linux 5.19");
         fs::remove_dir_all(&dir).unwrap();

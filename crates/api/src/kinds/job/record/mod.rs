@@ -41,7 +41,7 @@ const CUT_OUTPUTS: &str = "status.outputs";
 const SMALL: usize = 1 << 10;
 /// Bytes of each list in the status.
 const LARGE: usize = 4 << 10;
-/// Bytes of `status.failures` and `status.waiting` together: enough for all that the Job controller writes.
+/// Bytes of `status.waiting`, `status.failures` and `status.incidents` together. The first two always fit.
 const CAUSES: usize = 8 << 10;
 const NAME_MAX: usize = 253;
 
@@ -212,6 +212,8 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
     // What the Pods waited for explains a missed deadline or a replacement, and no other end.
     let is_late = [crate::why::reason::DEADLINE_EXCEEDED, REPLACED].contains(&end.reason.as_str());
     let waiting = prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL, "status.waiting", cut).pop();
+    let room = CAUSES - waiting.as_ref().map_or(0, entry_len);
+    let failures = prefix(&status.failures, room, "status.failures", cut);
     JobStatus {
         conditions: conditions.map(|condition| reduce_condition(condition, cut)).collect(),
         start_time: status.start_time,
@@ -224,7 +226,14 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
         outputs_left_out: status.outputs_left_out,
-        failures: prefix(&status.failures, CAUSES - waiting.as_ref().map_or(0, entry_len), "status.failures", cut),
+        incidents: prefix(
+            &status.incidents,
+            room - failures.iter().map(entry_len).sum::<usize>(),
+            "status.incidents",
+            cut,
+        ),
+        failures,
+        earlier_run_seconds: status.earlier_run_seconds,
         waiting,
         usage: status.usage,
         root_cause: prefix(status.root_cause.as_slice(), SMALL + 256, "status.rootCause", cut).pop(),
