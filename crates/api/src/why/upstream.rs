@@ -16,7 +16,11 @@ pub(super) fn cause(job: &Job, status: &JobStatus, reason: &str, line: &str) -> 
             Cause::new(reason, format!("was not needed, because {} succeeded", root.job), "")
         }
         Some(root) => {
-            let line = format!("blocked by {}, which {}", root.job, outcome(root));
+            let line = if status.dependencies.iter().any(|known| known.name == root.job) {
+                format!("The Job {} that this one depends on {}", root.job, outcome(root))
+            } else {
+                format!("blocked by {}, which {}", root.job, outcome(root))
+            };
             let indexes = if reason == "DependencyFailed" { String::new() } else { result::failed_indexes(status) };
             Cause::new(reason, line + &indexes, root_step(job, status, root))
         }

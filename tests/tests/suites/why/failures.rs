@@ -59,7 +59,7 @@ fn cases() -> Vec<Case> {
         ),
         (
             Job::new("dependent", "true").spec(json!({"dependsOn": [{"name": "code"}]})),
-            ["DependencyFailed", "blocked by code, which failed: exit 7", "raftsman job retry code"],
+            ["DependencyFailed", "The Job code that this one depends on failed: exit 7", "raftsman job retry code"],
         ),
     ]
 }
