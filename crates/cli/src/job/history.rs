@@ -1,37 +1,27 @@
 //! `raftsman job history`
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use api::meta::Object;
 use api::time::{self, Instant};
+use api::verdict::{self, Verdict};
 use api::{job_record, job_state};
 use chrono::TimeDelta;
 use clap::Args;
 use exit_code::Failure;
-use pacing::duration;
-use proto::batch_v1::{CronJob, Job, JobUsage};
+use proto::batch_v1::{Job, JobUsage};
 use proto::raftsman_v1::{HistoryListRequest, JobRecord};
 use serde_json::{Value, json};
 
+use super::history_filter::Filter;
 use crate::connection::{Connection, Session};
 use crate::name;
 use crate::print::{self, Format, Output, Table};
 
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
-    /// Show only the Jobs of this name, and their retries
-    #[arg(value_name = "NAME", value_parser = name::parse::<Job>)]
-    name: Option<String>,
-    /// Show only the runs of this CronJob
-    #[arg(long, value_name = "NAME", value_parser = name::parse::<CronJob>)]
-    cron: Option<String>,
-    /// Show only the Jobs that failed, without those that were cancelled
-    #[arg(long)]
-    failed: bool,
-    /// Show only the Jobs that ended within this time, such as 90m or 2d
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    since: Option<Duration>,
+    #[command(flatten)]
+    filter: Filter,
     /// Show all namespaces in which you may get Jobs
     #[arg(short = 'A', long)]
     all_namespaces: bool,
@@ -49,7 +39,7 @@ pub struct HistoryArgs {
 
 pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
-    let (records, remaining) = fetch(&session, &args).await.map_err(failure)?;
+    let (records, remaining) = fetch(&session, &args).await?;
     let now = session.client.now();
     let rows = records.iter().filter_map(|record| Some(Row { record, job: record.job.as_ref()? }));
     let rows: Vec<Row<'_>> = rows.collect();
@@ -77,20 +67,22 @@ pub fn failure(error: client::Error) -> Failure {
 }
 
 /// The records up to the limit, and the number of further ones.
-async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>, u64), client::Error> {
+async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>, u64), Failure> {
+    let zone = args.filter.zone(session, args.all_namespaces).await?;
     let mut request = HistoryListRequest {
         namespace: session.namespace.clone(),
         all_namespaces: args.all_namespaces,
-        name: args.name.clone().unwrap_or_default(),
-        cron_job: args.cron.clone().unwrap_or_default(),
-        results: args.failed.then(|| job_record::FAILED.to_owned()).into_iter().collect(),
-        since_seconds: args.since.map(|since| since.as_secs_f64().ceil() as i64),
         limit: if args.limit == 0 { u32::MAX } else { args.limit },
-        ..HistoryListRequest::default()
+        ..args.filter.request(&zone, session.client.now())?
     };
     let mut records = Vec::new();
     loop {
-        let page = session.client.job_history(request.clone()).await?;
+        let page = session.client.job_history(request.clone()).await.map_err(failure)?;
+        if page.records.iter().any(|record| record.verdict.is_none())
+            && adapt_to_old_server(&mut request, args.filter.failed)?
+        {
+            continue;
+        }
         request.limit = request.limit.saturating_sub(page.records.len() as u32);
         request.r#continue = page.r#continue;
         records.extend(page.records);
@@ -100,6 +92,37 @@ async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>,
     }
 }
 
+/// A server of release 0.2 sets no verdicts, and ignores the filters that it does not know. Returns whether the request has
+/// been changed, and must be sent again.
+fn adapt_to_old_server(request: &mut HistoryListRequest, failed: bool) -> Result<bool, Failure> {
+    let is_changed = failed && !std::mem::take(&mut request.verdicts).is_empty();
+    if is_changed {
+        request.results = vec![job_record::FAILED.to_owned()];
+    }
+    let HistoryListRequest { namespace, name, cron_job, results, r#continue, .. } = request.clone();
+    let HistoryListRequest { all_namespaces, since_time, since_seconds, limit, .. } = *request;
+    let known = HistoryListRequest {
+        namespace,
+        all_namespaces,
+        name,
+        cron_job,
+        results,
+        since_time,
+        since_seconds,
+        limit,
+        r#continue,
+        ..HistoryListRequest::default()
+    };
+    if *request != known {
+        return Err(Failure::failed(
+            "the server is too old for these flags; upgrade it, or use only NAME, --cron, --failed and --since",
+        ));
+    }
+    Ok(is_changed)
+}
+
+type Cell = fn(&Row<'_>, Instant) -> Option<String>;
+
 fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
     let mut table = Table::new(&["NAME", "RESULT", "ENDED", "DURATION", "EXIT", "MEMORY", "CPU", "STARTED-BY"]);
     let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
@@ -107,7 +130,7 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
         let codes: Vec<String> = row.exit_codes().iter().map(i32::to_string).collect();
         let cells = [
             Some(row.job.name().to_owned()),
-            Some(row.record.result.clone()),
+            Some(row.result(now)),
             row.end().map(time::rfc3339),
             row.duration().map(api::duration::human),
             Some(codes.join(",")),
@@ -123,6 +146,19 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
     if args.output.output == Format::Wide {
         table.append_column("COMPLETIONS", rows.iter().map(|row| job_state::completions(row.job).replace(" of ", "/")));
         table.append_column("UID", rows.iter().map(|row| row.job.uid().to_owned()));
+    }
+    let columns: [(&str, Cell); 3] = [
+        ("SCHEDULED", |row, _| verdict::scheduled_time(row.job).map(time::rfc3339)),
+        ("CAUSE", |row, now| Verdict::of(row.job, now).is_failure().then(|| api::why::of(row.job, now).reason)),
+        ("CHANGES", |row, _| Some(row.changes().join(",")).filter(|changes| !changes.is_empty())),
+    ];
+    for (title, cell) in columns {
+        let cells: Vec<Option<String>> = rows.iter().map(|row| cell(row, now)).collect();
+        if cells.iter().any(Option::is_some) {
+            table.append_column(title, cells.into_iter().map(|cell| or_dash(cell.unwrap_or_default())));
+        }
+    }
+    if args.output.output == Format::Wide {
         table.append_column("MESSAGE", rows.iter().map(|row| api::why::of(row.job, now).line));
     }
     if args.all_namespaces {
@@ -140,6 +176,18 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
+    /// The verdict, with the word that kubectl has for a success.
+    fn result(&self, now: Instant) -> String {
+        match Verdict::of(self.job, now) {
+            Verdict::Succeeded => job_record::COMPLETE.to_owned(),
+            verdict => verdict.to_string(),
+        }
+    }
+
+    fn changes(&self) -> &[String] {
+        self.job.status.as_ref().map_or(&[], |status| &status.changes)
+    }
+
     fn start(&self) -> Option<Instant> {
         time::opt(&self.job.status.as_ref()?.start_time)
     }
@@ -148,9 +196,8 @@ impl Row<'_> {
         time::opt(&self.record.end_time)
     }
 
-    /// The end time has whole seconds, and the start time may have a fraction.
     fn duration(&self) -> Option<TimeDelta> {
-        TimeDelta::try_seconds((self.end()?.timestamp() - self.start()?.timestamp()).max(0))
+        job_state::run_time(self.job, self.end()?)
     }
 
     fn usage(&self) -> Option<&JobUsage> {
@@ -176,6 +223,9 @@ impl Row<'_> {
             "name": self.job.name(),
             "uid": self.job.uid(),
             "result": record.result,
+            "verdict": Verdict::of(self.job, now).word(),
+            "scheduledTime": verdict::scheduled_time(self.job).map(time::rfc3339),
+            "changes": self.changes(),
             "reason": why.reason,
             "message": why.line,
             "startTime": self.start().map(time::rfc3339),
@@ -213,6 +263,17 @@ fn cpu(milliseconds: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_old_server_gets_only_requests_that_it_understands() {
+        let plain = HistoryListRequest { name: "etl".into(), since_seconds: Some(1), ..Default::default() };
+        assert!(!adapt_to_old_server(&mut plain.clone(), false).unwrap());
+        let mut failed = HistoryListRequest { verdicts: vec!["Blocked".into()], ..plain.clone() };
+        assert!(adapt_to_old_server(&mut failed.clone(), false).is_err());
+        assert_eq!([(); 2].map(|()| adapt_to_old_server(&mut failed, true).unwrap()), [true, false]);
+        assert_eq!(failed.results, ["Failed"]);
+        assert!(adapt_to_old_server(&mut HistoryListRequest { label_selector: "a".into(), ..plain }, true).is_err());
+    }
 
     #[test]
     fn usage_is_shown_in_a_unit_that_fits() {

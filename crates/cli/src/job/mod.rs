@@ -11,6 +11,7 @@ use super::restored::ResumeArgs;
 mod cancel;
 pub mod graph;
 mod history;
+mod history_filter;
 pub mod list;
 mod log_cursor;
 pub mod logs;
@@ -82,7 +83,9 @@ pub enum JobCommand {
     #[command(
         after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
         work on them too.\n\n\
-        Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide"
+        Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide\n  \
+        raftsman job history -l team=data --cause OOMKilled --since 2026-12-01 --until 2026-12-07\n  \
+        raftsman job history --scheduled 2026-12-01 --sort-by scheduled"
     )]
     History(history::HistoryArgs),
     /// Show the dependency graph (DAG) of Jobs

@@ -1,5 +1,6 @@
 //! The history of Jobs as callers see it: lookups and lists, under RBAC. `job_record` stores it.
 
+mod filter;
 mod list;
 mod pruner;
 mod sizes;
@@ -94,7 +95,12 @@ pub(crate) async fn get(
     require_get(registry, ctx, namespace, name)?;
     catch_up(registry).await?;
     let namespace_uid = registry.namespace_uid(namespace).ok_or_else(|| not_found(name))?;
-    read(registry, &namespace_uid, name, uid).await?.ok_or_else(|| not_found(name))
+    read(registry, &namespace_uid, name, uid).await?.map(with_verdict).ok_or_else(|| not_found(name))
+}
+
+fn with_verdict(record: JobRecord) -> JobRecord {
+    let end = api::time::opt(&record.end_time).unwrap_or_default();
+    JobRecord { verdict: record.job.as_ref().map(|job| api::verdict::of(job, end)), ..record }
 }
 
 /// The last runs of a CronJob, newest first, as far as the index knows them now. Empty if the caller may not get its Jobs.

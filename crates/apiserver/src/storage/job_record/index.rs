@@ -1,7 +1,7 @@
 //! What filters and retention need to know of each record. The records themselves stay in the store.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api::job_record::{CANCELLED, RESULTS};
@@ -11,6 +11,7 @@ use api::verdict::{self, Verdict};
 use chrono::TimeDelta;
 use prost::Message;
 use proto::batch_v1::{JobUsage, JobVerdict};
+use proto::meta_v1::PartialObjectMetadata;
 use proto::mvccpb::KeyValue;
 use proto::raftsman_v1::JobRecord;
 
@@ -89,6 +90,8 @@ pub(crate) struct Namespace {
     pub runs: HashMap<Box<str>, BTreeSet<Arc<Entry>>>,
     /// By hash.
     pub templates: HashMap<Arc<str>, Template>,
+    /// The labels that did not fit into a record, by the hash of the template that has them.
+    pub labels: HashMap<Arc<str>, BTreeMap<String, String>>,
 }
 
 /// The history of all namespaces.
@@ -132,6 +135,11 @@ impl Index {
                 template.revision = if is_deleted { 0 } else { kv.mod_revision };
                 let removed = std::mem::replace(&mut template.bytes, added);
                 namespace.forget_if_gone(hash);
+                let metadata = PartialObjectMetadata::decode(&kv.value[..]).unwrap_or_default().metadata;
+                match metadata.map(|metadata| metadata.labels).filter(|labels| !is_deleted && !labels.is_empty()) {
+                    Some(labels) => namespace.labels.insert(hash.into(), labels),
+                    None => namespace.labels.remove(hash),
+                };
                 removed
             }
         };

@@ -16,6 +16,7 @@ use super::state::{JobState, REPLACED, end_by_deletion, ended_at};
 use crate::indexes::Indexes;
 use crate::meta::{self, Object};
 use crate::time::{self, Instant};
+use crate::verdict::Verdict;
 use crate::why::unsent_data;
 use crate::{condition, cron_run, dependency};
 
@@ -27,6 +28,9 @@ pub const FAILED: &str = "Failed";
 pub const CANCELLED: &str = "Cancelled";
 /// All results.
 pub const RESULTS: [&str; 3] = [COMPLETE, FAILED, CANCELLED];
+/// The verdicts that a record can have.
+pub const VERDICTS: [Verdict; 6] =
+    [Verdict::Succeeded, Verdict::Failed, Verdict::Blocked, Verdict::Skipped, Verdict::Replaced, Verdict::Cancelled];
 
 /// The entry of `cut` that says that the record has no template.
 pub const CUT_TEMPLATE: &str = "spec.template";

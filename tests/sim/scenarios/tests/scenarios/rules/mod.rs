@@ -4,6 +4,7 @@ mod alerts;
 mod cron;
 mod gangs;
 mod garbage;
+mod history_filters;
 mod job_history;
 mod job_policies;
 mod job_timers;
