@@ -34,6 +34,8 @@ impl Request {
 
 pub enum Reply {
     Status(u16),
+    /// A status with a body.
+    Text(u16, &'static str),
     /// Keeps the connection open without responding.
     Hang,
     Close,
@@ -92,14 +94,13 @@ fn serve(mut stream: &TcpStream, reply: &dyn Fn(&Request) -> Reply, accepted: &M
     let mut bytes = vec![0; headers.get("content-length")?.parse().ok()?];
     reader.read_exact(&mut bytes).ok()?;
     let request = Request { headers, body: serde_json::from_slice(&bytes).ok()?, text: String::from_utf8(bytes).ok()? };
-    match reply(&request) {
-        Reply::Status(code) => {
-            accepted.lock().unwrap().extend((code < 300).then_some(request));
-            let response =
-                format!("HTTP/1.1 {code} Status\r\nlocation: /moved\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-            stream.write_all(response.as_bytes()).ok()
-        }
-        Reply::Hang => reader.read(&mut [0]).ok().map(drop),
-        Reply::Close => None,
-    }
+    let (code, text) = match reply(&request) {
+        Reply::Status(code) => (code, ""),
+        Reply::Text(code, text) => (code, text),
+        Reply::Hang => return reader.read(&mut [0]).ok().map(drop),
+        Reply::Close => return None,
+    };
+    accepted.lock().unwrap().extend((code < 300).then_some(request));
+    let headers = format!("location: /moved\r\ncontent-length: {}\r\nconnection: close", text.len());
+    stream.write_all(format!("HTTP/1.1 {code} Status\r\n{headers}\r\n\r\n{text}").as_bytes()).ok()
 }

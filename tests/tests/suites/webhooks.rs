@@ -35,9 +35,12 @@ fn failures_and_recoveries_reach_a_good_receiver_beside_one_that_hangs_and_one_t
     let hanging = Receiver::start(|_| Reply::Hang);
     let picky = Receiver::start(|request| Reply::Status(if request.body["data"]["job"] == "etl" { 400 } else { 200 }));
     let secret = add(&client, "good", &good.url, &["--console-url", "https://batch.example.com/ui/"]);
+    webhook(&client, &["update", "good", "--header-file", "-"], &format!("Authorization: Bearer {TOKEN}\r\n")).ok();
     add(&client, "slack", &slack.url, &["--format", "slack", "--events", "failed", "--selector", "app=etl"]);
     add(&client, "elsewhere", &elsewhere.url, &["--namespace", "team-a,team-b"]);
     add(&client, "hanging", &hanging.url, &[]);
+    let archived = Receiver::start(|_| Reply::Text(410, "channel_is_archived"));
+    add(&client, "archived", &archived.url, &[]);
     add(&client, "picky", &picky.url, &[]);
 
     failures_and_recoveries(&client, &good);
@@ -45,6 +48,7 @@ fn failures_and_recoveries_reach_a_good_receiver_beside_one_that_hangs_and_one_t
     wait_for_status(&client, "picky", |status| status["dropped"] == json!({"rejected": 1}));
 
     for request in good.accepted() {
+        assert_eq!(request.headers["authorization"], format!("Bearer {TOKEN}"));
         assert!(request.is_signed_with(&secret) && request.body["id"] == request.headers["webhook-id"], "{request:?}");
         assert!(
             !request.text.contains("private-log-line") && request.body["data"]["job"] != "cancelled",
@@ -58,9 +62,10 @@ fn failures_and_recoveries_reach_a_good_receiver_beside_one_that_hangs_and_one_t
     assert!(elsewhere.accepted().is_empty());
 
     // A new URL and secret keep the backlog, and the old secret still verifies.
-    wait_for_status(&client, "hanging", |status| status["lastError"] == "no response within 10 seconds");
+    let stopped = wait_for_status(&client, "archived", |status| status["stopped"] == true);
+    assert_eq!(stopped["lastError"], "HTTP 410 Gone: channel_is_archived");
     let fixed = Receiver::accepting();
-    let new_secret = webhook(&client, &["update", "hanging", "--url", &fixed.url, "--rotate-secret"], "").ok();
+    let new_secret = webhook(&client, &["update", "archived", "--url", &fixed.url, "--rotate-secret"], "").ok();
     let redelivered = fixed.wait_for("failed", "job", "etl");
     assert!(redelivered.is_signed_with(&new_secret) && !redelivered.is_signed_with(&secret));
     assert_eq!(redelivered.headers["webhook-signature"].split(' ').count(), 2);
@@ -117,6 +122,8 @@ fn management(client: &Client, good: &Receiver) {
         (&["add", "new", "--url", url, "--selector", "a in b"], 1, "selector"),
         (&["add", "new", "--url-file", url], 2, "cannot use the file of --url-file"),
         (&["add", "new", "--url", url, "-n", "a", "-n", "b"], 2, "multiple times"),
+        (&["add", "new", "--url", url, "--header-file", "-"], 2, "line 1: expected `Name: value`"),
+        (&["add", "new", "--url", url, "--header", "Webhook-Id: 1"], 1, "cannot be overridden"),
         (&["update", "good"], 2, "nothing to change"),
         (&["remove", "new"], 1, "not found"),
     ] {
@@ -126,5 +133,5 @@ fn management(client: &Client, good: &Receiver) {
     }
     webhook(client, &["remove", "good"], "").ok();
     let names = webhook(client, &["list", "-o", "name"], "").ok();
-    assert_eq!(names, "webhook/elsewhere\nwebhook/hanging\nwebhook/picky\nwebhook/slack\n");
+    assert_eq!(names, "webhook/archived\nwebhook/elsewhere\nwebhook/hanging\nwebhook/picky\nwebhook/slack\n");
 }

@@ -22,6 +22,9 @@ pub struct ListArgs {
 pub async fn run(args: ListArgs) -> Result<(), Failure> {
     let client = args.cluster.client()?;
     let webhooks = client.webhooks().await.map_err(super::failure)?;
+    for webhook in webhooks.iter().filter(|webhook| webhook.status.as_ref().is_some_and(|status| status.stopped)) {
+        eprintln!("Warning: webhook {} is stopped: {}", webhook.name, super::stopped(&webhook.name));
+    }
     match args.output.output {
         Format::Name => webhooks.iter().for_each(|webhook| println!("webhook/{}", webhook.name)),
         Format::Table | Format::Wide if webhooks.is_empty() => eprintln!("No webhooks found."),
@@ -37,7 +40,7 @@ fn items(names: Option<WebhookNames>) -> Vec<String> {
 
 fn table(webhooks: Vec<Webhook>, format: Format, now: Instant) -> Table {
     let wide: &[&str] =
-        if format == Format::Wide { &["SELECTOR", "START WITHIN", "FINISH WITHIN", "SEALED"] } else { &[] };
+        if format == Format::Wide { &["SELECTOR", "START WITHIN", "FINISH WITHIN", "SEALED", "HEADERS"] } else { &[] };
     let deliveries = ["BACKLOG", "DELIVERED", "DROPPED", "LAST DELIVERY", "LAST ERROR"];
     let mut table = Table::new(&[&["NAME", "FORMAT", "EVENTS", "NAMESPACES"][..], wide, &deliveries[..]].concat());
     let ago = |at: &Option<Time>| time::opt(at).map(|at| format!("{} ago", human(now - at)));
@@ -59,13 +62,14 @@ fn table(webhooks: Vec<Webhook>, format: Format, now: Instant) -> Table {
                 limit(settings.start_within_seconds),
                 limit(settings.finish_within_seconds),
                 webhook.sealed.to_string(),
+                or(webhook.header_names.join(","), "<none>"),
             ]);
         }
         cells.extend([status.backlog, status.delivered, status.dropped.values().sum()].map(|count| count.to_string()));
         cells.push(ago(&status.last_delivery).unwrap_or_else(|| "<never>".to_owned()));
-        cells.push(
-            ago(&status.last_error_time).map_or("<none>".to_owned(), |ago| format!("{ago}: {}", status.last_error)),
-        );
+        let stopped = if status.stopped { "STOPPED " } else { "" };
+        let error = ago(&status.last_error_time).map(|ago| format!("{stopped}{ago}: {}", status.last_error));
+        cells.push(error.unwrap_or_else(|| "<none>".to_owned()));
         table.row(cells);
     }
     table
@@ -85,6 +89,8 @@ fn to_value(webhook: Webhook) -> Value {
         "consoleUrl": settings.console_url,
         "customCa": settings.ca.is_some_and(|ca| !ca.is_empty()),
         "sealed": webhook.sealed,
+        "headerNames": webhook.header_names,
+        "stopped": status.stopped,
         "created": time(&webhook.created),
         "createdBy": webhook.created_by,
         "backlog": status.backlog,

@@ -1,5 +1,6 @@
 //! `raftsman webhook`: the receivers of alerts about Jobs and CronJobs.
 
+mod headers;
 mod list;
 mod settings;
 
@@ -12,11 +13,15 @@ use proto::raftsman_v1 as pb;
 use super::recovery_key::AdminConnection;
 use settings::SettingsArgs;
 
+/// The cluster version from which every server keeps custom headers.
+const HEADERS_SINCE: u32 = 3;
+
 const ADD_EXAMPLES: &str = "\
 Examples:
   raftsman webhook add pager --url https://alerts.example.com/raftsman > pager.secret
   raftsman webhook add team-a --url-file slack-url.txt --format slack --namespace team-a
-  raftsman webhook add nightly --url-file - --events late,missed --finish-within 2h --selector tier=nightly";
+  raftsman webhook add nightly --url-file - --events late,missed --finish-within 2h --selector tier=nightly
+  raftsman webhook add heartbeat --url-file url.txt --header-file headers.txt --events succeeded --selector app=backup";
 
 const UPDATE_EXAMPLES: &str = "\
 Examples:
@@ -35,7 +40,7 @@ pub enum WebhookCommand {
     /// Have a server send a test event, and report the result
     #[command(after_help = "Example:\n  raftsman webhook test pager")]
     Test(NameArgs),
-    /// Change a webhook's URL, secret or filters; its backlog is kept
+    /// Change a webhook's URL, secret, headers or filters; its backlog is kept, and a stopped one resumes
     #[command(after_help = UPDATE_EXAMPLES)]
     Update(Box<UpdateArgs>),
     /// Remove a webhook, and discard its backlog
@@ -62,6 +67,12 @@ pub struct UpdateArgs {
     /// Trust the system's CA roots again, instead of those of --ca-file
     #[arg(long, conflicts_with = "ca_file")]
     system_ca: bool,
+    /// Stop sending this custom header; repeatable
+    #[arg(long, value_name = "NAME")]
+    remove_header: Vec<String>,
+    /// Resume delivery after a 410 response, without changing anything; any other change also resumes it
+    #[arg(long)]
+    resume: bool,
 }
 
 #[derive(Debug, Args)]
@@ -84,6 +95,9 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
                     response.error
                 )));
             }
+            if response.stopped {
+                return Err(Failure::Failed(format!("webhook {name} accepted the test event, but {}", stopped(&name))));
+            }
             println!("webhook {name} accepted the test event {}", response.id);
             Ok(())
         }
@@ -99,13 +113,15 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
 }
 
 async fn add(args: SettingsArgs) -> Result<(), Failure> {
-    let pb::UpdateWebhookRequest { name, url, secret, mut settings } = args.request()?;
+    let pb::UpdateWebhookRequest { name, url, secret, mut settings, headers, .. } = args.request()?;
     let url = url.ok_or_else(|| Failure::Usage("name the receiver with --url or --url-file".to_owned()))?;
     if url.starts_with("https://hooks.slack.com/") {
         settings.get_or_insert_default().format.get_or_insert_with(|| "slack".to_owned());
     }
-    let request = pb::CreateWebhookRequest { name: name.clone(), url, secret: secret.unwrap_or_default(), settings };
+    let request =
+        pb::CreateWebhookRequest { name: name.clone(), url, secret: secret.unwrap_or_default(), settings, headers };
     let client = args.cluster.client()?;
+    require_header_support(&client, !request.headers.is_empty()).await?;
     let response = client.create_webhook(request).await.map_err(|error| {
         let exists = error.is_already_exists();
         let failure = failure(error);
@@ -129,10 +145,14 @@ async fn update(args: UpdateArgs) -> Result<(), Failure> {
     if args.rotate_secret {
         request.secret = Some(String::new());
     }
-    if (&request.url, &request.secret, &*settings) == (&None, &None, &pb::WebhookSettings::default()) {
+    request.remove_headers = args.remove_header;
+    let changes_headers = !request.headers.is_empty() || !request.remove_headers.is_empty();
+    let is_same = (&request.url, &request.secret, &*settings) == (&None, &None, &pb::WebhookSettings::default());
+    if is_same && !changes_headers && !args.resume {
         return Err(Failure::Usage("nothing to change; see `raftsman webhook update --help`".to_owned()));
     }
     let client = args.webhook.cluster.client()?;
+    require_header_support(&client, changes_headers).await?;
     let response = client.update_webhook(request).await.map_err(failure)?;
     eprintln!("updated webhook {}", args.webhook.name);
     print_secret(&response);
@@ -140,10 +160,30 @@ async fn update(args: UpdateArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// An old server would ignore the headers, and report success.
+async fn require_header_support(client: &Client, has_headers: bool) -> Result<(), Failure> {
+    let version = if has_headers { client.cluster_version().await? } else { return Ok(()) };
+    if version < HEADERS_SINCE {
+        return Err(Failure::Failed(format!(
+            "custom headers require cluster version {HEADERS_SINCE}, but the cluster is at version {version}; upgrade every server"
+        )));
+    }
+    Ok(())
+}
+
+fn stopped(name: &str) -> String {
+    format!(
+        "it gets no events since its receiver responded with 410 Gone; run `raftsman webhook update {name} --resume`, or \
+         give it a new --url"
+    )
+}
+
 /// Only the secret goes to stdout, so that it can be redirected to a file.
 fn print_secret(response: &pb::WebhookResponse) {
     if response.webhook.as_ref().is_some_and(|webhook| !webhook.sealed) {
-        eprintln!("Warning: the servers share no cluster key, so the URL and the secret are stored in clear text");
+        eprintln!(
+            "Warning: the servers share no cluster key, so the URL, the secret and any headers are stored in clear text"
+        );
     }
     if !response.secret.is_empty() {
         eprintln!("Requests are signed with this secret, which cannot be shown again:");

@@ -9,6 +9,7 @@ use exit_code::Failure;
 use pacing::duration;
 use proto::raftsman_v1 as pb;
 
+use super::headers;
 use crate::recovery_key::AdminConnection;
 
 const FILE_MAX: usize = 32 << 10;
@@ -27,11 +28,17 @@ pub struct SettingsArgs {
     /// Read the signing secret (whsec_ and 24 to 64 bytes in base64) from this file, or from stdin with -
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// Add this header to every request; repeatable. If it contains a token, prefer --header-file
+    #[arg(long, value_name = "NAME: VALUE")]
+    header: Vec<String>,
+    /// Read headers from this file, one `Name: value` in each line, or from stdin with -
+    #[arg(long, value_name = "FILE")]
+    header_file: Vec<PathBuf>,
     /// Payload format [default: slack for a hooks.slack.com URL, else json]
     #[arg(long, value_name = "FORMAT", value_parser = ["json", "slack"])]
     format: Option<String>,
-    /// Event types to send, separated by commas [default: all]
-    #[arg(long, value_name = "TYPES", value_delimiter = ',', value_parser = ["failed", "recovered", "late", "missed"])]
+    /// Event types to send, separated by commas [default: all except succeeded]
+    #[arg(long, value_name = "TYPES", value_delimiter = ',', value_parser = ["failed", "recovered", "late", "missed", "stuck", "succeeded"])]
     events: Vec<String>,
     /// Send only the events of Jobs and CronJobs that match this label selector
     #[arg(short = 'l', long, value_name = "SELECTOR")]
@@ -64,8 +71,10 @@ impl SettingsArgs {
     /// What the flags set, with the files read.
     pub fn request(&self) -> Result<pb::UpdateWebhookRequest, Failure> {
         let files = [&self.url_file, &self.secret_file, &self.ca_file];
-        if files.iter().filter(|file| file.as_deref() == Some(Path::new("-"))).count() > 1 {
-            return Err(Failure::Usage("only one of --url-file, --secret-file and --ca-file can be -".to_owned()));
+        if files.into_iter().flatten().chain(&self.header_file).filter(|file| *file == Path::new("-")).count() > 1 {
+            return Err(Failure::Usage(
+                "only one of --url-file, --secret-file, --header-file and --ca-file can be -".to_owned(),
+            ));
         }
         let connection = self.cluster.connection();
         if connection.reject_empty_namespace().is_err() {
@@ -86,18 +95,28 @@ impl SettingsArgs {
             console_url: self.console_url.clone(),
             ca: read("--ca-file", self.ca_file.as_deref())?,
         };
+        let mut headers = headers::from_flags(&self.header)?;
+        for path in &self.header_file {
+            headers.extend(headers::from_file(&read_text("--header-file", path)?)?);
+        }
         Ok(pb::UpdateWebhookRequest {
             name: self.name.clone(),
             url: read("--url-file", self.url_file.as_deref())?.or_else(|| self.url.clone()),
             secret: read("--secret-file", self.secret_file.as_deref())?,
             settings: Some(settings),
+            headers,
+            remove_headers: Vec::new(),
         })
     }
 }
 
-/// The text of a file, trimmed. Errors name only the flag: a URL or secret may have been passed in place of the path.
+/// The text of a file, trimmed.
 fn read(flag: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
-    let Some(path) = path else { return Ok(None) };
+    path.map(|path| Ok(read_text(flag, path)?.trim().to_owned())).transpose()
+}
+
+/// Errors name only the flag: a URL or secret may have been passed in place of the path.
+fn read_text(flag: &str, path: &Path) -> Result<String, Failure> {
     let unusable =
         |problem: &dyn std::fmt::Display| Failure::Usage(format!("cannot use the file of {flag}: {problem}"));
     let reader: Box<dyn Read> = if path == Path::new("-") {
@@ -110,8 +129,6 @@ fn read(flag: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
     if bytes.len() > FILE_MAX {
         return Err(unusable(&format_args!("it is larger than {FILE_MAX} bytes")));
     }
-    match manifest::decode_text(&bytes).map_err(|error| unusable(&error))?.trim() {
-        "" => Err(unusable(&"it is empty")),
-        text => Ok(Some(text.to_owned())),
-    }
+    let text = manifest::decode_text(&bytes).map_err(|error| unusable(&error))?;
+    if text.trim().is_empty() { Err(unusable(&"it is empty")) } else { Ok(text) }
 }

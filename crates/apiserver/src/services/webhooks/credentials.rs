@@ -1,4 +1,4 @@
-//! A webhook's URL and signing secrets: their form at rest, and signatures per the Standard Webhooks specification.
+//! A webhook's URL, headers and signing secrets: their form at rest, and signatures per the Standard Webhooks specification.
 //!
 //! No type here implements `Debug`, and no error repeats any part of a value.
 
@@ -8,6 +8,7 @@ use pki::seal::{self, ClusterKey};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
+use super::headers::Headers;
 use crate::storage::webhook_event::Webhook;
 
 const PREFIX: &str = "whsec_";
@@ -21,6 +22,8 @@ pub(super) struct Credentials {
     secret: String,
     /// The replaced secret, and until when it signs.
     previous: Option<(String, i64)>,
+    #[serde(default, skip_serializing_if = "Headers::is_empty")]
+    pub headers: Headers,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,9 +58,10 @@ impl Credentials {
     }
 
     pub fn store(&self, webhook: &mut Webhook, cluster_key: Option<&ClusterKey>) {
-        let plain = serde_json::to_vec(self).expect("credentials have no maps");
+        let plain = serde_json::to_vec(self).expect("all keys are strings");
         let sealed = cluster_key.map(|key| key.seal(&purpose(webhook), &plain));
         webhook.sealed = sealed.is_some();
+        webhook.header_names = self.headers.keys().cloned().collect();
         webhook.credentials = STANDARD.encode(sealed.unwrap_or(plain));
     }
 
@@ -97,8 +101,12 @@ mod tests {
     #[test]
     fn sealed_credentials_need_their_key_and_their_webhook() {
         let (key, mut webhook) = (ClusterKey::generate(), Webhook { uid: "one".into(), ..Webhook::default() });
-        Credentials { url: "https://example.com/token".into(), ..Credentials::default() }
+        let headers = Headers::from([("x-key".to_owned(), "s3cret".to_owned())]);
+        Credentials { url: "https://example.com/token".into(), headers, ..Credentials::default() }
             .store(&mut webhook, Some(&key));
+        assert_eq!(webhook.header_names, ["x-key"]);
+        assert!(!String::from_utf8_lossy(&STANDARD.decode(&webhook.credentials).unwrap()).contains("s3cret"));
+        assert_eq!(Credentials::open(&webhook, Some(&key)).unwrap().headers["x-key"], "s3cret");
         assert_eq!(Credentials::open(&webhook, Some(&key)).unwrap().url, "https://example.com/token");
         assert!(Credentials::open(&webhook, None).is_err());
         assert!(Credentials::open(&webhook, Some(&ClusterKey::generate())).is_err());

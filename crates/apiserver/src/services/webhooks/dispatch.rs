@@ -170,8 +170,7 @@ impl Dispatcher {
                 Some(known) => known.queue,
                 None => Queue::new(self.statuses.get(&webhook.uid).cloned().unwrap_or_default()),
             };
-            queue.unpause();
-            queue.retry_now(registry.now());
+            queue.configure(revision, registry.now());
             self.metrics.add(&webhook.name);
             self.idle.clear();
             self.stuck = Watch::default();
@@ -271,11 +270,14 @@ impl Dispatcher {
         let name = &receiver.webhook.name;
         self.metrics.attempted(name, result.is_ok());
         match (&result, std::mem::replace(&mut receiver.is_failing, result.is_err())) {
+            (Err(error), _) if error.gone => {
+                tracing::warn!(webhook = %name, %error, "the receiver is gone; delivery stops until the webhook is updated");
+            }
             (Err(error), false) => tracing::warn!(webhook = %name, %error, "webhook delivery failed; will retry"),
             (Ok(()), true) => tracing::info!(webhook = %name, "webhook delivery works again"),
             _ => {}
         }
-        receiver.queue.finish(&stored.key, result, self.registry.now());
+        receiver.queue.finish(&stored.key, result, self.registry.now(), rand::random());
         self.start(&uid);
     }
 
@@ -377,6 +379,7 @@ impl Dispatcher {
         for (uid, receiver) in &self.receivers {
             let status = receiver.queue.status();
             self.metrics.set_backlog(&receiver.webhook.name, status.backlog);
+            self.metrics.set_stopped(&receiver.webhook.name, receiver.queue.is_stopped());
             statuses.insert(uid.clone(), status);
         }
         let uids: BTreeSet<&String> = statuses.keys().chain(self.statuses.keys()).collect();
@@ -403,6 +406,6 @@ impl Dispatcher {
 impl Drop for Dispatcher {
     /// The next leader reports the backlogs.
     fn drop(&mut self) {
-        self.receivers.values().for_each(|receiver| self.metrics.set_backlog(&receiver.webhook.name, 0));
+        self.receivers.values().for_each(|receiver| self.metrics.reset_gauges(&receiver.webhook.name));
     }
 }

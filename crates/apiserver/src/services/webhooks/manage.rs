@@ -6,6 +6,7 @@ use api::time::{Instant, to_time};
 use proto::raftsman_v1 as pb;
 
 use super::credentials::{self, Credentials};
+use super::headers::{self, Changes};
 use super::outbox::{self, STATUS};
 use super::queue::Status;
 use super::send::Sender;
@@ -22,6 +23,9 @@ const RESOURCE: Subject<'static> = Subject { group: "raftsman.io", resource: "we
 const WEBHOOKS_MAX: usize = 16;
 /// Older servers would end Jobs without writing their events.
 const SINCE_VERSION: u32 = 2;
+/// Older servers would drop custom headers, and cannot parse a webhook that has one of the new event types.
+const EXTENDED_SINCE_VERSION: u32 = 3;
+const NEW_EVENT_TYPES: [EventType; 2] = [EventType::Stuck, EventType::Succeeded];
 
 /// # Errors
 /// 403, 409, 422, and the store's.
@@ -38,16 +42,24 @@ pub(crate) async fn create(
         created_by: ctx.identity.name.clone(),
         ..Webhook::default()
     };
-    let mut errors = Errors::new();
+    // The cache may not yet have the version that the caller has seen.
+    registry.caches.consistent().await?;
+    let version = version::current(&registry.caches);
+    if version >= EXTENDED_SINCE_VERSION {
+        webhook.settings.events.push(EventType::Stuck);
+    }
+    let (mut credentials, mut errors) = (Credentials::default(), Errors::new());
     settings::validate_url(&request.url, &mut errors);
     settings::validate_secret(&request.secret, &mut errors);
     settings::apply(&mut webhook.settings, &request.settings.unwrap_or_default(), &mut errors);
+    let changes = Changes { set: &request.headers, ..Changes::default() };
+    headers::apply(&mut credentials.headers, &[], &changes, &request.url, &mut errors);
     require_valid(name, &errors)?;
     let generated = request.secret.is_empty().then(credentials::generate_secret);
-    let mut credentials = Credentials::default();
     credentials.url = request.url;
     credentials.set_secret(generated.as_ref().unwrap_or(&request.secret), webhook.created);
     credentials.store(&mut webhook, shared_cluster_key(&registry.caches));
+    require_version(&webhook, version)?;
     let add = |old: Option<Webhook>| match old {
         Some(_) => Err(status::already_exists(RESOURCE, name)),
         None => require_room(registry, name).map(|()| (Update::Put(webhook.clone()), ())),
@@ -57,7 +69,7 @@ pub(crate) async fn create(
 }
 
 /// # Errors
-/// 404, 412 if this server cannot unseal credentials that are to be kept, 422, and the store's.
+/// 403, 404, 412 if this server cannot unseal credentials that are to be kept, 422, and the store's.
 pub(crate) async fn update(
     registry: &Registry,
     ctx: &RequestContext,
@@ -67,6 +79,8 @@ pub(crate) async fn update(
     let generated = request.secret.as_ref().filter(|secret| secret.is_empty()).map(|_| credentials::generate_secret());
     let (url, secret) = (request.url.as_ref(), generated.as_ref().or(request.secret.as_ref()));
     let changes = request.settings.unwrap_or_default();
+    let header_changes = Changes { set: &request.headers, remove: &request.remove_headers };
+    registry.caches.consistent().await?;
     let change = |old: Option<Webhook>| {
         let mut webhook = old.ok_or_else(|| status::not_found(RESOURCE, name))?;
         let mut errors = Errors::new();
@@ -84,13 +98,19 @@ pub(crate) async fn update(
             Err(error) => return Err(status::failure(412, "PreconditionFailed", error.to_string())),
         };
         if let Some(url) = url {
+            if !headers::is_same_origin(&credentials.url, url) {
+                credentials.headers.clear();
+            }
             credentials.url.clone_from(url);
         }
+        headers::apply(&mut credentials.headers, &webhook.header_names, &header_changes, &credentials.url, &mut errors);
+        require_valid(name, &errors)?;
         if let Some(secret) = secret {
             credentials.set_secret(secret, ctx.now.timestamp());
         }
         let cluster_key = if was_sealed { own_key } else { shared_cluster_key(&registry.caches) };
         credentials.store(&mut webhook, cluster_key);
+        require_version(&webhook, version::current(&registry.caches))?;
         Ok((Update::Put(webhook.clone()), webhook))
     };
     let webhook = registry.records().update(&key, change).await?;
@@ -104,7 +124,7 @@ pub(crate) async fn list(registry: &Registry) -> Result<Vec<pb::Webhook>, Status
     let mut statuses = outbox::read_all::<Status>(registry, STATUS).await?;
     let with_status = |record: records::Record<Webhook>| {
         let status = statuses.remove(&record.value.uid).unwrap_or_default();
-        message(record.value, Some(status))
+        message(record.value, Some(status_message(status, record.revision)))
     };
     Ok(webhooks.into_iter().map(with_status).collect())
 }
@@ -127,7 +147,9 @@ pub(crate) async fn delete(registry: &Registry, name: &str) -> Result<pb::Delete
 /// 404, 422, and the store's. A failed delivery is no error.
 pub(crate) async fn test(registry: &Registry, name: &str) -> Result<pb::TestWebhookResponse, StatusError> {
     let found = registry.records().get::<Webhook>(&key(name)?).await?;
-    let webhook = found.ok_or_else(|| status::not_found(RESOURCE, name))?.value;
+    let records::Record { value: webhook, revision, .. } = found.ok_or_else(|| status::not_found(RESOURCE, name))?;
+    let statuses = outbox::read_all::<Status>(registry, STATUS).await?;
+    let stopped = statuses.get(&webhook.uid).is_some_and(|status| status.is_stopped(revision));
     let message = format!("The webhook {name} works.");
     let data = Details { reason: "Test".to_owned(), message, ..Details::default() };
     let event = Event::new(EventType::Test, &[&uuid::Uuid::new_v4().to_string()], registry.now(), data);
@@ -135,7 +157,11 @@ pub(crate) async fn test(registry: &Registry, name: &str) -> Result<pb::TestWebh
         Ok(sender) => sender.send(&event, registry.now()).await,
         Err(failure) => Err(failure),
     };
-    Ok(pb::TestWebhookResponse { id: event.id, error: sent.err().map(|failure| failure.message).unwrap_or_default() })
+    Ok(pb::TestWebhookResponse {
+        id: event.id,
+        error: sent.err().map(|failure| failure.message).unwrap_or_default(),
+        stopped,
+    })
 }
 
 /// The store key for a valid name, which is also noted for the audit log.
@@ -149,6 +175,20 @@ fn key(name: &str) -> Result<String, StatusError> {
 
 fn require_valid(name: &str, errors: &Errors) -> Result<(), StatusError> {
     if errors.is_empty() { Ok(()) } else { Err(status::invalid_kind(RESOURCE.group, "Webhook", name, errors)) }
+}
+
+fn require_version(webhook: &Webhook, version: u32) -> Result<(), StatusError> {
+    let new_type = NEW_EVENT_TYPES.into_iter().find(|new| webhook.settings.events.contains(new));
+    let feature = match new_type {
+        _ if version >= EXTENDED_SINCE_VERSION => return Ok(()),
+        Some(new) => format!("{} events", new.as_str()),
+        None if webhook.header_names.is_empty() => return Ok(()),
+        None => "custom headers".to_owned(),
+    };
+    let cause = format!(
+        "{feature} require cluster version {EXTENDED_SINCE_VERSION}, but the cluster is at version {version}; upgrade every server"
+    );
+    Err(status::forbidden(RESOURCE, &webhook.name, &cause))
 }
 
 fn require_room(registry: &Registry, name: &str) -> Result<(), StatusError> {
@@ -167,22 +207,32 @@ fn require_room(registry: &Registry, name: &str) -> Result<(), StatusError> {
     Err(status::forbidden(RESOURCE, name, &cause))
 }
 
-fn message(webhook: Webhook, status: Option<Status>) -> pb::Webhook {
-    let time = |seconds| Instant::from_timestamp(seconds, 0).map(to_time);
+fn time(seconds: i64) -> Option<proto::meta_v1::Time> {
+    Instant::from_timestamp(seconds, 0).map(to_time)
+}
+
+fn message(webhook: Webhook, status: Option<pb::WebhookStatus>) -> pb::Webhook {
     pb::Webhook {
         name: webhook.name,
         settings: Some(settings::message(webhook.settings)),
         created: time(webhook.created),
         created_by: webhook.created_by,
         sealed: webhook.sealed,
-        status: status.map(|status| pb::WebhookStatus {
-            backlog: status.backlog,
-            oldest: status.oldest.and_then(time),
-            delivered: status.delivered,
-            last_delivery: status.last_delivery.and_then(time),
-            last_error: status.last_error,
-            last_error_time: status.last_error_time.and_then(time),
-            dropped: status.dropped,
-        }),
+        status,
+        header_names: webhook.header_names,
+    }
+}
+
+/// `revision` is the webhook's.
+fn status_message(status: Status, revision: i64) -> pb::WebhookStatus {
+    pb::WebhookStatus {
+        stopped: status.is_stopped(revision),
+        backlog: status.backlog,
+        oldest: status.oldest.and_then(time),
+        delivered: status.delivered,
+        last_delivery: status.last_delivery.and_then(time),
+        last_error: status.last_error,
+        last_error_time: status.last_error_time.and_then(time),
+        dropped: status.dropped,
     }
 }

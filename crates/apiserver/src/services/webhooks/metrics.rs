@@ -29,6 +29,7 @@ struct DropLabels {
 pub(crate) struct Metrics {
     deliveries: Family<ResultLabels, Counter>,
     backlog: Family<WebhookLabel, Gauge>,
+    stopped: Family<WebhookLabel, Gauge>,
     dropped: Family<DropLabels, Counter>,
 }
 
@@ -39,6 +40,8 @@ impl Metrics {
         registry.register("raftsman_webhook_deliveries", help, metrics.deliveries.clone());
         let help = "Events that wait for delivery to a webhook. Only the delivering server reports them";
         registry.register("raftsman_webhook_backlog", help, metrics.backlog.clone());
+        let help = "1 while a webhook gets no events because its receiver responded with 410 Gone. Only the delivering server reports it";
+        registry.register("raftsman_webhook_stopped", help, metrics.stopped.clone());
         let help = "Events that a webhook will never receive, because its backlog overflowed, they expired, or it rejected them";
         registry.register("raftsman_webhook_dropped", help, metrics.dropped.clone());
         // Series without a webhook, which stay zero, let sums return 0 instead of no data.
@@ -50,13 +53,19 @@ impl Metrics {
     pub(super) fn add(&self, webhook: &str) {
         [true, false].into_iter().for_each(|ok| _ = self.deliveries.get_or_create(&result(webhook, ok)).get());
         DropReason::ALL.into_iter().for_each(|reason| _ = self.dropped.get_or_create(&dropped(webhook, reason)).get());
+        self.reset_gauges(webhook);
+    }
+
+    pub(super) fn reset_gauges(&self, webhook: &str) {
         self.set_backlog(webhook, 0);
+        self.set_stopped(webhook, false);
     }
 
     pub(super) fn remove(&self, webhook: &str) {
         [true, false].into_iter().for_each(|ok| _ = self.deliveries.remove(&result(webhook, ok)));
         DropReason::ALL.into_iter().for_each(|reason| _ = self.dropped.remove(&dropped(webhook, reason)));
         self.backlog.remove(&WebhookLabel { webhook: webhook.to_owned() });
+        self.stopped.remove(&WebhookLabel { webhook: webhook.to_owned() });
     }
 
     pub(super) fn attempted(&self, webhook: &str, ok: bool) {
@@ -69,6 +78,10 @@ impl Metrics {
 
     pub(super) fn set_backlog(&self, webhook: &str, events: i64) {
         self.backlog.get_or_create(&WebhookLabel { webhook: webhook.to_owned() }).set(events);
+    }
+
+    pub(super) fn set_stopped(&self, webhook: &str, is_stopped: bool) {
+        self.stopped.get_or_create(&WebhookLabel { webhook: webhook.to_owned() }).set(is_stopped.into());
     }
 }
 

@@ -15,6 +15,7 @@ mod causes;
 mod credentials;
 mod dispatch;
 mod format;
+mod headers;
 mod late;
 mod leader;
 pub(crate) mod manage;

@@ -57,6 +57,16 @@ pub(super) struct Status {
     pub last_error: String,
     pub last_error_time: Option<i64>,
     pub dropped: BTreeMap<String, i64>,
+    /// The revision of the webhook whose URL has responded with 410 Gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gone_at: Option<i64>,
+}
+
+impl Status {
+    /// Whether a webhook with this revision gets no requests. Any update of it therefore resumes them.
+    pub fn is_stopped(&self, revision: i64) -> bool {
+        self.gone_at == Some(revision)
+    }
 }
 
 /// An event in the outbox.
@@ -71,7 +81,10 @@ pub(super) struct Stored {
 struct Pending {
     stored: Arc<Stored>,
     created: Instant,
-    failures: u32,
+    backoff: Backoff,
+    is_retry: bool,
+    /// The revision of the webhook at the last attempt.
+    sent_at_revision: i64,
     rejections: u32,
     due: Instant,
     in_flight: bool,
@@ -98,6 +111,8 @@ pub(super) struct Queue {
     /// Set by Retry-After.
     paused_until: Option<Instant>,
     last_retry: Option<Instant>,
+    /// The revision of the webhook.
+    revision: i64,
     status: Status,
     settled: Vec<Settled>,
 }
@@ -112,15 +127,28 @@ impl Queue {
         Status { backlog: self.pending.len() as i64, oldest, ..self.status.clone() }
     }
 
-    /// Appends an event. If the backlog is full, the oldest ones of the namespace with the most make room.
+    /// Appends an event. If the backlog is full, the oldest ones of the namespace with the most make room, successes first.
     pub fn push(&mut self, stored: Arc<Stored>, now: Instant) {
         let created = time::parse_rfc3339(&stored.event.timestamp).unwrap_or(now);
         self.bytes += stored.bytes;
         *self.namespaces.entry(stored.event.data.namespace.clone()).or_default() += 1;
-        self.pending.push_back(Pending { stored, created, failures: 0, rejections: 0, due: now, in_flight: false });
+        self.pending.push_back(Pending {
+            stored,
+            created,
+            backoff: BACKOFF,
+            is_retry: false,
+            sent_at_revision: 0,
+            rejections: 0,
+            due: now,
+            in_flight: false,
+        });
         while self.pending.len() > EVENTS_MAX || self.bytes > BYTES_MAX {
             let largest = self.namespaces.iter().max_by_key(|(_, count)| **count).map(|(name, _)| name.as_str());
             let oldest = self.pending.iter().position(|pending| Some(pending.namespace()) == largest);
+            let is_success = |pending: &Pending| {
+                pending.stored.event.r#type == EventType::Succeeded && Some(pending.namespace()) == largest
+            };
+            let oldest = self.pending.iter().position(is_success).or(oldest);
             self.settle(oldest.unwrap_or(0), Some(DropReason::Overflow));
         }
     }
@@ -130,14 +158,14 @@ impl Queue {
         while self.pending.front().is_some_and(|oldest| !oldest.in_flight && now - oldest.created > AGE_MAX) {
             self.settle(0, Some(DropReason::Expired));
         }
-        if self.paused_until.is_some_and(|until| now < until) {
+        if self.is_stopped() || self.paused_until.is_some_and(|until| now < until) {
             return Vec::new();
         }
         let mut started = Vec::new();
         for index in self.choose(now) {
             let pending = &mut self.pending[index];
-            pending.in_flight = true;
-            if pending.failures > 0 {
+            (pending.in_flight, pending.sent_at_revision) = (true, self.revision);
+            if pending.is_retry {
                 self.last_retry = Some(now);
             }
             self.in_flight += 1;
@@ -165,7 +193,7 @@ impl Queue {
                 _ => false,
             };
             if !is_held && !pending.in_flight && pending.due <= now {
-                if pending.failures == 0 { chosen.push(index) } else { retries.push(index) }
+                if pending.is_retry { retries.push(index) } else { chosen.push(index) }
             }
         }
         let backlog = |index: usize| self.namespaces.get(self.pending[index].namespace());
@@ -182,7 +210,8 @@ impl Queue {
         chosen
     }
 
-    pub fn finish(&mut self, key: &str, result: Result<(), Failure>, now: Instant) {
+    /// `random` is from 0 to 1, and shortens the back-off by up to half.
+    pub fn finish(&mut self, key: &str, result: Result<(), Failure>, now: Instant, random: f64) {
         self.in_flight -= 1;
         // The event may have overflowed in the meantime.
         let index = self.pending.iter().position(|pending| pending.stored.key == key);
@@ -200,8 +229,11 @@ impl Queue {
         let Some(index) = index else { return };
         let pending = &mut self.pending[index];
         pending.in_flight = false;
-        pending.due = now + BACKOFF.delay(pending.failures);
-        pending.failures = pending.failures.saturating_add(1);
+        (pending.due, pending.is_retry) = (now + pending.backoff.fail_with_jitter(random), true);
+        // The response to a request from before an update may come from another URL.
+        if failure.gone && pending.sent_at_revision == self.revision {
+            self.status.gone_at = Some(self.revision);
+        }
         pending.rejections += u32::from(failure.rejected);
         if pending.rejections == REJECTIONS_MAX {
             self.settle(index, Some(DropReason::Rejected));
@@ -212,6 +244,17 @@ impl Queue {
     pub fn retry_now(&mut self, now: Instant) {
         self.consecutive_failures = 0;
         self.pending.iter_mut().for_each(|pending| pending.due = now);
+    }
+
+    /// Follows a new revision of the webhook, which may have another URL.
+    pub fn configure(&mut self, revision: i64, now: Instant) {
+        self.revision = revision;
+        self.unpause();
+        self.retry_now(now);
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.status.is_stopped(self.revision)
     }
 
     /// Forgets a Retry-After, which may have come from another URL.
@@ -265,7 +308,7 @@ mod tests {
             if started.is_empty() {
                 return sent;
             }
-            started.iter().for_each(|it| queue.finish(&it.key, respond(&it.key), at(second)));
+            started.iter().for_each(|it| queue.finish(&it.key, respond(&it.key), at(second), 0.0));
             sent.extend(started.iter().map(|it| it.key.clone()));
         }
     }
@@ -295,6 +338,41 @@ mod tests {
         (0..30).for_each(|key| queue.push(stored(&key.to_string(), EventType::Failed, "a", BYTES_MAX / 20), at(0)));
         queue.push(quiet("after"), at(0));
         assert_eq!(round(&mut queue, 0, |_| Ok(()))[..3], ["before", "after", "10"]);
+    }
+
+    #[test]
+    fn successes_do_not_evict_a_failure() {
+        let mut queue = filled(1, 1);
+        (1..=3).for_each(|key| queue.push(stored(&key.to_string(), EventType::Succeeded, "b", BYTES_MAX / 2), at(0)));
+        assert_eq!(round(&mut queue, 0, |_| Ok(())), ["0", "3"]);
+    }
+
+    #[test]
+    fn jitter_spreads_the_retries_of_events_that_failed_together() {
+        let mut queue = filled(2, 1);
+        for (started, random) in queue.start(at(0)).iter().zip([0.0, 1.0]) {
+            queue.finish(&started.key, Err(Failure::new("down")), at(0), random);
+        }
+        let due = |millis| at(0) + TimeDelta::milliseconds(millis);
+        assert_eq!([499, 500, 999, 1_000].map(|millis| queue.start(due(millis)).len()), [0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn gone_stops_delivery_also_for_the_next_leader_until_an_update() {
+        let gone = || Err(Failure { gone: true, ..Failure::default() });
+        let mut queue = filled(1, 1);
+        queue.configure(7, at(0));
+        assert_eq!([0, 100].map(|second| round(&mut queue, second, |_| gone()).len()), [1, 0]);
+
+        let mut queue = Queue::new(queue.status());
+        queue.configure(7, at(100));
+        queue.push(stored("0", EventType::Failed, "a", 1), at(100));
+        assert!(queue.is_stopped() && queue.start(at(200)).is_empty());
+        queue.configure(8, at(200));
+        assert_eq!(queue.start(at(200)).len(), 1);
+        queue.configure(9, at(201));
+        queue.finish("0", gone(), at(202), 0.0);
+        assert_eq!(round(&mut queue, 300, |_| Ok(())), ["0"], "that response came from the previous URL");
     }
 
     #[test]

@@ -15,6 +15,14 @@ const CONSOLE_URL_MAX: usize = 256;
 const SELECTOR_MAX: usize = 1024;
 const CA_MAX: usize = 32 << 10;
 const NAMESPACES_MAX: usize = 64;
+const SUBSCRIBABLE: [EventType; 6] = [
+    EventType::Failed,
+    EventType::Recovered,
+    EventType::Late,
+    EventType::Missed,
+    EventType::Stuck,
+    EventType::Succeeded,
+];
 
 /// The name may be a URL that was given in the wrong place, so it is not shown.
 pub(super) fn validate_name(name: &str, errors: &mut Errors) {
@@ -90,13 +98,13 @@ pub(super) fn apply(settings: &mut Settings, changes: &pb::WebhookSettings, erro
 }
 
 fn event_types(names: &[String], errors: &mut Errors) -> Vec<EventType> {
-    let (at, supported) = (Path::new("events"), EventType::ALERTS.map(EventType::as_str));
+    let (at, supported) = (Path::new("events"), SUBSCRIBABLE.map(EventType::as_str));
     if names.is_empty() {
-        errors.push(Error::required(&at, "name at least one of failed, recovered, late and missed"));
+        errors.push(Error::required(&at, &format!("name at least one of {}", supported.join(", "))));
     }
     let unknown = names.iter().find(|name| !supported.contains(&name.as_str()));
     errors.extend(unknown.map(|name| Error::not_supported(&at, name, &supported)));
-    EventType::ALERTS.into_iter().filter(|event| names.iter().any(|name| name == event.as_str())).collect()
+    SUBSCRIBABLE.into_iter().filter(|event| names.iter().any(|name| name == event.as_str())).collect()
 }
 
 fn validate_namespaces(namespaces: &[String], errors: &mut Errors) {

@@ -20,8 +20,11 @@ pub(crate) struct Webhook {
     pub created: i64,
     pub created_by: String,
     pub settings: Settings,
-    /// The URL and the secrets, in base64.
+    /// The URL, the secrets and the custom headers, in base64.
     pub credentials: String,
+    /// The names of those headers, which are not secret.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub header_names: Vec<String>,
     /// Whether `credentials` is sealed with the cluster key.
     pub sealed: bool,
 }

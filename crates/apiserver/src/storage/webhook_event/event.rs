@@ -31,7 +31,7 @@ pub(crate) enum EventType {
 }
 
 impl EventType {
-    /// The types that a webhook can subscribe to.
+    /// The default types of a webhook below cluster version 3.
     pub const ALERTS: [EventType; 4] = [EventType::Failed, EventType::Recovered, EventType::Late, EventType::Missed];
 
     pub fn as_str(self) -> &'static str {

@@ -1,18 +1,21 @@
 //! The timers of webhooks: retries, late runs, and a receiver that is down while the delivering server dies.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
+use proto::raftsman_v1::{UpdateWebhookRequest, WebhookHeader};
 use serde_json::json;
-use tests::cluster::Client;
+use tests::cluster::{Client, Cluster};
+use tests::job_history::metric;
 use tests::patience::{eventually, seconds};
 use tests::sim::scenario;
 use tests::simulated;
+use tests::store_client::block_on;
 use tests::team::Team;
 use tests::webhooks::receiver::{Receiver, Reply, TOKEN};
-use tests::webhooks::{add, create_cron_job, wait_for_status};
+use tests::webhooks::{add, create_cron_job, wait_for_status, webhook};
 
 use crate::rules::{SOON, assert_elapsed, in_cluster};
 
@@ -73,7 +76,7 @@ fn a_receiver_that_is_down_across_a_leader_change_gets_every_event() {
 }
 
 #[test]
-fn a_request_times_out_after_ten_seconds_and_retries_back_off() {
+fn a_request_times_out_after_thirty_seconds_and_retries_back_off() {
     in_cluster(|client| {
         let ((sender, attempts), is_first) = (mpsc::channel(), AtomicBool::new(true));
         let receiver = Receiver::start(move |_| {
@@ -83,12 +86,105 @@ fn a_request_times_out_after_ten_seconds_and_retries_back_off() {
         add(&client, "pager", &receiver.url, &[]);
         create_failing_job(&client, "etl");
         let mut previous = attempts.recv_timeout(SOON).unwrap();
-        for delay in [10.0 + 1.0, 2.0, 4.0, 8.0] {
-            let next = attempts.recv_timeout(seconds(15)).unwrap();
-            // The dispatcher checks twice a second.
-            assert_elapsed(previous, delay - 0.05..delay + 0.6);
+        for (timeout, delay) in [(30.0, 1.0), (0.0, 2.0), (0.0, 4.0), (0.0, 8.0)] {
+            let next = attempts.recv_timeout(seconds(35)).unwrap();
+            // Jitter takes up to half of the delay, and the dispatcher checks twice a second.
+            assert_elapsed(previous, timeout + delay / 2.0 - 0.05..timeout + delay + 0.6);
             previous = next;
         }
+        let hanging = Receiver::start(|_| Reply::Hang);
+        add(&client, "hanging", &hanging.url, &[]);
+        let error = webhook(&client, &["test", "hanging"], "").fails(1);
+        assert!(error.contains("no response within 25 seconds"), "{error}");
+    });
+}
+
+#[test]
+fn a_receiver_that_is_gone_gets_nothing_until_an_update_even_after_a_restart() {
+    scenario(|| {
+        let mut cluster = Cluster::start(&["--runtime", "simulated"]);
+        let (client, requests) = (cluster.client(), Arc::new(AtomicUsize::new(0)));
+        let counter = requests.clone();
+        let receiver = Receiver::start(move |_| match counter.fetch_add(1, Ordering::Relaxed) {
+            0 => Reply::Text(410, TOKEN),
+            _ => Reply::Status(200),
+        });
+        add(&client, "pager", &receiver.url, &[]);
+        create_failing_job(&client, "before");
+        let status = wait_for_status(&client, "pager", |status| status["stopped"] == true);
+        assert_eq!(status["lastError"], "HTTP 410 Gone");
+
+        cluster.kill_and_restart(&["--runtime", "simulated"]);
+        let client = cluster.client();
+        create_failing_job(&client, "after");
+        wait_for_status(&client, "pager", |status| status["backlog"] == 2);
+        std::thread::sleep(seconds(35));
+        let stopped = || metric(&client, "raftsman_webhook_stopped", r#"webhook="pager""#) > 0.0;
+        assert_eq!((requests.load(Ordering::Relaxed), stopped()), (1, true));
+        let list = webhook(&client, &["list"], "");
+        assert!(list.stdout.contains("STOPPED") && list.stderr.contains("webhook update pager --resume"), "{list}");
+        assert!(webhook(&client, &["test", "pager"], "").fails(1).contains("accepted the test event, but"));
+
+        webhook(&client, &["update", "pager", "--resume"], "").ok();
+        let status = wait_for_status(&client, "pager", |status| status["backlog"] == 0);
+        assert_eq!((&status["delivered"], &status["stopped"], stopped()), (&json!(2), &json!(false), false));
+    });
+}
+
+#[test]
+fn headers_reach_another_origin_only_if_they_are_given_again() {
+    in_cluster(|client| {
+        let (first, second) = (Receiver::accepting(), Receiver::accepting());
+        add(&client, "pager", &first.url, &["--header", "X-Key: s3cret", "--header", "X-Team: a"]);
+        let update = |flags: &[&str]| webhook(&client, &[&["update", "pager"], flags].concat(), "");
+        let sent = |receiver: &Receiver| {
+            webhook(&client, &["test", "pager"], "").ok();
+            let headers = receiver.accepted().pop().unwrap().headers;
+            json!([headers.get("x-key"), headers.get("x-team")])
+        };
+        update(&["--url", &format!("{}/moved", first.url), "--rotate-secret"]).ok();
+        let error = update(&["--url", &second.url, "--header", "X-Team: b"]).fails(1);
+        assert!(error.contains("--remove-header x-key") && !error.contains("s3cret"), "{error}");
+        assert_eq!(sent(&first), json!(["s3cret", "a"]));
+        let status = wait_for_status(&client, "pager", |_| true);
+        assert!(status["headerNames"] == json!(["x-key", "x-team"]) && !status.to_string().contains("s3cret"));
+
+        update(&["--url", &second.url, "--header", "X-Team: b", "--remove-header", "X-Key"]).ok();
+        assert_eq!(sent(&second), json!([null, "b"]));
+    });
+}
+
+#[test]
+fn headers_and_new_event_types_need_cluster_version_3_and_existing_webhooks_opt_in() {
+    scenario(|| {
+        let mut cluster = Cluster::start(&["--runtime", "simulated", "--max-cluster-version", "2"]);
+        let (client, url) = (cluster.client(), "http://127.0.0.1:1/");
+        add(&client, "old", url, &[]);
+        for command in [["add", "new"], ["update", "old"]] {
+            for flag in [["--header", "X-Key: 1"], ["--events", "stuck"], ["--events", "failed,succeeded"]] {
+                let error = webhook(&client, &[command, ["--url", url], flag].concat(), "").fails(1);
+                assert!(error.contains("require cluster version 3"), "{error}");
+            }
+        }
+        // A program may skip the CLI's check.
+        let headers = vec![WebhookHeader { name: "X-Key".into(), value: "1".into() }];
+        let request = UpdateWebhookRequest { name: "old".into(), headers, ..Default::default() };
+        let config = client::Config::from_kubeconfigs(&[client.kubeconfig().into()], None).unwrap();
+        let error = block_on(async { client::Client::connect(&config).unwrap().update_webhook(request).await });
+        assert!(error.unwrap_err().to_string().contains("custom headers require cluster version 3"));
+
+        cluster.kill_and_restart(&["--runtime", "simulated"]);
+        let client = cluster.client();
+        eventually(seconds(60), || match webhook(&client, &["update", "old", "--header", "X-Key: 1"], "") {
+            ran if ran.code == Some(0) => Ok(()),
+            ran => Err(ran.to_string()),
+        });
+        add(&client, "new", url, &[]);
+        let events = |name| wait_for_status(&client, name, |_| true)["events"].clone();
+        assert_eq!(events("old"), json!(["failed", "recovered", "late", "missed"]));
+        assert_eq!(events("new"), json!(["failed", "recovered", "late", "missed", "stuck"]));
+        webhook(&client, &["update", "old", "--events", "succeeded,stuck"], "").ok();
+        assert_eq!(events("old"), json!(["stuck", "succeeded"]));
     });
 }
 
