@@ -249,8 +249,15 @@ pub enum Event {
     },
     /// A request to the webhook receiver.
     Delivery {
+        webhook: String,
         body: serde_json::Value,
         accepted: bool,
+    },
+    /// What users are shown at the end for the Job or CronJob with this UID. Empty if they are shown no verdict.
+    View {
+        source: &'static str,
+        uid: String,
+        verdict: String,
     },
 }
 

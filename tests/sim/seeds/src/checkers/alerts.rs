@@ -1,4 +1,5 @@
-//! Each failed Job and each missed run gets a webhook event in the same revision, and each event is delivered.
+//! Each failed Job and each missed run gets its outbox entry in the same revision, and each entry is delivered. `deserved`
+//! checks which events there should be, and which of them a known root cause makes redundant.
 
 use serde_json::Value;
 
@@ -17,23 +18,29 @@ pub fn check(record: &Record, findings: &mut Findings) {
     let Some(branch) = record.branches.last().filter(|_| !may_have_expired(record)) else { return };
     let written = branch.changes().filter_map(|(_, change)| Some((&change.key, change.after.as_ref()?)));
     for (key, stored) in branch.initial.iter().chain(written) {
-        let Some(event) = event(key, stored) else { continue };
-        let delivers = |it: &Event| matches!(it, Event::Delivery { body, accepted: true } if body["id"] == event["id"]);
-        let holds = record.journal.iter().any(|entry| delivers(&entry.event));
+        let Some(event) = outbox_event(key, stored) else { continue };
+        let may_be_redundant = event["type"] == "failed" && event.has("data.rootCause") || event.has("data.wasBlocked");
+        let delivers =
+            |it: &Event| matches!(it, Event::Delivery { body, accepted: true, .. } if body["id"] == event["id"]);
+        let holds = may_be_redundant || record.journal.iter().any(|entry| delivers(&entry.event));
         findings.require(holds, branch.ended, key, || format!("never delivered: {event}"));
     }
 }
 
-fn event(key: &str, stored: &Stored) -> Option<Value> {
+pub fn outbox_event(key: &str, stored: &Stored) -> Option<Value> {
     key.starts_with(OUTBOX).then(|| serde_json::from_slice::<Value>(&stored.bytes).expect("it is JSON")["event"].take())
 }
 
 fn check_enqueued(step: &Step, findings: &mut Findings) {
     let Some(webhook) = step.raw(WEBHOOK) else { return };
-    let events: Vec<Value> = step.changes.iter().filter_map(|it| event(&it.key, it.after.as_ref()?)).collect();
+    let events: Vec<Value> = step.changes.iter().filter_map(|it| outbox_event(&it.key, it.after.as_ref()?)).collect();
     // A server that has seen an object's previous version has also seen what was written before that.
     let is_watched = |write: &Write| write.old_revision > webhook.revision;
     for job in step.writes("Job").filter(|job| is_watched(job) && job.finishes_job()) {
+        // Whether it was needed depends on the Jobs before it.
+        if job.new.condition("Failed").is_some_and(|failed| failed["reason"] == "DependencyFailed") {
+            continue;
+        }
         let expected = usize::from(job.new.result() == Some("Failed") && !job.new.is_cancelled());
         let sent = events.iter().filter(|it| it["type"] == "failed" && it.text("data.jobUid") == job.new.uid()).count();
         findings.require(sent == expected, step.at, job.key, || format!("{sent} failed events instead of {expected}"));

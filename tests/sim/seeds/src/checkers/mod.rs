@@ -7,11 +7,13 @@ mod caches;
 mod counted;
 mod dependencies;
 mod deposed;
+mod deserved;
 mod durable;
 mod history;
 mod leases;
 mod linearizable;
 mod members;
+mod night;
 mod placement;
 mod quiescence;
 mod quotas;
@@ -21,8 +23,10 @@ mod schedules;
 mod starts;
 #[cfg(test)]
 mod test_records;
+mod views;
 mod watches;
 
+pub use deserved::{REPORTED_WITHIN, is_about, never_starts};
 pub use quiescence::leftover;
 
 use crate::record::{Findings, Record};
@@ -50,6 +54,8 @@ const CHECKERS: &[(&str, Checker)] = &[
     ("quotas", quotas::check),
     ("history", history::check),
     ("alerts", alerts::check),
+    ("deserved", deserved::check),
+    ("views", views::check),
     ("quiescence", quiescence::check),
 ];
 

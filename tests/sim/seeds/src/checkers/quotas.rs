@@ -37,7 +37,7 @@ fn check_namespace(step: &Step, pod: Write, findings: &mut Findings) {
     for quota in step.all("ResourceQuota").filter(is_local) {
         let cpus: Vec<i64> = step.live_pods().filter(is_local).map(Object::cpus).collect();
         for (resource, used) in [("pods", cpus.len() as i64), ("requests.cpu", cpus.iter().sum())] {
-            let hard = quota.at("spec.hard")[resource].number("");
+            let Some(hard) = quota.at("spec.hard").get(resource).map(|hard| hard.number("")) else { continue };
             findings
                 .require(used <= hard, step.at, pod.key, || format!("its namespace uses {used} of {hard} {resource}"));
         }

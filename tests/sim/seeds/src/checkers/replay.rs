@@ -47,6 +47,7 @@ impl Write<'_> {
 /// One revision, and the state after it.
 pub struct Step<'a> {
     pub at: Duration,
+    pub revision: i64,
     pub changes: &'a [Change],
     state: BTreeMap<&'a str, BTreeMap<&'a str, &'a Stored>>,
 }
@@ -90,12 +91,12 @@ fn kind_of(change: &Change) -> &str {
 }
 
 pub fn replay<'a>(branch: &'a Branch, mut visit: impl FnMut(&Step<'a>)) {
-    let mut step = Step { at: branch.started, changes: &[], state: BTreeMap::new() };
+    let mut step = Step { at: branch.started, revision: branch.initial_revision, changes: &[], state: BTreeMap::new() };
     for (key, stored) in &branch.initial {
         step.state.entry(&stored.kind).or_default().insert(key, stored);
     }
     for revision in &branch.revisions {
-        (step.at, step.changes) = (revision.at, &revision.changes);
+        (step.at, step.revision, step.changes) = (revision.at, revision.number, &revision.changes);
         for change in &revision.changes {
             let objects = step.state.entry(kind_of(change)).or_default();
             match &change.after {

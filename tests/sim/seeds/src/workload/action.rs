@@ -20,7 +20,10 @@ pub enum Action {
     Drain(String),
     /// Starts a manual run of a CronJob.
     Run(Target),
-    AddWebhook,
+    /// Backfills these CronJobs of a namespace, with this many seconds from before the start of the run.
+    Backfill(String, Vec<String>, u64),
+    /// With this name, and these flags.
+    AddWebhook(String, String),
     /// From now on the webhook receiver responds with this status.
     Respond(u16),
 }
@@ -33,7 +36,7 @@ impl Action {
             Action::Patch(it, _) | Action::Cancel(it) | Action::Retry(it) | Action::Delete(it, _) | Action::Run(it) => {
                 it
             }
-            Action::Drain(_) | Action::AddWebhook | Action::Respond(_) => return None,
+            Action::Drain(_) | Action::Backfill(..) | Action::AddWebhook(..) | Action::Respond(_) => return None,
         };
         matches!(&*target.kind, "Job" | "CronJob" | "Pod").then(|| target.name.trim_end_matches("-*").to_owned())
     }
@@ -93,7 +96,8 @@ impl fmt::Display for Action {
             Action::Delete(target, propagation) => write!(f, "delete {target} ({propagation})"),
             Action::Drain(node) => write!(f, "drain Node {node}"),
             Action::Run(target) => write!(f, "run {target}"),
-            Action::AddWebhook => write!(f, "add a webhook"),
+            Action::Backfill(_, names, seconds) => write!(f, "backfill {seconds} s of {}", names.join(", ")),
+            Action::AddWebhook(name, flags) => write!(f, "add webhook {name} {flags}"),
             Action::Respond(status) => write!(f, "respond to webhooks with {status}"),
         }
     }

@@ -34,6 +34,7 @@ pub fn generate(
     }
     generator.long_job(nodes);
     generator.maintenance(nodes);
+    generator.pipeline(full_version_at);
     generator.actions.retain(|(at, _)| *at <= duration);
     generator.actions.sort_by_key(|(at, _)| *at);
     generator.actions
@@ -109,9 +110,17 @@ impl Generator<'_> {
             self.queues(at);
         }
         if self.chance(60) {
-            self.actions.push((at, Action::AddWebhook));
+            self.add_webhook(at, "alerts", "");
             let (at, status) = (self.moment(), self.pick([404, 429, 503]));
             self.temporarily(at, [status, 200].map(Action::Respond));
+        }
+    }
+
+    /// Adding it twice has no effect.
+    fn add_webhook(&mut self, at: Duration, name: &str, flags: &str) {
+        let action = Action::AddWebhook(name.to_owned(), format!("{flags}--start-within 5s"));
+        if self.actions.iter().all(|(_, other)| *other != action) {
+            self.actions.push((at, action));
         }
     }
 
@@ -326,6 +335,85 @@ impl Generator<'_> {
                 self.interfere_with_cron_job(at / 2, Target::of(&cron_job), period);
             }
         }
+    }
+
+    /// Three chained CronJobs and a handler, with two webhooks. The first step may take longer than a start may be late, or
+    /// than its period. One webhook selects only the later steps.
+    fn pipeline(&mut self, at: Duration) {
+        if !self.chance(60) {
+            return;
+        }
+        self.add_webhook(at, "alerts", "");
+        self.add_webhook(at, "later", "--selector stage=later --events failed,recovered,late,stuck,succeeded ");
+        let period = (self.duration.as_secs() / 4).max(12);
+        let first = self.pick([1, 8, 8, 8, period + 8]);
+        let steps = [
+            ("extract", first, json!([])),
+            ("clean", 1, json!([{"cronJob": "extract", "whenFailed": self.pick(["Fail", "Fail", "Fail", "Wait"])}])),
+            ("load", 1, json!([{"cronJob": "clean"}])),
+            ("handler", 1, json!([{"cronJob": "extract", "condition": "Failed"}])),
+        ];
+        let cron_jobs = steps.map(|(name, seconds, on)| {
+            let exit = self.pick(["0", "1,percent=30", "1,percent=50"]);
+            let mut job = json!({"backoffLimit": 0, "dependsOn": on, "template": template(&format!("run={seconds}s,exit={exit}"))});
+            job["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1"}});
+            self.maybe(20, &mut job, "ttlSecondsAfterFinished", [0, 5]);
+            let labels = json!({"stage": if name == "extract" { "first" } else { "later" }});
+            let mut spec = json!({"schedule": format!("@every {period}s"), "jobTemplate": {"metadata": {"labels": labels}, "spec": job}});
+            self.maybe(if name == "extract" { 70 } else { 30 }, &mut spec, "concurrencyPolicy", ["Replace", "Replace", "Forbid"]);
+            manifest("CronJob", "default", name, json!({"spec": spec}))
+        });
+        self.actions.push((at, Action::Create(cron_jobs.to_vec())));
+        for _ in 0..self.pick([1, 3, 5]) {
+            let at = at + Duration::from_secs(period) + self.moment().mul_f64(0.75);
+            self.interfere_with_pipeline(at, period);
+        }
+        let at = at + self.moment() / 2;
+        self.never_starting(at);
+    }
+
+    fn interfere_with_pipeline(&mut self, at: Duration, period: u64) {
+        let step = self.pick(["extract", "extract", "clean"]);
+        let (cron_job, run) =
+            (Target::new("CronJob", "default", step), Target::new("Job", "default", &format!("{step}-*")));
+        let action = match self.rng.roll(9) {
+            0 | 1 => Action::Cancel(run),
+            2..=4 => Action::Retry(run),
+            5 => {
+                Action::Backfill("default".to_owned(), ["extract", "clean", "load"].map(str::to_owned).to_vec(), period)
+            }
+            6 => Action::Run(cron_job),
+            7 => return self.suspend(at, &cron_job),
+            _ => {
+                let quota = manifest(
+                    "ResourceQuota",
+                    "default",
+                    "no-jobs",
+                    json!({"spec": {"hard": {"count/jobs.batch": "0"}}}),
+                );
+                self.create(at, &quota);
+                let at = at + self.rng.millis(3_000..25_000);
+                return self.actions.push((at, Action::Delete(Target::of(&quota), "Background".to_owned())));
+            }
+        };
+        self.actions.push((at, action));
+    }
+
+    /// A Job or CronJob that no node matches, or a Job whose dependency is never created.
+    fn never_starting(&mut self, at: Duration) {
+        let (mut spec, choice) = (json!({"template": template("run=1s")}), self.rng.roll(4));
+        match choice {
+            0 => return,
+            1 => spec["dependsOn"] = json!([{"name": "absent"}]),
+            _ => spec["template"]["spec"]["nodeSelector"] = json!({"pool": "none"}),
+        }
+        if choice == 3 {
+            spec = json!({"schedule": "@every 15s", "concurrencyPolicy": "Forbid", "jobTemplate": {"spec": spec}});
+        }
+        self.create(
+            at,
+            &manifest(if choice == 3 { "CronJob" } else { "Job" }, "default", "never", json!({"spec": spec})),
+        );
     }
 
     fn interfere_with_cron_job(&mut self, created: Duration, target: Target, period: u64) {

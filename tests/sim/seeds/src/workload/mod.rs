@@ -5,6 +5,7 @@ mod generate;
 mod receiver;
 mod settle;
 mod user;
+mod views;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,7 +17,7 @@ use receiver::Receiver;
 use user::User;
 
 use crate::endpoints::Endpoints;
-use crate::record::Journal;
+use crate::record::{Event, Journal};
 
 pub struct Workload {
     user: Arc<User>,
@@ -34,18 +35,24 @@ impl Workload {
 
     /// Returns at once, so that an unreachable server does not delay later actions. The outcome goes to the journal.
     pub fn perform(&self, action: &Action) {
-        self.has_webhook.fetch_or(*action == Action::AddWebhook, Ordering::Relaxed);
+        self.has_webhook.fetch_or(matches!(action, Action::AddWebhook(..)), Ordering::Relaxed);
         let (user, action) = (self.user.clone(), action.clone());
         self.actions.lock().expect("no holder panics").push(thread::spawn(move || user.perform(&action)));
     }
 
-    /// Lets all work end, and waits for that. All faults must have been healed.
+    /// Lets all work end, waits for that, and reads the verdicts. All faults must have been healed.
     pub fn settle(&self) {
         self.user.retries.store(false, Ordering::Relaxed);
         for action in self.actions.lock().expect("no holder panics").drain(..) {
             action.join().expect("the action does not panic");
         }
         self.user.receiver.respond_with(200);
-        settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed));
+        if settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed)) {
+            self.user.retries.store(true, Ordering::Relaxed);
+            if let Err(failure) = views::read(&self.user) {
+                let problem = format!("cannot read the verdicts: {failure}");
+                self.user.journal.add(Event::Broken { machine: "the user".to_owned(), problem });
+            }
+        }
     }
 }

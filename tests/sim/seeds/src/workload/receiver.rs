@@ -1,4 +1,4 @@
-//! The webhook receiver. It records every request in the journal.
+//! The webhook receiver. It records every request in the journal. The path is the name of the webhook.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -36,12 +36,15 @@ impl Receiver {
 
 fn serve(mut stream: &TcpStream, status: u16, journal: &Journal) -> io::Result<()> {
     let (mut reader, mut body) = (BufReader::new(stream), Vec::new());
+    let mut request = String::new();
+    reader.read_line(&mut request)?;
+    let webhook = request.split(' ').nth(1).unwrap_or_default().trim_start_matches('/').to_owned();
     for header in reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()) {
         if let Some(length) = header.to_lowercase().strip_prefix("content-length: ") {
             body.resize(length.parse().map_err(io::Error::other)?, 0);
         }
     }
     reader.read_exact(&mut body)?;
-    journal.add(Event::Delivery { body: serde_json::from_slice(&body)?, accepted: status == 200 });
+    journal.add(Event::Delivery { webhook, body: serde_json::from_slice(&body)?, accepted: status == 200 });
     stream.write_all(format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\nconnection: close\r\n\r\n").as_bytes())
 }

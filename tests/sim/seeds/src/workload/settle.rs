@@ -7,47 +7,61 @@ use serde_json::{Value, json};
 
 use super::action::{Action, Target};
 use super::user::{Failure, User};
-use crate::checkers::leftover;
+use crate::checkers::{REPORTED_WITHIN, is_about, leftover, never_starts};
 use crate::object::{Object, unix_time};
+use crate::record::Event;
 
 /// A timer can be late by the five minutes of clock skew that the controllers tolerate.
 const STALL_TIMEOUT: Duration = Duration::from_secs(400);
 const TIMEOUT: Duration = Duration::from_secs(1_200);
 /// Listing Pods is expensive, so it waits until all Jobs have ended, or have been unchanged for this long.
 const LIST_PODS_AFTER: Duration = Duration::from_secs(60);
+/// A Job that can never start is left alone for this long, unless its alert has come.
+const AWAIT_ALERTS: Duration = Duration::from_secs(REPORTED_WITHIN as u64 + 15);
 /// After so many failures in a row, the back-off is 80 s or more.
 const LONG_BACK_OFF: i64 = 4;
 
-/// The checkers report what is left after a timeout.
-pub fn settle(user: &User, has_webhook: bool) {
+/// Returns whether all has come to rest. The checkers report what is left after a timeout.
+pub fn settle(user: &User, has_webhook: bool) -> bool {
     let (started, mut progressed, mut before) = (Instant::now(), Instant::now(), None);
     while started.elapsed() < TIMEOUT && progressed.elapsed() < STALL_TIMEOUT {
-        let pending = poll(user, progressed.elapsed() > LIST_PODS_AFTER).ok();
+        let pending =
+            poll(user, progressed.elapsed() > LIST_PODS_AFTER, has_webhook && started.elapsed() < AWAIT_ALERTS).ok();
         if pending != before {
             (progressed, before) = (Instant::now(), pending);
         } else if pending.is_some_and(|pending| pending.is_empty()) && (!has_webhook || is_delivered(user)) {
-            return;
+            return true;
         }
         thread::sleep(Duration::from_secs(2) + progressed.elapsed() / 4);
     }
+    false
 }
 
 /// Returns the versions of the objects that are not at rest.
-fn poll(user: &User, is_stalled: bool) -> Result<Vec<i64>, Failure> {
+fn poll(user: &User, is_stalled: bool, awaits_alerts: bool) -> Result<Vec<i64>, Failure> {
     let (mut objects, now) = (Vec::new(), unix_time(tests::sim::now()));
-    for kind in ["Node", "Namespace", "ClusterQueue", "LocalQueue", "CronJob", "Job"] {
+    for kind in ["Node", "Namespace", "ClusterQueue", "LocalQueue", "ResourceQuota", "CronJob", "Job"] {
         objects.extend(user.list(kind)?);
     }
     if is_stalled {
         user.list("Pod")?.iter().filter_map(|pod| remedy(pod, &[], now)).for_each(|action| user.perform(&action));
     }
     if objects.iter().all(|object| object["kind"] != "Job" || object.result().is_some()) {
-        objects.extend(user.list("Pod")?.into_iter().chain(user.list("ResourceQuota")?));
+        objects.extend(user.list("Pod")?);
     }
     let all: Vec<&Value> = objects.iter().collect();
-    all.iter().filter_map(|object| remedy(object, &all, now)).for_each(|action| user.perform(&action));
+    let is_unreported = |object: &Value| object["kind"] == "Job" && never_starts(object) && !has_alert(user, object);
+    let due = all.iter().filter(|object| !(awaits_alerts && is_unreported(object)));
+    due.filter_map(|object| remedy(object, &all, now)).for_each(|action| user.perform(&action));
     let pending = all.iter().filter(|object| leftover(object, &all, now).is_some());
     Ok(pending.map(|object| object.number("metadata.resourceVersion")).collect())
+}
+
+fn has_alert(user: &User, job: &Value) -> bool {
+    user.journal.entries().iter().any(|entry| match &entry.event {
+        Event::Delivery { body, .. } => matches!(body.text("type"), "late" | "stuck") && is_about(&body["data"], job),
+        _ => false,
+    })
 }
 
 fn is_delivered(user: &User) -> bool {
@@ -62,10 +76,13 @@ fn remedy(object: &Value, all: &[&Value], now: i64) -> Option<Action> {
     let spec = match object.text("kind") {
         "Node" if object.at("spec.unschedulable") == true => json!({"unschedulable": false}),
         "ClusterQueue" if object.text("spec.stopPolicy").starts_with("Hold") => json!({"stopPolicy": "None"}),
+        "ResourceQuota" if object.name() == "no-jobs" => {
+            return Some(Action::Delete(Target::of(object), "Background".to_owned()));
+        }
         "CronJob" if !object.is_suspended() && has_caught_up(object, now) => json!({"suspend": true}),
         "Job" if object.result().is_some() || object.condition("FailureTarget").is_some() => return None,
         "Job" if object.is_suspended() => json!({"suspend": false}),
-        "Job" if is_blocked(object, all) => return Some(Action::Cancel(Target::of(object))),
+        "Job" if never_starts(object) || is_blocked(object, all) => return Some(Action::Cancel(Target::of(object))),
         // Only a Job limits restarts, and replaces the missing members of a gang.
         "Pod" if object.owner().is_empty() && (is_restarting(object) || lacks_members(object)) => {
             return Some(Action::Delete(Target::of(object), "Background".to_owned()));

@@ -60,7 +60,13 @@ impl User {
             Action::Run(Target { namespace, name, .. }) => {
                 self.command(&format!("cron run {name} -n {namespace}")).map(drop)
             }
-            Action::AddWebhook => self.command(&format!("webhook add alerts --url {}", self.receiver.url)).map(drop),
+            Action::Backfill(namespace, names, seconds) => {
+                let range = format!("--from 2029-12-31T23:00:00Z --to 2029-12-31T23:00:{:02}Z", seconds - 1);
+                self.command(&format!("cron backfill {} -n {namespace} {range}", names.join(" "))).map(drop)
+            }
+            Action::AddWebhook(name, flags) => {
+                self.command(&format!("webhook add {name} --url {}{name} {flags}", self.receiver.url)).map(drop)
+            }
             Action::Respond(status) => {
                 self.receiver.respond_with(*status);
                 Ok(())
@@ -101,9 +107,13 @@ impl User {
         Ok(())
     }
 
-    fn send(&self, request: Request) -> Result<Value, Failure> {
+    pub fn send(&self, request: Request) -> Result<Value, Failure> {
+        Ok(serde_json::from_str(&self.text(request)?).expect("the API responds with JSON"))
+    }
+
+    pub fn text(&self, request: Request) -> Result<String, Failure> {
         self.on_any_server(move |client| match request.call(client.kubeconfig().as_ref()) {
-            Ok(body) => Ok(serde_json::from_str(&body).expect("the API responds with JSON")),
+            Ok(body) => Ok(body),
             Err(Error::Transport { .. }) => Err(Failure::Unknown("the connection failed".to_owned())),
             Err(Error::Status { request, code, body }) => {
                 let message =
@@ -126,7 +136,9 @@ impl User {
             let message = ran.stderr.lines().next().unwrap_or_default().to_owned();
             match ran.code {
                 Some(0) => Ok(ran.stdout),
-                _ if ["not found", "exists", "forbidden"].iter().any(|it| message.contains(it)) => {
+                _ if ["not found", "exists", "forbidden"].iter().any(|it| message.contains(it))
+                    && !message.contains("cluster version") =>
+                {
                     Err(Failure::Rejected(message))
                 }
                 _ => Err(Failure::Unknown(message)),

@@ -1,0 +1,121 @@
+//! `recovered`: a reported failure that has ended gets one, and nothing else does.
+
+use super::{Alert, Inbox};
+use crate::checkers::night::{FAILURES, Night, Run};
+use crate::object::Object;
+use crate::record::Findings;
+
+const SUCCESSES: [&str; 2] = ["Succeeded", "Skipped"];
+
+pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
+    for failure in night.runs.iter().filter(|run| run.must_be(&FAILURES)) {
+        let Some(alert) = inbox.about("failed", failure).filter(|_| has_recovered(night, failure)) else { continue };
+        let is_about = |recovery: &Alert| match failure.job.owner() {
+            "" => recovery.data()["retryOf"] == failure.job.original_name(),
+            cron_job => recovery.data()["cronJobUid"] == cron_job,
+        };
+        let holds = inbox.all("recovered").any(|recovery| is_about(recovery) && recovery.accepted > alert.accepted);
+        inbox.require_sent(findings, holds, failure.job, "the recovery after its failure");
+    }
+    for alert in inbox.all("recovered") {
+        let problem = match alert.data().text("cronJobUid") {
+            "" => retry_problem(night, inbox, alert),
+            uid if night.cron_jobs.contains_key(uid) => cron_job_problem(night, inbox, alert, uid),
+            _ => continue,
+        };
+        inbox.require_true(findings, problem.is_none(), alert, problem.unwrap_or_default());
+    }
+}
+
+/// Whether a failure was the latest word on its Job or CronJob, and is not any more at the end.
+fn has_recovered(night: &Night, failure: &Run) -> bool {
+    let cron_job = failure.job.owner();
+    if cron_job.is_empty() {
+        let mut retries = night.attempts(failure.job.original_name()).filter(|run| run.created > failure.created);
+        return retries.any(|run| run.job.has("status.retryOf") && run.must_be(&["Succeeded"]));
+    }
+    let is_earlier_success =
+        |run: &Run| run.may_be(&SUCCESSES) && run.time() >= failure.time() && run.ended <= failure.ended;
+    night.cron_jobs.get(cron_job).is_some_and(|it| it.exists)
+        && night.is_failing(cron_job, i64::MAX) == Some(false)
+        && !night.runs_of(cron_job).any(is_earlier_success)
+}
+
+/// A webhook that has heard nothing of a blocked Job gets no recovery for it.
+fn is_known(inbox: &Inbox, failure: &Run) -> bool {
+    failure.may_be(&["Failed", "Replaced"])
+        || failure.last_open < inbox.added.revision
+        || (failure.may_be(&["Blocked"])
+            && inbox.all("failed").any(|alert| alert.data()["jobUid"] == failure.job.uid()))
+}
+
+fn retry_problem(night: &Night, inbox: &Inbox, alert: &Alert) -> Option<&'static str> {
+    let Some(retry) = night.run(alert.data().text("jobUid")).filter(|run| run.may_be(&SUCCESSES)) else {
+        return Some("it has not succeeded");
+    };
+    let earlier: Vec<&Run> =
+        night.attempts(retry.job.original_name()).filter(|run| run.created < retry.created).collect();
+    let mut series = earlier.iter().rev().take_while(|run| !run.must_be(&SUCCESSES));
+    (!series.any(|run| is_known(inbox, run))).then_some("it follows no failure that the webhook knows")
+}
+
+fn cron_job_problem(night: &Night, inbox: &Inbox, alert: &Alert, uid: &str) -> Option<&'static str> {
+    let (written, second) = (alert.written.revision, |run: &Run| run.time().map(|time| time / 1_000));
+    let ended: Vec<&Run> = night.runs_of(uid).filter(|run| run.has_ended_by(written)).collect();
+    let successes = || ended.iter().filter(|run| run.may_be(&SUCCESSES));
+    let Some(success) = successes().rfind(|run| second(run) == alert.data().time("scheduledTime")) else {
+        return Some("that time has not succeeded");
+    };
+    // The controller may not have seen the latest ends.
+    let mut seen = ended.iter().filter_map(|run| run.ended).filter(|at| Some(*at) >= success.ended);
+    if seen.all(|at| night.is_failing(uid, at.revision) == Some(true)) {
+        return Some("a later time is failing");
+    }
+    let is_open = |failure: &Run| {
+        let was_outdated =
+            successes().any(|run| run.time() > failure.time() && run.has_ended_by(failure.created.revision));
+        let was_closed = inbox.all("recovered").any(|other| {
+            other.data()["cronJobUid"] == uid
+                && other.written < alert.written
+                && failure.has_ended_by(other.written.revision)
+                && other.data().time("scheduledTime") >= second(failure)
+        });
+        failure.time() < success.time() && !was_outdated && !was_closed
+    };
+    let is_repaired = |failure: &Run| failure.job.original_name() == success.job.original_name();
+    let has_cause = ended.iter().any(|run| is_known(inbox, run) && (is_repaired(run) || is_open(run)));
+    (!has_cause).then_some("it ends no failure that the webhook knows")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::check;
+    use crate::checkers::night::fixtures::Script;
+
+    #[test]
+    fn only_a_later_time_recovers_and_only_once() {
+        let recovery = |day| json!({"cronJobUid": "cron", "scheduledTime": format!("2029-12-{day}T00:00:00Z")});
+        let mut script = Script::new();
+        script.day(20, "BackoffLimitExceeded");
+        script.send("failed", &json!({"jobUid": "cron-20", "verdict": "Failed"}));
+        script.day(10, "Complete");
+        script.day(21, "Cancelled");
+        script.expect(check, &[]);
+        script.day(22, "Complete");
+        script.expect(check, &["missing the recovery"]);
+        script.send("recovered", &recovery(22));
+        script.expect(check, &[]);
+        script.day(23, "Complete");
+        script.send("recovered", &recovery(23));
+        script.expect(check, &["ends no failure"]);
+
+        let mut script = Script::new();
+        script.day(20, "BackoffLimitExceeded");
+        script.send("failed", &json!({"jobUid": "cron-20", "verdict": "Failed"}));
+        script.day(10, "Complete");
+        script.send("recovered", &recovery(10));
+        script.expect(check, &["a later time is failing"]);
+    }
+}
