@@ -134,8 +134,8 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
             row.end().map(time::rfc3339),
             row.duration().map(api::duration::human),
             Some(codes.join(",")),
-            row.usage().map(|usage| memory(usage.peak_memory_bytes)),
-            row.usage().map(|usage| cpu(usage.cpu_milliseconds)),
+            row.usage().map(|usage| at_least(usage, usage.peak_memory_bytes, memory)),
+            row.usage().map(|usage| at_least(usage, usage.cpu_milliseconds, cpu)),
             Some(row.record.started_by.clone()),
         ];
         table.row(cells.map(|cell| or_dash(cell.unwrap_or_default())));
@@ -232,14 +232,25 @@ impl Row<'_> {
             "endTime": self.end().map(time::rfc3339),
             "durationSeconds": self.duration().map(|duration| duration.num_seconds()),
             "exitCodes": self.exit_codes(),
-            "peakMemoryBytes": self.usage().map(|usage| usage.peak_memory_bytes),
-            "cpuMilliseconds": self.usage().map(|usage| usage.cpu_milliseconds),
+            // A script must not take a lower bound for a measurement. `job.status.usage` has it.
+            "peakMemoryBytes": self.usage().filter(|usage| !usage.incomplete).map(|usage| usage.peak_memory_bytes),
+            "cpuMilliseconds": self.usage().filter(|usage| !usage.incomplete).map(|usage| usage.cpu_milliseconds),
+            "usageIncomplete": self.usage().is_some_and(|usage| usage.incomplete),
             "startedBy": record.started_by,
             "cronJob": record.cron_job,
             "templateHash": record.template_hash,
             "cut": record.cut,
             "job": job,
         })
+    }
+}
+
+/// One amount of `usage`, marked if it is only a lower bound.
+fn at_least(usage: &JobUsage, amount: i64, format: fn(i64) -> String) -> String {
+    match (usage.incomplete, amount) {
+        (false, _) => format(amount),
+        (true, 0) => String::new(),
+        (true, _) => format!(">={}", format(amount)),
     }
 }
 
@@ -277,6 +288,8 @@ mod tests {
 
     #[test]
     fn usage_is_shown_in_a_unit_that_fits() {
+        let partial = JobUsage { incomplete: true, ..JobUsage::default() };
+        assert_eq!([0, 2048].map(|bytes| at_least(&partial, bytes, memory)), ["", ">=2Ki"]);
         assert_eq!([300 << 10, 20 << 20, 3 << 29].map(memory), ["300Ki", "20Mi", "1.5Gi"]);
         assert_eq!([12, 2500, 200_000].map(cpu), ["12ms", "2.5s", "3m20s"]);
     }
