@@ -13,8 +13,12 @@ groups:
           unless on (cluster, namespace, job_name) max_over_time(kube_job_owner{owner_kind="CronJob"}[2m])
           unless on (cluster, namespace, job_name) max_over_time(raftsman_job_verdict{verdict=~"Skipped|Cancelled"}[2m])
           unless on (cluster, namespace, job_name) (
-            max_over_time(raftsman_job_verdict{verdict="Blocked"}[2m]) and on (cluster, namespace, root_job)
+            max_over_time(raftsman_job_verdict{verdict="Blocked", root_cronjob=""}[2m]) and on (cluster, namespace, root_job)
             label_replace(max_over_time(raftsman_job_verdict{verdict="Failed"}[2m]), "root_job", "$1", "job_name", "(.+)"))
+          unless on (cluster, namespace, job_name) (
+            max_over_time(raftsman_job_verdict{verdict="Blocked"}[2m]) and on (cluster, namespace, root_cronjob)
+            label_replace(max_over_time(raftsman_cronjob_verdict{verdict=~"Failed|Replaced|Rejected"}[2m]),
+              "root_cronjob", "$1", "cronjob", "(.+)"))
         labels: {severity: warning}
         annotations:
           summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed."

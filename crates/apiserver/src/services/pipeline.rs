@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use api::job_state::ended_at;
 use api::kind::Kind;
 use api::meta::Object;
 use api::pipeline::{self, COLUMNS_MAX, Run, STEPS_MAX};
@@ -120,9 +121,13 @@ fn runs_until(
     let recorded: HashSet<&str> = records.iter().map(|entry| &*entry.uid).collect();
     let mut unrecorded: Vec<&Job> = live.iter().filter(|job| !recorded.contains(job.uid())).collect();
     unrecorded.sort_by_key(|job| retry::order(job));
-    let attempts = records.iter().filter(|entry| entry.scheduled >= oldest).filter_map(|entry| attempt(entry));
-    let attempts = attempts.chain(unrecorded.into_iter().filter_map(|job| Run::of(job, ctx.now)));
-    pipeline::runs(cron_job, attempts.collect(), until, limit)
+    let recorded = records.iter().filter(|entry| entry.scheduled >= oldest).map(|entry| (entry.end, attempt(entry)));
+    // A finished Job can outlive its record.
+    let unrecorded =
+        unrecorded.into_iter().map(|job| (ended_at(job).unwrap_or(Instant::MAX_UTC), Run::of(job, ctx.now)));
+    let mut attempts: Vec<_> = recorded.chain(unrecorded).collect();
+    attempts.sort_by_key(|(ended, _)| *ended);
+    pipeline::runs(cron_job, attempts.into_iter().filter_map(|(_, run)| run).collect(), until, limit)
 }
 
 fn attempt(entry: &Entry) -> Option<Run> {

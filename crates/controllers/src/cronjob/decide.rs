@@ -101,7 +101,9 @@ impl<'s> Decision<'s> {
         let is_gone = |active: &mut ObjectReference| jobs.iter().all(|job| job.name() != active.name);
         for missing in self.status.active.extract_if(.., is_gone).collect::<Vec<_>>() {
             self.tell("MissingJob", format!("Active job went missing: {}", missing.name));
-            if self.has_verdicts() && cron_run::time_of(&self.snapshot.cron_job, &missing.name).is_some() {
+            // If it repeated a time, the earlier result stands.
+            let is_new = self.status.runs.iter().all(|run| run.name != missing.name);
+            if self.has_verdicts() && is_new && cron_run::time_of(&self.snapshot.cron_job, &missing.name).is_some() {
                 let metadata = ObjectMeta { name: missing.name, uid: missing.uid, ..ObjectMeta::default() };
                 let job = Job { metadata: Some(metadata), ..Job::default() };
                 cron_records::remember_deleted(&mut self.status.runs, &job, self.snapshot.now);

@@ -43,7 +43,9 @@ pub fn record(
     (reason, message): (&str, &str),
 ) {
     let known = status.gaps.last().and_then(span).map(|(_, last)| last).filter(|last| *last <= until);
-    let since = [known, time::opt(&status.resumed_time)].into_iter().flatten().fold(since, Instant::max);
+    // The run that catches up on a suspension is due like any other.
+    let resumed = time::opt(&status.resumed_time).filter(|_| reason != REJECTED);
+    let since = [known, resumed].into_iter().flatten().fold(since, Instant::max);
     let Some((first, last)) = schedule.next_after(since).zip(schedule.latest(until)).filter(|(a, b)| a <= b) else {
         return;
     };

@@ -5,20 +5,20 @@
 //!
 //! | Key, after the webhook's UID | An alert has said that |
 //! |---|---|
-//! | `ended/JOB_UID` | this Job has ended without success |
+//! | `ended/NAMESPACE/JOB_UID` | this Job has ended without success |
 //! | `missed/NAMESPACE/CRONJOB/SECOND` | the times from that second up to `until` have no Job |
-//! | `waits/...` | a Job, the runs of a CronJob, or all Jobs with one obstacle made no progress up to `until` |
-//! | `blocked/NAMESPACE/SUBJECT` | this Job or CronJob is blocked, so it gets its `recovered` |
+//! | `waits/NAMESPACE/...` | a Job, the runs of a CronJob, or all Jobs with one obstacle made no progress up to `until` |
+//! | `open/NAMESPACE/SUBJECT` | this Job or CronJob has failed, so it gets its `recovered` even if it was blocked |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::time::{self, Instant};
-use api::verdict::Verdict;
+use api::verdict::{MESSAGE_MAX, Verdict};
 use serde::{Deserialize, Serialize};
 
 use crate::storage::webhook_event::{Details, Event, EventType, Root, id};
 
-/// Notes of all webhooks together. Beyond that the oldest go, and their causes may be reported again.
+/// `open` notes of all webhooks together, and likewise the others. Beyond that the oldest go, and their causes may be reported again.
 const NOTES_MAX: usize = 20_000;
 /// Longer than the interval of a monthly CronJob.
 const RETENTION_SECONDS: i64 = 35 * 86_400;
@@ -49,14 +49,21 @@ fn seconds(text: Option<&String>) -> Option<i64> {
 pub(super) fn key(namespace: &str, root: &Root) -> String {
     match (Verdict::parse(&root.verdict), seconds(root.scheduled_time.as_ref())) {
         (Some(Verdict::Waiting), _) => {
-            let obstacle = root.message.replace(|character: char| character.is_ascii_digit(), "");
-            format!("waits/{namespace}/{}", id(&[&root.reason, &obstacle]))
+            // A stored verdict has only the beginning of its message.
+            let obstacle = api::meta::cut(&root.message, MESSAGE_MAX / 2)
+                .replace(|character: char| character.is_ascii_digit(), "");
+            format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, &obstacle]))
         }
-        (Some(Verdict::Running), _) => format!("waits/{}", root.job_uid),
-        _ if !root.job_uid.is_empty() => format!("ended/{}", root.job_uid),
+        (Some(Verdict::Running), _) => format!("waits/{namespace}/job/{}", root.job_uid),
+        _ if !root.job_uid.is_empty() => format!("ended/{namespace}/{}", root.job_uid),
         (_, Some(second)) => format!("missed/{namespace}/{}/{second:020}", root.cron_job),
-        (_, None) => format!("waits/{namespace}/{}", id(&[&root.job])),
+        (_, None) => format!("waits/{namespace}/name/{}", root.job),
     }
+}
+
+/// The part of a note's key after the webhook.
+fn class(key: &str) -> &str {
+    key.split('/').nth(1).unwrap_or_default()
 }
 
 /// The root cause that an event reports: the one that it names, or else its own Job.
@@ -81,7 +88,7 @@ impl Causes {
     pub fn admit(&mut self, webhook: &str, event: &Event) -> bool {
         let (data, at) = (&event.data, seconds(Some(&event.timestamp)).unwrap_or_default());
         let (namespace, subject) = data.subject();
-        let blocked = format!("{webhook}/blocked/{namespace}/{subject}");
+        let open = format!("{webhook}/open/{namespace}/{subject}");
         let note = Note { written: at, until: at, event: event.id.clone() };
         let root = root_of(data);
         let own = format!("{webhook}/{}", key(namespace, &root));
@@ -91,22 +98,28 @@ impl Causes {
                     return known.event == event.id;
                 }
                 self.note_end(webhook, namespace, &root, note.clone());
-                self.set(blocked, Note { event: String::new(), ..note });
+                self.set(open, Note { event: String::new(), ..note });
             }
-            EventType::Failed => self.set(format!("{webhook}/ended/{}", data.job_uid), note),
-            EventType::Recovered => match self.notes.get(&blocked).map(|known| known.event.as_str()) {
-                Some("") => self.set(blocked, note),
+            EventType::Failed => {
+                self.note_end(webhook, namespace, &root, note.clone());
+                // Otherwise its recovery needs no note.
+                if !data.cron_job.is_empty() || data.verdict == Verdict::Blocked.word() {
+                    self.set(open, Note { event: String::new(), ..note });
+                }
+            }
+            EventType::Recovered => match self.notes.get(&open).map(|known| known.event.as_str()) {
+                Some("") => self.set(open, note),
                 sent => return !data.was_blocked || sent == Some(&event.id),
             },
             EventType::Missed => {
                 self.set(own, Note { until: seconds(data.last_scheduled_time.as_ref()).unwrap_or_default(), ..note });
             }
-            EventType::Late | EventType::Stuck if data.root_cause.is_some() && own.contains("/missed/") => {
+            EventType::Late | EventType::Stuck if data.root_cause.is_some() && class(&own) == "missed" => {
                 self.note_end(webhook, namespace, &root, note);
             }
             EventType::Late if data.root_cause.is_none() && data.reason == "StartedLate" => {}
             EventType::Late if data.root_cause.is_none() => {
-                self.set(format!("{webhook}/waits/{namespace}/{}", data.cron_job), note);
+                self.set(format!("{webhook}/waits/{namespace}/cronjob/{}", data.cron_job), note);
             }
             EventType::Late | EventType::Stuck => self.set(own, note),
             EventType::Succeeded | EventType::Test => {}
@@ -114,24 +127,20 @@ impl Causes {
         true
     }
 
-    /// Whether the webhook knows of a root cause that has kept a Job waiting since `since`.
-    pub fn covers(&self, webhook: &str, namespace: &str, root: &Root, since: Instant) -> bool {
+    /// Whether the webhook knows of a root cause that arose at `began`.
+    pub fn covers(&self, webhook: &str, namespace: &str, root: &Root, began: Instant) -> bool {
         let until = |key: String| self.notes.get(&format!("{webhook}/{key}")).map(|note| note.until);
         let own = key(namespace, root);
         // A run that has ended needs an alert for that, even if it was late before.
-        let is_late = || {
-            let scheduled = seconds(root.scheduled_time.as_ref()).filter(|_| !own.starts_with("ended/"));
-            scheduled.is_some() && until(format!("waits/{namespace}/{}", root.cron_job)) >= scheduled
-        };
-        // A Job is reported once for running too long. An obstacle may come back.
-        let needed = if root.verdict == Verdict::Running.word() { 0 } else { since.timestamp() };
-        self.ended(webhook, namespace, root).is_some() || is_late() || until(own.clone()) >= Some(needed)
+        let may_be_late = !root.cron_job.is_empty() && !own.starts_with("ended/");
+        let late = until(format!("waits/{namespace}/cronjob/{}", root.cron_job)).filter(|_| may_be_late);
+        self.ended(webhook, namespace, root).is_some() || late.max(until(own)) >= Some(began.timestamp())
     }
 
     /// The note that says that the root cause has ended, or never began.
     fn ended(&self, webhook: &str, namespace: &str, root: &Root) -> Option<&Note> {
         if !root.job_uid.is_empty() {
-            return self.notes.get(&format!("{webhook}/ended/{}", root.job_uid));
+            return self.notes.get(&format!("{webhook}/ended/{namespace}/{}", root.job_uid));
         }
         let (second, prefix) =
             (seconds(root.scheduled_time.as_ref())?, format!("{webhook}/missed/{namespace}/{}/", root.cron_job));
@@ -141,7 +150,7 @@ impl Causes {
 
     fn note_end(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
         match seconds(root.scheduled_time.as_ref()) {
-            _ if !root.job_uid.is_empty() => self.set(format!("{webhook}/ended/{}", root.job_uid), note),
+            _ if !root.job_uid.is_empty() => self.set(format!("{webhook}/ended/{namespace}/{}", root.job_uid), note),
             Some(until) => self.set(format!("{webhook}/{}", key(namespace, root)), Note { until, ..note }),
             None => {}
         }
@@ -156,15 +165,17 @@ impl Causes {
 
     /// Drops the notes that have expired, are too many, or belong to a webhook that was removed.
     pub fn prune(&mut self, exists: impl Fn(&str) -> bool, now: Instant) {
-        let mut cutoff = now.timestamp() - RETENTION_SECONDS;
-        if let Some(surplus @ 1..) = self.notes.len().checked_sub(NOTES_MAX) {
-            let mut times: Vec<i64> = self.notes.values().map(|note| note.written).collect();
-            cutoff = cutoff.max(*times.select_nth_unstable(surplus).1);
-        }
+        let cutoff = |is_open: bool| {
+            let notes = self.notes.iter().filter(|(key, _)| (class(key) == "open") == is_open);
+            let mut times: Vec<i64> = notes.map(|(_, note)| note.written).collect();
+            let oldest_kept = times.len().checked_sub(NOTES_MAX).map(|surplus| *times.select_nth_unstable(surplus).1);
+            oldest_kept.unwrap_or_default().max(now.timestamp() - RETENTION_SECONDS)
+        };
         // A note from before the clock was set back would mute alerts until then.
-        let kept = cutoff..=(now + api::clock::SKEW_MAX).timestamp();
+        let kept = [false, true].map(|is_open| cutoff(is_open)..=(now + api::clock::SKEW_MAX).timestamp());
         let is_due = |key: &String, note: &mut Note| {
-            !kept.contains(&note.written) || key.split_once('/').is_none_or(|(webhook, _)| !exists(webhook))
+            !kept[usize::from(class(key) == "open")].contains(&note.written)
+                || key.split_once('/').is_none_or(|(webhook, _)| !exists(webhook))
         };
         self.dirty.extend(self.notes.extract_if(.., is_due).map(|(key, _)| key));
     }
@@ -215,7 +226,7 @@ mod tests {
             }
         }
         causes.prune(|webhook| webhook == "told", at(200));
-        assert_eq!(causes.notes.keys().collect::<Vec<_>>(), ["told/ended/a"]);
+        assert_eq!(causes.notes.keys().collect::<Vec<_>>(), ["told/ended/n/a"]);
     }
 
     #[test]
@@ -241,5 +252,7 @@ mod tests {
         };
         assert_eq!([covers(Verdict::Running, 50), covers(Verdict::Running, 150)], [true, false]);
         assert!(!covers(Verdict::Cancelled, 50));
+        let backfill = Root { verdict: "Waiting".into(), job_uid: "b".into(), ..run(50) };
+        assert!(!causes.covers("w", "n", &backfill, at(150)), "it began after the alert");
     }
 }

@@ -24,7 +24,9 @@ use crate::registry::Registry;
 use crate::storage::cache::CachedObject;
 use crate::storage::commit::Condition;
 use crate::storage::records;
-use crate::storage::webhook_event::{CONFIG, Entry, Event, EventType, Webhook, cache_of, cached, cron_job_labels};
+use crate::storage::webhook_event::{
+    CONFIG, Entry, Event, EventType, Webhook, blocked_with, cache_of, cached, cron_job_labels,
+};
 
 /// How often new events are read, and deliveries are recorded.
 const TICK: Duration = Duration::from_millis(500);
@@ -34,6 +36,8 @@ const LATE_CHECK_DELAY: TimeDelta = TimeDelta::seconds(10);
 
 /// How long the event of a blocked Job waits for a root cause that is still running.
 const HOLD_MAX: TimeDelta = TimeDelta::minutes(5);
+/// Events of blocked Jobs that get the names of the other blocked Jobs, in one tick.
+const SCANS_MAX: usize = 16;
 
 struct Receiver {
     webhook: Webhook,
@@ -67,6 +71,8 @@ pub(super) struct Dispatcher {
     causes: Causes,
     /// The events of blocked Jobs, with the UIDs of their webhooks, until it is known whether their root cause has an event.
     held: Vec<(String, Arc<Stored>)>,
+    /// What this tick has left of [`SCANS_MAX`].
+    scans_left: usize,
     attempts: JoinSet<Attempt>,
 }
 
@@ -97,6 +103,7 @@ impl Dispatcher {
             stuck: Watch::default(),
             causes: Causes::new(notes),
             held: Vec::new(),
+            scans_left: 0,
             attempts: JoinSet::new(),
         };
         let mut ticks = tokio::time::interval(TICK);
@@ -132,6 +139,7 @@ impl Dispatcher {
             (now >= self.next_late_check).then(|| cache_of::<CronJob>(&self.registry.caches).view("", 0).objects);
         // Likewise, so that the event of each root cause that has ended is known.
         let ripe = self.ripe(now);
+        self.scans_left = SCANS_MAX;
         // An event is written together with its object, so there is none while the cache stands still.
         let has_changed = cron_jobs.is_some() || self.registry.caches.revision() > self.outbox.revision();
         let new = if has_changed { self.outbox.read_new(&self.registry).await? } else { Vec::new() };
@@ -183,7 +191,11 @@ impl Dispatcher {
         for Entry { receivers, event: stored } in entries {
             let Event { r#type, data, .. } = &stored.event;
             for uid in receivers {
-                if (*r#type == EventType::Failed && data.root_cause.is_some()) || data.was_blocked {
+                // The failures and recoveries of one Job or CronJob stay in their order.
+                let follows =
+                    || self.held.iter().any(|(to, held)| *to == uid && held.event.data.subject() == data.subject());
+                let is_blocked = data.root_cause.is_some() || data.was_blocked;
+                if matches!(r#type, EventType::Failed | EventType::Recovered) && (is_blocked || follows()) {
                     self.held.push((uid.clone(), stored.clone()));
                 } else {
                     self.admit(&uid, &stored);
@@ -197,10 +209,17 @@ impl Dispatcher {
 
     /// Queues an event, unless the webhook knows of its root cause.
     fn admit(&mut self, uid: &str, stored: &Arc<Stored>) {
-        match self.receivers.get_mut(uid).filter(|_| self.causes.admit(uid, &stored.event)) {
-            Some(receiver) => receiver.queue.push(stored.clone(), self.registry.now()),
-            None => self.outbox.release(&stored.key, uid),
+        let Some(receiver) = self.receivers.get_mut(uid).filter(|_| self.causes.admit(uid, &stored.event)) else {
+            return self.outbox.release(&stored.key, uid);
+        };
+        let mut stored = stored.clone();
+        if stored.event.r#type == EventType::Failed && stored.event.data.root_cause.is_some() && self.scans_left > 0 {
+            self.scans_left -= 1;
+            let data = blocked_with(&self.registry.caches, stored.event.data.clone());
+            let event = Event { data, ..stored.event.clone() };
+            stored = Arc::new(Stored { key: stored.key.clone(), event, bytes: stored.bytes });
         }
+        receiver.queue.push(stored, self.registry.now());
     }
 
     /// The held events that can be decided, by webhook and outbox key. With `IndexComplete` a Job can fail before its root cause

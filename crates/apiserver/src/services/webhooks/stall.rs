@@ -1,6 +1,7 @@
 //! What keeps a Job from starting, if it needs a person: an obstacle of its own, or an upstream run. Pure.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use api::dependency::{self, STATE_WAITING};
 use api::job_state::{JobState, ended_at};
@@ -36,14 +37,14 @@ const HARMLESS: [&str; 13] = [
     "",
 ];
 /// A scheduler's message with one of these words means that the nodes are busy.
-const BUSY: [&str; 6] =
-    ["Insufficient ", "Too many pods", "free ports", "affinity rules", "topology spread", "reserved"];
+const BUSY: [&str; 7] =
+    ["Insufficient ", "Too many pods", "free ports", "affinity rules", "topology spread", "reserved", "making room"];
 
 /// The other objects of a namespace.
 pub(super) trait Namespace {
     /// The Job that a name means for a dependent Job that was created at `asked`.
-    fn job(&self, name: &str, asked: Option<Instant>) -> Option<Job>;
-    fn cron_job(&self, name: &str) -> Option<CronJob>;
+    fn job(&self, name: &str, asked: Option<Instant>) -> Option<Arc<Job>>;
+    fn cron_job(&self, name: &str) -> Option<Arc<CronJob>>;
     /// The longest of the CronJob's recent successful runs.
     fn longest_run(&self, cron_job: &str) -> Option<TimeDelta>;
 }
@@ -52,8 +53,16 @@ pub(super) trait Namespace {
 pub(super) struct Stall {
     /// The Job itself, or an upstream run.
     pub root: JobVerdict,
+    /// When the root cause arose. An earlier alert was about something else.
+    pub began: Instant,
     /// From when the wait counts against the threshold. It can be in the future.
     pub since: Instant,
+}
+
+impl Stall {
+    fn new(root: JobVerdict, began: Instant) -> Stall {
+        Stall { root, began, since: began }
+    }
 }
 
 /// Whether the Job waits for dependencies and has nothing else to do.
@@ -68,7 +77,7 @@ pub(super) fn awaits_dependencies(job: &Job) -> bool {
 pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namespace, now: Instant) -> Vec<Stall> {
     let Some(created) = job.created_at().filter(|_| is_open(job)) else { return Vec::new() };
     if !awaits_dependencies(job) {
-        return obstacle(job, now).map(|since| Stall { root: verdict::of(job, now), since }).into_iter().collect();
+        return obstacle(job, now).map(|since| Stall::new(verdict::of(job, now), since)).into_iter().collect();
     }
     let schedule = cron_job.filter(|_| !cron_run::is_by_user(job)).and_then(|cron_job| Schedule::of(cron_job).ok());
     let overdue = schedule.and_then(|schedule| schedule.next_after(created)).unwrap_or(created + WAIT_MAX);
@@ -83,7 +92,7 @@ pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namesp
                 None
             }
             Some(parent) => Some(of_parent(&on, &parent, overdue, namespace, now)),
-            None => of_absent(&on, namespace.cron_job(&on.cron_job).as_ref(), now),
+            None => of_absent(&on, namespace.cron_job(&on.cron_job).as_deref(), created, now),
         };
         // A handler that waits for a failure which did not happen is not needed.
         let stall = stall.filter(|stall| Verdict::stored(&stall.root) != Verdict::Succeeded);
@@ -105,23 +114,23 @@ fn of_parent(on: &JobDependency, parent: &Job, overdue: Instant, namespace: &dyn
     let mut root = verdict::passed_on(on, Some(parent), now);
     let deleted = || time::opt(&parent.meta().deletion_timestamp);
     if let Some(since) = ended_at(parent).or_else(deleted).or_else(|| obstacle(parent, now)) {
-        return Stall { root, since };
+        return Stall::new(root, since);
     }
     // It is queued, suspended or running, and may take its time.
     Verdict::Running.word().clone_into(&mut root.verdict);
-    let usual = namespace.longest_run(&root.cron_job).zip(parent.created_at());
-    Stall { since: usual.map_or(overdue, |(time, created)| overdue.max(created + time * 2)), root }
+    let (began, usual) = (parent.created_at().unwrap_or(now), namespace.longest_run(&root.cron_job));
+    Stall { since: usual.map_or(overdue, |time| overdue.max(began + time * 2)), began, root }
 }
 
 /// For a dependency without a Job. `None` if its run has just begun.
-fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, now: Instant) -> Option<Stall> {
+fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, asked: Instant, now: Instant) -> Option<Stall> {
     let Some(cron_job) = cron_job else {
-        return Some(Stall { root: verdict::passed_on(on, None, now), since: Instant::UNIX_EPOCH });
+        return Some(Stall::new(verdict::passed_on(on, None, now), asked));
     };
     if let Some(ended) = cron_records::recall(cron_job, &on.name) {
         let mut records = cron_job.status.iter().flat_map(|status| &status.runs);
         let since = records.find(|run| run.name == on.name).and_then(|run| time::opt(&run.finish_time));
-        return Some(Stall { root: verdict::passed_on(on, Some(&ended), now), since: since.unwrap_or_default() });
+        return Some(Stall::new(verdict::passed_on(on, Some(&ended), now), since.unwrap_or(asked)));
     }
     let due = cron_run::time_of(cron_job, &on.name).filter(|at| Some(*at) > schedule::settled(cron_job))?;
     let mut root = cron_records::absent(cron_job, &on.name);
@@ -129,7 +138,7 @@ fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, now: Instant) -> Op
         let why = if is_suspended(cron_job) { "its CronJob is suspended" } else { "its Job has not been created" };
         why.clone_into(&mut root.message);
     }
-    Some(Stall { root, since: due + schedule::jitter(cron_job) })
+    Some(Stall::new(root, due + schedule::jitter(cron_job)))
 }
 
 /// Since when no Pod of the Job can start, for a reason that will not pass by itself.
@@ -144,7 +153,7 @@ fn obstacle(job: &Job, now: Instant) -> Option<Instant> {
     };
     let is_harmless = match reason.as_str() {
         reason::UNSCHEDULABLE => {
-            let is_busy = BUSY.iter().chain(&["making room"]).any(|words| message.contains(words));
+            let is_busy = BUSY.iter().any(|words| message.contains(words));
             is_busy && !placement::never_fits(message)
         }
         reason::FAILED_CREATE => message.contains("exceeded quota") && !exceeds_whole_quota(message),
@@ -171,11 +180,11 @@ mod tests {
     use crate::storage::webhook_event::fixtures::{at, finished, metadata};
 
     impl Namespace for Vec<Job> {
-        fn job(&self, name: &str, _: Option<Instant>) -> Option<Job> {
-            self.iter().find(|job| job.name() == name).cloned()
+        fn job(&self, name: &str, _: Option<Instant>) -> Option<Arc<Job>> {
+            self.iter().find(|job| job.name() == name).cloned().map(Arc::new)
         }
 
-        fn cron_job(&self, _: &str) -> Option<CronJob> {
+        fn cron_job(&self, _: &str) -> Option<Arc<CronJob>> {
             None
         }
 

@@ -2,7 +2,9 @@
 //!
 //! [`stall`] finds a Job's root causes. Each gets one event per webhook, which names the other Jobs that it holds up.
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use api::job_state::JobState;
 use api::meta::Object;
@@ -17,7 +19,7 @@ use super::late;
 use super::stall::{self, Namespace, Stall};
 use crate::registry::Registry;
 use crate::storage::webhook_event::{
-    Blocked, Details, Event, EventType, Root, Webhook, cache_of, cached, job_labels, latest_attempt, owner,
+    Blocked, Details, Event, EventType, Root, Webhook, cache_of, cached, job_labels, latest_attempt,
 };
 
 /// A root cause gets this long to raise its own alert first.
@@ -39,19 +41,35 @@ struct Seen {
     causes: Vec<String>,
 }
 
-struct Cached<'a>(&'a Registry, &'a str);
+/// One namespace during one check. Many Jobs wait for the same few, so each is decoded once.
+struct Cached<'a> {
+    registry: &'a Registry,
+    namespace: String,
+    jobs: Memo<(String, Option<Instant>), Job>,
+    cron_jobs: Memo<String, CronJob>,
+}
+
+type Memo<K, V> = RefCell<HashMap<K, Option<Arc<V>>>>;
+
+impl<'a> Cached<'a> {
+    fn new(registry: &'a Registry, namespace: &str) -> Self {
+        Cached { registry, namespace: namespace.to_owned(), jobs: Memo::default(), cron_jobs: Memo::default() }
+    }
+}
 
 impl Namespace for Cached<'_> {
-    fn job(&self, name: &str, asked: Option<Instant>) -> Option<Job> {
-        latest_attempt(&self.0.caches, self.1, name, asked)
+    fn job(&self, name: &str, asked: Option<Instant>) -> Option<Arc<Job>> {
+        let read = || latest_attempt(&self.registry.caches, &self.namespace, name, asked).map(Arc::new);
+        self.jobs.borrow_mut().entry((name.to_owned(), asked)).or_insert_with(read).clone()
     }
 
-    fn cron_job(&self, name: &str) -> Option<CronJob> {
-        cached(&self.0.caches, self.1, name)
+    fn cron_job(&self, name: &str) -> Option<Arc<CronJob>> {
+        let read = || cached(&self.registry.caches, &self.namespace, name).map(Arc::new);
+        self.cron_jobs.borrow_mut().entry(name.to_owned()).or_insert_with(read).clone()
     }
 
     fn longest_run(&self, cron_job: &str) -> Option<TimeDelta> {
-        let (uid, index) = (self.0.namespace_uid(self.1)?, self.0.history.index());
+        let (uid, index) = (self.registry.namespace_uid(&self.namespace)?, self.registry.history.index());
         let runs = index.namespace(&uid)?.runs.get(cron_job)?.iter().rev();
         runs.filter(|run| run.verdict == Verdict::Succeeded).take(USUAL_RUNS).filter_map(|run| run.run_time).max()
     }
@@ -67,6 +85,7 @@ impl Watch {
     ) -> Vec<(String, Event)> {
         let now = registry.now();
         let (mut before, mut due, mut raised) = (std::mem::take(&mut self.0), Vec::new(), BTreeSet::new());
+        let mut others = Cached::new(registry, "");
         for object in cache_of::<Job>(&registry.caches).view("", 0).objects {
             let is_idle = |seen: &Seen| {
                 let is_early = |until: Instant| now < until && until - now <= RECHECK_MAX;
@@ -80,13 +99,16 @@ impl Watch {
             let (namespace, mut seen) =
                 (job.namespace(), Seen { revision: object.revision(), until: None, causes: Vec::new() });
             if why::state(&job, now) == JobState::Waiting {
-                let cron_job = owner(&registry.caches, &job);
-                for stall in stall::find(&job, cron_job.as_ref(), &Cached(registry, namespace), now) {
+                if others.namespace != namespace {
+                    others = Cached::new(registry, namespace);
+                }
+                let cron_job = api::job_record::cron_job(&job).and_then(|name| others.cron_job(name));
+                for stall in stall::find(&job, cron_job.as_deref(), &others, now) {
                     let root = Root::from(&stall.root);
                     let cause = causes::key(namespace, &root);
-                    for webhook in webhooks.iter().filter(|it| !reported.covers(&it.uid, namespace, &root, stall.since))
+                    for webhook in webhooks.iter().filter(|it| !reported.covers(&it.uid, namespace, &root, stall.began))
                     {
-                        let event = event(&job, cron_job.as_ref(), &stall, webhook, now);
+                        let event = event(&job, cron_job.as_deref(), &stall, webhook, now);
                         let event = event.filter(|_| raised.insert((&webhook.uid, cause.clone())));
                         due.extend(event.map(|event| (webhook.uid.clone(), cause.clone(), event)));
                     }

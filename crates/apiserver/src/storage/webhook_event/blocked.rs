@@ -4,33 +4,48 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use api::kind::Kind;
 use api::meta::{self, Object};
-use api::verdict::{self, Verdict};
-use api::{cron_run, dependency, retry};
+use api::{cron_run, dependency, retry, verdict};
 use proto::batch_v1::{CronJob, Job};
 
 use super::cache_of;
-use super::event::{Blocked, NAMES_MAX};
+use super::event::{Blocked, Details, NAMES_MAX};
 use crate::storage::cache::{CachedObject, Caches};
 
 /// Jobs that are counted for a root cause.
 const COUNTED_MAX: usize = 1000;
 
-/// For a Job that is blocked itself, this also has the others that wait for its root cause.
+/// What a failure blocks. For a Job that is blocked itself, [`with_root`] adds the Jobs later, if its event is sent at all.
 pub(super) fn by(caches: &Caches, job: &Job, cron_job: Option<&CronJob>) -> Blocked {
-    let root = verdict::root_cause(job);
-    let names: Vec<&str> = [retry::known_as(job)].into_iter().chain(root.map(|root| root.job.as_str())).collect();
-    // Every Job of a long chain gets here, and mostly its event is not sent.
-    let limit = if Verdict::ended(job) == Some(Verdict::Blocked) { NAMES_MAX } else { COUNTED_MAX };
-    let needs = |other: &Job, name: &str| {
-        let is_needed = dependency::of(other).iter().any(|on| on.name == name && dependency::needs_success(on));
-        is_needed.then(|| retry::known_as(other).to_owned())
-    };
+    let roots = [retry::known_as(job)];
+    let roots = if verdict::root_cause(job).is_some() { &[][..] } else { &roots };
     // A manual run has no bearing on the scheduled runs of other CronJobs.
     let is_scheduled = cron_run::time_in(retry::known_as(job)) == verdict::scheduled_time(job);
     Blocked {
-        jobs: downstream(caches, job.namespace(), &names, limit, needs),
+        jobs: downstream(caches, job.namespace(), roots, COUNTED_MAX, needs),
         cron_jobs: cron_job.filter(|_| is_scheduled).map(|cron_job| cron_jobs(caches, cron_job)).unwrap_or_default(),
     }
+}
+
+/// Adds to the event of a blocked Job the others that its root cause has made fail, or will. This scans the namespace.
+pub(crate) fn with_root(caches: &Caches, data: Details) -> Details {
+    let Some(root) = data.root_cause.as_ref().filter(|root| !root.job.is_empty()) else { return data };
+    let objects = cache_of::<Job>(caches).view(&data.namespace, 0).objects;
+    let mark = root.job.as_bytes();
+    let marked = objects.iter().filter(|job| job.raw().windows(mark.len()).any(|bytes| bytes == mark));
+    let has_root = |job: &Job| verdict::root_cause(job).is_some_and(|it| it.job == root.job && it.uid == root.job_uid);
+    let failed = marked.filter_map(|job| job.decode().downcast::<Job>()).filter(has_root).take(COUNTED_MAX);
+    let mut jobs: Vec<String> = failed.map(|job| job.name().to_owned()).collect();
+    let roots: Vec<&str> = jobs.iter().chain([&root.job, &data.job]).map(String::as_str).collect();
+    let waiting = downstream(caches, &data.namespace, &roots, COUNTED_MAX - jobs.len(), needs);
+    jobs.extend(waiting);
+    jobs.retain(|name| *name != data.job);
+    let cron_jobs = data.blocked_cron_jobs.clone();
+    data.blocking(Blocked { jobs, cron_jobs })
+}
+
+fn needs(job: &Job, name: &str) -> Option<String> {
+    let is_needed = dependency::of(job).iter().any(|on| on.name == name && dependency::needs_success(on));
+    is_needed.then(|| retry::known_as(job).to_owned())
 }
 
 /// Their Jobs for the same night may not exist yet.

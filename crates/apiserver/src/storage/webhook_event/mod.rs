@@ -22,6 +22,7 @@ use api::verdict::{self, Verdict};
 use api::{cron_health, cron_records, retry};
 use proto::batch_v1::{CronJob, CronJobRun, Job, JobVerdict};
 
+pub(crate) use blocked::with_root as blocked_with;
 pub(crate) use config::{CONFIG, Format, Settings, Webhook};
 pub(crate) use event::{Blocked, Details, Entry, Event, EventType, OUTBOX, Root, id};
 pub(crate) use missed::given_up;
@@ -129,7 +130,7 @@ fn runs(cron_job: &CronJob) -> &[CronJobRun] {
 }
 
 /// The CronJob of a run.
-pub(crate) fn owner(caches: &Caches, job: &Job) -> Option<CronJob> {
+fn owner(caches: &Caches, job: &Job) -> Option<CronJob> {
     let owner = job.controller().filter(|owner| owner.kind == CronJob::INFO.kind)?;
     cached::<CronJob>(caches, job.namespace(), &owner.name).filter(|cron_job| cron_job.uid() == owner.uid)
 }

@@ -171,6 +171,7 @@ fn a_blocked_job_alerts_once_where_its_root_cause_did_not() {
         );
         assert_eq!(all.accepted()[0].body["data"]["blockedJobs"], json!(["b", "c", "d"]));
         assert_eq!(filtered.accepted()[0].body["data"]["rootCause"]["message"], "exit 3");
+        assert_eq!(filtered.accepted()[0].body["data"]["blockedJobs"], json!(["c", "d"]));
 
         create_job(client, "dropped", "run=1h", &[]);
         create_job(client, "orphan", "run=1s", &["dropped"]);
