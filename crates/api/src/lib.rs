@@ -23,6 +23,7 @@ pub mod meta;
 pub mod names;
 pub mod network;
 pub mod node_features;
+pub mod order;
 pub mod pipeline;
 pub mod placement;
 pub mod pod_security;
@@ -52,6 +53,8 @@ pub mod warnings;
 pub mod why;
 pub mod workload;
 
+/// The plan of a backfill.
+pub use kinds::cron_job::backfill as cron_backfill;
 /// The scheduled times that got no Job.
 pub use kinds::cron_job::gaps as cron_gaps;
 /// Whether a CronJob is failing.
@@ -64,6 +67,8 @@ pub use kinds::cron_job::records as cron_records;
 pub use kinds::cron_job::run as cron_run;
 /// How manual runs share a CronJob's concurrency limit.
 pub use kinds::cron_job::slot as cron_slot;
+/// The changes of a retry or a manual run.
+pub use kinds::job::changes as job_changes;
 /// When a queued Job asks for quota.
 pub use kinds::job::demand as job_demand;
 /// The gang of a Job.

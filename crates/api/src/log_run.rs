@@ -6,7 +6,7 @@ use proto::raftsman_v1::LogRun;
 use crate::indexes::INDEX;
 use crate::meta::Object;
 
-const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// Everything but the run's own times and result. `None` unless a Job controls the Pod.
 pub fn of(pod: &Pod, container: &str, run: u32) -> Option<LogRun> {

@@ -1,4 +1,4 @@
-//! `POST jobs/NAME/retry`, and its twin in gRPC. No controller runs here: the tests say how Jobs have ended.
+//! Retries, manual runs and backfills over REST and gRPC. No controller runs here: the tests say how Jobs have ended.
 
 use proto::raftsman_v1 as pb;
 use proto::raftsman_v1::job_service_client::JobServiceClient;
@@ -80,7 +80,7 @@ async fn what_failed_is_made_anew_in_one_revision() {
     );
 
     let (code, reason, message) = retry(&plane, &jobs, "extract", "").await.status();
-    let told = "Operation cannot be fulfilled on jobs.batch \"extract\": its retry extract-r1 is Running, and only a failed Job can be retried";
+    let told = "Operation cannot be fulfilled on jobs.batch \"extract\": its retry extract-r1 is Running, and only a failed Job can be retried; wait until it has finished";
     assert_eq!((code, reason.as_str(), message.as_str()), (409, "Conflict", told));
 }
 
@@ -111,4 +111,118 @@ async fn it_is_asked_for_by_grpc_too() {
     let request = pb::JobRetryRequest { namespace, name: "a".into(), ..Default::default() };
     let made = JobServiceClient::new(plane.channel.clone()).retry(request).await.expect("made").into_inner();
     assert_eq!(made.items[0].metadata.as_ref().expect("metadata").name, "a-r1");
+}
+
+async fn job_names(plane: &Plane, jobs: &str) -> String {
+    names(&get(plane.address, jobs).await.json()).join(" ")
+}
+
+async fn must_create(plane: &Plane, path: &str, name: &str, spec: Value) {
+    let created = post(plane.address, path, &json!({"metadata": {"name": name}, "spec": spec})).await;
+    assert_eq!(created.code, 201, "{}", created.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_could_never_run_creates_nothing() {
+    let plane = plane::start().await;
+    let jobs = jobs(&plane).await;
+    let namespace = jobs.split('/').nth(5).expect("it is in the path");
+    let (core, kueue) = (format!("/api/v1/namespaces/{namespace}"), "/apis/kueue.x-k8s.io/v1beta2");
+    create(&plane, &jobs, "a", &[]).await;
+    fail(&plane, &jobs, "a", None).await;
+    let range = json!({"limits": [{"type": "Container", "max": {"memory": "16Gi"}}]});
+    must_create(&plane, &format!("{core}/limitranges"), "range", range).await;
+    must_create(&plane, &format!("{core}/resourcequotas"), "quota", json!({"hard": {"requests.memory": "8Gi"}})).await;
+    must_create(&plane, &format!("{kueue}/resourceflavors"), namespace, json!({})).await;
+    let flavor = json!({"name": namespace, "resources": [{"name": "memory", "nominalQuota": "12Gi"}]});
+    let queue =
+        json!({"namespaceSelector": {}, "resourceGroups": [{"coveredResources": ["memory"], "flavors": [flavor]}]});
+    must_create(&plane, &format!("{kueue}/clusterqueues"), namespace, queue).await;
+    let local = json!({"clusterQueue": namespace});
+    must_create(&plane, &format!("{kueue}/namespaces/{namespace}/localqueues"), "default", local).await;
+
+    let route = format!("{jobs}/a/retrywith");
+    let rejected = [
+        (json!({"changes": {"memory": "32Gi"}}), 403, "maximum memory usage per Container is 16Gi"),
+        (json!({"changes": {"memory": "9Gi"}}), 403, "exceeded quota: quota"),
+        (json!({"changes": {"memory": "5Gi"}}), 403, "exceeds the quota of ClusterQueue"),
+        (json!({"changes": {"memory": "1Gi", "gpus": 1}}), 403, "has no quota for nvidia.com/gpu"),
+        (json!({"changes": {"memory": "lots"}}), 400, "invalid memory"),
+        (json!({"changes": {"memroy": "1Gi"}}), 400, "unknown field `memroy`"),
+    ];
+    // The Job's three Pods run at once.
+    let merge = [("content-type", "application/merge-patch+json")];
+    send(plane.address, "PATCH", &format!("{jobs}/a"), &merge, r#"{"spec": {"completions": 3, "parallelism": 3}}"#)
+        .await;
+    for (mut body, code, expected) in rejected {
+        body["rerun"] = json!(true);
+        let (found, _, message) = post(plane.address, &route, &body).await.status();
+        assert!(found == code && message.contains(expected), "{body}: {found} {message}");
+    }
+    let fitting = json!({"changes": {"memory": "1Gi"}});
+    let (code, _, message) = post(plane.address, &format!("{jobs}/a/retry"), &fitting).await.status();
+    assert!(code == 400 && message.contains("use jobs/retrywith"), "{code} {message}");
+    let enforce = |level| json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": level}}}).to_string();
+    send(plane.address, "PATCH", &core, &merge, enforce("restricted")).await;
+    assert!(post(plane.address, &route, &fitting).await.status().2.contains("violates PodSecurity"));
+    assert_eq!(job_names(&plane, &jobs).await, "a");
+
+    send(plane.address, "PATCH", &core, &merge, enforce("baseline")).await;
+    assert_eq!(
+        post(plane.address, &route, &fitting).await.json()["items"][0]["status"]["changes"],
+        json!(["memory=1Gi"])
+    );
+    for (job, expected) in [("a-r1", json!(["memory=1Gi"])), ("a", Value::Null)] {
+        let forged = r#"{"status": {"changes": ["image=other"]}}"#;
+        let written = send(plane.address, "PATCH", &format!("{jobs}/{job}/status"), &merge, forged).await;
+        assert_eq!((written.code, &written.json()["status"]["changes"]), (200, &expected));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backfill_is_validated_whole_and_previewed() {
+    let plane = plane::start().await;
+    let jobs = jobs(&plane).await;
+    let (cron_jobs, namespace) = (jobs.replace("/jobs", "/cronjobs"), jobs.split('/').nth(5).expect("in the path"));
+    for (name, on) in [("extract", json!([])), ("load", json!([{"cronJob": "extract"}]))] {
+        let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
+        let spec = json!({"schedule": "@daily", "jobTemplate": {"spec": {"dependsOn": on, "template": {"spec": pod}}}});
+        must_create(&plane, &cron_jobs, name, spec).await;
+    }
+    let quotas = format!("/api/v1/namespaces/{namespace}/resourcequotas");
+    must_create(&plane, &quotas, "few", json!({"hard": {"count/jobs.batch": "6"}})).await;
+    let backfill = async |from: &str, others: &[&str], query: &str| {
+        let body = json!({"cronJobs": others, "from": from, "to": "2025-03-02"});
+        post(plane.address, &format!("{cron_jobs}/load/backfill{query}"), &body).await
+    };
+    for (from, code, expected) in [("1751-01-01", 400, "more than 1000 runs"), ("2025-02-27", 403, "exceeded quota")] {
+        let (found, _, message) = backfill(from, &["extract"], "").await.status();
+        assert!(found == code && message.contains(expected), "{found} {message}");
+    }
+    assert_eq!(job_names(&plane, &jobs).await, "");
+
+    backfill("2025-03-02", &[], "").await;
+    fail(&plane, &jobs, "load-29014560", Some(("extract-29014560", ""))).await;
+    let states = |answer: Answer| {
+        let (json, text) = (answer.json(), |value: &Value| value.as_str().expect("text").to_owned());
+        let runs = json["steps"].as_array().expect("steps").iter().flat_map(|it| it["runs"].as_array().expect("runs"));
+        runs.map(|run| text(&run["job"]) + " " + &text(&run["state"])).collect::<Vec<_>>().join(", ")
+    };
+    let expected = "extract-29013120 Created, extract-29014560 Created, load-29013120 Created, load-29014560";
+    assert_eq!(states(backfill("2025-03-01", &["extract"], "?dryRun=All").await), format!("{expected} Retried"));
+    assert_eq!(job_names(&plane, &jobs).await, "load-29014560");
+    assert_eq!(states(backfill("2025-03-01", &["extract"], "").await), format!("{expected}-r1 Retried"));
+
+    let request = pb::BackfillRequest {
+        namespace: namespace.to_owned(),
+        cron_jobs: vec!["extract".into()],
+        from: "2025-03-02".into(),
+        to: "2025-03-02".into(),
+        ..Default::default()
+    };
+    let mut grpc = pb::cron_job_service_client::CronJobServiceClient::new(plane.channel.clone());
+    assert_eq!(grpc.backfill(request).await.expect("valid").into_inner().steps[0].runs[0].state, "Exists");
+    let body = json!({"jobName": "now", "changes": {"env": {"A": "1"}}});
+    let run = post(plane.address, &format!("{cron_jobs}/extract/run"), &body).await.json();
+    assert_eq!((&run["metadata"]["name"], &run["status"]["changes"]), (&json!("now"), &json!(["env.A"])));
 }

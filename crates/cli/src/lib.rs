@@ -14,7 +14,6 @@ mod join_token;
 mod listing;
 mod name;
 mod node;
-mod order;
 pub mod print;
 mod queue;
 mod recovery_key;

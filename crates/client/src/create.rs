@@ -39,7 +39,7 @@ impl Error {
 }
 
 /// Each `warning` entry is one warning, percent-encoded like `grpc-message`.
-fn warnings(metadata: &MetadataMap) -> Vec<String> {
+pub(crate) fn warnings(metadata: &MetadataMap) -> Vec<String> {
     let entries = metadata.get_all("warning").into_iter();
     entries.map(|entry| percent_decode(entry.as_encoded_bytes()).decode_utf8_lossy().into_owned()).collect()
 }

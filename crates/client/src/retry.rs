@@ -1,10 +1,13 @@
-//! Running a failed Job again.
+//! Retries, manual runs and backfills.
 
 use http::uri::PathAndQuery;
 use proto::batch_v1::{Job, JobList};
-use proto::raftsman_v1::{JobCancelRequest, JobRetryRequest};
+use proto::raftsman_v1::{
+    BackfillRequest, BackfillResponse, CronJobRunRequest, JobCancelRequest, JobRetryRequest, JobRetryWithRequest,
+};
 
-use crate::client::Client;
+use crate::client::{Client, encode};
+use crate::create::warnings;
 use crate::error::Error;
 
 impl Client {
@@ -27,6 +30,30 @@ impl Client {
         let asked = JobRetryRequest { namespace, name, uid, dry_run };
         let answer: JobList = self.call(path, asked).await?;
         Ok(answer.items)
+    }
+
+    /// Retries a Job with changes, or reruns it. Returns the new Jobs, and warnings about what they do not repair. A server
+    /// that would ignore the changes returns an error for which [`Error::is_unimplemented`] holds.
+    pub async fn retry_job_with(&self, request: JobRetryWithRequest) -> Result<(Vec<Job>, Vec<String>), Error> {
+        // A plain request is also a valid JobRetryRequest, which every release serves.
+        let is_plain = !request.rerun && request.changes.as_ref().is_none_or(api::job_changes::is_empty);
+        let path = if is_plain { "/raftsman.v1.JobService/Retry" } else { "/raftsman.v1.JobService/RetryWith" };
+        let mut created = JobList::default();
+        let metadata =
+            self.call_while(PathAndQuery::from_static(path), encode(request), &mut created, Error::is_unsent).await?;
+        Ok((created.items, warnings(&metadata)))
+    }
+
+    /// Starts a manual run of a CronJob, and returns its Job and warnings. Servers before release 0.3 do not implement this.
+    pub async fn run_cron_job(&self, request: CronJobRunRequest) -> Result<(Job, Vec<String>), Error> {
+        let (path, mut created) = (PathAndQuery::from_static("/raftsman.v1.CronJobService/Run"), Job::default());
+        let metadata = self.call_while(path, encode(request), &mut created, Error::is_unsent).await?;
+        Ok((created, warnings(&metadata)))
+    }
+
+    /// Creates the Jobs of past scheduled times. Servers before release 0.3 do not implement this.
+    pub async fn backfill(&self, request: BackfillRequest) -> Result<BackfillResponse, Error> {
+        self.call(PathAndQuery::from_static("/raftsman.v1.CronJobService/Backfill"), request).await
     }
 
     /// Makes this very Job fail, unless its result is already decided. Servers of release 0.1 return MethodNotAllowed.

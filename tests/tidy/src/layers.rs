@@ -68,6 +68,7 @@ const SERVICES: Layers = &[
     &[
         "advertiser",
         "certificates",
+        "cron_runs",
         "encryption",
         "gauges",
         "health",
@@ -106,7 +107,7 @@ const RAFTSMAN: Layers =
     &[&["embedded", "glibc", "logs", "memory", "shutdown"], &["daemon"], &["commands"], &["settings"]];
 
 const CLI: Layers = &[
-    &["connection", "dispatch", "failures", "name", "order", "print"],
+    &["connection", "dispatch", "failures", "name", "print"],
     &["select"],
     &["listing", "report"],
     &["restored", "workload"],

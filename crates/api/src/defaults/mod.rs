@@ -3,7 +3,7 @@
 mod pod;
 mod volume;
 
-pub(crate) use pod::{of_pods_only, pod_spec};
+pub(crate) use pod::{of_pods_only, pod_spec, pull_policy};
 
 /// Sets an empty text.
 pub(crate) fn text(field: &mut String, value: &str) {

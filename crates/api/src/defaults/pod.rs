@@ -70,7 +70,7 @@ fn container(container: &mut Container) {
 
 /// The pull policy of an image that says none: the newest for `latest`, which is also meant where neither tag nor digest is
 /// given; else whatever is there.
-fn pull_policy(image: &str) -> &'static str {
+pub(crate) fn pull_policy(image: &str) -> &'static str {
     let (name, digest) = image.split_once('@').map_or((image, false), |(name, _)| (name, true));
     let last = name.rsplit('/').next().unwrap_or_default();
     let newest = last.split_once(':').map_or(!digest, |(_, tag)| tag == "latest");

@@ -134,11 +134,13 @@ impl Registry {
     }
 }
 
-/// No update changes `status.createdBy`.
-pub(super) fn keep_creator(new: &mut AnyObject, old: &AnyObject) {
+/// No update changes `status.createdBy` or `status.changes`.
+pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
     let (Some(new), Some(old)) = (new.downcast_mut::<Job>(), old.downcast_ref::<Job>()) else { return };
-    let creator = old.status.as_ref().map_or("", |status| &status.created_by);
-    if new.status.is_some() || !creator.is_empty() {
-        creator.clone_into(&mut new.status.get_or_insert_default().created_by);
+    let (creator, changes) = old.status.as_ref().map_or(("", &[][..]), |it| (it.created_by.as_str(), &it.changes[..]));
+    if new.status.is_some() || !creator.is_empty() || !changes.is_empty() {
+        let status = new.status.get_or_insert_default();
+        creator.clone_into(&mut status.created_by);
+        changes.clone_into(&mut status.changes);
     }
 }

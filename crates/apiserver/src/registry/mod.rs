@@ -44,6 +44,7 @@ mod restriction;
 mod retry;
 mod review;
 mod running;
+pub(crate) mod runs;
 pub(crate) mod served;
 pub(crate) mod subdomains;
 mod token;

@@ -216,7 +216,7 @@ impl Registry {
             Part::EphemeralContainers => super::ephemeral_containers::prepare(&mut *new, &**old),
             Part::Binding | Part::Metadata => {}
         }
-        history::keep_creator(&mut new, old);
+        history::keep_origin(&mut new, old);
         if changed == Part::Main {
             self.note_schedule_change(&mut new, old, ctx.now);
         }

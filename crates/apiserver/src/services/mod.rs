@@ -3,6 +3,7 @@
 pub(crate) mod advertiser;
 pub(crate) mod bootstrap;
 pub mod certificates;
+pub(crate) mod cron_runs;
 pub mod encryption;
 pub(crate) mod explain;
 pub(crate) mod gauges;

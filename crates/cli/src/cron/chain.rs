@@ -1,29 +1,19 @@
-//! Starts the steps of a chain in order, because a run looks for its dependency's run as soon as it is created.
+//! The CronJobs whose runs a command starts.
 
-use api::dependency;
 use exit_code::Failure;
 use proto::batch_v1::CronJob;
 
 use crate::failures::Failures;
-use crate::order;
 use crate::select::Target;
 
-/// The CronJobs that exist, each after those that it depends on.
-pub async fn upstream_first(
-    targets: Vec<Target<CronJob>>,
-    failures: &mut Failures,
-) -> Result<Vec<Target<CronJob>>, Failure> {
-    let mut found = Vec::new();
-    for target in &targets {
-        found.extend(failures.check(target.get().await)?.map(|cron_job| Target::listed(&target.session, cron_job)));
+/// Reads all of them first. A name that does not exist may be a misplaced argument, so then none may start.
+pub async fn read_all(targets: &[Target<CronJob>]) -> Result<Vec<CronJob>, Failure> {
+    let (mut found, mut failures) = (Vec::new(), Failures::default());
+    for target in targets {
+        found.extend(failures.check(target.get().await)?);
     }
-    let key = |target: &Target<CronJob>| (target.session.namespace.clone(), target.name.clone());
-    let upstream = |target: &Target<CronJob>| {
-        let names = target.listed.iter().flat_map(dependency::cron_jobs);
-        names.map(|name| (target.session.namespace.clone(), name)).collect()
-    };
-    found.reverse();
-    let mut ordered = order::dependents_first(found, key, upstream);
-    ordered.reverse();
-    Ok(ordered)
+    if !failures.is_empty() && !found.is_empty() {
+        eprintln!("No Job was created.");
+    }
+    failures.finish().map(|()| found)
 }

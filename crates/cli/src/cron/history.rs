@@ -56,7 +56,10 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
     let cron_job: CronJob = session.client.get(&session.namespace, &args.name).await?;
     let zone = cron_job.spec.and_then(|spec| spec.time_zone).filter(|_| !args.utc);
     let zone = schedule::zone(zone.as_deref()).map_err(Failure::failed)?;
-    let read = |text: &Option<String>| text.as_deref().map(|text| super::backfill::read(text, &zone)).transpose();
+    let read = |text: &Option<String>| {
+        let read = text.as_deref().map(|text| api::cron_backfill::read(text, &zone));
+        read.transpose().map_err(|error| Failure::Usage(error.to_string()))
+    };
     let request = PipelineRequest {
         namespace: session.namespace.clone(),
         cron_job: args.name.clone(),

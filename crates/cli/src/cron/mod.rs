@@ -43,12 +43,18 @@ pub enum CronCommand {
         raftsman cron next --schedule '0 9 L * *' --time-zone Europe/Berlin -c 12")]
     Next(next::NextArgs),
     /// Start a Job from a CronJob now, or as soon as its concurrency limit allows
-    #[command(after_help = "Examples:\n  raftsman cron run hello --name hello-again\n  \
-        raftsman cron run hello -o name | xargs raftsman job watch")]
-    Run(run::RunArgs),
+    #[command(
+        after_help = "Changes apply to this run only. ARGS are appended to the command. They are rejected if it \
+        would ignore them, as `sh -c SCRIPT` does.\n\n\
+        Examples:\n  raftsman cron run hello --name hello-again\n  \
+        raftsman cron run purge -e DAYS=7 -- --dry-run\n  \
+        raftsman cron run hello -o name | xargs raftsman job watch"
+    )]
+    Run(Box<run::RunArgs>),
     /// Create the Jobs for past scheduled times
     #[command(
-        after_help = "Times whose Job exists are skipped. A Job that ran and was deleted, for example by the history \
+        after_help = "Times whose Job exists are skipped, but a Job that was blocked by one of the new runs is retried. \
+        A Job that ran and was deleted, for example by the history \
         limit, runs again unless --skip-succeeded applies. One command creates at most 1000 Jobs for each CronJob.\n\n\
         Example:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08 --parallel 3"
     )]
@@ -74,7 +80,7 @@ pub async fn run(command: CronCommand) -> Result<(), Failure> {
         CronCommand::Get(args) => list::run(args.for_get()).await,
         CronCommand::History(args) => history::run(args).await,
         CronCommand::Next(args) => next::run(args).await,
-        CronCommand::Run(args) => run::run(args).await,
+        CronCommand::Run(args) => run::run(*args).await,
         CronCommand::Backfill(args) => backfill::run(args).await,
         CronCommand::Pause(args) => pause::pause(args).await,
         CronCommand::Resume(args) => pause::resume(args).await,

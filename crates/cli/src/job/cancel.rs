@@ -11,7 +11,6 @@ use proto::batch_v1::Job;
 
 use super::tries;
 use crate::connection::Session;
-use crate::order;
 use crate::report::{ActionArgs, Report};
 use crate::select::Target;
 
@@ -55,7 +54,7 @@ fn waiting_first<T>(jobs: Vec<(T, Job)>) -> Vec<(T, Job)> {
         let may_wait = cron_run::is_by_user(job) || !dependency::of(job).is_empty() || job_state::is_held(job);
         may_wait && !JobState::of(job).is_finished() && !job.status.as_ref().is_some_and(job_state::has_started)
     };
-    let mut jobs = order::dependents_first(jobs, |(_, job)| tries::identity(job), awaited);
+    let mut jobs = api::order::dependents_first(jobs, |(_, job)| tries::identity(job), awaited);
     jobs.sort_by_cached_key(|(_, job)| !is_waiting(job));
     jobs
 }

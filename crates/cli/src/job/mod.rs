@@ -74,11 +74,13 @@ pub enum JobCommand {
     /// Retry failed Jobs, with their handlers and the dependents that failed because of them
     #[command(
         after_help = "A retry is a new Job, such as extract-r1, that runs only the work that has not succeeded. \
-        A deleted Job is retried from its record in `job history`. \
+        Deleted Jobs, including dependents, are retried from their records in `job history`. \
+        Changes apply only to the named Job, and later retries keep them. \
         -l and --all skip Jobs that have not failed or have already been retried.\n\n\
-        Examples:\n  raftsman job retry extract\n  raftsman job retry --all --dry-run"
+        Examples:\n  raftsman job retry extract --memory 8Gi\n  raftsman job retry extract --rerun\n  \
+        raftsman job retry --all --dry-run"
     )]
-    Retry(retry::RetryArgs),
+    Retry(Box<retry::RetryArgs>),
     /// List the Jobs that have finished or were deleted, newest first
     #[command(
         after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
@@ -108,7 +110,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Cancel(args) => cancel::run(args).await,
         JobCommand::Suspend(args) => steer::suspend(args, true).await,
         JobCommand::Resume(args) => steer::resume(args).await,
-        JobCommand::Retry(args) => retry::run(args).await,
+        JobCommand::Retry(args) => retry::run(*args).await,
         JobCommand::History(args) => history::run(args).await,
         JobCommand::Graph(args) => graph::run(args).await,
     }

@@ -5,15 +5,18 @@ use std::collections::HashSet;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::Object;
-use api::{cron_run, job_record, retry, time};
+use api::{cron_run, job_changes, job_record, retry, time};
 use clap::Args;
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job, JobSpec};
+use proto::raftsman_v1::JobRetryWithRequest;
 
 use super::{history, tries};
 use crate::connection::Session;
 use crate::report::{ActionArgs, Report};
 use crate::select::{self, Target};
+use crate::workload::changes::{self, ChangesArgs};
+use crate::workload::delivery;
 
 #[derive(Debug, Args)]
 pub struct RetryArgs {
@@ -22,12 +25,19 @@ pub struct RetryArgs {
     /// Of several Jobs that had this name, retry the one with this UID (see `job history -o wide`)
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     uid: Option<String>,
+    /// Repeat the Job from the start, even if it has succeeded, and all Jobs that follow it
+    #[arg(long)]
+    rerun: bool,
+    #[command(flatten)]
+    changes: ChangesArgs,
 }
 
 /// Creates the Jobs that continue where others have failed.
 pub async fn run(args: RetryArgs) -> Result<(), Failure> {
-    if args.uid.is_some() && !args.action.selection.is_single_name() {
-        return Err(Failure::Usage("--uid needs exactly one Job name".to_owned()));
+    for (is_given, flag) in [(args.uid.is_some(), "--uid"), (args.rerun, "--rerun")] {
+        if is_given && !args.action.selection.is_single_name() {
+            return Err(Failure::Usage(format!("{flag} needs exactly one Job name")));
+        }
     }
     let (mut targets, report) = args.action.start::<Job>().await?;
     let selected = targets.len();
@@ -37,40 +47,63 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
         eprintln!("None of the selected Jobs has failed.");
     }
     let mut report = report.always_list();
-    let end = retry_all(&targets, args.uid.as_deref().unwrap_or_default(), &mut report).await;
+    let request = JobRetryWithRequest {
+        dry_run: Vec::from_iter(report.is_dry_run.then(|| "All".to_owned())),
+        uid: args.uid.unwrap_or_default(),
+        changes: Some(args.changes.changes()).filter(|changes| !job_changes::is_empty(changes)),
+        rerun: args.rerun,
+        ..JobRetryWithRequest::default()
+    };
+    let end = retry_all(&targets, &request, &mut report).await;
     report.finish(end)
 }
 
 /// A retry includes the dependents that failed with a Job, and the server rejects those on their own. So a rejection is
 /// an error only if no other retry of this command has included the Job.
-async fn retry_all(targets: &[Target<Job>], uid: &str, report: &mut Report<Job>) -> Result<(), Failure> {
-    let (mut retried, mut rejected) = (HashSet::new(), Vec::new());
+async fn retry_all(
+    targets: &[Target<Job>],
+    request: &JobRetryWithRequest,
+    report: &mut Report<Job>,
+) -> Result<(), Failure> {
+    let (mut retried, mut rejected, mut included) = (HashSet::new(), Vec::new(), Vec::new());
     for Target { session, name, listed } in targets {
         let found = match listed {
             Some(job) => Ok(job.clone()),
-            None => find(session, name, uid).await,
+            None => find(session, name, &request.uid).await,
         };
-        let Some(failed) = report.failures.check(found)?.filter(|job| !retried.contains(&tries::identity(job))) else {
+        let Some(failed) = report.failures.check(found)? else { continue };
+        let identity = tries::identity(&failed);
+        if retried.contains(&identity) {
+            included.push(identity.1);
             continue;
-        };
-        let result = session.client.retry_job_attempt(&session.namespace, failed.name(), uid, report.is_dry_run).await;
-        let created = match result {
+        }
+        let (namespace, name) = (session.namespace.clone(), failed.name().to_owned());
+        let result = session.client.retry_job_with(JobRetryWithRequest { namespace, name, ..request.clone() }).await;
+        let (created, warnings) = match result {
             Err(error) if error.is_conflict() => {
-                rejected.push((tries::identity(&failed), error));
+                rejected.push((identity, error));
                 continue;
             }
-            result => report.failures.check(result)?.unwrap_or_default(),
+            result => report.failures.check(result.map_err(changes::failure))?.unwrap_or_default(),
         };
         for job in created {
             if retried.insert(tries::identity(&job)) {
                 let warning = template_warning(session, &job).await;
                 report.done(job, "created");
-                warning.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+                delivery::warn(warning.as_slice());
             }
         }
+        delivery::warn(&warnings);
     }
-    for (_, error) in rejected.into_iter().filter(|(identity, _)| !retried.contains(identity)) {
-        report.failures.check(Err::<(), _>(error))?;
+    for (identity, error) in rejected {
+        if retried.contains(&identity) {
+            included.push(identity.1);
+        } else {
+            report.failures.check(Err::<(), _>(error))?;
+        }
+    }
+    for name in included.iter().filter(|_| request.changes.is_some()) {
+        eprintln!("Warning: {name} was retried as a dependent, without the changes");
     }
     Ok(())
 }
@@ -100,7 +133,8 @@ async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> 
 
 /// A retry continues its Job, so it keeps that Job's spec when the CronJob has changed since.
 async fn template_warning(session: &Session, job: &Job) -> Option<String> {
-    let owner = job.controller().filter(|owner| owner.kind == "CronJob")?;
+    let is_unchanged = job.status.as_ref().is_none_or(|status| status.changes.is_empty());
+    let owner = job.controller().filter(|owner| owner.kind == "CronJob" && is_unchanged)?;
     let cron_job: CronJob = session.client.get(&session.namespace, &owner.name).await.ok()?;
     if comparable(cron_run::by_hand(&cron_job, String::new())) == comparable(job.clone()) {
         return None;

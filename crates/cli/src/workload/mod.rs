@@ -3,6 +3,7 @@
 //! Manifests are built as JSON, so that `--dry-run` prints only the fields that were asked for.
 
 mod after;
+pub mod changes;
 pub mod cron_job;
 pub mod delivery;
 pub mod template;

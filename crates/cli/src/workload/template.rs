@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::job_changes::{DEFAULT_GPU, escape};
 use serde_json::{Value, json};
 
 use super::values::{self, Volume};
@@ -25,7 +26,7 @@ pub struct TemplateArgs {
     #[arg(long, alias = "gpu", value_name = "N")]
     gpus: Option<u16>,
     /// The resource that --gpus requests
-    #[arg(long, value_name = "NAME", default_value = "nvidia.com/gpu", requires = "gpus")]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_GPU, requires = "gpus")]
     gpu_resource: String,
     /// How often to retry a failed command (each index of an array separately)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
@@ -156,28 +157,10 @@ pub fn without_unset(value: Value) -> Value {
     }
 }
 
-/// Protects `text` from Kubernetes' expansion of `$(NAME)` and `$$`. Other dollar signs stay as they are, for readability.
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for (at, character) in text.char_indices() {
-        if character == '$' && (text[at + 1..].starts_with(['$', '(']) || text[..at].ends_with('$')) {
-            escaped.push('$');
-        }
-        escaped.push(character);
-    }
-    escaped
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn only_what_kubernetes_would_expand_is_escaped() {
-        assert_eq!(escape("$HOME ${A} $(date) $$ $$$(A) é$"), "$HOME ${A} $$(date) $$$$ $$$$$$(A) é$");
-    }
+    use serde_json::json;
 
     proptest! {
         #[test]

@@ -1,9 +1,7 @@
 //! Parsers for the values of the workload flags.
 
+use api::job_changes::MEMORY_MIN;
 use api::quantity::Quantity;
-
-/// Less than this is a mistaken unit, such as Docker's `512m` or Slurm's `512`.
-const MEMORY_MIN: i64 = 1_000_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -73,6 +73,11 @@ fn an_empty_namespace_is_default() {
     let pod = &client.list("pods", "job-name=grpc-default")[0]["metadata"]["name"];
     assert!(rpc(&client, "OutputService/Read", &json!({"pod": pod})).ok().contains("aGVsbG8K"));
     rpc(&client, "JobService/Retry", &json!({"name": "grpc-default", "dry_run": ["All"]})).ok();
+    let changed = json!({"name": "grpc-default", "dry_run": ["All"], "changes": {"memory": "1Gi"}});
+    assert!(rpc(&client, "JobService/RetryWith", &changed).ok().contains("memory=1Gi"));
+    let run = rpc(&client, "CronJobService/Run", &name).stderr;
+    let backfill = rpc(&client, "CronJobService/Backfill", &json!({"cron_jobs": ["grpc-default"]})).stderr;
+    assert!([run, backfill].iter().all(|error| error.contains(r#"cronjobs.batch "grpc-default" not found"#)));
     rpc(&client, "JobService/Delete", &json!({"name": "grpc-default", "options": {"propagationPolicy": "Background"}}))
         .ok();
 }

@@ -43,7 +43,9 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
             json!({"field_selector": format!("metadata.name={name}")}),
         ]),
         (_, "Get" | "Delete") if is_kind => Denied(vec![named]),
-        ("JobService", "Retry" | "Cancel" | "Follow")
+        ("CronJobService", "Backfill") => Denied(vec![json!({"namespace": namespace, "cron_jobs": [name]})]),
+        ("JobService", "Retry" | "RetryWith" | "Cancel" | "Follow")
+        | ("CronJobService", "Run")
         | ("ExplainService", "Explain")
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),

@@ -1,5 +1,6 @@
 //! CronJobs.
 
+pub mod backfill;
 mod columns;
 pub mod gaps;
 pub mod health;
@@ -15,7 +16,7 @@ use serde_json::Value;
 use crate::defaults::text;
 use crate::dependency;
 use crate::field::{Errors, Path};
-use crate::kind::{Kind, KindInfo};
+use crate::kind::{Kind, KindInfo, Subresource};
 use crate::kinds::job;
 use crate::meta::{Object, same_content};
 use crate::schedule::{self, Schedule};
@@ -29,6 +30,10 @@ impl Kind for CronJob {
         short_names: &["cj"],
         categories: &["all"],
         status: true,
+        subresources: &[
+            Subresource { name: "backfill", group_version: None, kind: "Backfill", verbs: &["create"] },
+            Subresource { name: "run", group_version: None, kind: "Job", verbs: &["create"] },
+        ],
         columns: columns::COLUMNS,
         ..KindInfo::CORE
     };

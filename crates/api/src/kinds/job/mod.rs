@@ -1,5 +1,6 @@
 //! Jobs.
 
+pub mod changes;
 mod columns;
 pub mod demand;
 pub mod gang;
@@ -40,6 +41,7 @@ impl Kind for Job {
         subresources: &[
             Subresource { name: "cancel", group_version: None, kind: "Job", verbs: &["create"] },
             Subresource { name: "retry", group_version: None, kind: "JobList", verbs: &["create"] },
+            Subresource { name: "retrywith", group_version: None, kind: "JobList", verbs: &["create"] },
         ],
         fields: &["status.successful", "status.retryOf", "status.queue.name"],
         columns: columns::COLUMNS,

@@ -18,7 +18,7 @@ use transport::BytesCodec;
 
 use super::incoming::checked;
 use super::messages::{self, WriteRequest};
-use super::{MESSAGE_MAX, OBJECTS_MAX, context, follow, namespace, unknown, warnings, watch};
+use super::{MESSAGE_MAX, OBJECTS_MAX, context, follow, namespace, runs, unknown, warnings, watch};
 use crate::frontends::grpc_status::{grpc, invalid_argument};
 use crate::model::context::RequestContext;
 use crate::model::object::AnyObject;
@@ -88,7 +88,9 @@ async fn unary(
         "Get" => get(registry, resource, request).await.map(Response::new),
         "List" => list(registry, resource, request).await,
         "Delete" => delete(registry, resource, request).await.map(Response::new),
-        "Retry" if kind == "Job" => retry(registry, resource, request).await.map(Response::new),
+        "Retry" | "RetryWith" if kind == "Job" => runs::retry(registry, resource, method, request).await,
+        "Run" if kind == "CronJob" => runs::run(registry, resource, request).await,
+        "Backfill" if kind == "CronJob" => runs::backfill(registry, resource, request).await,
         "Cancel" if kind == "Job" => cancel(registry, resource, request).await.map(Response::new),
         "CreateToken" if kind == "ServiceAccount" => create_token(registry, resource, request).await.map(Response::new),
         _ => Err(Status::unimplemented(format!("{kind}Service has no method {}", api::meta::cut(method, 100)))),
@@ -198,15 +200,6 @@ async fn create_token(
     let permit = registry.permit(&ctx, "create", target, "token").map_err(grpc)?;
     let request = asked.token_request.unwrap_or_default();
     Ok(registry.create_token(&ctx, permit, &request).await.map_err(grpc)?.encode_to_vec().into())
-}
-
-async fn retry(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
-    let ctx = context(request.extensions());
-    let asked: pb::JobRetryRequest = decoded(request.into_inner())?;
-    let target = namespace::target(resource, &asked.namespace, &asked.name);
-    let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, ..WriteOptions::default() };
-    let permit = registry.permit(&ctx, "create", target, "retry").map_err(grpc)?;
-    Ok(registry.retry(&ctx, permit, &asked.uid, &options).await.map_err(grpc)?.encode_to_vec().into())
 }
 
 async fn cancel(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {

@@ -92,7 +92,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         ("History", _) => of_kind("Job", "Get"),
         ("Queue", _) => of_kind("LocalQueue", method),
         ("Explain", _) => of_kind("Job", "Get"),
-        ("Manifest", _) => of_kind("Job", "Create"),
+        ("Manifest", _) | ("CronJob", "Run" | "Backfill") => of_kind("Job", "Create"),
         ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => {
             Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })
         }
@@ -130,7 +130,7 @@ fn of_kind(kind: &str, method: &str) -> Option<Deed<'static>> {
         (_, "Watch") | ("Job", "Follow") => ("watch", ""),
         (_, "Delete") => ("delete", ""),
         ("Job", "Cancel") => ("create", "cancel"),
-        ("Job", "Retry") => ("create", "retry"),
+        ("Job", "Retry" | "RetryWith") => ("create", "retry"),
         ("Pod", "Bind") => ("create", "binding"),
         ("Pod", "UpdateEphemeralContainers") => ("update", "ephemeralcontainers"),
         ("Pod", "Peers") => ("get", "peers"),

@@ -24,6 +24,7 @@ mod output;
 pub(crate) mod progress;
 mod queue;
 mod review;
+mod runs;
 mod unknown;
 mod user;
 mod warnings;

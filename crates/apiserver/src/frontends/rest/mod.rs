@@ -7,7 +7,7 @@
 //!        GET       read::{get, list}  watch::serve   pods/log   session::{exec, attach, forward}
 //!                  usage::serve       unsupported::serve, for Deployments and the like
 //!                  workloads::serve   visibility::serve, computed from queued Jobs
-//!        POST      write::create      subresource::{bind, evict, token, retry}, review
+//!        POST      write::create      subresource::{bind, evict, token}, review, runs
 //!        PUT       write::update      PATCH  write::patch -> patch::{json, merge, strategic}, apply
 //!        DELETE    delete::{one, collection}
 //!     -> answer::{object, list, error}           JSON, YAML, protobuf, Table, PartialObjectMetadata
@@ -32,6 +32,7 @@ mod path;
 mod query;
 mod read;
 mod review;
+mod runs;
 mod session;
 mod subresource;
 mod table;
@@ -252,14 +253,14 @@ fn selected(verb: &str, query: &Query) -> String {
 fn asked<'a>(route: &'a Route, verb: &'a str, path: &'a str, selected: &'a str) -> Attributes<'a> {
     let Route::Resource(at) = route else { return Attributes::Path { verb, path } };
     Attributes::Resource(
-        Deed {
+        runs::authorized_as(Deed {
             verb,
             group: &at.group,
             resource: &at.resource,
             subresource: &at.subresource,
             namespace: Some(&at.namespace),
             name: Some(if at.name.is_empty() { selected } else { &at.name }),
-        }
+        })
         .scoped(),
     )
 }

@@ -1,4 +1,4 @@
-//! Subresources other than `status`: binding, eviction, log, exec, attach, portforward, token, finalize, retry, cancel.
+//! Subresources other than `status`: binding, eviction, log, exec, attach, portforward, token, finalize, cancel.
 
 use api::status::{self, StatusError};
 use axum::response::Response;
@@ -11,7 +11,7 @@ use proto::policy_v1::Eviction;
 
 use super::path::ResourcePath;
 use super::query::write_options;
-use super::{Call, answer, body, log, read, review, session, write};
+use super::{Call, answer, body, log, read, review, runs, session, write};
 use crate::auth::Permit;
 use crate::model::resource::{Part, Target, pods};
 use crate::registry::served::Served;
@@ -19,6 +19,10 @@ use crate::registry::served::Served;
 pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: &str) -> Result<Response, StatusError> {
     if !served.info.subresources.iter().any(|known| known.name == subresource) {
         return Err(status::no_such_resource());
+    }
+    if matches!(subresource, "retry" | "retrywith" | "run" | "backfill") {
+        let is_post = call.method == Method::POST;
+        return if is_post { runs::serve(call, target, subresource).await } else { Err(status::method_not_allowed()) };
     }
     let permit = call.permit(target, subresource)?;
     match (subresource, &call.method) {
@@ -38,13 +42,6 @@ pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: 
             let (call, request) = sent::<TokenRequest>(call).await?;
             let answer = call.registry().create_token(&call.ctx, permit, &request).await?;
             Ok(answer::with_warnings(review::created(&answer), shortened(&request, &answer).as_slice()))
-        }
-        ("retry", &Method::POST) => {
-            let (options, _) = call.write_options("CreateOptions")?;
-            let Call { face, ctx, query, body: sent, .. } = call;
-            // It says nothing: all is in the URL.
-            body::discard(sent).await;
-            Ok(review::created(&face.registry.retry(&ctx, permit, query.get("uid"), &options).await?))
         }
         ("cancel", &Method::POST) => {
             let (wanted, (options, _)) = (call.wanted()?, call.write_options("CreateOptions")?);

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use api::kind::Kind;
 use api::meta::{Object, key_of};
 use api::time;
 use proto::batch_v1::Job;
-use proto::core_v1::{Namespace, Node, Pod};
-use proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor};
-use queueing::{Admitted, Amounts, Charge, Engine, Id, Order, Workload};
+use proto::core_v1::Pod;
+use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
+use queueing::{Admitted, Charge, Engine, Id, Order, Workload};
 
 use crate::model::resource::resource_of;
+pub(super) use crate::registry::runs::all;
+use crate::registry::runs::queue_engine;
 use crate::storage::cache::{CachedObject, Caches, Queued};
 
 /// A Job or bare Pod that waits for quota.
@@ -65,11 +66,6 @@ pub(crate) struct Snapshot {
     pub(super) local_queues: BTreeMap<String, Local>,
     /// By the name of the ClusterQueue, which need not exist.
     workloads: HashMap<String, Workloads>,
-}
-
-/// The objects of a kind in `namespace`, or in all if that is empty.
-pub(super) fn all<K: Kind>(caches: &Caches, namespace: &str) -> impl Iterator<Item = K> + use<K> {
-    caches.kind(resource_of::<K>()).view(namespace, 0).objects.into_iter().filter_map(|it| it.decode().downcast())
 }
 
 impl Snapshot {
@@ -159,25 +155,10 @@ impl Snapshot {
 
     /// An engine that has these ClusterQueues, which must be sorted, with their admitted workloads.
     pub(super) fn engine(&self, caches: &Caches, cluster_queues: &[&str]) -> Engine {
-        let mut engine = Engine::default();
-        all::<ResourceFlavor>(caches, "").for_each(|flavor| engine.set_flavor(flavor.name(), Some(&flavor)));
-        all::<Cohort>(caches, "").for_each(|cohort| engine.set_cohort(cohort.name(), Some(&cohort)));
-        let queues = || cluster_queues.iter().filter_map(|name| self.cluster_queues.get(*name));
-        if queues().any(shares_capacity) {
-            let mut capacity = Amounts::new();
-            for (resource, amount) in all::<Node>(caches, "").flat_map(|node| queueing::capacity_of(&node)) {
-                *capacity.entry(resource).or_default() += amount;
-            }
-            engine.set_capacity(capacity);
-        }
-        queues().for_each(|queue| engine.set_cluster_queue(queue.name(), Some(queue)));
+        let queues: Vec<&ClusterQueue> = cluster_queues.iter().filter_map(|it| self.cluster_queues.get(*it)).collect();
         let is_wanted = |local: &&Local| cluster_queues.binary_search(&local.cluster_queue()).is_ok();
-        for Local { queue, .. } in self.local_queues.values().filter(is_wanted) {
-            let namespace = caches.kind(resource_of::<Namespace>()).get(queue.namespace());
-            engine.set_namespace(queue.namespace(), namespace.map(|namespace| namespace.labels()).as_ref());
-            engine.set_local_queue(queue.namespace(), queue.name(), Some(queue));
-        }
-        engine.refresh();
+        let locals = self.local_queues.values().filter(is_wanted).map(|local| &local.queue);
+        let mut engine = queue_engine(caches, &queues, locals);
         for holder in cluster_queues.iter().flat_map(|name| self.holders(name)) {
             engine.set(holder.id.clone(), Some(Workload::Admitted(holder.admitted.clone())));
         }
@@ -187,11 +168,6 @@ impl Snapshot {
 
 fn cohort_of(queue: &ClusterQueue) -> &str {
     queue.spec.as_ref().map_or("", |spec| &spec.cohort_name)
-}
-
-/// Whether its quota may be the capacity of the nodes.
-fn shares_capacity(queue: &ClusterQueue) -> bool {
-    queue.spec.as_ref().is_some_and(|spec| !spec.cohort_name.is_empty() && spec.resource_groups.is_empty())
 }
 
 /// The quota that the Pods of a deleted Job still hold.

@@ -53,6 +53,10 @@ pub(super) fn judge(
 
     let shut = open.missing(completions);
     let lost = if is_over { shut.clone() } else { failed(on, parent).common(&shut) };
+    if let Some(live) = live.filter(|_| !lost.is_empty()) {
+        // No index may have opened yet. A retry finds the Jobs that failed because of it by this.
+        live.uid().clone_into(&mut status.uid);
+    }
     gate.shut = gate.shut.union(&shut);
     lose(turn, on, parent, &lost, gate);
     let opened = was_open.missing(completions).common(&open);

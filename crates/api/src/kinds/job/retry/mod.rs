@@ -1,4 +1,4 @@
-//! Running again what has failed.
+//! Running a Job again.
 //!
 //! ```text
 //!  extract     Failed, 3 of 5           extract-r1     begins with 3 of 5
@@ -10,18 +10,23 @@
 //! How a Job ended is never taken back, so another Job goes on in its place. Its status names the first one in `retryOf`. The others
 //! know it by that name.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod followers;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
 
-use proto::batch_v1::{Job, JobDependencyStatus, JobStatus};
+use proto::batch_v1::{Job, JobFailure, JobStatus};
 use proto::meta_v1::ObjectMeta;
 
+use followers::{affected, links};
+pub use followers::{blockers, unstarted_followers};
+
 use super::generated;
-use super::state::{JobState, ended_at, has_started, other_manager};
+use super::state::{JobState, ended_at, other_manager};
 use crate::cron_slot;
-use crate::dependency::{self, FAILED, FINISHED, INDEX_COMPLETE, STATE_MET};
-use crate::indexes::{Indexes, is_indexed};
+use crate::dependency;
+use crate::indexes::is_indexed;
 use crate::meta::{self, Object};
 use crate::names::LABEL_MAX;
 use crate::time::Instant;
@@ -29,8 +34,39 @@ use crate::time::Instant;
 /// What kubectl has applied to the Job before, which says nothing of its retry.
 pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The reasons of Jobs that failed for want of others.
-const WANTING: [&str; 3] = ["DependencyFailed", "FailedIndexes", "MaxFailedIndexesExceeded"];
+/// Why a Job cannot run again.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The attempt that is meant, and its state.
+    #[error("{0} is {1}, and only a failed Job can be retried; wait until it has finished")]
+    Unfinished(String, &'static str),
+    /// The attempt that is meant.
+    #[error("{0} is Complete, and only a failed Job can be retried; use --rerun to repeat it")]
+    Complete(String),
+    /// The attempt that is meant.
+    #[error("{0} is being deleted")]
+    Deleting(String),
+    /// The attempt that is meant, and its controller.
+    #[error("{0} is managed by {1}")]
+    Managed(String, String),
+    /// The first failure of its chain.
+    #[error("it failed because its dependency {0} failed; retry {0}, which also retries this Job")]
+    Blocked(String),
+    /// The name that now means another Job, whose dependents would take the retry for that Job's.
+    #[error("it was deleted, and a newer Job is named {0}; retry or delete that one")]
+    NameReused(String),
+}
+
+/// What a retry creates.
+#[derive(Debug)]
+pub struct Plan {
+    /// The new Jobs, starting with that of the named one.
+    pub retries: Vec<Job>,
+    /// The failures of the named Job's latest attempt.
+    pub failures: Vec<JobFailure>,
+    /// What the new Jobs do not repair.
+    pub warnings: Vec<String>,
+}
 
 /// The name by which others know a Job: that of the one that it runs again, or its own.
 pub fn known_as(job: &Job) -> &str {
@@ -73,44 +109,83 @@ pub fn by_name<'a>(jobs: impl IntoIterator<Item = &'a Job>) -> BTreeMap<&'a str,
     meant.flatten().collect()
 }
 
-/// The Jobs to be made so that `failed` is run again, with those of `jobs` that failed or ran because of it. `jobs` are all of
-/// its namespace.
+/// The attempt from which a retry of `named` continues. `jobs` are all of its namespace. `rerun`: it may have succeeded.
 ///
 /// # Errors
-/// Why it can't be run again.
-pub fn again(failed: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
+/// Why it cannot run again.
+pub fn start<'a>(named: &'a Job, jobs: &'a [Job], rerun: bool) -> Result<&'a Job, Error> {
     let meant = by_name(jobs);
-    let start = meant.get(known_as(failed)).copied().unwrap_or(failed);
-    require_failed(start).map_err(|why| match start.name() == failed.name() {
-        true => format!("it {why}"),
-        false => format!("its retry {} {why}", start.name()),
-    })?;
+    let start = meant.get(known_as(named)).copied().unwrap_or(named);
+    let subject = if start.name() == named.name() { "it".to_owned() } else { format!("its retry {}", start.name()) };
+    match (JobState::of(start), start.spec.as_ref().and_then(other_manager)) {
+        (state, _) if !state.is_finished() => return Err(Error::Unfinished(subject, state.word())),
+        (JobState::Complete, _) if !rerun => return Err(Error::Complete(subject)),
+        _ if start.is_deleting() => return Err(Error::Deleting(subject)),
+        (_, Some(manager)) => return Err(Error::Managed(subject, manager.to_owned())),
+        _ => {}
+    }
     let cause_of = |job: &Job| {
-        let causes: BTreeSet<&str> = brought_down_by(job).collect();
-        meant.values().copied().find(|job| causes.contains(job.uid()) && JobState::of(job) == JobState::Failed)
+        links(job).iter().filter(|link| link.has_blocked()).find_map(|link| {
+            let other = meant.get(link.on.name.as_str()).copied();
+            other.filter(|other| link.is_on(other) && JobState::of(other) == JobState::Failed)
+        })
     };
     // The first failure of the chain, because a retry of any later one would be rejected too.
-    if let Some(cause) = std::iter::successors(cause_of(start), |job| cause_of(job)).take(meant.len()).last() {
-        let name = known_as(cause);
-        return Err(format!(
-            "it failed because its dependency {name} failed; retry {name}, which also retries this Job"
-        ));
-    }
-    let (chosen, start_over) = affected(start, meant.values().copied());
+    let root = std::iter::successors(cause_of(start), |job| cause_of(job)).take(meant.len()).last();
+    root.map_or(Ok(start), |root| Err(Error::Blocked(known_as(root).to_owned())))
+}
+
+/// Those of the `deleted` Jobs that would run again with `start`, the nearest first. No Job in `jobs` has their names.
+pub fn deleted_followers<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job], rerun: bool) -> Vec<&'a Job> {
+    let live: BTreeSet<&str> = jobs.iter().map(|job| job.uid()).collect();
+    let (mut chosen, _) = affected(start, by_name(jobs).into_values().chain(deleted), rerun);
+    chosen.retain(|job| !live.contains(job.uid()));
+    chosen
+}
+
+/// Runs `start` again, with those of `jobs` that failed or ran because of it. In a `rerun`, all of them start over.
+pub fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
+    let meant = by_name(jobs);
+    let (chosen, start_over) = affected(start, meant.values().copied(), rerun);
     let names: BTreeSet<&str> = jobs.iter().map(|job| job.name()).collect();
     let free = |job: &Job| {
         let mut names_of_it = (number(job) + 1..).map(|number| name(job, number));
         names_of_it.find(|name| !names.contains(name.as_str())).expect("there are fewer Jobs than numbers")
     };
-    let repeated: BTreeSet<&str> = chosen.iter().map(|job| job.uid()).collect();
-    Ok(chosen.into_iter().map(|job| retry(job, free(job), &repeated, start_over.contains(job.uid()))).collect())
+    let repeated: BTreeMap<&str, &Job> = chosen.iter().map(|job| (known_as(job), *job)).collect();
+    Plan {
+        retries: chosen.iter().map(|job| retry(job, free(job), &repeated, start_over.contains(job.uid()))).collect(),
+        failures: start.status.as_ref().map(|status| status.failures.clone()).unwrap_or_default(),
+        warnings: meant.values().filter_map(|job| warning(job, &meant, &repeated)).collect(),
+    }
 }
 
-/// Adds a Job from the history to the `jobs` of its namespace, so that [`again`] can retry it.
+/// What a retry of the `repeated` Jobs leaves undone for `job`.
+fn warning(job: &Job, meant: &BTreeMap<&str, &Job>, repeated: &BTreeMap<&str, &Job>) -> Option<String> {
+    let (name, links) = (job.name(), links(job));
+    if !repeated.contains_key(known_as(job)) {
+        let link = links.iter().find(|link| link.dooms() && is_repeated(link, repeated))?;
+        let cause = &link.on.name;
+        return Some(format!("{name} has not finished, but will fail because of {cause}; retry it when it has failed"));
+    }
+    if !JobState::of(job).is_finished() {
+        return Some(format!("{name} is still running with the previous result, and is not stopped"));
+    }
+    // A CronJob keeps the results of its deleted runs.
+    let mut awaited = links.iter().filter(|link| !link.is_met && link.on.cron_job.is_empty());
+    let gone = &awaited.find(|link| !meant.contains_key(link.on.name.as_str()))?.on.name;
+    Some(format!("the retry of {name} waits for the Job {gone}, which does not exist; retry or create that one"))
+}
+
+fn is_repeated(link: &followers::Link<'_>, repeated: &BTreeMap<&str, &Job>) -> bool {
+    repeated.get(link.on.name.as_str()).is_some_and(|other| link.is_on(other))
+}
+
+/// Adds a Job from the history to the `jobs` of its namespace, unless it is among them.
 ///
 /// # Errors
-/// If its name now means another Job, whose dependents would take the retry for that Job's.
-pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), String> {
+/// If its name now means another Job.
+pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
     if jobs.iter().any(|job| job.uid() == deleted.uid()) {
         return Ok(());
     }
@@ -118,8 +193,7 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), String> {
         job.name() == deleted.name() || (job.name() == known_as(deleted) && job.created_at() > deleted.created_at())
     };
     if let Some(successor) = jobs.iter().find(is_successor) {
-        let name = successor.name();
-        return Err(format!("it was deleted, and a newer Job is named {name}; retry or delete that one"));
+        return Err(Error::NameReused(successor.name().to_owned()));
     }
     jobs.push(deleted.clone());
     Ok(())
@@ -132,93 +206,9 @@ fn runs_as_one(job: &Job) -> bool {
     })
 }
 
-/// The Jobs to run again with `start`, which comes first, and the uids of those whose results so far are outdated.
-///
-/// A Job that failed because of one of them resumes. A handler, which ran because one of them had Failed or Finished, starts
-/// over, and so does whatever ran after a Job that starts over.
-fn affected<'a>(start: &'a Job, jobs: impl Iterator<Item = &'a Job>) -> (Vec<&'a Job>, BTreeSet<&'a str>) {
-    let mut followers: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
-    // A Job that has not started follows the retry by itself.
-    for job in jobs.filter(|job| !is_unstarted(job)) {
-        let known = job.status.iter().flat_map(|status| &status.dependencies);
-        known
-            .filter(|known| !known.uid.is_empty())
-            .for_each(|known| followers.entry(&known.uid).or_default().push(job));
-    }
-    let (mut chosen, mut seen) = (vec![start], BTreeSet::from([start.uid()]));
-    let (mut start_over, mut next) = (BTreeSet::new(), VecDeque::from([start]));
-    while let Some(cause) = next.pop_front() {
-        for job in followers.get(cause.uid()).into_iter().flatten().copied() {
-            let is_outdated =
-                (start_over.contains(cause.uid()) || handles(job, cause)) && !is_backfill_chain(job, cause);
-            if !is_outdated && !brought_down_by(job).any(|uid| uid == cause.uid()) {
-                continue;
-            }
-            let is_new = seen.insert(job.uid());
-            chosen.extend(is_new.then_some(job));
-            if (is_outdated && start_over.insert(job.uid())) || is_new {
-                next.push_back(job);
-            }
-        }
-    }
-    (chosen, start_over)
-}
-
-fn is_unstarted(job: &Job) -> bool {
-    !job.status.as_ref().is_some_and(has_started) && !JobState::of(job).is_finished()
-}
-
-/// The handlers among `jobs` that get none of these `retries` only because they have not started yet.
-pub fn unstarted_handlers<'a>(retries: &'a [Job], jobs: &'a [Job]) -> impl Iterator<Item = &'a Job> {
-    jobs.iter().filter(|job| is_unstarted(job) && retries.iter().any(|retry| handles(job, retry)))
-}
-
-/// Whether `job` waited for `cause` to fail or to finish.
-fn handles(job: &Job, cause: &Job) -> bool {
-    dependency::of(job).iter().any(|on| on.name == known_as(cause) && [FAILED, FINISHED].contains(&&*on.condition))
-}
-
-/// Below cluster version 2 each run of a backfill waits for an earlier one, only to limit how many run at once.
-fn is_backfill_chain(job: &Job, cause: &Job) -> bool {
-    let cron_job = |job: &Job| job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| owner.uid.clone());
-    cron_job(job).is_some() && cron_job(job) == cron_job(cause)
-}
-
-fn require_failed(job: &Job) -> Result<(), String> {
-    let state = JobState::of(job);
-    if state != JobState::Failed {
-        return Err(format!("is {}, and only a failed Job can be retried", state.word()));
-    }
-    if job.is_deleting() {
-        return Err("is being deleted".to_string());
-    }
-    match job.spec.as_ref().and_then(other_manager) {
-        Some(manager) => Err(format!("is managed by {manager}")),
-        None => Ok(()),
-    }
-}
-
-/// The uids of the Jobs because of which this one has failed.
-fn brought_down_by(job: &Job) -> impl Iterator<Item = &str> {
-    let failed = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
-    let wanting = failed.is_some_and(|failed| WANTING.contains(&failed.reason.as_str()));
-    let unmet = if wanting { dependencies(job).1 } else { Vec::new() };
-    unmet.into_iter().map(|known| known.uid.as_str()).filter(|uid| !uid.is_empty())
-}
-
-/// What is known of the Job's dependencies: of those that are met, for all indexes, and of the others.
-fn dependencies(job: &Job) -> (Vec<&JobDependencyStatus>, Vec<&JobDependencyStatus>) {
-    let by_index = dependency::of(job).into_iter().filter(|on| on.condition == INDEX_COMPLETE);
-    let by_index: BTreeSet<String> = by_index.map(|on| on.name).collect();
-    let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();
-    let all_open = |indexes: &str| Indexes::known(indexes, completions).len() >= i64::from(completions);
-    let known = job.status.iter().flat_map(|status| &status.dependencies);
-    known.partition(|known| known.state == STATE_MET && (!by_index.contains(&known.name) || all_open(&known.indexes)))
-}
-
 /// The Job that goes on where `job` has ended: with its successes, and with what it need not wait for any more. `repeated`:
-/// the uids of all Jobs that run again now. `start_over`: its successes do not count.
-fn retry(job: &Job, name: String, repeated: &BTreeSet<&str>, start_over: bool) -> Job {
+/// all Jobs that run again now. `start_over`: its successes do not count.
+fn retry(job: &Job, name: String, repeated: &BTreeMap<&str, &Job>, start_over: bool) -> Job {
     let meta = job.meta();
     let mut annotations = meta.annotations.clone();
     annotations.remove(LAST_APPLIED);
@@ -239,12 +229,12 @@ fn retry(job: &Job, name: String, repeated: &BTreeSet<&str>, start_over: bool) -
         completed_indexes: before.completed_indexes,
         outputs: before.outputs,
         outputs_left_out: if counts { before.outputs_left_out } else { 0 },
-        dependencies: dependencies(job)
-            .0
-            .into_iter()
-            .filter(|known| !repeated.contains(&*known.uid))
-            .cloned()
+        dependencies: links(job)
+            .iter()
+            .filter(|link| link.is_met && !is_repeated(link, repeated))
+            .filter_map(|link| link.known.cloned())
             .collect(),
+        changes: job.status.as_ref().map(|status| status.changes.clone()).unwrap_or_default(),
         conditions: before
             .conditions
             .into_iter()

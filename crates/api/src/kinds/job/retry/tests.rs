@@ -1,9 +1,10 @@
 //! Which Jobs a retry makes, and which Job a name means.
 
-use proto::batch_v1::{JobDependency, JobSpec};
+use proto::batch_v1::{JobDependency, JobDependencyStatus, JobSpec};
 
 use super::*;
 use crate::condition;
+use crate::dependency::{FAILED, FINISHED, INDEX_COMPLETE};
 use crate::time::to_time;
 
 fn at(seconds: i64) -> Instant {
@@ -53,6 +54,10 @@ fn night() -> Vec<Job> {
         after(job("alarm", 0, Some(("Complete", ""))), "extract", "Met", "uid-extract"),
         after(job("other", 0, FELL), "elsewhere", "Failed", "uid-elsewhere"),
     ]
+}
+
+fn again(named: &Job, jobs: &[Job]) -> Result<Vec<Job>, String> {
+    Ok(plan(start(named, jobs, false).map_err(|error| error.to_string())?, jobs, false).retries)
 }
 
 fn names(jobs: &Result<Vec<Job>, String>) -> Vec<&str> {
@@ -108,7 +113,10 @@ fn a_retry_that_failed_is_what_runs_again() {
     let mut jobs = night();
     jobs.push(retry_of(job("extract-r1", 10, None), "extract"));
     let refused = again(&jobs[0], &jobs).expect_err("it runs");
-    assert_eq!(refused, "its retry extract-r1 is Running, and only a failed Job can be retried");
+    assert_eq!(
+        refused,
+        "its retry extract-r1 is Running, and only a failed Job can be retried; wait until it has finished"
+    );
     jobs[5] = retry_of(job("extract-r1", 10, BROKE), "extract");
     jobs.push(retry_of(after(job("transform-r1", 10, FELL), "extract", "Failed", "uid-extract-r1"), "transform"));
     for asked in [&jobs[0], &jobs[5]] {
@@ -120,7 +128,7 @@ fn a_retry_that_failed_is_what_runs_again() {
 fn what_cannot_run_again_says_why() {
     let jobs = night();
     let refused = |job: &Job| again(job, &jobs).expect_err("refused");
-    assert_eq!(refused(&jobs[3]), "it is Complete, and only a failed Job can be retried");
+    assert_eq!(refused(&jobs[3]), "it is Complete, and only a failed Job can be retried; use --rerun to repeat it");
     assert_eq!(
         refused(&jobs[1]),
         "it failed because its dependency extract failed; retry extract, which also retries this Job"
@@ -163,4 +171,67 @@ fn a_gang_of_all_completions_starts_over() {
         let retries = again(&failed, std::slice::from_ref(&failed)).expect("it has failed");
         assert_eq!(retries[0].status.as_ref().map(|status| status.succeeded), Some(kept), "minCount {min_count}");
     }
+}
+
+fn with_dependency(mut job: Job, change: impl Fn(&mut JobDependency)) -> Job {
+    change(&mut job.spec.get_or_insert_default().depends_on[0]);
+    job
+}
+
+const DONE: Option<(&str, &str)> = Some(("Complete", ""));
+
+#[test]
+fn a_follower_that_recorded_no_uid_is_found_by_name() {
+    let by_index = |name, made| {
+        with_dependency(after(job(name, made, FELL), "extract", "Waiting", ""), |on| {
+            on.condition = INDEX_COMPLETE.into()
+        })
+    };
+    let mut cut = after(job("cut", 10, FELL), "extract", "", "");
+    cut.status.get_or_insert_default().dependencies.clear();
+    let elsewhere = after(by_index("elsewhere", 10), "other", "Failed", "uid-other");
+    let jobs = [job("extract", 10, BROKE), by_index("load", 10), by_index("of-yesterday", 0), cut, elsewhere];
+    assert_eq!(names(&again(&jobs[0], &jobs)), ["extract-r1", "cut-r1", "load-r1"]);
+    assert!(again(&jobs[1], &jobs).unwrap_err().contains("retry extract"));
+}
+
+#[test]
+fn all_jobs_of_a_scheduled_time_are_one_run() {
+    let blocked = |name, uid| {
+        with_dependency(after(job(name, 0, FELL), "extract-60", "Failed", uid), |on| on.cron_job = "extract".into())
+    };
+    let jobs = [job("extract-60", 99, BROKE), blocked("missed-60", ""), blocked("replaced-60", "uid-deleted")];
+    assert_eq!(names(&again(&jobs[0], &jobs)), ["extract-60-r1", "missed-60-r1", "replaced-60-r1"]);
+}
+
+#[test]
+fn a_rerun_repeats_all_that_follows_without_its_results() {
+    let mut extract = after(job("extract", 0, DONE), "prepare", "Met", "uid-gone");
+    let status = extract.status.get_or_insert_default();
+    (status.succeeded, status.changes) = (5, vec!["memory=8Gi".into()]);
+    let skipped = after(job("alarm", 0, FELL), "extract", "Failed", "uid-extract");
+    let jobs = [extract, with_dependency(skipped, |on| on.condition = FAILED.into()), job("other", 0, DONE)];
+    let deleted = [after(job("load", 0, DONE), "extract", "Met", ""), after(job("x", 0, DONE), "other", "Met", "")];
+    assert_eq!(deleted_followers(&jobs[0], &jobs, &deleted, false), [] as [&Job; 0]);
+    assert_eq!(deleted_followers(&jobs[0], &jobs, &deleted, true), [&deleted[0]]);
+    let jobs = [&jobs[..], &deleted[..1]].concat();
+    let retries = plan(start(&jobs[0], &jobs, true).unwrap(), &jobs, true).retries;
+    let shown = |job: &Job| {
+        let status = job.status.as_ref().unwrap();
+        format!("{} {} {} {:?}", job.name(), status.succeeded, status.dependencies.len(), status.changes)
+    };
+    let expected = [r#"extract-r1 0 1 ["memory=8Gi"]"#, "alarm-r1 0 0 []", "load-r1 0 0 []"];
+    assert_eq!(retries.iter().map(shown).collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn what_a_retry_does_not_repair_is_named() {
+    let doomed = after(job("load", 0, None), "extract", "Partial", "uid-extract");
+    let mut doomed = with_dependency(doomed, |on| on.condition = INDEX_COMPLETE.into());
+    doomed.status.get_or_insert_default().failed_indexes = Some("0".into());
+    let report = after(after(job("report", 0, FELL), "extract", "Failed", "uid-extract"), "gone", "Waiting", "");
+    let jobs = [job("extract", 0, BROKE), doomed, report];
+    let warnings = plan(&jobs[0], &jobs, false).warnings;
+    assert!(warnings[0].starts_with("load has not finished, but will fail because of extract"), "{warnings:?}");
+    assert!(warnings[1].starts_with("the retry of report waits for the Job gone"), "{warnings:?}");
 }

@@ -90,7 +90,7 @@ fn created(job: &Job, message: String) -> Value {
 
 async fn retry(call: &Call) -> Result<Value, StatusError> {
     let permit = permit::<Job>(call, "create", "retry")?;
-    let jobs = call.registry().retry(&call.ctx, permit, &call.params.uid, &options()).await?.items;
+    let jobs = call.registry().retry(&call.ctx, permit, &call.params.uid, &options()).await?.jobs.items;
     let job = jobs.first().ok_or_else(|| status::internal_error("the retry created no Job"))?;
     let dependents = match jobs.len() - 1 {
         0 => String::new(),

@@ -4,4 +4,5 @@ mod cron_runs;
 mod jobs;
 mod model;
 mod random;
+mod repairs;
 mod stage;

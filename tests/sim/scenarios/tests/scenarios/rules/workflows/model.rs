@@ -120,12 +120,13 @@ impl Model {
         job.result == Some(false) && !job.deleted && self.latest(&job.base) == Some(at) && !has_cause
     }
 
-    /// The model does not cover the retry of a Job that still runs, or that depends on a deleted Job and would wait for a new one
-    /// of that name. Nor does it know in which order a retry and other runs get the slot of a CronJob.
+    /// The model does not cover the retry of a Job that still runs, is deleted, or depends on a deleted Job and would wait for a
+    /// new one of that name. Nor does it know in which order a retry and other runs get the slot of a CronJob.
     pub fn covers_retry(&self, at: usize) -> bool {
         let Job { spec, result, .. } = &self.jobs[at];
         let mut parents = spec.depends_on.iter().filter_map(|on| self.latest(&on.name));
         match spec.run {
+            _ if self.jobs[at].deleted => false,
             Some(run) => !self.forbids || (self.is_backfilled && self.runs(run.cron_job).next().is_none()),
             None => result.is_some() && parents.all(|parent| !self.jobs[parent].deleted),
         }
@@ -143,8 +144,7 @@ impl Model {
         // A Job is created after those that it depends on, but its retries need not be.
         for _ in 0..self.jobs.len() {
             for (at, job) in self.jobs.iter().enumerate() {
-                if job.deleted
-                    || self.latest(&job.base) != Some(at)
+                if self.latest(&job.base) != Some(at)
                     || (!job.has_started && job.done.is_empty() && job.result.is_none())
                 {
                     continue;

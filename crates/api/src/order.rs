@@ -3,6 +3,11 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
+use proto::batch_v1::CronJob;
+
+use crate::dependency;
+use crate::meta::{Object, key_of};
+
 /// Puts each item before those that it depends on, and otherwise keeps the order. A cycle comes last.
 pub fn dependents_first<T, K: Eq + Hash>(
     mut rest: Vec<T>,
@@ -19,4 +24,13 @@ pub fn dependents_first<T, K: Eq + Hash>(
             return ordered;
         }
     }
+}
+
+/// Puts each CronJob after those that it depends on, and otherwise keeps the order.
+pub fn upstream_first(mut cron_jobs: Vec<CronJob>) -> Vec<CronJob> {
+    let upstream = |it: &CronJob| dependency::cron_jobs(it).iter().map(|name| key_of(it.namespace(), name)).collect();
+    cron_jobs.reverse();
+    let mut ordered = dependents_first(cron_jobs, Object::key, upstream);
+    ordered.reverse();
+    ordered
 }

@@ -1,0 +1,147 @@
+//! Which Jobs run again together with the one that is retried.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
+
+use super::known_as;
+use crate::cron_run;
+use crate::dependency::{self, FAILED, FINISHED, INDEX_COMPLETE, STATE_FAILED, STATE_MET, STATE_WAITING};
+use crate::indexes::Indexes;
+use crate::job_state::{JobState, ended_at, has_started};
+use crate::meta::Object;
+
+/// The reasons with which a Job can fail because of a dependency.
+const BLOCKED: [&str; 3] = ["DependencyFailed", "FailedIndexes", "MaxFailedIndexesExceeded"];
+
+/// One dependency of a Job, with what the Job has recorded of it.
+pub(super) struct Link<'a> {
+    pub job: &'a Job,
+    pub on: JobDependency,
+    /// A record in the history may lack it.
+    pub known: Option<&'a JobDependencyStatus>,
+    /// It holds, for all indexes.
+    pub is_met: bool,
+    /// The other Job's result has had an effect on this one.
+    is_decided: bool,
+}
+
+impl Link<'_> {
+    /// Whether the result of `other` stands behind this link. The UID is not recorded if the other Job was deleted or never
+    /// existed, and all Jobs for one scheduled time are the same run.
+    pub fn is_on(&self, other: &Job) -> bool {
+        let uid = self.known.map_or("", |known| &known.uid);
+        let is_scheduled = !self.on.cron_job.is_empty() && cron_run::time_in(&self.on.name).is_some();
+        let existed = || ended_at(self.job).is_none_or(|ended| other.created_at() <= Some(ended));
+        let is_same = is_scheduled || if uid.is_empty() { existed() } else { uid == other.uid() };
+        self.is_decided && is_same && self.on.name == known_as(other)
+    }
+
+    /// Whether the Job has failed because of this dependency.
+    pub fn has_blocked(&self) -> bool {
+        self.is_decided && !self.is_met && ends_blocked(self.job, JobState::Failed)
+    }
+
+    /// Whether the Job has not finished, but has lost work for good because of this dependency.
+    pub fn dooms(&self) -> bool {
+        let failed = self.job.status.as_ref().and_then(|status| status.failed_indexes.as_deref());
+        let has_lost = failed.is_some_and(|indexes| !indexes.is_empty()) || ends_blocked(self.job, JobState::Failing);
+        !self.is_met && has_lost && !JobState::of(self.job).is_finished()
+    }
+
+    /// Whether the Job waits for the other to fail or to finish.
+    pub fn is_handler(&self) -> bool {
+        [FAILED, FINISHED].contains(&&*self.on.condition)
+    }
+}
+
+fn ends_blocked(job: &Job, state: JobState) -> bool {
+    let end = job.status.as_ref().and_then(|status| state.condition(status));
+    end.is_some_and(|end| BLOCKED.contains(&end.reason.as_str()))
+}
+
+pub(super) fn links(job: &Job) -> Vec<Link<'_>> {
+    let recorded = job.status.as_ref().map_or(&[][..], |status| &status.dependencies);
+    let mut all = dependency::of(job);
+    if all.is_empty() {
+        // A record without its template lacks a long `dependsOn`. Finished is the condition that matches most.
+        let any = |known: &JobDependencyStatus| JobDependency {
+            name: known.name.clone(),
+            condition: FINISHED.to_owned(),
+            ..JobDependency::default()
+        };
+        all.extend(recorded.iter().map(any));
+    }
+    let by_name: BTreeMap<&str, _> = recorded.iter().map(|known| (known.name.as_str(), known)).collect();
+    let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();
+    let link = |on: JobDependency| {
+        let known = by_name.get(on.name.as_str()).copied();
+        let all_open = |indexes: &str| Indexes::known(indexes, completions).len() >= i64::from(completions);
+        let is_met =
+            known.is_some_and(|it| it.state == STATE_MET && (on.condition != INDEX_COMPLETE || all_open(&it.indexes)));
+        let is_decided = known.is_none_or(|known| known.state != STATE_WAITING || !known.uid.is_empty());
+        Link { job, on, known, is_met, is_decided }
+    };
+    let mut links: Vec<Link<'_>> = all.into_iter().map(link).collect();
+    // Release 0.2 recorded nothing if the first index to end had failed.
+    let has_cause = links.iter().any(Link::has_blocked) || recorded.iter().any(|known| known.state == STATE_FAILED);
+    if !has_cause && ends_blocked(job, JobState::Failed) {
+        links.iter_mut().for_each(|link| link.is_decided |= link.on.condition == INDEX_COMPLETE);
+    }
+    links
+}
+
+/// The names of the dependencies because of which the Job has failed.
+pub fn blockers(job: &Job) -> Vec<String> {
+    links(job).into_iter().filter(Link::has_blocked).map(|link| link.on.name).collect()
+}
+
+/// The Jobs to run again with `start`, which comes first, and the uids of those whose results so far are outdated.
+///
+/// A Job that failed because of one of them resumes. A handler, which ran because one of them had Failed or Finished, starts
+/// over, and so does whatever was decided by a Job that starts over.
+pub(super) fn affected<'a>(
+    start: &'a Job,
+    jobs: impl Iterator<Item = &'a Job>,
+    rerun: bool,
+) -> (Vec<&'a Job>, BTreeSet<&'a str>) {
+    let mut followers: BTreeMap<String, Vec<Link<'a>>> = BTreeMap::new();
+    // A Job that has not started follows the retry by itself.
+    for link in jobs.filter(|job| !is_unstarted(job)).flat_map(links) {
+        followers.entry(link.on.name.clone()).or_default().push(link);
+    }
+    let (mut chosen, mut seen) = (vec![start], BTreeSet::from([start.uid()]));
+    let (mut start_over, mut next) = (BTreeSet::from_iter(rerun.then(|| start.uid())), VecDeque::from([start]));
+    while let Some(cause) = next.pop_front() {
+        for link in followers.get(known_as(cause)).into_iter().flatten().filter(|link| link.is_on(cause)) {
+            let job = link.job;
+            let is_outdated = (start_over.contains(cause.uid()) || link.is_handler()) && !is_backfill_chain(job, cause);
+            if !is_outdated && !link.has_blocked() {
+                continue;
+            }
+            let is_new = seen.insert(job.uid());
+            chosen.extend(is_new.then_some(job));
+            if (is_outdated && start_over.insert(job.uid())) || is_new {
+                next.push_back(job);
+            }
+        }
+    }
+    (chosen, start_over)
+}
+
+fn is_unstarted(job: &Job) -> bool {
+    !job.status.as_ref().is_some_and(has_started) && !JobState::of(job).is_finished()
+}
+
+/// The Jobs that get none of these `retries` only because they have not started yet: handlers and, in a `rerun`, all dependents.
+pub fn unstarted_followers<'a>(retries: &[Job], jobs: &'a [Job], rerun: bool) -> Vec<&'a Job> {
+    let names: BTreeSet<&str> = retries.iter().map(known_as).collect();
+    let follows = |link: &Link<'_>| (rerun || link.is_handler()) && names.contains(link.on.name.as_str());
+    jobs.iter().filter(|job| is_unstarted(job) && links(job).iter().any(follows)).collect()
+}
+
+/// Below cluster version 2 each run of a backfill waits for an earlier one, only to limit how many run at once.
+fn is_backfill_chain(job: &Job, cause: &Job) -> bool {
+    let cron_job = |job: &Job| job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| owner.uid.clone());
+    cron_job(job).is_some() && cron_job(job) == cron_job(cause)
+}
