@@ -162,7 +162,7 @@ fn prefixed(prefix: &str, value: &str) -> String {
 }
 
 /// The bytes to try after an OOM kill: twice the limit or, without one, twice the peak.
-pub(super) fn more_memory(job: &Job, oom_kill: &proto::batch_v1::JobFailure) -> Option<i64> {
+pub fn more_memory(job: &Job, oom_kill: &proto::batch_v1::JobFailure) -> Option<i64> {
     let peak = || Some(job.status.as_ref()?.usage?.peak_memory_bytes).filter(|peak| *peak > 0).map(round_memory);
     let had = failure::memory_limit(&oom_kill.message).or_else(peak);
     had.filter(|_| oom_kill.reason == reason::OOM_KILLED).map(|bytes| bytes.saturating_mul(2))

@@ -15,8 +15,8 @@ export function launch(): Promise<Browser> {
 }
 
 /** A page with cookies and storage of its own. Script errors and policy violations are added to `problems`. */
-export async function openPage(browser: Browser, problems: string[]): Promise<Page> {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: 'reduce' });
+export async function openPage(browser: Browser, problems: string[], timezoneId?: string): Promise<Page> {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: 'reduce', timezoneId });
   page.setDefaultTimeout(TIMEOUT);
   page.on('pageerror', (error) => problems.push(`${page.url()}: ${error.stack}`));
   page.on('dialog', (dialog) => {

@@ -63,7 +63,8 @@ async function addPastRun(cluster: Cluster, ns: string, cron: Stored, start: num
     name: cron.metadata.name,
     uid: cron.metadata.uid,
   };
-  const metadata = { ownerReferences: [owner] };
+  const annotations = { 'batch.kubernetes.io/cronjob-scheduled-timestamp': new Date(start).toISOString() };
+  const metadata = { ownerReferences: [owner], annotations };
   await cluster.createJob(ns, job(name, 'true', { metadata, spec: { managedBy: 'example.com/import' } }));
   const [startTime, end] = [start, start + seconds * 1000].map((time) => new Date(time).toISOString());
   const reason = ok ? 'CompletionsReached' : 'BackoffLimitExceeded';
@@ -103,6 +104,76 @@ async function addCronJobs(cluster: Cluster): Promise<void> {
     if (['send-invoices', 'sync-payments'].includes(name)) cluster.raftsman('cron', 'run', name, '-n', ns);
   };
   await Promise.all(table.map(add));
+}
+
+/** A nightly pipeline. Its last night really runs, on a simulated node. Returns the name of the last Job. */
+async function addPipeline(cluster: Cluster): Promise<string> {
+  const [ns, path] = ['analytics', '/apis/batch/v1/namespaces/analytics/cronjobs'];
+  await cluster.addNode('highmem-1', '--runtime=simulated');
+  await cluster.api('PATCH', '/api/v1/nodes/highmem-1', {
+    spec: { taints: [{ key: 'highmem', effect: 'NoSchedule' }] },
+  });
+  const pod = { nodeName: 'highmem-1', volumes: [], tolerations: [{ key: 'highmem', operator: 'Exists' }] };
+  const env = [
+    { name: 'BUCKET', value: 's3://sales/daily' },
+    { name: 'DB_PASSWORD', valueFrom: { secretKeyRef: { name: 'warehouse', key: 'password' } } },
+  ];
+  const container = {
+    env,
+    volumeMounts: [],
+    resources: { requests: { cpu: '1', memory: '2Gi' }, limits: { memory: '2Gi' } },
+  };
+  await cluster.api('POST', `/api/v1/namespaces/${ns}/secrets`, {
+    metadata: { name: 'warehouse' },
+    stringData: { password: 'x' },
+  });
+  const shards = {
+    completionMode: 'Indexed',
+    completions: 50,
+    parallelism: 25,
+    backoffLimit: undefined,
+    backoffLimitPerIndex: 0,
+  };
+  // Name, upstream step, typical seconds, simulation, and more of the spec.
+  const steps: [string, string, number, string, object?][] = [
+    ['extract-sales', '', 9, 'run=10s'],
+    ['transform-sales', 'extract-sales', 31, 'run=20s,needs=3Gi,indexes=7+31', shards],
+    ['load-sales', 'transform-sales', 18, 'run=1s'],
+    ['report-sales', 'load-sales', 12, 'run=1s'],
+  ];
+  const last = Math.floor((Date.now() - 2 * HOUR) / (24 * HOUR)) * 24 * HOUR + 2 * HOUR;
+  const night = (age: number) => last - age * 24 * HOUR;
+  const add = async ([name, after, seconds, simulation, more]: (typeof steps)[number]) => {
+    const dependsOn = after ? [{ cronJob: after }] : [];
+    const spec = jobSpec('', app(`${ns}/${name}:3.2.0`, 'batch 1', { pod, container, spec: { dependsOn, ...more } }));
+    const annotations = {
+      'raftsman.io/simulate': simulation,
+      'raftsman.io/simulate-log': 'reading 412 files\nsorting 38,114,902 rows\n',
+    };
+    const jobTemplate = {
+      metadata: { labels: { team: 'sales' } },
+      spec: { ...spec, template: { ...spec.template, metadata: { annotations } } },
+    };
+    const cron = await cluster.api('POST', path, {
+      metadata: { name },
+      spec: { schedule: '0 2 * * *', successfulJobsHistoryLimit: 5, failedJobsHistoryLimit: 5, jobTemplate },
+    });
+    for (let age = 29; age > 0; age--) {
+      const growth = 1.25 - age / 60 + ((age * 7 + name.length) % 11) / 70;
+      await addPastRun(
+        cluster,
+        ns,
+        cron,
+        night(age),
+        Math.round(seconds * growth),
+        name !== 'report-sales' || age !== 19,
+      );
+    }
+  };
+  await Promise.all(steps.map(add));
+  const time = new Date(last).toISOString();
+  cluster.raftsman('cron', 'backfill', ...steps.map(([name]) => name), '-n', ns, `--from=${time}`, `--to=${time}`);
+  return `report-sales-${last / 60_000}`;
 }
 
 async function addJobs(cluster: Cluster): Promise<void> {
@@ -164,9 +235,11 @@ export async function fill(cluster: Cluster): Promise<void> {
     if (ns !== 'default') await cluster.createNamespace(ns);
     await cluster.api('POST', `/api/v1/namespaces/${ns}/configmaps`, { metadata: { name: 'app' }, data });
   }
+  const lastStep = await addPipeline(cluster);
   await addCronJobs(cluster);
   await addJobs(cluster);
   await addQueues(cluster);
+  await cluster.waitForJob('analytics', lastStep, 'Failed');
   await cluster.waitForJob('analytics', 'reindex-products', 'Failed');
   await cluster.waitForJob('analytics', 'audit-orders', 'Complete');
   await eventually('node-5 to be down', async () => {

@@ -6,6 +6,8 @@ import { launch, openPage, settled } from './browser.ts';
 import { Cluster } from './cluster.ts';
 import { empty, fill } from './fill.ts';
 
+const PIPELINE = '/ui/cronjobs/analytics/load-sales';
+/** Each is a path, and the links or buttons to press there. */
 const VIEWS = {
   jobs: '/ui/jobs',
   history: '/ui/history',
@@ -16,6 +18,14 @@ const VIEWS = {
   logs: '/ui/jobs/analytics/reindex-products/logs',
   graph: '/ui/jobs/analytics/join-customers/graph',
   schedules: '/ui/crons',
+  pipeline: PIPELINE,
+  'pipeline-retry': [PIPELINE, 'Retry'],
+  'pipeline-backfill': [PIPELINE, 'Backfill…', 'Preview'],
+  'run-now': ['/ui/crons?q=extract-sales', 'Run now'],
+  'job-oom': [PIPELINE, 'Open the Job'],
+  'job-spec': [PIPELINE, 'Open the Job', 'Details'],
+  'job-blocked': [`${PIPELINE}?at=${Date.now()}`, 'Open the Job'],
+  'history-filtered': '/ui/history?label=team%3Dsales',
   nodes: '/ui/nodes',
   queues: '/ui/queues',
   queue: '/ui/queues/experiments',
@@ -46,8 +56,15 @@ async function photograph(link: string, directory: string): Promise<void> {
     await capture('sign-in');
     await page.goto(link);
     await settled(page);
-    for (const [name, path] of Object.entries(VIEWS)) {
+    for (const [name, view] of Object.entries(VIEWS)) {
+      const [path = '', ...controls] = [view].flat();
       await page.goto(new URL(path, link).href);
+      for (const name of controls) {
+        await page
+          .getByRole('button', { name, exact: true })
+          .or(page.getByRole('link', { name, exact: true }))
+          .click();
+      }
       await settled(page);
       await capture(name);
     }

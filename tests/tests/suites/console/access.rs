@@ -15,8 +15,12 @@ fn each_part_needs_its_permission_and_streams_end_without_it() {
     let viewer = Console::with_role(&client, "view");
     let page = viewer.get("/ui/rows/job?ns=NS&name=failed");
     assert!(page["job"]["actions"] == json!({"retry": false}) && page["pods"]["total"] == 1, "{page}");
-    for action in ["retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain"] {
-        viewer.act(&format!("{action}?ns=NS&name=failed"), 403);
+    for action in [
+        "retry", "rerun", "backfill", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon",
+        "drain",
+    ] {
+        // The body is invalid, so this also shows that it is not read first.
+        viewer.act_with(&format!("{action}?ns=NS&name=failed"), &json!(0), 403);
     }
     viewer.until("/ui/api/explain?ns=NS&name=failed", |why| why.to_string().contains("confidential"));
 
@@ -40,7 +44,13 @@ fn each_part_needs_its_permission_and_streams_end_without_it() {
         "{page}"
     );
     assert!(!viewer.get("/ui/api/explain?ns=NS&name=failed").to_string().contains("confidential"));
-    for path in ["api/logs?ns=NS&name=failed", "api/download?ns=NS&name=failed", "rows/crons"] {
+    for path in [
+        "api/logs?ns=NS&name=failed",
+        "api/download?ns=NS&name=failed",
+        "rows/crons",
+        "rows/pipeline?ns=NS&name=a",
+        "api/spec?ns=NS&cron=a",
+    ] {
         assert_eq!(viewer.send("GET", &format!("/ui/{path}")).0, 403, "{path}");
     }
 }

@@ -49,6 +49,32 @@ fn an_editor_steers_jobs_and_cron_jobs() {
 }
 
 #[test]
+fn changes_reach_the_job_but_their_values_reach_neither_its_row_nor_the_audit_log() {
+    let client = Cluster::shared("console-changes");
+    let console = Console::with_role(&client, "edit");
+    let template = json!({"spec": manifest("", r#"[ -n "$KEY" ]"#, r#""backoffLimit": 0"#)["spec"]});
+    let spec = json!({"schedule": "0 0 29 2 *", "jobTemplate": template});
+    client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "leap"}, "spec": spec}));
+    let error = console.act_with("run?ns=NS&name=leap", &json!({"memroy": "1Gi"}), 400);
+    assert!(error["message"].as_str().unwrap().contains("memroy"), "{error}");
+    assert_eq!(console.get("/ui/rows/jobs?ns=NS")["total"], 0);
+
+    let run = console.act_with("run?ns=NS&name=leap", &json!({"env": {"KEY": "confidential"}}), 200);
+    let name = run["job"]["name"].as_str().unwrap();
+    let page = console.until(&format!("/ui/rows/job?ns=NS&name={name}"), |page| page["job"]["state"] == "succeeded");
+    let changes = page["job"]["changes"].to_string();
+    assert!(changes.contains("KEY") && !changes.contains("confidential"), "{page}");
+    assert_eq!(page["job"]["actions"], json!({"rerun": true}));
+    console.act(&format!("retry?ns=NS&name={name}"), 409);
+    assert_eq!(console.act(&format!("rerun?ns=NS&name={name}"), 200)["retried"], json!([name]));
+    tests::patience::eventually(seconds(60), || {
+        let log = std::fs::read_to_string(client.data().join("audit/audit.log")).unwrap();
+        assert!(!log.contains("confidential"), "{log}");
+        if log.contains("/ui/api/actions/rerun") { Ok(()) } else { Err(log) }
+    });
+}
+
+#[test]
 fn a_node_shows_only_the_callers_pods_and_is_drained() {
     let cluster = Cluster::start(&["--runtime", "simulated", "--node-name", "n"]);
     let client = cluster.client();

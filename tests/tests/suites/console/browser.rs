@@ -1,17 +1,26 @@
-//! Runs `crates/console/web/e2e/console.test.ts`, which starts a cluster of its own because it kills the server.
+//! Runs the browser tests in `crates/console/web/e2e/`. Each file starts a cluster of its own.
 
 use std::process::Command;
 
 use tests::process::{binary, top};
 use tests::turn::HEAVY;
 
-#[test]
-fn the_console_works_in_chromium() {
+fn run(file: &str, tests: usize) {
     let _turn = HEAVY.take();
     let mut command = Command::new(top().join("scripts/console.sh"));
-    command.args(["run", "console.test.ts"]).env("RAFTSMAN", binary("raftsman"));
+    command.args(["run", file]).env("RAFTSMAN", binary("raftsman"));
     let output = command.output().unwrap();
     let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("{report}");
-    assert!(output.status.success() && report.contains("pass 8"), "the browser tests failed");
+    assert!(output.status.success() && report.contains(&format!("pass {tests}")), "the browser tests failed");
+}
+
+#[test]
+fn the_console_works_in_chromium() {
+    run("console.test.ts", 8);
+}
+
+#[test]
+fn a_failed_night_is_found_and_repaired_in_chromium() {
+    run("pipeline.test.ts", 6);
 }

@@ -5,6 +5,7 @@
 mod access;
 mod actions;
 mod browser;
+mod verdicts;
 mod views;
 
 use std::path::PathBuf;
@@ -79,6 +80,15 @@ impl Console {
         let (code, body) = self.send("POST", &format!("/ui/api/actions/{action}"));
         assert_eq!(code, expected, "{action}: {body}");
         serde_json::from_str(&body).unwrap()
+    }
+
+    #[track_caller]
+    fn act_with(&self, action: &str, body: &Value, expected: u16) -> Value {
+        let mut curl = self.curl(&format!("/ui/api/actions/{action}"));
+        curl.args(["--header", "Content-Type: application/json", "--write-out", "%{http_code}"]);
+        let mut response = Ran::run(curl.args(["--data-binary", &body.to_string()])).ok();
+        assert_eq!(response.split_off(response.len() - 3), expected.to_string(), "{action}: {response}");
+        serde_json::from_str(&response).unwrap()
     }
 
     fn open(&self, path: &str) -> Stream {

@@ -27,15 +27,17 @@ pub struct Simulation {
     pub stop: Duration,
     /// Whether its runs are recorded on disk.
     pub record: bool,
-    /// `exit` and `reason` apply only to these completion indexes.
+    /// With a lower memory limit, the container is OOM-killed.
+    needs: Option<u64>,
+    /// `exit`, `reason` and `needs` apply only to these completion indexes.
     indexes: Option<Vec<u32>>,
-    /// `exit` and `reason` apply only to this share of runs.
+    /// They apply only to this share of runs.
     percent: Option<u64>,
 }
 
 impl Simulation {
     /// The settings for the run whose ID has this hash. An invalid annotation ends the container with a usage error.
-    pub fn of(pod: &Pod, hash: u64) -> Simulation {
+    pub fn of(pod: &Pod, container: &str, hash: u64) -> Simulation {
         let Some(metadata) = &pod.metadata else { return Simulation::default() };
         let text = metadata.annotations.get(ANNOTATION).map_or("", String::as_str);
         let mut simulation = Simulation::parse(text).unwrap_or(Simulation { exit: 2, ..Simulation::default() });
@@ -43,7 +45,11 @@ impl Simulation {
         if simulation.indexes.as_ref().is_some_and(|indexes| index.is_none_or(|index| !indexes.contains(&index)))
             || simulation.percent.is_some_and(|percent| hash % 100 >= percent)
         {
-            (simulation.exit, simulation.reason) = (0, None);
+            (simulation.exit, simulation.reason, simulation.needs) = (0, None, None);
+        }
+        simulation.memory = simulation.needs.or(simulation.memory);
+        if let Some(limit) = memory_limit(pod, container).filter(|limit| Some(*limit) < simulation.needs) {
+            (simulation.exit, simulation.reason, simulation.memory) = (137, Some("OOMKilled".to_owned()), Some(limit));
         }
         Simulation { output: simulation.output.replace("{pod}", &metadata.name), ..simulation }
     }
@@ -57,6 +63,7 @@ impl Simulation {
                 ("exit", value) => simulation.exit = value.parse().ok()?,
                 ("reason", value) if is_plain(value) => simulation.reason = Some(value.to_owned()),
                 ("memory", value) => simulation.memory = Some(bytes(value)?),
+                ("needs", value) => simulation.needs = Some(bytes(value)?),
                 ("output", value) => simulation.output = value.to_owned(),
                 ("record", value) => simulation.record = value.parse().ok()?,
                 ("percent", value) => simulation.percent = Some(value.parse().ok().filter(|share| *share <= 100)?),
@@ -79,6 +86,12 @@ pub fn log(pod: &Pod, started_at: DateTime<Utc>) -> Option<Vec<u8>> {
     stream.feed(text.as_bytes(), &mut times, &mut records);
     stream.finish(&mut times, &mut records);
     Some(records)
+}
+
+fn memory_limit(pod: &Pod, name: &str) -> Option<u64> {
+    let spec = pod.spec.as_ref()?;
+    let container = spec.containers.iter().chain(&spec.init_containers).find(|container| container.name == name)?;
+    api::resources::parse_amounts(&container.resources.as_ref()?.limits).get("memory")?.value().try_into().ok()
 }
 
 fn bytes(text: &str) -> Option<u64> {

@@ -34,7 +34,7 @@ impl Container {
         let mut hasher = DefaultHasher::new();
         id.hash(&mut hasher);
         let hash = hasher.finish();
-        let simulation = Simulation::of(pod, hash);
+        let simulation = Simulation::of(pod, &id.container, hash);
         Container {
             started: now,
             ends: now.saturating_add(simulation.run),

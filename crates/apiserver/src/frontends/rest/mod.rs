@@ -71,6 +71,8 @@ use path::{ResourcePath, Route};
 use query::Query;
 
 pub(crate) use body::read_up_to as read_body;
+pub(crate) use runs::{BODY_MAX as CHANGES_BODY_MAX, Changes};
+pub(crate) use yaml::from_json as yaml_of;
 
 /// What every handler sees.
 struct Face {

@@ -19,7 +19,7 @@ use crate::model::resource::Target;
 use crate::services::cron_runs;
 
 /// Bytes of a body: the largest changes, and their JSON syntax.
-const BODY_MAX: usize = 256 << 10;
+pub(crate) const BODY_MAX: usize = 256 << 10;
 /// What a caller who means `jobs/retrywith` may send to `jobs/retry`.
 const CHANGE_KEYS: [&str; 9] = ["changes", "rerun", "memory", "cpu", "gpus", "image", "env", "args", "timeoutSeconds"];
 
@@ -34,7 +34,7 @@ pub(super) fn authorized_as(deed: Deed<'_>) -> Deed<'_> {
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-struct Changes {
+pub(crate) struct Changes {
     container: String,
     memory: String,
     cpu: String,

@@ -8,7 +8,6 @@ mod sizes;
 use std::sync::Arc;
 
 use api::status::{self, StatusError};
-use api::time::Instant;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::JobRecord;
 
@@ -28,16 +27,6 @@ pub(crate) struct Found {
     pub namespace_uid: String,
     /// Set only if the Job has been deleted. Its `job` has moved to the field above.
     pub record: Option<JobRecord>,
-}
-
-/// A finished run of a CronJob.
-#[derive(Clone, Debug)]
-pub(crate) struct Run {
-    pub name: String,
-    pub uid: String,
-    pub result: &'static str,
-    pub start: Option<Instant>,
-    pub end: Instant,
 }
 
 /// The live Job, or else the newest record of that name. A `uid` that is not empty selects one attempt.
@@ -101,28 +90,6 @@ pub(crate) async fn get(
 fn with_verdict(record: JobRecord) -> JobRecord {
     let end = api::time::opt(&record.end_time).unwrap_or_default();
     JobRecord { verdict: record.job.as_ref().map(|job| api::verdict::of(job, end)), ..record }
-}
-
-/// The last runs of a CronJob, newest first, as far as the index knows them now. Empty if the caller may not get its Jobs.
-pub(crate) fn last_runs(
-    registry: &Registry,
-    ctx: &RequestContext,
-    namespace: &str,
-    cron_job: &str,
-    count: usize,
-) -> Vec<Run> {
-    let uid = registry.namespace_uid(namespace).filter(|_| may_get(registry, &ctx.identity, namespace, ""));
-    let (index, cutoff) = (registry.history.index(), registry.history.cutoff(registry.now()));
-    let runs = uid.and_then(|uid| index.namespace(&uid)?.runs.get(cron_job));
-    let runs = runs.into_iter().flatten().rev().take_while(|run| run.end >= cutoff).take(count);
-    runs.map(|run| Run {
-        name: run.name.to_string(),
-        uid: run.uid.to_string(),
-        result: run.result,
-        start: run.start,
-        end: run.end,
-    })
-    .collect()
 }
 
 /// The records of a CronJob's Jobs, in the order of their ends. Empty if the caller may not get its Jobs.

@@ -23,6 +23,12 @@ export class ApiError extends Error {
     return this.code === 0 || this.code === 429 || this.code >= 500;
   }
 
+  /** The message for a request that changes something. */
+  get outcome(): string {
+    const isUnknown = this.code === 0 || this.code >= 500;
+    return this.message + (isUnknown ? ' It may have been carried out: check before you repeat it.' : '');
+  }
+
   static from(error: unknown): ApiError {
     return error instanceof ApiError ? error : new ApiError(0, 'The server did not respond.');
   }
@@ -62,6 +68,11 @@ export async function json<T>(url: string, init: RequestInit = {}): Promise<T> {
   } catch (error) {
     throw ApiError.from(error);
   }
+}
+
+export function post<T>(url: string, body?: object): Promise<T> {
+  const content = body && { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
+  return json(url, { method: 'POST', ...content });
 }
 
 /** Saves a response as a file. A plain link could not send the session key. */

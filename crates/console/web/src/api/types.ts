@@ -9,6 +9,9 @@
 // - Times are milliseconds since the epoch. An absent field is unknown or does not apply; it is never zero.
 // - Every string may contain any character, and must be rendered as text.
 
+export type * from './manifest.ts';
+export type * from './pipeline.ts';
+
 export type Time = number;
 
 export interface Status {
@@ -46,12 +49,14 @@ export interface Window<Row, State extends string = never> {
 // Actions
 
 /**
- * `POST /ui/api/actions/ACTION?ns=&name=&uid=`, without a body, returns an `ActionResult`. Nodes and queues have no `ns`.
+ * `POST /ui/api/actions/ACTION?ns=&name=&uid=` returns an `ActionResult`. Nodes and queues have no `ns`.
+ * `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
  * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
  * `drain` cordons the node and evicts its Pods, without waiting for them.
  */
 export type Action =
   | 'retry'
+  | 'rerun'
   | 'cancel'
   | 'suspend'
   | 'resume' // Jobs
@@ -70,13 +75,41 @@ export type Actions = Partial<Record<Action, boolean>>;
 export interface ActionResult {
   /** What happened, in one sentence. */
   message: string;
-  /** The Job that `retry` or `run` created. */
+  /** The Job that `retry`, `rerun` or `run` created. */
   job?: JobRef;
+  warnings?: string[];
+  /** The original names of all Jobs that were retried, including dependents. */
+  retried?: string[];
+}
+
+/** `JobChanges` in job.proto. */
+export interface Changes {
+  container?: string;
+  memory?: string;
+  cpu?: string;
+  gpus?: number;
+  image?: string;
+  env?: Record<string, string>;
+  timeoutSeconds?: number;
+  args?: string[];
 }
 
 // Jobs
 
-export type JobState = 'waiting' | 'running' | 'suspended' | 'succeeded' | 'failed' | 'cancelled';
+/** A verdict of `api::verdict` in lower case. `suspended` is a Job that waits because it is suspended. */
+export type RunState = JobState | 'missed' | 'rejected';
+export type JobState =
+  'waiting' | 'running' | 'suspended' | 'succeeded' | 'failed' | 'blocked' | 'skipped' | 'replaced' | 'cancelled';
+
+/** How a run went. Without a `uid`, there is neither a Job nor a record of it. */
+export interface Verdict {
+  state: RunState;
+  name: string;
+  uid?: string;
+  cron?: string;
+  scheduled?: Time;
+  why: string;
+}
 
 export interface JobRef {
   ns: string;
@@ -86,6 +119,8 @@ export interface JobRef {
 
 export interface JobRow extends JobRef {
   state: JobState;
+  /** The verdict as the CLI prints it. */
+  verdict: string;
   /** The cause in one word, such as Unschedulable or OOMKilled. May be empty. */
   reason: string;
   /** Why it waits or failed, in one line. May be empty. */
@@ -93,6 +128,16 @@ export interface JobRow extends JobRef {
   created: Time;
   started?: Time;
   ended?: Time;
+  /** The milliseconds that it has run, without suspensions. While that grows, `runningSince` replaces it. */
+  ran?: number;
+  /** Now, minus the time that it has run. */
+  runningSince?: Time;
+  /** The time that a run of a CronJob is for. */
+  scheduled?: Time;
+  /** Of a blocked or skipped Job: the upstream run that decided this. */
+  rootCause?: Verdict;
+  /** What this retry or manual run changed, such as `memory=8Gi`. */
+  changes?: string[];
   /** Pod counts. `completions` is absent for a work queue. */
   active: number;
   succeeded: number;
@@ -102,7 +147,7 @@ export interface JobRow extends JobRef {
   cron?: string;
   /** The name of the Job that it is a retry of. */
   retryOf?: string;
-  /** Of a failed Job: its latest retry that still exists. The Job then has no actions. */
+  /** Of a finished Job: its latest retry that still exists. The Job then has no actions. */
   retriedAs?: { name: string; uid: string; state: JobState };
   /** Of a queued Job. `position`, from 1, and `expectedStart` are absent unless it waits for quota. */
   queue?: { name: string; clusterQueue?: string; position?: number; waiting?: number; expectedStart?: Estimate };
@@ -123,8 +168,10 @@ export interface JobRow extends JobRef {
 export type JobsWindow = Window<JobRow, JobState>;
 
 /**
- * `GET /ui/rows/history?ns=&state=&q=&cron=&since=&from=&rows=`: the records of Jobs that have ended, deleted or not,
- * newest first. `since` is a `Time`. `q` does not search `why`. `counts` is empty.
+ * `GET /ui/rows/history?ns=&state=&q=&cron=&label=&cause=&since=&until=&scheduledSince=&scheduledUntil=&sort=&from=&rows=`:
+ * the records of Jobs that have ended, deleted or not, newest first. `sort=scheduled` orders by scheduled time. `label` is a label selector.
+ * The four `Time`s are
+ * inclusive bounds of the end and of the scheduled time. `counts` is empty.
  */
 export type HistoryWindow = Window<JobRow, JobState>;
 
@@ -163,6 +210,8 @@ export interface Strip {
 
 export interface JobEvent {
   time: Time;
+  /** Absent if it is about the Job itself. */
+  pod?: string;
   warning: boolean;
   reason: string;
   message: string;
@@ -181,9 +230,8 @@ export interface JobPage {
   parallelism?: number;
   backoffLimit?: number;
   indexed: boolean;
-  containers: { name: string; image: string; command: string[]; init: boolean }[];
-  peakMemoryBytes?: number;
-  cpuMilliseconds?: number;
+  /** The names of the first 20 containers. */
+  containers: string[];
   /** The original Job, its retries and other Jobs of the same name, oldest first, including this one. At most 20. */
   attempts: JobRow[];
   /** Whether it depends on a Job, or a Job depends on it. */
@@ -200,13 +248,29 @@ export interface JobPage {
   graph?: Graph;
   /** Absent if there are no Pods. */
   strip?: Strip;
-  /** The latest 20, newest first. Absent if the caller may not list Events. */
+  /** The latest 20 of the Job, and 30 of its Pods with warnings preferred, newest first. Absent if the caller may not list Events. */
   events?: JobEvent[];
 }
 
+/** The usage of one resource by the container that used most: memory in bytes, or CPU in millicores. */
+export interface Usage {
+  /** The peak of memory, or the average of CPU. */
+  used?: number;
+  /** `used` is a lower bound. */
+  atLeast?: boolean;
+  /** Of a running Job. */
+  now?: number;
+  request?: number;
+  limit?: number;
+  /** A quantity, such as `2Gi`. */
+  suggested?: string;
+  /** What the suggestion is based on. */
+  basis?: string;
+}
+
 /**
- * `GET /ui/api/explain?ns=&name=&uid=`: the Job's failures, grouped, with their last log lines. It reads logs, so fetch
- * it only if the Job has failed Pods, and again when `job.why` or `job.failed` changes.
+ * `GET /ui/api/explain?ns=&name=&uid=`: the Job's usage, and its failures with their last log lines. It reads logs and
+ * asks nodes, so fetch it when `job.why` or `job.failed` changes, and every few seconds at most.
  */
 export interface Explanation {
   /** Like `JobRow.why`, with the last log line if the caller may read logs. */
@@ -214,6 +278,11 @@ export interface Explanation {
   nextStep: string;
   /** Why log lines are missing, if they are. */
   notice?: string;
+  memory: Usage;
+  cpu: Usage;
+  cpuMilliseconds?: number;
+  /** What else the nodes have reported, such as OOM kills before a restart. */
+  notes: string[];
   failures: {
     /** Such as "37 of 40 Pods: exit 1, connection refused". */
     summary: string;
@@ -262,7 +331,7 @@ export type LogMessage =
 
 // Dependency graph
 
-/** The Jobs that are connected to one Job. A name stands for its latest retry. */
+/** The Jobs that are connected to one Job. A name stands for the attempt that the dependency refers to. */
 export interface Graph {
   /** `job` is absent if no Job has this name. */
   nodes: { name: string; job?: JobRow }[];
@@ -274,31 +343,34 @@ export interface Graph {
 
 // CronJobs
 
-export type CronState = 'active' | 'paused' | 'failing';
+export type CronState = 'active' | 'paused' | 'failing' | 'missed';
 
 export interface CronRun {
   name: string;
-  uid: string;
-  state: JobState;
-  started: Time;
-  ended?: Time;
+  uid?: string;
+  state: RunState;
+  scheduled?: Time;
+  /** Absent unless it has ended. */
+  seconds?: number;
 }
 
 export interface CronRow {
   ns: string;
   name: string;
   uid: string;
-  /** `failing`: the last run that ended has failed. */
   state: CronState;
+  /** The run that decides its health, and that run's verdict as the CLI prints it. */
+  health?: Verdict;
+  verdict?: string;
   schedule: string;
   timeZone?: string;
-  /** Why the last run failed. May be empty. */
+  /** The cause of `health`. May be empty. */
   why: string;
   /** Absent while it is paused. */
   next?: Time;
   /** The runs of the next 24 hours, at most one for each quarter of an hour. */
   upcoming: Time[];
-  /** The last 30 runs, oldest first. Empty if the caller may not list Jobs. */
+  /** The last 30 scheduled times, oldest first. Empty if the caller may not list Jobs. */
   runs: CronRun[];
   actions: Actions;
 }

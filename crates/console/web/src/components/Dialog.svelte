@@ -5,12 +5,19 @@
   interface Props {
     title: string;
     onclose: () => void;
+    /** Enter in a field, or the footer's submit button. */
+    onsubmit?: (close: () => void) => void;
     children: Snippet;
     footer: Snippet<[close: () => void]>;
   }
-  const { title, onclose, children, footer }: Props = $props();
+  const { title, onclose, onsubmit, children, footer }: Props = $props();
 
   let dialog: HTMLDialogElement;
+
+  function submit(event: Event) {
+    event.preventDefault();
+    onsubmit?.(() => dialog.close());
+  }
 
   $effect(() => {
     dialog.showModal();
@@ -19,29 +26,36 @@
 </script>
 
 <dialog bind:this={dialog} class="card" aria-labelledby="dialog-title" {onclose}>
-  <h2 id="dialog-title">{title}</h2>
-  {@render children()}
-  <div class="cluster">{@render footer(() => dialog.close())}</div>
+  <form onsubmit={submit}>
+    <h2 id="dialog-title">{title}</h2>
+    {@render children()}
+    <div class="cluster">{@render footer(() => dialog.close())}</div>
+  </form>
 </dialog>
 
 <style>
   dialog {
     width: min(38rem, 100% - 2 * var(--gutter));
     max-width: none;
-    padding: var(--s5) var(--gutter);
+    padding: var(--s5) var(--gutter) 0;
+    scroll-padding-bottom: 5rem;
     box-shadow: 0 16px 48px var(--shadow);
     color: inherit;
     overflow-wrap: anywhere;
   }
-  dialog[open] {
+  form {
     display: grid;
     grid-template-columns: minmax(0, 1fr);
-    gap: var(--s4);
+    gap: var(--s3);
   }
   dialog::backdrop {
     background: #0a161999;
   }
   div {
+    position: sticky;
+    bottom: 0;
     justify-content: end;
+    padding: var(--s2) 0 var(--s4);
+    background: var(--surface);
   }
 </style>

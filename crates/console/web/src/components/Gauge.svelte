@@ -1,9 +1,9 @@
 <!-- A bar that shows how much of something is taken. -->
 <script lang="ts">
-  const { share }: { share: number } = $props();
+  const { share, isExhausted }: { share: number; isExhausted?: boolean } = $props();
 </script>
 
-<span class="track" data-tone={share >= 0.9 ? 'warn' : 'busy'}>
+<span class="track" data-tone={isExhausted ? 'bad' : share >= 0.9 ? 'warn' : 'busy'}>
   <span style:width="{Math.min(1, share) * 100}%"></span>
 </span>
 

@@ -15,7 +15,8 @@
   }
   const { what, hint, command, children }: Props = $props();
 
-  const filtered = $derived(['q', 'state', 'ns', 'cron', 'since', 'from'].some((name) => router.param(name)));
+  const FILTERS = ['q', 'state', 'ns', 'cron', 'label', 'cause', 'since', 'start', 'end', 'from'];
+  const filtered = $derived(FILTERS.some((name) => router.param(name)));
 </script>
 
 {#if filtered}

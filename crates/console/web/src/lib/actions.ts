@@ -1,13 +1,14 @@
 // What each action is called, what it does, and the commands that do the same.
-import type { Action, Actions } from '../api/types.ts';
+import type { Action, Actions, Changes, JobRow } from '../api/types.ts';
+import { flags } from './changes.ts';
 import { shellWord } from './text.ts';
 
-export interface Target {
-  ns?: string;
+export interface Target extends Partial<
+  Pick<JobRow, 'ns' | 'deleted' | 'why' | 'retryOf' | 'rootCause' | 'scheduled' | 'succeeded' | 'completions'>
+> {
   name: string;
   uid: string;
-  deleted?: true;
-  why?: string;
+  state?: string;
   actions: Actions;
 }
 
@@ -24,8 +25,12 @@ export const ACTIONS: Record<Action, Description> = {
     label: 'Retry',
     noun: 'Job',
     key: 'r',
-    effect:
-      'Creates a new Job with the same template, limits and deadline. If dependent Jobs failed because of this one, they are retried too.',
+    effect: 'Creates a new Job for the work that has not succeeded. The Jobs that it blocked run after it.',
+  },
+  rerun: {
+    label: 'Rerun',
+    noun: 'Job',
+    effect: 'Creates a new Job that repeats all of the work. The Jobs that depend on it run again after it.',
   },
   resume: { label: 'Resume', noun: 'Job', effect: 'Starts Pods again for the work that remains.' },
   suspend: { label: 'Suspend', noun: 'Job', effect: 'Stops the running Pods until you resume the Job.' },
@@ -34,7 +39,8 @@ export const ACTIONS: Record<Action, Description> = {
     label: 'Run now',
     noun: 'CronJob',
     key: 'r',
-    effect: 'Starts a Job now, or as soon as the concurrency limit allows. The schedule does not change.',
+    effect:
+      'Starts an extra Job whose scheduled time is now, once its dependencies and the concurrency limit allow. To repair an earlier time, retry or backfill that instead.',
   },
   pause: { label: 'Pause', noun: 'CronJob', effect: 'Schedules no new runs until you resume it. Running Jobs go on.' },
   unpause: { label: 'Resume', noun: 'CronJob', effect: 'Schedules runs again. Missed runs follow its catchUp policy.' },
@@ -56,7 +62,7 @@ export function actionsOf(target: Target): Action[] {
 }
 
 /** The `raftsman` and `kubectl` commands that have the same effect, where they exist. */
-export function commands(action: Action, target: Target): string[] {
+export function commands(action: Action, target: Target, changes: Changes = {}): string[] {
   const name = shellWord(target.name);
   const object = target.ns ? `${name} -n ${shellWord(target.ns)}` : name;
   const url = `/apis/batch/v1/namespaces/${target.ns}/jobs/${target.name}/${action}`;
@@ -67,15 +73,17 @@ export function commands(action: Action, target: Target): string[] {
     `kubectl patch clusterqueue ${name} --type=merge -p '{"spec":{"stopPolicy":"${policy}"}}'`;
   switch (action) {
     case 'retry':
-      if (target.deleted) return [`raftsman job retry ${object} --uid ${shellWord(target.uid)}`];
-      return [`raftsman job retry ${object}`, post];
+    case 'rerun':
+      return [
+        `raftsman job retry ${object} --uid ${shellWord(target.uid)}${action === 'rerun' ? ' --rerun' : ''}${flags(changes)}`,
+      ];
     case 'cancel':
       return [post];
     case 'suspend':
     case 'resume':
       return [`raftsman job ${action} ${object}`, patch('job', action === 'suspend')];
     case 'run':
-      return [`raftsman cron run ${object}`];
+      return [`raftsman cron run ${object}${flags(changes)}`];
     case 'pause':
       return [`raftsman cron pause ${object}`, patch('cronjob', true)];
     case 'unpause':
@@ -90,6 +98,18 @@ export function commands(action: Action, target: Target): string[] {
     case 'release':
       return [`raftsman queue resume ${name}`, stop('None')];
   }
+}
+
+/** The Job whose retry repairs `job`: its root cause if it is blocked, and otherwise itself. */
+export function rootOf(job: Target): Target {
+  const root = job.state === 'blocked' ? job.rootCause : undefined;
+  return root?.uid ? { ns: job.ns, name: root.name, uid: root.uid, why: root.why, actions: job.actions } : job;
+}
+
+/** The root of each Job, once. */
+export function rootsOf(jobs: Target[]): Target[] {
+  const listed = new Map(jobs.map((job) => [job.uid, job]));
+  return [...new Map(jobs.map(rootOf).map((root) => [root.uid, listed.get(root.uid) ?? root])).values()];
 }
 
 /** One command a line, for an action on several objects. */

@@ -1,6 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { bytes, count, duration, relative } from './format.ts';
+import {
+  bytes,
+  count,
+  dateTime,
+  duration,
+  nextQuarters,
+  parseTime,
+  relative,
+  scheduledTime,
+  useUtc,
+} from './format.ts';
 
 test('unknown is not zero', () => {
   assert.deepEqual([undefined, 0, 10_000].map(count), ['–', '0', '10,000']);
@@ -14,6 +24,23 @@ test('durations show their two largest units', () => {
   assert.deepEqual(
     [-252_000, 500, 5_400_000].map((time) => relative(time, 0)),
     ['4m ago', 'now', 'in 1h 30m'],
+  );
+});
+
+test('times are shown and read in the local time zone, or in UTC', () => {
+  process.env.TZ = 'America/New_York';
+  const time = Date.parse('2026-03-08T02:00:00Z');
+  assert.equal(scheduledTime(time), 'Mar 7 21:00');
+  assert.equal(parseTime('2026-03-07T21:00'), time);
+  // Daylight saving time begins that night, so the day has 23 hours.
+  assert.equal(parseTime('2026-03-08', 'last'), Date.parse('2026-03-09T03:59:59Z'));
+  assert.deepEqual(nextQuarters(time).map(scheduledTime), ['Mar 8 00:00', 'Mar 8 06:00', 'Mar 8 12:00', 'Mar 8 18:00']);
+  useUtc(() => true);
+  assert.equal(dateTime(time), '2026-03-08 02:00:00 UTC');
+  assert.equal(parseTime('2026-03-08T02:00'), time);
+  assert.deepEqual(
+    ['', 'yesterday', '2026-13-01'].map((text) => parseTime(text)),
+    [undefined, undefined, undefined],
   );
 });
 

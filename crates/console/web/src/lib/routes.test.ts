@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { jobHref, parseAge, parseRoute, redirect, withParams } from './routes.ts';
+import { jobHref, parseAge, parseRoute, runHref, withParams } from './routes.ts';
 
 test('each view has a path', () => {
   assert.deepEqual(parseRoute('/ui/'), { view: 'jobs' });
@@ -39,8 +39,13 @@ test('changing one filter keeps the others', () => {
 });
 
 test('the link of an alert leads to its CronJob', () => {
-  assert.equal(redirect('/ui/cronjobs/data/nightly'), '/ui/crons?ns=data&q=nightly');
-  assert.equal(redirect('/ui/jobs/data/nightly'), undefined);
+  assert.deepEqual(parseRoute('/ui/cronjobs/data/nightly'), { view: 'pipeline', ns: 'data', name: 'nightly' });
+});
+
+test('a scheduled time without a Job leads to its pipeline', () => {
+  const run = { name: 'nightly-1', cron: 'nightly', scheduled: 60_000 };
+  assert.equal(runHref('data', run), '/ui/cronjobs/data/nightly?at=60000');
+  assert.equal(runHref('data', { ...run, uid: 'u' }), '/ui/jobs/data/nightly-1?uid=u');
 });
 
 test('ages', () => {

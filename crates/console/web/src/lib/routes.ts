@@ -5,6 +5,7 @@ export type JobTab = 'overview' | 'logs' | 'graph' | 'details';
 export type Route =
   | { view: ListName | 'unknown' }
   | { view: 'queue'; name: string }
+  | { view: 'pipeline'; ns: string; name: string }
   | { view: 'job'; ns: string; name: string; tab: JobTab };
 export type Params = Record<string, string | number | boolean | undefined>;
 
@@ -27,14 +28,9 @@ export function parseRoute(pathname: string): Route {
   const [list = 'jobs', ns, name, suffix = '', ...rest] = segments;
   if (ns === undefined) return { view: oneOf(list, LISTS) ?? 'unknown' };
   if (list === 'queues' && name === undefined) return { view: 'queue', name: ns };
+  if (list === 'cronjobs' && name && !suffix) return { view: 'pipeline', ns, name };
   const tab = TABS.get(suffix);
   return list === 'jobs' && name && tab && rest.length === 0 ? { view: 'job', ns, name, tab } : { view: 'unknown' };
-}
-
-/** Where a path of other tools leads. Alerts link to a CronJob, which is a row of the schedules. */
-export function redirect(pathname: string): string | undefined {
-  const [, ns, name] = /^\/ui\/cronjobs\/([\w.-]+)\/([\w.-]+)\/?$/.exec(pathname) ?? [];
-  return name && listHref('crons', { ns, q: name });
 }
 
 /** Applies `params` to the query of `url`. An empty or undefined value removes its parameter. */
@@ -57,6 +53,16 @@ export function listHref(list: ListName, params: Params = {}): string {
 export function jobHref(job: { ns: string; name: string; uid?: string }, tab: JobTab = 'overview', params?: Params) {
   const path = `/ui/jobs/${encodeURIComponent(job.ns)}/${encodeURIComponent(job.name)}`;
   return withParams(tab === 'overview' ? path : `${path}/${tab}`, { uid: job.uid, ...params });
+}
+
+/** The pipeline of a CronJob. `at` selects its run for that scheduled time. Alerts link here too. */
+export function pipelineHref(ns: string, cron: string, at?: number): string {
+  return withParams(`/ui/cronjobs/${encodeURIComponent(ns)}/${encodeURIComponent(cron)}`, { at });
+}
+
+/** A run's Job, or its place in the pipeline if it has none. */
+export function runHref(ns: string, run: { name: string; uid?: string; cron?: string; scheduled?: number }): string {
+  return run.uid || !run.cron ? jobHref({ ns, ...run }) : pipelineHref(ns, run.cron, run.scheduled);
 }
 
 export function queueHref(clusterQueue: string): string {

@@ -1,9 +1,30 @@
 // How each state looks. A state always has a word and a shape as well as a colour.
-import type { CronState, JobState, NodeState, PodState, QueueState } from '../api/types.ts';
+import type { CronState, NodeState, PodState, QueueState, RunState } from '../api/types.ts';
 
-export type State = JobState | PodState | CronState | NodeState | QueueState | 'missing';
+export type State = RunState | PodState | CronState | NodeState | QueueState | 'missing';
 export type Tone = 'bad' | 'warn' | 'good' | 'busy' | 'plain';
-export type Shape = 'cross' | 'clock' | 'play' | 'pause' | 'check' | 'slash' | 'dashed';
+export type Shape = keyof typeof SHAPES;
+
+/** Paths in a box of 16 by 16. */
+export const SHAPES = {
+  cross: 'M5.5 5.5l5 5m0-5l-5 5',
+  check: 'M5.2 8.2l2 2 3.6-4.2',
+  clock: 'M8 4.8V8l2.2 1.5',
+  play: 'M6.8 5.8v4.4L10.4 8z',
+  pause: 'M6.4 5.8v4.4m3.2-4.4v4.4',
+  slash: 'M4.6 11.4l6.8-6.8',
+  dashed: '',
+  bar: 'M5 8h6',
+  skip: 'M5 5.8L7.2 8 5 10.2m3.8-4.4L11 8l-2.2 2.2',
+  arrow: 'M4.8 8h6.4M8.6 5.4L11.2 8l-2.6 2.6',
+  ring: 'M8 5.4a2.6 2.6 0 100 5.2 2.6 2.6 0 000-5.2',
+  bang: 'M8 4.6v4M8 11.3v.1',
+};
+
+/** These are drawn on a filled square, so that the origin of a problem stands out from what it blocks. */
+export function isSolid(shape: Shape): boolean {
+  return ['cross', 'arrow', 'ring', 'bang'].includes(shape);
+}
 
 export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> = {
   failed: { word: 'Failed', tone: 'bad', shape: 'cross' },
@@ -13,6 +34,11 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
   suspended: { word: 'Suspended', tone: 'plain', shape: 'pause' },
   succeeded: { word: 'Succeeded', tone: 'good', shape: 'check' },
   cancelled: { word: 'Cancelled', tone: 'plain', shape: 'slash' },
+  blocked: { word: 'Blocked', tone: 'bad', shape: 'bar' },
+  skipped: { word: 'Skipped', tone: 'plain', shape: 'skip' },
+  replaced: { word: 'Replaced', tone: 'bad', shape: 'arrow' },
+  missed: { word: 'Missed', tone: 'bad', shape: 'ring' },
+  rejected: { word: 'Rejected', tone: 'bad', shape: 'bang' },
   missing: { word: 'Not created', tone: 'plain', shape: 'dashed' },
   failing: { word: 'Failing', tone: 'bad', shape: 'cross' },
   active: { word: 'Active', tone: 'good', shape: 'check' },
@@ -25,6 +51,21 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
   inactive: { word: 'Inactive', tone: 'bad', shape: 'cross' },
 };
 
+/** In the order of legends. */
+export const RUN_STATES = [
+  'failed',
+  'replaced',
+  'missed',
+  'rejected',
+  'blocked',
+  'waiting',
+  'running',
+  'suspended',
+  'succeeded',
+  'skipped',
+  'cancelled',
+] as const;
+
 /** The `backoffLimit` of a Job that limits failures per index instead. */
 export const NO_BACKOFF_LIMIT = 2 ** 31 - 1;
 
@@ -35,12 +76,18 @@ export function isQueued(job: { reason: string }): boolean {
   return TURNS.includes(job.reason);
 }
 
-export function hasEnded(state: JobState | PodState): boolean {
-  return state === 'succeeded' || state === 'failed' || state === 'cancelled';
+export function hasEnded(state: RunState | PodState): boolean {
+  return !['waiting', 'starting', 'running', 'suspended'].includes(state);
 }
 
-/** How long something has run, or undefined if it never started or its end is unknown. */
-export function runTime(run: { state: JobState | PodState; started?: number; ended?: number }, now: number) {
-  const end = run.ended ?? (hasEnded(run.state) || run.state === 'suspended' ? undefined : now);
-  return run.started === undefined || end === undefined ? undefined : Math.max(0, end - run.started);
+/** How long a Job has run, or undefined if it never started. */
+export function runTime({ ran, runningSince }: { ran?: number; runningSince?: number }, now: number) {
+  return runningSince === undefined ? ran : Math.max(0, now - runningSince);
+}
+
+/** A Pod's times in the form of a Job's. */
+export function podTimes({ started, ended }: { started?: number; ended?: number }) {
+  return started === undefined || ended === undefined
+    ? { runningSince: started }
+    : { ran: Math.max(0, ended - started) };
 }

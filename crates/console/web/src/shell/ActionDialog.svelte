@@ -1,64 +1,92 @@
 <!-- Confirms an action: what it does, what it hits, and the commands that do the same. Then carries it out. -->
 <script lang="ts">
-  import { ApiError, json } from '../api/http.ts';
-  import type { ActionResult } from '../api/types.ts';
+  import { untrack } from 'svelte';
+  import { ApiError, json, post } from '../api/http.ts';
+  import type { ActionResult, JobPage } from '../api/types.ts';
   import Command from '../components/Command.svelte';
   import Dialog from '../components/Dialog.svelte';
   import NameList from '../components/NameList.svelte';
-  import { ACTIONS, bulkCommand, commands, type Target } from '../lib/actions.ts';
-  import { plural } from '../lib/format.ts';
+  import { ACTIONS, bulkCommand, commands, rootOf, type Target } from '../lib/actions.ts';
+  import { splitAttempts } from '../lib/attempts.ts';
+  import { hasChanges, NO_FIELDS, readFields } from '../lib/changes.ts';
+  import { count, dateTime, plural } from '../lib/format.ts';
   import { jobHref, withParams } from '../lib/routes.ts';
   import { printable } from '../lib/text.ts';
   import { overlay, type Proposal } from '../state/overlay.svelte.ts';
   import { router } from '../state/router.svelte.ts';
+  import ChangeFields from './ChangeFields.svelte';
 
   const { proposal }: { proposal: Proposal } = $props();
 
-  const { action, targets } = $derived(proposal);
-  const { label, noun, effect: consequence, danger } = $derived(ACTIONS[action]);
-  const single = $derived(targets.length === 1 ? targets[0] : undefined);
-  const subject = $derived(single ? `${noun} ${single.name}` : plural(targets.length, noun));
-  const lines = $derived(single ? commands(action, single) : [bulkCommand(action, targets)]);
+  const { action, targets: proposed, note, affected } = untrack(() => proposal);
+  const { label, noun, effect: consequence, danger } = ACTIONS[action];
+  const chosen = proposed.length === 1 ? proposed[0] : undefined;
+  const takesChanges = ['retry', 'rerun', 'run'].includes(action);
   const fullName = (target: Target) => (target.ns ? `${target.ns}/${target.name}` : target.name);
 
+  let single = $state.raw(chosen && action === 'retry' ? rootOf(chosen) : chosen);
+  let fields = $state({ ...NO_FIELDS });
   let running = $state(false);
   let done = $state(0);
-  let failures = $state<string[]>([]);
+  let failures = $state<{ target?: Target; text: string }[]>([]);
   let closed = false;
 
-  async function apply(action: Proposal['action'], target: Target): Promise<ActionResult | undefined> {
-    const { ns, name, uid } = target;
-    try {
-      return await json(withParams(`/ui/api/actions/${action}`, { ns, name, uid }), { method: 'POST' });
-    } catch (thrown) {
-      const { code, message } = ApiError.from(thrown);
-      const doubt = code === 0 || code >= 500 ? ' It may have been carried out: check before you repeat it.' : '';
-      failures.push(`${fullName(target)}: ${message}${doubt}`);
-      return undefined;
-    }
+  const { changes, problem } = $derived(readFields(fields));
+  const subject = $derived(single ? `${noun} ${single.name}` : plural(proposed.length, noun));
+  const lines = $derived(single ? commands(action, single, changes) : [bulkCommand(action, proposed)]);
+
+  /** Finds the latest attempt of the root cause. If that has succeeded, only the blocked Job is left to retry. */
+  async function findRoot(root?: Target): Promise<void> {
+    if (!root || root === chosen) return;
+    const url = withParams('/ui/rows/job', { ns: root.ns, name: root.name, uid: root.uid, rows: 0, follow: false });
+    const page = await json<JobPage>(url).catch(() => undefined);
+    const latest = page && splitAttempts(page.attempts, root.uid).attempts.at(-1);
+    if (latest) single = latest.state === 'succeeded' ? chosen : latest;
   }
+  const rootFound = findRoot(untrack(() => single));
 
   async function confirm(close: () => void) {
     if (running) return;
+    [done, failures] = [0, problem ? [{ text: problem }] : []];
+    if (problem) return;
+    running = true;
+    await rootFound;
     // The dialog may be closed meanwhile, which ends a bulk action after its current request.
-    const { action, targets } = proposal;
-    const nouns = plural(targets.length, noun);
-    [running, done, failures] = [true, 0, []];
-    let result;
+    const [targets, body] = [single ? [single] : proposed, hasChanges(changes) ? changes : undefined];
+    // A retry includes dependents, which may be in the list too.
+    const [retried, warnings]: [string[], string[]] = [[], []];
+    const isRetried = (job?: Target) => job && retried.includes(`${job.ns}/${job.retryOf ?? job.name}`);
+    let result: ActionResult | undefined;
     for (const target of targets) {
       if (closed) break;
-      result = await apply(action, target);
-      if (result) done++;
+      const { ns, name, uid } = target;
+      try {
+        if (!isRetried(target)) {
+          result = await post<ActionResult>(withParams(`/ui/api/actions/${action}`, { ns, name, uid }), body);
+          warnings.push(...(result.warnings ?? []).map((warning) => `Warning: ${warning}`));
+          retried.push(...(result.retried ?? []).map((name) => `${ns}/${name}`));
+        }
+        done++;
+      } catch (thrown) {
+        failures.push({ target, text: (chosen ? '' : `${fullName(target)}: `) + ApiError.from(thrown).outcome });
+      }
+      done += failures.filter(({ target }) => isRetried(target)).length;
+      failures = failures.filter(({ target }) => !isRetried(target));
     }
     running = false;
+    const nouns = plural(targets.length, noun);
     if (done < targets.length) {
-      if (closed) overlay.toast = { text: `Done for ${done} of ${nouns}. ${failures[0] ?? ''}`, failed: true };
+      if (closed) overlay.toast = { text: `Done for ${done} of ${nouns}. ${failures[0]?.text ?? ''}`, failed: true };
       return;
     }
-    const job = targets.length === 1 ? result?.job : undefined;
-    const opensJob = job && action === 'retry' && !closed;
+    const job = chosen && result?.job;
+    // A pipeline shows the new attempt by itself.
+    const opensJob = job && action !== 'run' && !closed && router.route.view !== 'pipeline';
+    const summary =
+      retried.length > 0 ? `Retried ${plural(retried.length, noun)}, including dependents.` : `Done for ${nouns}.`;
     overlay.toast = {
-      text: (targets.length === 1 && result?.message) || `Done for ${nouns}.`,
+      text: [(chosen && result?.message) || summary, ...warnings.slice(0, 3)].join(' '),
+      warns: warnings.length > 0,
       link: job && !opensJob ? { href: jobHref(job), text: 'Open the Job' } : undefined,
     };
     if (!closed) close();
@@ -69,45 +97,55 @@
 <Dialog
   title={printable(action === 'run' ? `Run ${subject} now?` : `${label} ${subject}?`)}
   onclose={() => ([closed, overlay.proposal] = [true, undefined])}
+  onsubmit={confirm}
 >
-  {#if single?.ns}<p class="muted">Namespace: {single.ns}</p>{/if}
-  {#if action === 'retry' && single?.why}<p class="result" data-tone="warn">
-      <strong>Last result:</strong>
-      {printable(single.why)}
+  {#if single?.ns}<p class="muted">
+      Namespace: {single.ns}{#if single.scheduled}. Scheduled for {dateTime(
+          single.scheduled,
+        )}{/if}{#if single !== chosen}. This Job is the root cause that blocks {chosen?.name}.{/if}
     </p>{/if}
-  <p>{consequence} {proposal.note}</p>
-  {#if !single}<NameList label="Affected {noun}s" names={targets.map(fullName)} />{/if}
-  {#if proposal.affected?.length}<NameList label="Affected Pods" names={proposal.affected} />{/if}
+  {#if action === 'retry' && single?.why}
+    <p class="callout" data-tone="warn"><strong>Last result:</strong> {printable(single.why)}</p>
+  {/if}
+  <p>
+    {consequence}
+    {#if action === 'retry' && single?.succeeded && single.completions}
+      <strong>
+        It runs {count(single.completions - single.succeeded)} of {count(single.completions)} again, and keeps the {count(
+          single.succeeded,
+        )} that succeeded.
+      </strong>
+    {/if}
+    {note}
+  </p>
+  {#if !single}<NameList label="Affected {noun}s" names={proposed.map(fullName)} />{/if}
+  {#if affected?.length}<NameList label="Affected Pods" names={affected} />{/if}
+  {#if single && takesChanges}<ChangeFields target={single} isCron={action === 'run'} bind:fields />{/if}
   <div class="stack">
     <p class="caption">From a terminal{lines.length > 1 ? ', either of these' : ''}</p>
-    {#each lines as text (text)}<Command {text} />{/each}
+    {#each lines as text, index (index)}<Command {text} />{/each}
   </div>
-  {#if failures.length > 0}
+  {#if failures.length > 0 && single}
+    <p class="callout" role="alert" data-tone="bad" {@attach (alert) => alert.scrollIntoView({ block: 'nearest' })}>
+      {printable(failures[0]?.text ?? '')}
+    </p>
+  {:else if failures.length > 0}
     <div class="stack" role="alert" data-tone="bad">
-      <strong class="toned">{single ? 'The request failed' : `${failures.length} failed, ${done} done`}</strong>
-      <NameList label="Errors" names={failures} />
+      <strong class="toned">{failures.length} failed, {done} done</strong>
+      <NameList label="Errors" names={failures.map(({ text }) => text)} />
     </div>
   {/if}
   {#snippet footer(close)}
-    {#if running && !single}<span class="muted number">{done + failures.length} of {targets.length}</span>{/if}
-    <button class="button" onclick={close}>{running && !single ? 'Stop' : 'Close'}</button>
+    {#if running && !single}<span class="muted number">{done + failures.length} of {proposed.length}</span>{/if}
+    <button type="button" class="button" onclick={close}>{running && !single ? 'Stop' : 'Close'}</button>
     {#if single || running || failures.length === 0}
-      <button
-        class={['button primary', { danger }]}
-        data-default
-        aria-disabled={running}
-        onclick={() => confirm(close)}
-      >
-        {single ? (action === 'cancel' ? 'Cancel Job' : label) : `${label} ${subject}`}
+      <button class={['button primary', { danger }]} data-default aria-disabled={running}>
+        {single
+          ? action === 'cancel'
+            ? 'Cancel Job'
+            : label + (changes.memory ? ` with ${printable(changes.memory)}` : '')
+          : `${label} ${subject}`}
       </button>
     {/if}
   {/snippet}
 </Dialog>
-
-<style>
-  .result {
-    padding: var(--s2) var(--s3);
-    border-left: 3px solid var(--fill);
-    background: var(--tint);
-  }
-</style>

@@ -13,6 +13,9 @@
     [['r'], 'Retry a Job, or run a CronJob now'],
     [['i', 'g', 'd'], 'Overview, graph and details of a Job'],
     [['f'], 'Follow the end of the logs'],
+    [['←', '→', '↑', '↓'], 'Select a run in a pipeline'],
+    [['p', 'n'], 'Previous and next problem in a pipeline'],
+    [['z'], 'Switch between UTC and your time zone'],
     [['u'], 'Update the order of a list'],
     [['1', '2', '3', '4', '5'], 'Jobs, History, Schedules, Nodes, Queues'],
     [['Esc'], 'Leave a field, or close a dialog'],
@@ -32,7 +35,7 @@
   <label class="cluster"><input type="checkbox" bind:checked={keys.enabled} /> Use single-key shortcuts</label>
   {#snippet footer(close)}
     <span class="caption">Raftsman {printable(session.me?.version ?? '')}</span>
-    <button class="button" onclick={close}>Close</button>
+    <button type="button" class="button" onclick={close}>Close</button>
   {/snippet}
 </Dialog>
 

@@ -11,6 +11,7 @@
   import HistoryView from '../views/jobs/HistoryView.svelte';
   import JobsView from '../views/jobs/JobsView.svelte';
   import NodesView from '../views/nodes/NodesView.svelte';
+  import PipelineView from '../views/pipeline/PipelineView.svelte';
   import QueuesView from '../views/queues/QueuesView.svelte';
   import QueueView from '../views/queues/QueueView.svelte';
   import ActionDialog from './ActionDialog.svelte';
@@ -54,6 +55,8 @@
     <HistoryView />
   {:else if route.view === 'crons'}
     <CronsView />
+  {:else if route.view === 'pipeline'}
+    {#key `${route.ns}/${route.name}`}<PipelineView ns={route.ns} name={route.name} />{/key}
   {:else if route.view === 'nodes'}
     <NodesView />
   {:else if route.view === 'queues'}

@@ -1,4 +1,4 @@
-<!-- The result of an action. A failure stays until it is dismissed. -->
+<!-- The result of an action. A failure or a warning stays until it is dismissed. -->
 <script lang="ts">
   import { printable } from '../lib/text.ts';
   import { overlay } from '../state/overlay.svelte.ts';
@@ -6,7 +6,7 @@
   const toast = $derived(overlay.toast);
 
   $effect(() => {
-    if (!toast || toast.failed) return;
+    if (!toast || toast.failed || toast.warns) return;
     const timer = setTimeout(() => (overlay.toast = undefined), toast.link ? 20_000 : 6000);
     return () => clearTimeout(timer);
   });
@@ -14,7 +14,7 @@
 
 <div class="place" role="status">
   {#if toast}
-    <div class="card" data-tone={toast.failed ? 'bad' : 'good'}>
+    <div class="card" data-tone={toast.failed ? 'bad' : toast.warns ? 'warn' : 'good'}>
       <p>
         {printable(toast.text)}
         {#if toast.link}<a href={toast.link.href}>{printable(toast.link.text)}</a>{/if}

@@ -7,6 +7,7 @@
   import { overlay } from '../state/overlay.svelte.ts';
   import { router } from '../state/router.svelte.ts';
   import { session } from '../state/session.svelte.ts';
+  import { displayZone } from '../state/zone.svelte.ts';
   import Brand from './Brand.svelte';
 
   const { onskip }: { onskip: () => void } = $props();
@@ -20,7 +21,8 @@
   ] as const;
   const sections = $derived(SECTIONS.filter(([list]) => (list !== 'nodes' && list !== 'queues') || session.me?.[list]));
   const view = $derived(router.route.view);
-  const current = $derived(view === 'job' ? 'jobs' : view === 'queue' ? 'queues' : view);
+  const PARENTS: Record<string, string> = { job: 'jobs', queue: 'queues', pipeline: 'crons' };
+  const current = $derived(PARENTS[view] ?? view);
   const lost = $derived(connection.lost);
 
   async function signOut() {
@@ -47,6 +49,15 @@
     {/each}
   </nav>
   <span class={['pulse', { lost }]}>{lost ? 'Offline' : 'Live'}</span>
+  <button
+    role="switch"
+    aria-checked={displayZone.utc}
+    aria-keyshortcuts="z"
+    title="Show times in UTC instead of your time zone"
+    onclick={displayZone.toggle}
+  >
+    UTC
+  </button>
   <button class="wide-only" aria-keyshortcuts="?" onclick={() => (overlay.help = true)}>
     Shortcuts <kbd aria-hidden="true">?</kbd>
   </button>
@@ -117,6 +128,20 @@
   .skip:not(:focus) {
     translate: 0 -100%;
   }
+  [role='switch']::after {
+    content: '';
+    width: 24px;
+    height: 14px;
+    border: 1px solid;
+    border-radius: 7px;
+    background: radial-gradient(circle, currentColor 4px, transparent 4.5px) left / 12px no-repeat;
+  }
+  [aria-checked='true'] {
+    color: var(--timber);
+  }
+  [aria-checked='true']::after {
+    background-position: right;
+  }
   .pulse {
     flex: none;
   }
@@ -147,7 +172,8 @@
   @media (width < 760px) {
     header {
       display: grid;
-      grid-template-columns: 1fr auto minmax(0, auto) auto;
+      grid-template-columns: 1fr auto auto minmax(0, auto) auto;
+      column-gap: var(--s3);
     }
     nav {
       grid-area: 2 / 1 / 3 / -1;

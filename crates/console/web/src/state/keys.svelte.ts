@@ -21,7 +21,8 @@ class Keys {
   handle(event: KeyboardEvent): void {
     const target = event.target as HTMLElement;
     if (!this.enabled || event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey) return;
-    if (event.key.length !== 1 || target.matches('input, select') || document.querySelector('dialog[open]')) return;
+    if (event.key.length !== 1 || target.matches('input, select, textarea') || document.querySelector('dialog[open]'))
+      return;
     const row = target.closest('[data-row]');
     if (event.key === 'j' || event.key === 'k') {
       if (row || !connection.busy) moveFocus(row, event.key === 'j' ? 1 : -1);

@@ -14,6 +14,7 @@ export interface Proposal {
 export interface Toast {
   text: string;
   failed?: boolean;
+  warns?: boolean;
   link?: { href: string; text: string };
 }
 

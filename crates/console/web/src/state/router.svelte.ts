@@ -1,8 +1,5 @@
 // The current URL, and navigation without page loads.
-import { parseRoute, redirect, withParams, type Params } from '../lib/routes.ts';
-
-const target = redirect(location.pathname);
-if (target) history.replaceState(null, '', target + location.hash);
+import { parseRoute, withParams, type Params } from '../lib/routes.ts';
 
 class Router {
   pathname = $state(location.pathname);

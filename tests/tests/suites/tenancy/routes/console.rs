@@ -7,10 +7,20 @@ use serde_json::{Value, json};
 use super::Walk;
 use crate::tenancy::victim::{Address, NAME, anonymized};
 
-const OBJECTS: [&str; 5] = ["rows/job?", "rows/job?graph=true&", "api/explain?", "api/logs?", "api/download?"];
+const OBJECTS: [&str; 8] = [
+    "rows/pipeline?",
+    "rows/pipeline?detail=true&",
+    "api/spec?",
+    "rows/job?",
+    "rows/job?graph=true&",
+    "api/explain?",
+    "api/logs?",
+    "api/download?",
+];
 const LISTS: [&str; 4] = ["rows/jobs?", "rows/history?", "rows/crons?", "rows/queues?"];
-const ACTIONS: [&str; 12] = [
-    "retry", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon", "drain", "hold", "release",
+const ACTIONS: [&str; 14] = [
+    "retry", "rerun", "backfill", "cancel", "suspend", "resume", "run", "pause", "unpause", "cordon", "uncordon",
+    "drain", "hold", "release",
 ];
 
 pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
@@ -24,6 +34,9 @@ pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
         }
         assert_eq!(denials.len(), 1, "{denials:#?}");
     }
+    for address in addresses {
+        walk.denied("GET", &format!("/ui/api/spec?ns={}&cron={}", address.0, address.1), &Value::Null).await;
+    }
     let (own, other) = (walk.own, &addresses[0].0);
     for path in OBJECTS {
         for query in [
@@ -33,6 +46,11 @@ pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
         ] {
             walk.fails("GET", &format!("/ui/{path}{query}&follow=false"), &Value::Null).await;
         }
+    }
+    for name in [NAME.to_owned(), format!("..%2F{other}%2F{NAME}")] {
+        walk.fails("GET", &format!("/ui/api/spec?ns={own}&cron={name}"), &Value::Null).await;
+        let body = json!({"cronJobs": [name.replace("%2F", "/")], "from": 0, "to": 0, "parallel": 1, "skipSucceeded": false, "dryRun": true});
+        walk.fails("POST", &format!("/ui/api/actions/backfill?ns={own}&name={NAME}"), &body).await;
     }
     for name in [NAME.to_owned(), format!("{other}%2F{NAME}")] {
         walk.fails("GET", &format!("/ui/rows/queue?ns={other}&name={name}&follow=false"), &Value::Null).await;

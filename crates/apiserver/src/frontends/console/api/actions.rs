@@ -5,7 +5,8 @@ use api::kind::Kind;
 use api::meta::Object;
 use api::queue::StopPolicy;
 use api::status::{self, StatusError};
-use api::{cron_run, suspension};
+use api::suspension;
+use axum::body::Body;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Node, Pod};
 use proto::kueue_v1beta2::ClusterQueue;
@@ -13,27 +14,27 @@ use proto::meta_v1::{DeleteOptions, Preconditions};
 use proto::policy_v1::Eviction;
 use serde_json::{Value, json};
 
-use super::call::{Call, decode, target};
-use super::nodes;
+use super::call::{Call, options, target};
 use super::params::Params;
-use crate::auth::{Permit, audit};
+use super::{nodes, runs};
+use crate::auth::audit;
 use crate::model::object::AnyObject;
 use crate::model::resource::Part;
-use crate::registry::{Freshness, WriteOptions};
 use crate::storage::cache::CachedObject;
 
 /// The evictions of a drain that are in flight together.
 const EVICTIONS_AT_ONCE: usize = 32;
 
-pub(super) async fn perform(call: &Call, action: &str) -> Result<Value, StatusError> {
+pub(super) async fn perform(call: &Call, action: &str, body: Body) -> Result<Value, StatusError> {
     let name = &call.params.name;
     let said = |kind: &str, done: &str, changed: bool| json!({"message": format!("{kind} {name} {} {done}.", if changed { "was" } else { "is already" })});
     let result = match action {
-        "retry" => retry(call).await?,
+        "retry" | "rerun" => runs::retry(call, body, action == "rerun").await?,
         "cancel" => cancel(call).await?,
         "suspend" => said("Job", "suspended", suspend(call, true).await?),
         "resume" => said("Job", "resumed", suspend(call, false).await?),
-        "run" => run(call).await?,
+        "run" => runs::run(call, body).await?,
+        "backfill" => runs::backfill(call, body).await?,
         "pause" => said("CronJob", "paused", pause(call, true).await?),
         "unpause" => said("CronJob", "resumed", pause(call, false).await?),
         "cordon" => said("Node", "cordoned", cordon(call, true).await?),
@@ -46,18 +47,6 @@ pub(super) async fn perform(call: &Call, action: &str) -> Result<Value, StatusEr
     // The page reads from the cache next. If that is late, its stream still shows the change.
     call.registry().caches.consistent().await.ok();
     Ok(result)
-}
-
-fn options() -> WriteOptions {
-    WriteOptions { dry_run: false, field_manager: "raftsman-console".to_owned() }
-}
-
-/// The permit for the request's object. The audit log describes a request by its first permit.
-fn permit<'a, K: Kind>(call: &'a Call, verb: &'a str, subresource: &'a str) -> Result<Permit<'a>, StatusError> {
-    let Params { namespace, name, .. } = &call.params;
-    call.params.require_object(K::INFO.namespaced)?;
-    let namespace = if K::INFO.namespaced { namespace.as_str() } else { "" };
-    call.registry().permit(&call.ctx, verb, target::<K>(namespace, name), subresource)
 }
 
 /// Rejects an object that has replaced the one that the page showed.
@@ -80,29 +69,13 @@ async fn patch<K: Kind>(
         change(&mut object)?;
         Ok(Box::new(object))
     };
-    let permit = permit::<K>(call, "patch", "")?;
+    let permit = call.permit::<K>("patch", "")?;
     Ok(call.registry().update(&call.ctx, permit, Part::Main, Box::new(modify), &options()).await?.changed)
-}
-
-fn created(job: &Job, message: String) -> Value {
-    json!({"message": message, "job": {"ns": job.namespace(), "name": job.name(), "uid": job.uid()}})
-}
-
-async fn retry(call: &Call) -> Result<Value, StatusError> {
-    let permit = permit::<Job>(call, "create", "retry")?;
-    let jobs = call.registry().retry(&call.ctx, permit, &call.params.uid, &options()).await?.jobs.items;
-    let job = jobs.first().ok_or_else(|| status::internal_error("the retry created no Job"))?;
-    let dependents = match jobs.len() - 1 {
-        0 => String::new(),
-        1 => ", with 1 Job that depends on it".to_owned(),
-        count => format!(", with {count} Jobs that depend on it"),
-    };
-    Ok(created(job, format!("Job {} is retried as {}{dependents}.", call.params.name, job.name())))
 }
 
 async fn cancel(call: &Call) -> Result<Value, StatusError> {
     let Params { name, uid, .. } = &call.params;
-    let written = call.registry().cancel(&call.ctx, permit::<Job>(call, "create", "cancel")?, uid, &options()).await?;
+    let written = call.registry().cancel(&call.ctx, call.permit::<Job>("create", "cancel")?, uid, &options()).await?;
     if !written.changed {
         return Err(status::conflict(Job::INFO, name, "its result is already decided"));
     }
@@ -128,18 +101,6 @@ async fn pause(call: &Call, paused: bool) -> Result<bool, StatusError> {
     patch(call, change).await
 }
 
-async fn run(call: &Call) -> Result<Value, StatusError> {
-    call.params.require_object(true)?;
-    let (registry, ctx) = (call.registry(), &call.ctx);
-    let create = registry.permit(ctx, "create", target::<Job>(&call.params.namespace, ""), "")?;
-    let stored = registry.get(ctx, permit::<CronJob>(call, "get", "")?, Freshness::Consistent).await?;
-    let cron_job: CronJob = decode(&stored);
-    require_uid(call, &cron_job)?;
-    let written = registry.create(ctx, create, Box::new(cron_run::unnamed(&cron_job)), &options()).await?;
-    let job: Job = written.object.downcast().expect("a Job was created");
-    Ok(created(&job, format!("Job {} was created.", job.name())))
-}
-
 async fn cordon(call: &Call, cordoned: bool) -> Result<bool, StatusError> {
     let change = |node: &mut Node| {
         node.spec.get_or_insert_default().unschedulable = cordoned;
@@ -159,7 +120,7 @@ async fn stop(call: &Call, policy: StopPolicy) -> Result<bool, StatusError> {
 async fn drain(call: &Call) -> Result<Value, StatusError> {
     let name = &call.params.name;
     // All permissions are checked first, so that a missing one does not leave the node half drained.
-    let node = permit::<Node>(call, "patch", "")?.target();
+    let node = call.permit::<Node>("patch", "")?.target();
     call.require::<Pod>("list", "", "", "")?;
     call.require::<Pod>("create", "eviction", "", "")?;
     cordon(call, true).await?;

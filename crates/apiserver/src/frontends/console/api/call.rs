@@ -9,9 +9,10 @@ use api::status::StatusError;
 use proto::batch_v1::Job;
 
 use super::params::Params;
+use crate::auth::Permit;
 use crate::model::context::RequestContext;
 use crate::model::resource::{Target, resource_of};
-use crate::registry::Registry;
+use crate::registry::{Registry, WriteOptions};
 use crate::services::explain::Explainer;
 use crate::services::history;
 use crate::services::log_archive::LogArchive;
@@ -55,6 +56,14 @@ impl Call {
 
     pub fn cache<K: Kind>(&self) -> &KindCache {
         self.registry().caches.kind(resource_of::<K>())
+    }
+
+    /// The permit for the request's object. The audit log describes a request by its first permit.
+    pub fn permit<'a, K: Kind>(&'a self, verb: &'a str, subresource: &'a str) -> Result<Permit<'a>, StatusError> {
+        let Params { namespace, name, .. } = &self.params;
+        self.params.require_object(K::INFO.namespaced)?;
+        let namespace = if K::INFO.namespaced { namespace.as_str() } else { "" };
+        self.registry().permit(&self.ctx, verb, target::<K>(namespace, name), subresource)
     }
 
     /// Checks a permission. A node's permission for its own objects does not count.
@@ -130,6 +139,10 @@ impl Call {
         }
         Ok(Subject { job: found.job, cut: found.record.map(|record| record.cut) })
     }
+}
+
+pub(super) fn options() -> WriteOptions {
+    WriteOptions { dry_run: false, field_manager: "raftsman-console".to_owned() }
 }
 
 pub(super) fn target<'a, K: Kind>(namespace: &'a str, name: &'a str) -> Target<'a> {

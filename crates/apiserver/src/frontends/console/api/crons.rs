@@ -6,23 +6,22 @@ use api::meta::{Object, key_of};
 use api::schedule::Schedule;
 use api::status::StatusError;
 use api::time::Instant;
-use api::{job_record, why};
+use api::verdict::Verdict;
 use chrono::TimeDelta;
 use parking_lot::Mutex;
-use proto::batch_v1::{CronJob, Job};
-use serde::Serialize;
+use proto::batch_v1::{CronJob, Job, JobVerdict};
+use proto::raftsman_v1::PipelineRun;
 use serde_json::{Value, json};
 
-use super::call::Call;
-use super::jobs::{self, JobSummary};
+use super::call::{Call, decode, millis, non_empty};
+use super::jobs::JobSummary;
 use super::summaries::{Entry, Summary, Table};
+use super::verdicts;
 use super::window::Window;
-use crate::services::history;
+use crate::services::pipeline;
 
-const STATES: [&str; 3] = ["active", "paused", "failing"];
+const STATES: [&str; 4] = ["failing", "missed", "active", "paused"];
 const RUNS_MAX: usize = 30;
-/// The runs that are searched for one that was not cancelled.
-const DECIDING_RUNS_MAX: usize = 5;
 const QUARTER_HOUR_SECONDS: i64 = 15 * 60;
 
 pub(super) struct CronSummary {
@@ -33,8 +32,7 @@ pub(super) struct CronSummary {
     schedule: Option<Schedule>,
     /// The minute in which the upcoming runs were computed, and those runs.
     upcoming: Mutex<(i64, Vec<i64>)>,
-    /// The UID of the last failed run, and why it failed.
-    failure: Mutex<(String, String)>,
+    health: Option<JobVerdict>,
 }
 
 impl Summary for CronSummary {
@@ -42,6 +40,7 @@ impl Summary for CronSummary {
 
     fn of(cron_job: CronJob, _: Instant) -> CronSummary {
         let (uid, schedule) = (cron_job.uid().to_owned(), Schedule::of(&cron_job).ok());
+        let health = api::cron_health::of(&cron_job);
         let spec = cron_job.spec.unwrap_or_default();
         let is_paused = spec.suspend == Some(true);
         CronSummary {
@@ -51,36 +50,33 @@ impl Summary for CronSummary {
             is_paused,
             schedule: schedule.filter(|_| !is_paused),
             upcoming: Mutex::default(),
-            failure: Mutex::default(),
+            health,
         }
     }
 }
 
 impl CronSummary {
+    fn state(&self) -> &'static str {
+        match self.health.as_ref().map(Verdict::stored) {
+            _ if self.is_paused => "paused",
+            Some(verdict) if verdict.is_failure() => "failing",
+            Some(Verdict::Missed) => "missed",
+            _ => "active",
+        }
+    }
+
+    /// Problems are listed first, and root causes before what they block.
+    fn rank(&self) -> (bool, bool) {
+        let is_problem = matches!(self.state(), "failing" | "missed");
+        (!is_problem, is_problem && self.health.as_ref().map(Verdict::stored) == Some(Verdict::Blocked))
+    }
+
     fn upcoming(&self, now: Instant) -> Vec<i64> {
         let (mut known, minute) = (self.upcoming.lock(), now.timestamp() / 60);
         if known.0 != minute {
             *known = (minute, self.schedule.as_ref().map(|schedule| upcoming(schedule, now)).unwrap_or_default());
         }
         known.1.clone()
-    }
-
-    async fn why_failed(&self, call: &Call, namespace: &str, run: &history::Run) -> String {
-        let (uid, line) = self.failure.lock().clone();
-        if uid == run.uid {
-            return line;
-        }
-        let job = match call.live_job(namespace, &run.name, &run.uid) {
-            Some(job) => job,
-            None => match history::find(call.registry(), &call.ctx, namespace, &run.name, &run.uid).await {
-                Ok(found) => found.job,
-                // The record has just expired, or the store is unavailable. The next update tries again.
-                Err(_) => return String::new(),
-            },
-        };
-        let line = why::of(&job, call.ctx.now).line;
-        *self.failure.lock() = (run.uid.clone(), line.clone());
-        line
     }
 }
 
@@ -94,90 +90,47 @@ fn upcoming(schedule: &Schedule, now: Instant) -> Vec<i64> {
     times.take_while(|at| *at <= now + TimeDelta::hours(24)).map(|at| at.timestamp_millis()).collect()
 }
 
-#[derive(Serialize)]
-struct Run {
-    name: String,
-    uid: String,
-    state: &'static str,
-    started: i64,
-    ended: Option<i64>,
-}
-
-/// The recorded runs, and the `live` ones that have no record yet.
-fn runs(call: &Call, namespace: &str, name: &str, live: &[&Entry<JobSummary>]) -> Vec<Run> {
-    let recorded = history::last_runs(call.registry(), &call.ctx, namespace, name, RUNS_MAX);
-    let recorded = recorded.into_iter().rev().map(|run| Run {
-        name: run.name,
-        uid: run.uid,
-        state: jobs::state_of_result(run.result),
-        started: run.start.unwrap_or(run.end).timestamp_millis(),
-        ended: Some(run.end.timestamp_millis()),
-    });
-    let mut runs: Vec<Run> = recorded.collect();
-    let mut live = live.to_vec();
-    live.sort_by_key(|entry| entry.summary(call).created);
-    for entry in &live[live.len().saturating_sub(RUNS_MAX)..] {
-        let (job, uid) = (entry.summary(call), entry.object.uid());
-        if !runs.iter().any(|run| run.uid == uid) {
-            let (name, started) = (entry.object.name().to_owned(), job.started.unwrap_or(job.created));
-            runs.push(Run { name, uid, state: job.state, started, ended: job.ended });
-        }
-    }
-    runs.sort_by_key(|run| run.started);
-    runs.split_off(runs.len().saturating_sub(RUNS_MAX))
-}
-
-/// A CronJob that matches the filter.
-struct Listed<'a> {
-    entry: &'a Entry<CronSummary>,
-    state: &'static str,
-    /// Its last run that was not cancelled, if that has failed.
-    failed: Option<history::Run>,
-}
-
-impl<'a> Listed<'a> {
-    fn of(call: &Call, entry: &'a Entry<CronSummary>) -> Listed<'a> {
-        let (namespace, name) = (entry.object.namespace(), entry.object.name());
-        let runs = history::last_runs(call.registry(), &call.ctx, namespace, name, DECIDING_RUNS_MAX);
-        let last = runs.into_iter().find(|run| run.result != job_record::CANCELLED);
-        let failed = last.filter(|run| run.result == job_record::FAILED);
-        let state = match (entry.summary(call).is_paused, &failed) {
-            (true, _) => "paused",
-            (false, Some(_)) => "failing",
-            (false, None) => "active",
-        };
-        Listed { entry, state, failed }
-    }
-
-    fn order(&self) -> (bool, &str) {
-        (self.state != "failing", self.entry.object.key())
-    }
-}
-
-async fn row(call: &Call, Listed { entry, state, failed }: &Listed<'_>, live: &[&Entry<JobSummary>]) -> Value {
-    let (cron, namespace, name) = (entry.summary(call), entry.object.namespace(), entry.object.name());
-    let why = match failed {
-        Some(run) => cron.why_failed(call, namespace, run).await,
-        None => String::new(),
-    };
-    let toggle = if cron.is_paused { "unpause" } else { "pause" };
+/// Whether the caller may use each action that applies to the CronJob.
+pub(super) fn actions(call: &Call, namespace: &str, name: &str, is_paused: bool) -> Value {
+    let toggle = if is_paused { "unpause" } else { "pause" };
     let may_run = call.may::<Job>("create", "", namespace, "") && call.may::<CronJob>("get", "", namespace, name);
+    json!({"run": may_run, toggle: call.may::<CronJob>("patch", "", namespace, name)})
+}
+
+fn run(PipelineRun { verdict, duration_seconds, .. }: &PipelineRun) -> Option<Value> {
+    let (verdict, state) = verdict.as_ref().map(|verdict| (verdict, Verdict::stored(verdict)))?;
+    Some(json!({
+        "name": verdict.job,
+        "uid": non_empty(&verdict.uid),
+        "state": verdicts::state(state),
+        "scheduled": millis(&verdict.scheduled_time),
+        "seconds": duration_seconds.filter(|_| state.is_final()),
+    }))
+}
+
+fn row(call: &Call, entry: &Entry<CronSummary>, live: &[&Entry<JobSummary>]) -> Value {
+    let (cron, namespace, name) = (entry.summary(call), entry.object.namespace(), entry.object.name());
+    let live: Vec<Job> = live.iter().map(|job| decode(&job.object)).collect();
+    let runs = pipeline::runs(call.registry(), &call.ctx, &decode(&entry.object), &live, RUNS_MAX);
+    let health = cron.health.as_ref().map(verdicts::to_json);
     json!({
         "ns": namespace,
         "name": name,
         "uid": cron.uid,
-        "state": state,
+        "state": cron.state(),
         "schedule": cron.text,
         "timeZone": cron.time_zone,
-        "why": why,
+        "verdict": cron.health.as_ref().map(|health| &health.verdict),
+        "why": health.as_ref().and_then(|health| health["why"].as_str()).unwrap_or_default(),
+        "health": health,
         "next": cron.schedule.as_ref().and_then(|one| one.next_after(call.ctx.now)).map(|at| at.timestamp_millis()),
         "upcoming": cron.upcoming(call.ctx.now),
-        "runs": runs(call, namespace, name, live),
-        "actions": {"run": may_run, toggle: call.may::<CronJob>("patch", "", namespace, name)},
+        "runs": runs.iter().filter_map(|one| run(&one.cell)).collect::<Value>(),
+        "actions": actions(call, namespace, name, cron.is_paused),
     })
 }
 
-pub(super) async fn window(
+pub(super) fn window(
     call: &Call,
     cron_table: &Table<CronSummary>,
     job_table: &Table<JobSummary>,
@@ -187,9 +140,11 @@ pub(super) async fn window(
     let (crons, jobs) = (cron_table.snapshot(call), job_table.snapshot(call));
     let mut matching = crons.within(&scope);
     matching.retain(|entry| call.params.matches(entry.object.key()));
-    let listed: Vec<Listed<'_>> = matching.into_iter().map(|entry| Listed::of(call, entry)).collect();
-    let window = Window::of(listed, &call.params, |listed| listed.state, |a, b| a.order().cmp(&b.order()));
-    let mut namespaces: BTreeSet<&str> = window.rows.iter().map(|listed| listed.entry.object.namespace()).collect();
+    let state = |entry: &&Entry<CronSummary>| entry.summary(call).state();
+    let rank = |entry: &&Entry<CronSummary>| entry.summary(call).rank();
+    let window =
+        Window::of(matching, &call.params, state, |a, b| (rank(a), a.object.key()).cmp(&(rank(b), b.object.key())));
+    let mut namespaces: BTreeSet<&str> = window.rows.iter().map(|entry| entry.object.namespace()).collect();
     namespaces.retain(|namespace| call.may_list::<Job>(namespace));
     let mut live: HashMap<(&str, &str), Vec<&Entry<JobSummary>>> = HashMap::new();
     for namespace in namespaces {
@@ -199,12 +154,8 @@ pub(super) async fn window(
             }
         }
     }
-    let mut rows = Vec::new();
-    for listed in &window.rows {
-        let own = live.remove(&(listed.entry.object.namespace(), listed.entry.object.name())).unwrap_or_default();
-        rows.push(row(call, listed, &own).await);
-    }
-    Ok(window.to_json(rows))
+    let own = |entry: &Entry<CronSummary>| live.get(&(entry.object.namespace(), entry.object.name())).cloned();
+    Ok(window.to_json(window.rows.iter().map(|entry| row(call, entry, &own(entry).unwrap_or_default())).collect()))
 }
 
 #[cfg(test)]

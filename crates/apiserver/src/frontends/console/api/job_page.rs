@@ -1,13 +1,14 @@
 //! `GET /ui/rows/job`: one Job with its attempts, Pods and Events, live or from its record.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use api::meta::{Object, key_of};
 use api::status::StatusError;
-use api::{dependency, indexes, job_record, retry, time, why};
+use api::{dependency, indexes, job_record, retry, time, verdict};
 use proto::batch_v1::Job;
-use proto::core_v1::{Container, Event, Pod};
+use proto::core_v1::{Event, Pod};
 use proto::raftsman_v1::{HistoryListRequest, LogRunFilter};
 use serde_json::{Value, json};
 
@@ -22,9 +23,9 @@ use crate::services::queues::Places;
 
 const ATTEMPTS_MAX: usize = 20;
 const EVENTS_MAX: usize = 20;
+const POD_EVENTS_MAX: usize = 30;
 const CONTAINERS_MAX: usize = 20;
-/// Bounds on the command that is shown, because the page is sent again with every change.
-const ARGUMENTS_MAX: usize = 32;
+/// Bounds an Event, because the page is sent again with every change.
 const TEXT_BYTES_MAX: usize = 2048;
 /// The runs that are read from the archive to show deleted Pods.
 const RUNS_MAX: u32 = 2000;
@@ -92,29 +93,26 @@ pub(super) async fn compute(
     let Subject { job, cut } = call.subject().await?;
     let (namespace, spec, is_deleted) = (job.namespace(), job.spec.as_ref(), cut.is_some());
     let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
-    let usage = job.status.as_ref().and_then(|status| status.usage.as_ref());
     let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
     let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
     let mut page = json!({
         "job": if is_deleted { jobs::row(call, &job, true) } else { live_row() },
-        "nextStep": why::of(&job, call.ctx.now).next_step,
+        "nextStep": verdict::explain(&job, call.ctx.now).next_step,
         "createdBy": non_empty(&job_record::started_by(&job)),
         "parallelism": spec.and_then(|spec| spec.parallelism),
         "backoffLimit": spec.and_then(|spec| spec.backoff_limit),
         "indexed": spec.is_some_and(indexes::is_indexed),
         "containers": containers(&job),
-        "peakMemoryBytes": usage.map(|usage| usage.peak_memory_bytes).filter(|bytes| *bytes > 0),
-        "cpuMilliseconds": usage.map(|usage| usage.cpu_milliseconds).filter(|time| *time > 0),
         "hasGraph": !dependency::of(&job).is_empty() || is_awaited(),
         "mayReadLogs": may_read_logs,
         "cut": cut.unwrap_or_default(),
-        "events": call.may_list::<Event>(namespace).then(|| events(call, &job)),
     });
     page["attempts"] = attempts(call, &job).await?;
     if call.params.graph {
         page["graph"] = graph::compute(call, &job, job_table, deleted_jobs).await?;
     }
     if !call.may_list::<Pod>(namespace) {
+        page["events"] = json!(events(call, &job, &job.key(), &[]));
         return Ok(page);
     }
     // With a selector of its own, a Job may have adopted Pods of any name.
@@ -130,6 +128,7 @@ pub(super) async fn compute(
         all.extend(archived.pods.iter().filter(|pod| !live.contains(&*pod.name)));
         page["notice"] = json!(non_empty(&archived.notice));
     }
+    page["events"] = json!(events(call, &job, &prefix, &all));
     page["strip"] = pods::strip(&all, call.ctx.now.timestamp_millis()).unwrap_or_default();
     page["pods"] = pods::window(all, &call.params);
     Ok(page)
@@ -146,17 +145,10 @@ fn shortened(text: &str) -> String {
     if kept.len() < text.len() { format!("{kept}...") } else { text.to_owned() }
 }
 
-fn containers(job: &Job) -> Vec<Value> {
-    let Some(pod) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else { return Vec::new() };
-    let describe = |(container, init): (&Container, bool)| {
-        let mut words = container.command.iter().chain(&container.args);
-        let mut command: Vec<String> = words.by_ref().take(ARGUMENTS_MAX).map(|word| shortened(word)).collect();
-        command.extend(words.next().map(|_| "...".to_owned()));
-        json!({"name": container.name, "image": shortened(&container.image), "command": command, "init": init})
-    };
-    let all =
-        pod.init_containers.iter().map(|init| (init, true)).chain(pod.containers.iter().map(|main| (main, false)));
-    all.take(CONTAINERS_MAX).map(describe).collect()
+fn containers(job: &Job) -> Vec<&str> {
+    let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
+    let all = pod.into_iter().flat_map(|pod| pod.init_containers.iter().chain(&pod.containers));
+    all.take(CONTAINERS_MAX).map(|container| container.name.as_str()).collect()
 }
 
 /// The Jobs that have had this Job's original name, and their retries.
@@ -185,20 +177,33 @@ async fn attempts(call: &Call, job: &Job) -> Result<Value, StatusError> {
     Ok(all.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect())
 }
 
-fn events(call: &Call, job: &Job) -> Vec<Value> {
+/// The latest Events of the Job, and of these `pods`, whose keys begin with `prefix`.
+fn events(call: &Call, job: &Job, prefix: &str, pods: &[&PodSummary]) -> Option<Vec<Value>> {
+    call.may_list::<Event>(job.namespace()).then_some(())?;
     // An Event's name begins with that of its object.
-    let mut cached = call.cache::<Event>().prefixed(&format!("{}.", job.key()));
-    cached.retain(|event| event.field("involvedObject.uid") == job.uid());
-    cached.sort_by_key(|event| std::cmp::Reverse(event.revision()));
+    let mut own = call.cache::<Event>().prefixed(&format!("{}.", job.key()));
+    own.retain(|event| event.field("involvedObject.uid") == job.uid());
+    own.sort_by_key(|event| Reverse(event.revision()));
+    own.truncate(EVENTS_MAX);
+    let names: HashSet<&str> = pods.iter().map(|pod| &*pod.name).collect();
+    let mut all = call.cache::<Event>().prefixed(prefix);
+    all.retain(|event| {
+        event.field("involvedObject.kind") == "Pod" && names.contains(event.field("involvedObject.name"))
+    });
+    all.sort_by_cached_key(|event| (event.field("type") != "Warning", Reverse(event.revision())));
+    all.truncate(POD_EVENTS_MAX);
+    all.append(&mut own);
+    all.sort_by_key(|event| Reverse(event.revision()));
     let row = |event: Event| {
         let precise = event.event_time.as_ref().and_then(time::from_micro_time).map(|at| at.timestamp_millis());
         json!({
             "time": millis(&event.last_timestamp).or(precise).or(millis(&event.meta().creation_timestamp)),
+            "pod": event.involved_object.as_ref().filter(|object| object.kind == "Pod").map(|pod| &pod.name),
             "warning": event.r#type == "Warning",
             "reason": shortened(&event.reason),
             "message": shortened(&event.message),
             "count": event.count.max(1),
         })
     };
-    cached.iter().take(EVENTS_MAX).map(|event| row(decode(event))).collect()
+    Some(all.iter().map(|event| row(decode(event))).collect())
 }

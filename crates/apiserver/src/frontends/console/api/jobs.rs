@@ -7,7 +7,7 @@ use api::job_state::{self, JobState};
 use api::meta::{self, Object};
 use api::status::StatusError;
 use api::time::{self, Instant};
-use api::why::{self, Why};
+use api::verdict::{self, Verdict};
 use api::{dependency, job_record, retry};
 use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
@@ -15,23 +15,24 @@ use serde_json::{Value, json};
 
 use super::call::{Call, decode, derived_prefix, millis, non_empty};
 use super::summaries::{Entry, Summary, Table};
+use super::verdicts::{self, RunTime, state_of};
 use super::window::Window;
 use super::{params, queues};
 use crate::services::history;
 use crate::services::queues::Places;
 
-/// In the order of `sort=state`, which does not separate the last two.
-const STATES: [&str; 6] = ["failed", "waiting", "running", "suspended", "succeeded", "cancelled"];
+/// In the order of `sort=state`, which does not separate the last three.
+const STATES: [&str; 9] =
+    ["failed", "replaced", "blocked", "waiting", "running", "suspended", "succeeded", "skipped", "cancelled"];
 
 pub(super) struct JobSummary {
-    pub state: &'static str,
-    pub created: i64,
-    pub started: Option<i64>,
-    pub ended: Option<i64>,
+    state: &'static str,
+    created: i64,
+    run_time: RunTime,
     pub cron: Option<Box<str>>,
     pub depends_on: Box<[String]>,
     is_retry: bool,
-    /// `namespace/name why`, in lower case.
+    /// `namespace/name reason why`, in lower case.
     text: Box<str>,
 }
 
@@ -39,43 +40,17 @@ impl Summary for JobSummary {
     type Kind = Job;
 
     fn of(job: Job, now: Instant) -> JobSummary {
-        let why = why::of(&job, now);
+        let why = verdict::explain(&job, now);
         JobSummary {
-            state: state(&why),
+            state: state_of(&job, now),
             created: millis(&job.meta().creation_timestamp).unwrap_or_default(),
-            started: job.status.as_ref().and_then(|status| millis(&status.start_time)),
-            ended: job_state::ended_at(&job).map(|at| at.timestamp_millis()),
-            cron: cron(&job).map(Box::from),
+            run_time: RunTime::of(&job, now),
+            cron: job_record::cron_job(&job).map(Box::from),
             depends_on: dependency::of(&job).into_iter().map(|on| on.name).collect(),
             is_retry: retry::known_as(&job) != job.name(),
-            text: format!("{} {}", job.key(), why.line).to_lowercase().into(),
+            text: format!("{} {} {}", job.key(), why.reason, why.line).to_lowercase().into(),
         }
     }
-}
-
-fn state(why: &Why) -> &'static str {
-    match why.state {
-        JobState::Waiting => "waiting",
-        JobState::Running | JobState::Succeeding => "running",
-        JobState::Suspended => "suspended",
-        JobState::Complete => "succeeded",
-        JobState::Terminating => "cancelled",
-        JobState::Failing | JobState::Failed if why.reason == job_record::CANCELLED => "cancelled",
-        JobState::Failing | JobState::Failed => "failed",
-    }
-}
-
-/// The state of a record with this result.
-pub(super) fn state_of_result(result: &str) -> &'static str {
-    match result {
-        job_record::COMPLETE => "succeeded",
-        job_record::CANCELLED => "cancelled",
-        _ => "failed",
-    }
-}
-
-fn cron(job: &Job) -> Option<&str> {
-    job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| owner.name.as_str())
 }
 
 /// The live retries of the Job that is known as `first`, without authorization.
@@ -84,22 +59,39 @@ pub(super) fn live_retries(call: &Call, namespace: &str, first: &str) -> Vec<Job
     candidates.iter().filter(|other| other.field("status.retryOf") == first).map(|other| decode(other)).collect()
 }
 
+/// The latest live retry or rerun of a finished Job, without authorization.
+fn latest_retry(call: &Call, job: &Job) -> Option<Job> {
+    if !JobState::of(job).is_finished() {
+        return None;
+    }
+    let (namespace, first) = (job.namespace(), retry::known_as(job));
+    let mut retries = live_retries(call, namespace, first);
+    retries.retain(|other| retry::order(other) > retry::order(job));
+    let latest = retries.into_iter().max_by_key(retry::order)?;
+    // It may belong to a later Job of the same name.
+    let holder = call.live_job(namespace, first, "");
+    holder.is_none_or(|holder| holder.created_at() <= job.created_at()).then_some(latest)
+}
+
 /// The `JobRow` of a Job that the caller may see.
 pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> Value {
-    let (why, status, spec) = (why::of(job, call.ctx.now), job.status.as_ref(), job.spec.as_ref());
-    let has_failed = JobState::of(job) == JobState::Failed;
-    let retries = if has_failed { live_retries(call, job.namespace(), retry::known_as(job)) } else { Vec::new() };
-    let latest =
-        retries.iter().filter(|other| retry::order(other) > retry::order(job)).max_by_key(|other| retry::order(other));
-    let visible = latest.filter(|latest| call.may::<Job>("get", "", latest.namespace(), latest.name()));
-    let retried_as = |latest: &Job| json!({"name": latest.name(), "uid": latest.uid(), "state": state(&why::of(latest, call.ctx.now))});
+    let (now, status, spec) = (call.ctx.now, job.status.as_ref(), job.spec.as_ref());
+    let (verdict, run_time, latest) = (verdict::of(job, now), RunTime::of(job, now), latest_retry(call, job));
+    let visible = latest.as_ref().filter(|latest| call.may::<Job>("get", "", latest.namespace(), latest.name()));
+    let retried_as = |latest: &Job| json!({"name": latest.name(), "uid": latest.uid(), "state": state_of(latest, now)});
     json!({
         "ns": job.namespace(),
         "name": job.name(),
         "uid": job.uid(),
-        "state": state(&why),
-        "reason": why.reason,
-        "why": why.line,
+        "state": state_of(job, now),
+        "verdict": verdict.verdict,
+        "reason": verdict.reason,
+        "why": verdict.message,
+        "rootCause": verdict::root_cause(job).map(verdicts::to_json),
+        "scheduled": millis(&verdict.scheduled_time),
+        "changes": status.map(|status| &status.changes).filter(|changes| !changes.is_empty()),
+        "ran": run_time.ran,
+        "runningSince": run_time.running_since,
         "created": millis(&job.meta().creation_timestamp).unwrap_or_default(),
         "started": status.and_then(|status| millis(&status.start_time)),
         "ended": job_state::ended_at(job).map(|at| at.timestamp_millis()),
@@ -107,7 +99,7 @@ pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> Value {
         "succeeded": status.map_or(0, |status| status.succeeded),
         "failed": status.map_or(0, |status| status.failed),
         "completions": spec.and_then(|spec| spec.completions),
-        "cron": cron(job),
+        "cron": job_record::cron_job(job),
         "retryOf": status.and_then(|status| non_empty(&status.retry_of)),
         "retriedAs": visible.map(retried_as),
         "deleted": is_deleted.then_some(true),
@@ -121,13 +113,16 @@ fn actions(call: &Call, job: &Job) -> Value {
         return json!({});
     }
     let may = |verb, subresource, name| call.may::<Job>(verb, subresource, namespace, name);
+    let may_retry = || may("create", "retry", name) && may("create", "", "");
     match JobState::of(job) {
-        JobState::Failed => json!({"retry": may("create", "retry", name) && may("create", "", "")}),
+        JobState::Failed if Verdict::ended(job) == Some(Verdict::Skipped) => json!({}),
+        JobState::Failed => json!({"retry": may_retry()}),
+        JobState::Complete => json!({"rerun": may_retry()}),
         JobState::Waiting | JobState::Running | JobState::Suspended => {
             let toggle = if spec.and_then(|spec| spec.suspend) == Some(true) { "resume" } else { "suspend" };
             json!({"cancel": may("create", "cancel", name), toggle: may("patch", "", name)})
         }
-        JobState::Succeeding | JobState::Failing | JobState::Terminating | JobState::Complete => json!({}),
+        JobState::Succeeding | JobState::Failing | JobState::Terminating => json!({}),
     }
 }
 
@@ -152,11 +147,12 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, St
     let recovered = if column == "state" { recovered(call, &entries) } else { HashMap::new() };
     let key = |entry: &Entry<JobSummary>, job: &JobSummary| match column {
         "created" => (job.created, Reverse(0)),
-        "duration" => (job.started.map_or(-1, |started| job.ended.unwrap_or(now) - started), Reverse(0)),
+        "duration" => (job.run_time.at(now).unwrap_or(-1), Reverse(0)),
         "state" => {
             let retried = || recovered.get(&(entry.object.namespace(), known_as(entry))).copied();
-            let state = if job.state == "failed" && retried() >= Some(job.created) { "succeeded" } else { job.state };
-            (STATES[..4].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created))
+            let is_repaired = STATES[..3].contains(&job.state) && retried() >= Some(job.created);
+            let state = if is_repaired { "succeeded" } else { job.state };
+            (STATES[..6].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created))
         }
         _ => (0, Reverse(0)),
     };
@@ -213,14 +209,19 @@ struct Listed<'a> {
 pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
     let params = &call.params;
     params.require_states(&STATES)?;
-    let all = [job_record::COMPLETE, job_record::FAILED, job_record::CANCELLED];
-    let wanted = all.into_iter().filter(|result| params.states.iter().any(|state| state == state_of_result(result)));
+    let verdicts = params.states.iter().filter_map(|state| Verdict::parse(state)).filter(|verdict| verdict.is_final());
     let request = HistoryListRequest {
         namespace: params.namespace.clone(),
         all_namespaces: params.namespace.is_empty(),
         cron_job: params.cron.clone(),
-        results: wanted.map(str::to_owned).collect(),
-        since_time: params.since.and_then(Instant::from_timestamp_millis).map(time::to_time),
+        verdicts: verdicts.map(|verdict| verdict.word().to_owned()).collect(),
+        causes: params.causes.clone(),
+        label_selector: params.label.clone(),
+        since_time: params.since.map(time::to_time),
+        until_time: params.until.map(time::to_time),
+        scheduled_from: params.scheduled_since.map(time::to_time),
+        scheduled_to: params.scheduled_until.map(time::to_time),
+        order_by: params.sort.clone(),
         search: params.words.join(" "),
         skip: params.from as u64,
         // A limit of 0 would mean the default.
@@ -228,7 +229,7 @@ pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
         ..HistoryListRequest::default()
     };
     let mut page = history::list(call.registry(), &call.ctx, &request).await?;
-    if request.results.is_empty() && !params.states.is_empty() {
+    if request.verdicts.is_empty() && !params.states.is_empty() {
         page = Default::default();
     }
     let mut total = params.from as u64 + page.records.len() as u64 + page.remaining;

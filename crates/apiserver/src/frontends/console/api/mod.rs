@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
-//!  history ----------------------/
+//!  history -> pipeline.rs -------/
 //!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
-//!  registry   <--  actions.rs <-------------------------------------------------------- POST /ui/api/actions/...
+//!  registry   <--  actions.rs, runs.rs <----------------------------------------------- POST /ui/api/actions/...
 //! ```
 //!
 //! Nothing here has a permission of its own: `call.rs` authorizes each read like the equivalent list or get.
@@ -20,17 +20,22 @@ mod jobs;
 mod live;
 mod log_lines;
 mod logs;
+mod manifest;
 mod nodes;
 mod params;
+mod pipeline;
 mod pods;
 mod queues;
+mod runs;
 mod summaries;
+mod verdicts;
 mod window;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use api::status::{self, StatusError};
+use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::any;
@@ -52,18 +57,19 @@ use live::View;
 use params::Params;
 
 /// The routes that return a stream of changes, each with its name in metrics.
-const WATCHES: [(&str, &str); 8] = [
+const WATCHES: [(&str, &str); 9] = [
     ("/ui/rows/jobs", "jobs"),
     ("/ui/rows/history", "history"),
     ("/ui/rows/job", "job"),
     ("/ui/rows/crons", "crons"),
+    ("/ui/rows/pipeline", "pipeline"),
     ("/ui/rows/nodes", "nodes"),
     ("/ui/rows/queues", "queues"),
     ("/ui/rows/queue", "queue"),
     ("/ui/api/logs", "logs"),
 ];
-const GETS: [(&str, &str); 3] =
-    [("/ui/api/me", "me"), ("/ui/api/explain", "explain"), ("/ui/api/download", "download")];
+const GETS: [(&str, &str); 4] =
+    [("/ui/api/me", "me"), ("/ui/api/explain", "explain"), ("/ui/api/spec", "spec"), ("/ui/api/download", "download")];
 const ACTIONS: &str = "/ui/api/actions/";
 
 #[derive(Clone)]
@@ -100,6 +106,7 @@ async fn handle(
     Extension(ctx): Extension<RequestContext>,
     method: Method,
     uri: Uri,
+    body: Body,
 ) -> Response {
     let find =
         |routes: &[(&str, &'static str)]| routes.iter().find(|(path, _)| *path == uri.path()).map(|route| route.1);
@@ -111,7 +118,7 @@ async fn handle(
     let (begun, inflight) = (Instant::now(), server.requests.begin(verb));
     let allowed = if verb == "POST" { Method::POST } else { Method::GET };
     let response = if method == allowed {
-        serve(&server, ctx, route, &uri).instrument(tracing::debug_span!("console", route)).await
+        serve(&server, ctx, route, &uri, body).instrument(tracing::debug_span!("console", route)).await
     } else {
         Err(status::method_not_allowed())
     };
@@ -122,7 +129,13 @@ async fn handle(
     response
 }
 
-async fn serve(server: &Server, ctx: RequestContext, route: &str, uri: &Uri) -> Result<Response, StatusError> {
+async fn serve(
+    server: &Server,
+    ctx: RequestContext,
+    route: &str,
+    uri: &Uri,
+    body: Body,
+) -> Result<Response, StatusError> {
     let call = Call::new(server.sources.clone(), ctx, Params::parse(uri)?);
     let caches = &call.registry().caches;
     if !caches.ready() || !call.params.follow {
@@ -131,13 +144,17 @@ async fn serve(server: &Server, ctx: RequestContext, route: &str, uri: &Uri) -> 
     let view = match route {
         "me" => return Ok(live::single(me(&call))),
         "explain" => return explanation::get(&call).await.map(live::single),
+        "spec" => return manifest::get(&call).await.map(live::single),
         "logs" => return logs::serve(call).await,
         "download" => return download::serve(call).await,
-        "actions" => return actions::perform(&call, uri.path().trim_start_matches(ACTIONS)).await.map(live::single),
+        "actions" => {
+            return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await.map(live::single);
+        }
         "jobs" => Page::Jobs,
         "history" => Page::History,
         "job" => Page::Job(job_page::JobPage::default()),
         "crons" => Page::Crons,
+        "pipeline" => Page::Pipeline,
         "queues" => Page::Queues,
         "queue" => Page::Queue,
         _ => Page::Nodes,
@@ -151,6 +168,7 @@ enum Page {
     History,
     Job(job_page::JobPage),
     Crons,
+    Pipeline,
     Nodes,
     Queues,
     Queue,
@@ -163,7 +181,8 @@ impl View for (Arc<Summaries>, Page) {
             Page::Jobs => jobs::window(call, &tables.jobs),
             Page::History => jobs::history(call).await,
             Page::Job(page) => job_page::compute(call, &tables.jobs, &tables.pods, page).await,
-            Page::Crons => crons::window(call, &tables.crons, &tables.jobs).await,
+            Page::Crons => crons::window(call, &tables.crons, &tables.jobs),
+            Page::Pipeline => pipeline::compute(call).await,
             Page::Nodes => nodes::window(call, &tables.nodes, &tables.pods),
             Page::Queues => queues::window(call),
             Page::Queue => queues::page(call),

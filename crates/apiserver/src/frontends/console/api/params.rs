@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use api::field::quote;
 use api::status::{self, StatusError};
+use api::time::Instant;
 use axum::extract::Query;
 use http::Uri;
 
@@ -12,6 +13,9 @@ const ROWS_DEFAULT: usize = 50;
 const ROWS_MAX: usize = 200;
 const TAIL_DEFAULT: u32 = 5_000;
 const TAIL_MAX: u32 = 100_000;
+const COLUMNS_MAX: u32 = api::pipeline::COLUMNS_MAX as u32;
+/// The end of the year 9999, in milliseconds.
+const TIME_MAX: u64 = 253_402_300_799_000;
 const VALUE_BYTES_MAX: usize = 256;
 
 /// A text parameter that is absent is empty.
@@ -27,13 +31,20 @@ pub(super) struct Params {
     pub states: Vec<String>,
     /// The words of `q`, in lower case.
     pub words: Vec<String>,
-    /// Milliseconds since the epoch.
-    pub since: Option<i64>,
+    pub label: String,
+    pub causes: Vec<String>,
+    pub since: Option<Instant>,
+    pub until: Option<Instant>,
+    pub scheduled_since: Option<Instant>,
+    pub scheduled_until: Option<Instant>,
+    /// 0 means the default.
+    pub columns: u32,
     pub from: usize,
     pub rows: usize,
     pub tail: u32,
     pub follow: bool,
     pub graph: bool,
+    pub detail: bool,
 }
 
 impl Params {
@@ -47,6 +58,11 @@ impl Params {
             return Err(status::bad_request(format!("parameter {name} is longer than {VALUE_BYTES_MAX} bytes")));
         }
         let text = |name: &str| query.get(name).cloned().unwrap_or_default();
+        let list = |name| text(name).split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect();
+        let time = |name| {
+            let millis = number(name, &text(name), TIME_MAX)?;
+            Ok::<_, StatusError>(millis.and_then(|at| Instant::from_timestamp_millis(i64::try_from(at).ok()?)))
+        };
         let params = Params {
             namespace: text("ns"),
             name: text("name"),
@@ -55,14 +71,21 @@ impl Params {
             pod: text("pod"),
             container: text("container"),
             sort: text("sort"),
-            states: text("state").split(',').filter(|state| !state.is_empty()).map(str::to_owned).collect(),
+            states: list("state"),
             words: text("q").split_whitespace().map(str::to_lowercase).collect(),
-            since: number("since", &text("since"), 253_402_300_799_000_u64)?.and_then(|at| i64::try_from(at).ok()),
+            label: text("label"),
+            causes: list("cause"),
+            since: time("since")?,
+            until: time("until")?,
+            scheduled_since: time("scheduledSince")?,
+            scheduled_until: time("scheduledUntil")?,
+            columns: number("columns", &text("columns"), COLUMNS_MAX)?.unwrap_or(0),
             from: number("from", &text("from"), 1_000_000_000)?.unwrap_or(0),
             rows: number("rows", &text("rows"), ROWS_MAX)?.unwrap_or(ROWS_DEFAULT),
             tail: number("tail", &text("tail"), TAIL_MAX)?.unwrap_or(TAIL_DEFAULT),
             follow: flag("follow", &text("follow"))?.unwrap_or(true),
             graph: flag("graph", &text("graph"))?.unwrap_or(false),
+            detail: flag("detail", &text("detail"))?.unwrap_or(false),
         };
         if !params.namespace.is_empty() && !api::names::dns_label(&params.namespace).is_empty() {
             return Err(invalid("ns", &params.namespace, "the name of a namespace"));

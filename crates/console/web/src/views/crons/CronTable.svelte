@@ -5,9 +5,10 @@
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
   import { actionsOf } from '../../lib/actions.ts';
-  import { timeOfDay, zone } from '../../lib/format.ts';
-  import { jobHref, listHref } from '../../lib/routes.ts';
+  import { nextQuarters, scheduledTime, timeOfDay, weekday, zone } from '../../lib/format.ts';
+  import { jobHref, pipelineHref, runHref } from '../../lib/routes.ts';
   import { position } from '../../lib/scale.ts';
+  import { STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
@@ -15,16 +16,10 @@
 
   let { page, filters, range = $bindable() }: { page: CronsWindow; filters: string; range: Range } = $props();
 
-  const weekday = new Intl.DateTimeFormat('en', { weekday: 'short' });
   const HOUR = 3_600_000;
   const minute = $derived(Math.floor(clock.now / 60_000) * 60_000);
   const day = $derived({ from: minute, to: minute + 24 * HOUR });
-  /** The next four of midnight, 06:00, noon and 18:00, in local time. */
-  const quarters = $derived.by(() => {
-    const now = new Date(minute);
-    const first = (Math.floor(now.getHours() / 6) + 1) * 6;
-    return [0, 6, 12, 18].map((hours) => +new Date(now.getFullYear(), now.getMonth(), now.getDate(), first + hours));
-  });
+  const quarters = $derived(nextQuarters(minute));
   const lines = (times: number[]) => times.map((time) => `M${position(day, time)},0v1`).join('');
   const upcoming = ({ upcoming: times }: CronRow) =>
     times.length === 0
@@ -42,7 +37,7 @@
     {filters}
     bind:range
     key={(cron) => cron.uid}
-    heights={{ wide: 3.5, narrow: 7.5 }}
+    heights={{ wide: 4, narrow: 8.5 }}
   >
     {#snippet head()}
       <div role="columnheader">State</div>
@@ -61,24 +56,33 @@
       <div role="columnheader"><span class="hidden">Actions</span></div>
     {/snippet}
     {#snippet cells(cron: CronRow)}
-      {const failed = $derived(cron.runs.findLast((run) => run.state === 'failed'))}
-      {const last = $derived(cron.state === 'failing' ? failed : cron.runs.at(-1))}
-      <div role="cell" class="state"><StateLabel state={cron.state} /></div>
+      {const needsRepair = $derived(cron.state === 'failing' || cron.state === 'missed')}
+      {const last = $derived(cron.health ?? cron.runs.at(-1))}
+      <div role="cell" class="state">
+        <StateLabel state={cron.state === 'failing' && cron.health ? cron.health.state : cron.state} />
+      </div>
       <div role="cell" class="cron">
         <p class="clip">
-          <a class="name" href={listHref('history', { ns: cron.ns, cron: cron.name })}>{cron.name}</a>
+          <a class="name" href={pipelineHref(cron.ns, cron.name)}>{cron.name}</a>
           <span class="muted">{cron.ns}</span>
         </p>
         {#if last}
-          <p class="caption clip">
-            {#if cron.state === 'failing' && cron.why}
-              <a class="toned last" data-tone="bad" href={jobHref({ ...cron, ...last })} title={printable(cron.why)}>
-                Failed <Ago time={last.ended} />: {printable(cron.why)}
-              </a>
-            {:else}
-              <a class="last" href={jobHref({ ...cron, ...last })}>Last run <Ago time={last.started} /></a>
-            {/if}
-            <a hidden href={jobHref({ ...cron, ...last }, 'logs')} aria-keyshortcuts="o">Logs</a>
+          {const { word, tone } = $derived(STATES[last.state])}
+          <p class="caption cause">
+            <a
+              class={['last', { toned: tone === 'bad' }]}
+              data-tone={tone}
+              href={runHref(cron.ns, { cron: cron.name, ...last })}
+              title={printable(cron.why)}
+            >
+              {[
+                cron.state === 'failing' || cron.state === 'missed' ? '' : word,
+                last.scheduled && scheduledTime(last.scheduled),
+              ]
+                .filter(Boolean)
+                .join(' ')}{cron.why && `: ${printable(cron.why)}`}
+            </a>
+            {#if last.uid}<a hidden href={jobHref({ ...cron, ...last }, 'logs')} aria-keyshortcuts="o">Logs</a>{/if}
           </p>
         {/if}
       </div>
@@ -89,7 +93,7 @@
       <div role="cell" class="runs"><RunBars {cron} /></div>
       <div role="cell" class="next end">
         <Ago time={cron.next} />{#if cron.next}<p class="caption number wide-only">
-            {weekday.format(cron.next)}
+            {weekday(cron.next)}
             {timeOfDay(cron.next, 'minute')}
             {zone(cron.next)}
           </p>{/if}
@@ -101,8 +105,9 @@
         </svg>
       </div>
       <div role="cell" class="actions">
+        {#if needsRepair}<a class="button small" href={pipelineHref(cron.ns, cron.name)}>Repair…</a>{/if}
         {#each actionsOf(cron) as action (action)}
-          <ActionButton {action} target={cron} look={action === 'run' ? 'small' : 'small quiet'} />
+          <ActionButton {action} target={cron} look={action === 'run' && !needsRepair ? 'small' : 'small quiet'} />
         {/each}
       </div>
     {/snippet}
@@ -112,7 +117,7 @@
 <style>
   .crons {
     --head: 2.75rem;
-    --columns: 4.5rem minmax(0, 4fr) 6.5rem minmax(0, 3fr) 6.5rem minmax(0, 3fr) 8.5rem;
+    --columns: 5.25rem minmax(0, 3fr) 5.5rem 240px 6rem minmax(8.5rem, 1fr) 12.5rem;
   }
   .cron,
   .schedule {
@@ -121,8 +126,18 @@
   .name {
     margin-right: var(--s1);
   }
-  .last:not(.toned, :hover) {
+  .cause {
+    display: -webkit-box;
+    overflow: hidden;
+    line-height: 1.3;
+    -webkit-box-orient: vertical;
+    -webkit-line-clamp: 2;
+    line-clamp: 2;
+  }
+  .last:not(.toned) {
     color: inherit;
+  }
+  .last:not(:hover) {
     text-decoration: none;
   }
 
@@ -160,11 +175,12 @@
   }
   .actions {
     display: flex;
+    justify-content: end;
     gap: var(--s1);
   }
-  @media (width < 1100px) {
+  @media (width < 1280px) {
     .crons {
-      --columns: 4.5rem minmax(0, 1fr) 6rem 120px 6.5rem 8.5rem;
+      --columns: 5.25rem minmax(0, 1fr) 6rem min(24%, 300px) 6.5rem 12.5rem;
     }
     .day {
       display: none;
@@ -172,7 +188,7 @@
   }
   @media (width < 760px) {
     .crons {
-      --columns: minmax(0, 1fr) 4rem 4.5rem;
+      --columns: minmax(0, 1fr) 7rem 5.25rem;
       --areas: 'cron cron state' 'schedule next next' 'runs actions actions';
     }
     .state {

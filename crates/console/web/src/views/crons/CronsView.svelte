@@ -5,7 +5,9 @@
   import PageHeading from '../../components/PageHeading.svelte';
   import SearchBox from '../../components/SearchBox.svelte';
   import StateFilter from '../../components/StateFilter.svelte';
+  import StateLabel from '../../components/StateLabel.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
+  import { counts } from '../../lib/grid.ts';
   import { FIRST_RANGE } from '../../lib/window.ts';
   import { Live } from '../../state/feed.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
@@ -24,11 +26,17 @@
   <SearchBox placeholder="Filter by name" />
   <NamespaceSelect />
 </PageHeading>
-<StateFilter states={['failing', 'active', 'paused']} counts={page?.counts} />
+<StateFilter states={['failing', 'missed', 'active', 'paused']} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the CronJobs" />
 {:else if page.total > 0}
   <CronTable {page} filters={live.filters} bind:range />
+  <ul class="cluster caption" aria-label="Legend">
+    <li>Bars are durations. A CronJob’s name opens its pipeline.</li>
+    {#each counts(page.rows.flatMap((cron) => cron.runs.map((run) => run.state))) as [state] (state)}
+      {#if state !== 'succeeded'}<li><StateLabel {state} /></li>{/if}
+    {/each}
+  </ul>
 {:else}
   <NoMatches
     what="CronJobs"

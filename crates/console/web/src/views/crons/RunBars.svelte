@@ -1,37 +1,45 @@
 <!--
-  The last runs of a CronJob: height is duration, colour is result, and a failure also has a mark below its bar. Each
-  bar links to its run. The keyboard reaches the same runs through the CronJob's name.
+  The last runs of a CronJob by scheduled time: height is duration, and a series of runs that have not succeeded ends with the
+  icon of their verdict. Each bar links to its run. The keyboard reaches the same runs through the CronJob's pipeline.
 -->
 <script lang="ts">
   import type { CronRow } from '../../api/types.ts';
-  import { dateTime, duration, plural } from '../../lib/format.ts';
-  import { jobHref } from '../../lib/routes.ts';
-  import { runTime, STATES } from '../../lib/states.ts';
-  import { clock } from '../../state/clock.svelte.ts';
+  import StateIcon from '../../components/StateIcon.svelte';
+  import { dateTime, duration } from '../../lib/format.ts';
+  import { summarize } from '../../lib/grid.ts';
+  import { runHref } from '../../lib/routes.ts';
+  import { STATES } from '../../lib/states.ts';
 
   const { cron }: { cron: CronRow } = $props();
 
-  const times = $derived(cron.runs.map((run) => runTime(run, run.ended ?? clock.now) ?? 0));
-  const longest = $derived(Math.max(1000, ...times));
-  const failed = $derived(cron.runs.filter((run) => run.state === 'failed').length);
+  const longest = $derived(Math.max(1, ...cron.runs.map((run) => run.seconds ?? 0)));
 </script>
 
 {#if cron.runs.length === 0}
   <span class="muted">No runs</span>
 {:else}
-  <span class="hidden">{plural(cron.runs.length, 'run')}, {failed} failed</span>
+  <span class="hidden">{summarize(cron.runs.map((run) => run.state))}</span>
   <div aria-hidden="true">
-    {#each cron.runs as run, index (run.uid)}
-      {const time = $derived(times[index] ?? 0)}
+    {#each cron.runs as run, index (index)}
+      {const { word, tone } = $derived(STATES[run.state])}
       <a
-        href={jobHref({ ...cron, ...run })}
+        href={runHref(cron.ns, { cron: cron.name, ...run })}
         tabindex="-1"
-        class={{ failed: run.state === 'failed' }}
-        data-tone={STATES[run.state].tone}
-        title="{STATES[run.state].word}, {duration(time)}, started {dateTime(run.started)}"
+        data-tone={tone}
+        title={[
+          word,
+          run.scheduled && dateTime(run.scheduled),
+          run.seconds !== undefined && duration(run.seconds * 1000),
+        ]
+          .filter(Boolean)
+          .join(', ')}
         aria-label={run.name}
-        style:--height="{15 + (time / longest) * 85}%"
-      ></a>
+        style:--height="{run.seconds === undefined ? 8 : 15 + (run.seconds / longest) * 85}%"
+      >
+        {#if run.state !== 'succeeded' && run.state !== cron.runs[index + 1]?.state}<span>
+            <StateIcon state={run.state} />
+          </span>{/if}
+      </a>
     {/each}
   </div>
 {/if}
@@ -40,25 +48,26 @@
   div {
     display: flex;
     justify-content: end;
-
-    height: 28px;
-    margin-bottom: 4px;
+    height: 26px;
+    margin-bottom: 11px;
     border-bottom: 1px solid var(--line);
   }
   a {
     position: relative;
     width: calc(100% / 30);
-    background: linear-gradient(var(--fill) 0 0) bottom left / calc(100% - 2px) var(--height) no-repeat;
+    background: linear-gradient(var(--fill) 0 0) bottom center / calc(100% - 2px) var(--height) no-repeat;
   }
   a:hover {
     background-color: var(--line);
   }
-  .failed::after {
-    content: '';
+  span {
+    --icon: 12px;
+    display: flex;
+  }
+  a span {
     position: absolute;
-    inset: auto 2px -7px 0;
-    height: 4px;
-    border-radius: 2px;
-    background: var(--fill);
+    top: calc(100% + 2px);
+    left: 50%;
+    translate: -50%;
   }
 </style>

@@ -3,13 +3,13 @@
   import Notice from '../../components/Notice.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { count, plural } from '../../lib/format.ts';
-
+  import { RUN_STATES, type State } from '../../lib/states.ts';
   import Diagram from './Diagram.svelte';
 
   const { job, graph, busy }: { job: JobRow; graph?: Graph; busy: boolean } = $props();
 
-  const ORDER = ['failed', 'waiting', 'running', 'suspended', 'missing', 'cancelled', 'succeeded'] as const;
-  const states = $derived(graph?.nodes.map((node) => node.job?.state ?? 'missing') ?? []);
+  const ORDER = [...RUN_STATES, 'missing'] as const;
+  const states = $derived<State[]>(graph?.nodes.map((node) => node.job?.state ?? 'missing') ?? []);
   const engine = import('../../lib/graphLayout.ts');
 </script>
 

@@ -1,14 +1,13 @@
 <script lang="ts">
-  import type { JobEvent } from '../../api/types.ts';
-
+  import type { JobEvent, JobRow } from '../../api/types.ts';
   import { count, dateTime, timeOfDay } from '../../lib/format.ts';
-  import { printable } from '../../lib/text.ts';
+  import { printable, shortPodName } from '../../lib/text.ts';
 
-  const { events, deleted }: { events?: JobEvent[]; deleted?: boolean } = $props();
+  const { events, job }: { events?: JobEvent[]; job: JobRow } = $props();
 </script>
 
 <section class="stack">
-  <h2>Events</h2>
+  <h2>Events of the Job and its Pods</h2>
   {#if events?.length}<ul class="card">
       {#each events as event, index (index)}
         <li>
@@ -17,13 +16,16 @@
             {event.warning ? 'Warning:' : ''}
             {printable(event.reason)}
           </span>
+          <span class="source muted clip" title={event.pod}>
+            {event.pod ? `Pod ${shortPodName(event.pod, job.name)}` : 'Job'}
+          </span>
           <span class="message">
             {printable(event.message)}{event.count > 1 ? ` (${count(event.count)} times)` : ''}
           </span>
         </li>
       {/each}
     </ul>
-  {:else if events || deleted}<p class="muted">No recent Events.</p>{:else}
+  {:else if events || job.deleted}<p class="muted">No recent Events.</p>{:else}
     <p class="muted">Your role does not allow listing Events.</p>{/if}
 </section>
 
@@ -33,7 +35,7 @@
   }
   li {
     display: grid;
-    grid-template-columns: 4rem 15rem 1fr;
+    grid-template-columns: 4rem 13rem 7rem 1fr;
     gap: 0 var(--s3);
     padding: var(--s2) var(--s4);
     overflow-wrap: anywhere;
@@ -42,6 +44,7 @@
     li {
       grid-template-columns: 4rem 1fr;
     }
+    .source,
     .message {
       grid-column: 1 / -1;
     }

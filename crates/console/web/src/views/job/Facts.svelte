@@ -2,7 +2,7 @@
   import type { JobPage } from '../../api/types.ts';
   import RunTime from '../../components/RunTime.svelte';
   import { splitAttempts } from '../../lib/attempts.ts';
-  import { bytes, count, duration, shortDateTime, UNKNOWN } from '../../lib/format.ts';
+  import { count, shortDateTime, UNKNOWN } from '../../lib/format.ts';
   import { queueHref } from '../../lib/routes.ts';
   import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
@@ -16,8 +16,8 @@
   const job = $derived(page.job);
   const { attempts, namesakes } = $derived(splitAttempts(page.attempts, job.uid));
   const unstarted = $derived(job.state === 'waiting' && job.succeeded + job.failed === 0);
-  const started = $derived(unstarted ? undefined : job.started);
-  const cpu = (milliseconds: number) => (milliseconds < 1000 ? `${milliseconds} ms` : duration(milliseconds));
+  const neverRan = $derived(job.rootCause && job.succeeded + job.failed === 0);
+  const started = $derived(unstarted || neverRan ? undefined : job.started);
 </script>
 
 {#snippet fact(label: string, value: string | undefined)}<div class={{ 'wide-only': !value }}>
@@ -34,7 +34,7 @@
     </div>
     <div>
       <dt>{unstarted ? 'Waiting for' : 'Duration'}</dt>
-      <dd><RunTime run={unstarted ? { state: job.state, started: job.created } : job} /></dd>
+      <dd><RunTime run={unstarted ? { runningSince: job.created } : neverRan ? {} : job} /></dd>
     </div>
     {#if job.queue}
       {const { name, clusterQueue, position, waiting, expectedStart } = $derived(job.queue)}
@@ -55,6 +55,7 @@
         </div>
       {/if}
     {/if}
+    {#if job.scheduled}{@render fact('Scheduled for', shortDateTime(job.scheduled))}{/if}
     {@render fact(started ? 'Started' : 'Created', shortDateTime(started ?? job.created))}
     {#if job.ended}{@render fact('Ended', shortDateTime(job.ended))}{/if}
     {@render fact(
@@ -64,8 +65,7 @@
           ? ''
           : ` (backoff limit ${count(page.backoffLimit)})`),
     )}
-    {@render fact('Peak memory', page.peakMemoryBytes === undefined ? undefined : bytes(page.peakMemoryBytes))}
-    {@render fact('CPU time', page.cpuMilliseconds === undefined ? undefined : cpu(page.cpuMilliseconds))}
+    {#if job.changes}{@render fact('Changed for this run', job.changes.join(', '))}{/if}
     {@render fact('Started by', page.createdBy)}
   </dl>
   {#if attempts.length > 1}<Attempts label="Attempts" {attempts} current={job.uid} />{/if}

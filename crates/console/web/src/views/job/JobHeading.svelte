@@ -3,7 +3,7 @@
   import ActionButton from '../../components/ActionButton.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { actionsOf } from '../../lib/actions.ts';
-  import { jobHref, listHref, type JobTab } from '../../lib/routes.ts';
+  import { jobHref, listHref, pipelineHref, type JobTab } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
 
@@ -22,7 +22,7 @@
   <nav class="crumbs muted" aria-label="Breadcrumb">
     <a href={listHref('jobs')}>All Jobs</a> /
     <a href={listHref('jobs', { ns })}>{printable(ns)}</a>
-    {#if job?.cron}/ <a href={listHref('history', { ns, cron: job.cron })}>Runs of {job.cron}</a>{/if}
+    {#if job?.cron}/ <a href={pipelineHref(ns, job.cron, job.scheduled)}>Runs of {job.cron}</a>{/if}
   </nav>
   <div class="cluster spread">
     <div class="cluster title">
@@ -35,7 +35,7 @@
     {#if job}
       <div class="cluster">
         {#each actionsOf(job) as action (action)}
-          {const leads = $derived(action === 'resume' || (action === 'retry' && !job.retriedAs))}
+          {const leads = $derived(action === 'resume' || (action === 'retry' && job.state !== 'skipped'))}
           <ActionButton {action} target={job} look={leads ? 'primary' : action === 'cancel' ? 'danger' : ''} />
         {/each}
       </div>
@@ -53,12 +53,6 @@
 <style>
   .heading {
     margin-top: calc(var(--gutter) / -3);
-  }
-  .crumbs a {
-    display: inline-block;
-    padding: 2px 0 3px;
-    color: inherit;
-    text-decoration-color: var(--line-strong);
   }
   .title {
     min-height: var(--control);

@@ -10,10 +10,8 @@
   import GraphView from '../graph/GraphView.svelte';
   import LogsView from '../logs/LogsView.svelte';
   import Details from './Details.svelte';
-  import Facts from './Facts.svelte';
   import JobHeading from './JobHeading.svelte';
-  import Pods from './Pods.svelte';
-  import Why from './Why.svelte';
+  import Overview from './Overview.svelte';
 
   const { ns, name, uid, tab }: { ns: string; name: string; uid: string; tab: JobTab } = $props();
 
@@ -41,10 +39,10 @@
       <LogsView {page} />
     {:else if tab === 'graph'}
       <GraphView job={page.job} graph={page.graph} busy={live.busy} />
-    {:else if tab === 'details'}<Details {page} />{:else}<Why {page} />{#if page.job.deleted}<p class="muted">
-          This Job was deleted. This page shows its record.
-        </p>{/if}<Facts {page} />
-      <Pods {page} filters={live.filters} bind:range />
+    {:else if tab === 'details'}
+      <Details {page} />
+    {:else}
+      <Overview {page} filters={live.filters} bind:range />
     {/if}
   {/key}
 {/if}

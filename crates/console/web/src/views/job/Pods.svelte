@@ -10,7 +10,7 @@
   import { bytes, duration, plural, UNKNOWN } from '../../lib/format.ts';
   import { jobHref } from '../../lib/routes.ts';
   import { position, ticks } from '../../lib/scale.ts';
-  import { hasEnded } from '../../lib/states.ts';
+  import { hasEnded, podTimes } from '../../lib/states.ts';
   import { printable, shortPodName } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
@@ -54,9 +54,11 @@
     <Notice
       title={filtered
         ? 'No Pods match these filters'
-        : hasEnded(job.state)
-          ? 'No Pods or archived logs remain'
-          : 'No Pods yet'}
+        : job.rootCause && job.succeeded + job.failed === 0
+          ? 'It never started, so it has no Pods or logs'
+          : hasEnded(job.state)
+            ? 'No Pods or archived logs remain'
+            : 'No Pods yet'}
     />
   {:else}
     {#if strip && many}<Strip {strip} {span} />{/if}
@@ -104,7 +106,7 @@
         <div role="cell" class="roomy muted end number">
           {pod.peakMemoryBytes === undefined ? UNKNOWN : bytes(pod.peakMemoryBytes)}
         </div>
-        <div role="cell" class="duration end"><RunTime run={pod} /></div>
+        <div role="cell" class="duration end"><RunTime run={podTimes(pod)} /></div>
         <div role="cell" class="bar"><PodBar {pod} {span} /></div>
       {/snippet}
     </VirtualTable>

@@ -1,65 +1,38 @@
 <!-- Why the Job waits or failed, and what to do next. Failures are grouped, with their last log lines. -->
 <script lang="ts">
-  import { untrack } from 'svelte';
-  import { ApiError, json } from '../../api/http.ts';
-  import type { Explanation, JobPage } from '../../api/types.ts';
-
+  import type { JobPage } from '../../api/types.ts';
+  import RootCause from '../../components/RootCause.svelte';
   import { plural } from '../../lib/format.ts';
-  import { jobHref, listHref, queueHref, withParams } from '../../lib/routes.ts';
+  import { jobHref, listHref, queueHref } from '../../lib/routes.ts';
   import { isQueued, STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
+  import type { explain } from '../../state/explanation.svelte.ts';
   import { session } from '../../state/session.svelte.ts';
   import Advice from './Advice.svelte';
   import Failure from './Failure.svelte';
 
-  const { page }: { page: JobPage } = $props();
+  const { page, explained }: { page: JobPage; explained: ReturnType<typeof explain> } = $props();
 
   const job = $derived(page.job);
-  // Explaining reads logs, so it is repeated only when the failures change, and every few seconds at most.
-  const revision = $derived(job.failed > 0 || job.why ? `${job.state} ${job.failed} ${job.why}` : '');
-  let explained = $state.raw<{ revision: string; explanation?: Explanation; error?: string }>();
-  let resting = $state(false);
-  const explanation = $derived(explained?.explanation);
-  const current = $derived(explained?.revision === revision ? explanation : undefined);
+  const current = $derived(explained.isCurrent ? explained.value : undefined);
   const why = $derived(current?.why || job.why);
   const nextStep = $derived(current?.nextStep || page.nextStep);
-  const failures = $derived(explanation?.failures ?? []);
-
-  const notice = $derived(explained?.error ? `No log lines: ${explained.error}` : explanation?.notice);
-
-  const title = $derived.by(() => {
-    if (!why) return `${plural(job.failed, 'Pod')} failed along the way`;
-    // The line names only the commonest of several causes, which are all listed below it.
-    const [first, second] = failures;
-    if (first && second && why.startsWith(first.summary)) {
-      const pods = failures.reduce((sum, failure) => sum + failure.pods, 0);
-      return `${plural(pods, 'Pod')} failed, with ${failures.length} different causes`;
-    }
-    return sentence(printable(why));
-  });
-
-  async function explain(revision: string) {
-    resting = true;
-    try {
-      const url = withParams('/ui/api/explain', { ns: job.ns, name: job.name, uid: job.uid });
-      explained = { revision, explanation: await json<Explanation>(url) };
-    } catch (thrown) {
-      const error = ApiError.from(thrown);
-      explained = { revision: error.transient ? '' : revision, error: error.message };
-    }
-    setTimeout(() => (resting = false), 3000);
-  }
-
-  $effect(() => {
-    if (revision && revision !== explained?.revision && !resting) void untrack(() => explain(revision));
-  });
+  const failures = $derived(explained.value?.failures ?? []);
+  const notes = $derived(explained.value?.notes ?? []);
+  const notice = $derived(explained.error ? `No log lines: ${explained.error}` : explained.value?.notice);
+  const title = $derived(
+    why ? sentence(printable(why)) : `${job.failed ? `${plural(job.failed, 'Pod')} failed` : 'Problems'} along the way`,
+  );
 </script>
 
-{#if why || failures.length > 0}
+{#if why || failures.length > 0 || notes.length > 0}
   <section class="card" data-tone={why && !isQueued(job) ? STATES[job.state].tone : 'plain'} aria-label="Why">
     <div class="lead">
       <h2>{title}</h2>
     </div>
+    {#if job.rootCause}<div class="next">
+        <RootCause ns={job.ns} root={why.includes(job.rootCause.why) ? { ...job.rootCause, why: '' } : job.rootCause} />
+      </div>{/if}
     {#each failures as failure, index (index)}
       {#if failure.lines.length > 0 || failures.length > 1 || !why}
         <Failure
@@ -71,6 +44,7 @@
           linked={page.mayReadLogs}
         />
       {/if}{/each}
+    {#each notes as note, index (index)}<p class="next">{sentence(printable(note))}</p>{/each}
     {#if job.retriedAs || nextStep || notice}<div class="next">
         <div class="stack">
           {#if job.retriedAs}

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { ApiError, json } from '../../api/http.ts';
   import type { Action, JobRow, JobsWindow } from '../../api/types.ts';
-  import { ACTIONS } from '../../lib/actions.ts';
+  import { ACTIONS, rootsOf } from '../../lib/actions.ts';
   import { count } from '../../lib/format.ts';
   import { withParams, type Params } from '../../lib/routes.ts';
   import { MOST_ROWS } from '../../lib/window.ts';
@@ -12,6 +12,7 @@
 
   const BY_STATE: Record<string, Action> = {
     failed: 'retry',
+    blocked: 'retry',
     waiting: 'cancel',
     running: 'cancel',
     suspended: 'resume',
@@ -21,8 +22,9 @@
   async function propose(action: Action) {
     try {
       const page = await json<JobsWindow>(withParams('/ui/rows/jobs', { ...filters, rows: MOST_ROWS, follow: false }));
-      const targets = page.rows.filter((job) => job.actions[action] && !job.retriedAs);
-      const others = page.total - targets.length;
+      const jobs = page.rows.filter((job) => job.actions[action] && !job.retriedAs);
+      const targets = action === 'retry' ? rootsOf(jobs) : jobs;
+      const others = page.total - jobs.length;
       const note = `Of the ${count(page.total)} that match, ${count(others)} will be left alone.`;
       if (targets.length > 0) overlay.proposal = { action, targets, note: others > 0 ? note : undefined };
       else overlay.toast = { text: `This applies to none of the first ${count(page.rows.length)} Jobs.`, failed: true };
@@ -33,5 +35,8 @@
 </script>
 
 {#if action && rows.some((job) => job.actions[action])}
-  <button class="button small" onclick={() => propose(action)}>{ACTIONS[action].label} these Jobs…</button>
+  <button class="button small" onclick={() => propose(action)}>
+    {ACTIONS[action].label}
+    {filters.state === 'blocked' ? 'their root causes' : 'these Jobs'}…
+  </button>
 {/if}

@@ -4,12 +4,13 @@
   import NamespaceSelect from '../../components/NamespaceSelect.svelte';
   import NoMatches from '../../components/NoMatches.svelte';
   import PageHeading from '../../components/PageHeading.svelte';
+  import ParamInput from '../../components/ParamInput.svelte';
   import ParamSelect from '../../components/ParamSelect.svelte';
   import SearchBox from '../../components/SearchBox.svelte';
   import StateFilter from '../../components/StateFilter.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
-  import { plural } from '../../lib/format.ts';
-  import { parseAge } from '../../lib/routes.ts';
+  import { parseTime, plural } from '../../lib/format.ts';
+  import { listHref, parseAge } from '../../lib/routes.ts';
   import { FIRST_RANGE } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
   import { Live } from '../../state/feed.svelte.ts';
@@ -31,27 +32,59 @@
     const milliseconds = parseAge(age);
     return milliseconds === undefined ? age : untrack(() => clock.now) - milliseconds;
   });
+  const dates = $derived.by(() => {
+    const { start, end, by } = router.params('start', 'end', 'by');
+    // An invalid date goes to the server, which rejects it. Nothing has ended before 1970.
+    const [first, last] = [parseTime(start) ?? start, parseTime(end, 'last') ?? end].map((time) =>
+      typeof time === 'number' ? Math.max(0, time) : time,
+    );
+    if (by === 'scheduled') return { since, sort: by, scheduledSince: first, scheduledUntil: last };
+    return { since: first && since ? Math.max(Number(first), Number(since)) : first || since, until: last };
+  });
+  let expanded = $state(['label', 'cause', 'start', 'end'].some((name) => router.param(name)));
   let range = $state.raw(FIRST_RANGE);
   const live = new Live<HistoryWindow>(
     'history',
-    () => ({ ...router.params('ns', 'state', 'q', 'cron'), since }),
+    () => ({ ...router.params('ns', 'state', 'q', 'cron', 'label', 'cause'), ...dates }),
     () => ({ ...range }),
   );
   const page = $derived(live.value);
 </script>
 
 <PageHeading title="History" about="Finished Jobs, including deleted Jobs">
-  <SearchBox placeholder="Filter by name" />
+  <SearchBox placeholder="Filter name or cause" />
   <NamespaceSelect />
   <ParamSelect param="since" label="Ended" options={[...AGES]} />
 </PageHeading>
+<button class="button narrow-only" aria-expanded={expanded} onclick={() => (expanded = !expanded)}>
+  Label, cause and dates
+</button>
+<div class={['cluster filters', { 'wide-only': !expanded }]}>
+  <ParamInput param="label" label="Label" example="e.g. team=data" />
+  <ParamInput param="cause" label="Cause" example="e.g. OOMKilled" />
+  <div class="cluster">
+    <ParamSelect
+      param="by"
+      label="Order and filter by"
+      options={[
+        ['', 'Ended'],
+        ['scheduled', 'Scheduled'],
+      ]}
+    />
+    <ParamInput param="start" label="from" type="date" />
+    <ParamInput param="end" label="to" type="date" />
+  </div>
+</div>
 <div class="cluster spread">
   <div class="cluster">
-    <StateFilter states={['failed', 'succeeded', 'cancelled']} look="words" />
+    <StateFilter states={['failed', 'blocked', 'replaced', 'succeeded', 'skipped', 'cancelled']} look="words" />
     <CronFilter />
   </div>
   {#if page?.total}
-    <p class="muted number">{plural(page.total, 'run')}</p>
+    <p class="muted number">
+      {plural(page.total, 'Job')}. Missed and rejected times have none: see
+      <a href={listHref('crons', router.params('ns'))}>Schedules</a>.
+    </p>
   {/if}
 </div>
 {#if !page}
@@ -61,3 +94,9 @@
 {:else}
   <NoMatches what="past runs" hint="A Job appears here when it ends, and stays after it is deleted." />
 {/if}
+
+<style>
+  .filters {
+    column-gap: var(--s5);
+  }
+</style>

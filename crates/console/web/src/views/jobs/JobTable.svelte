@@ -5,9 +5,9 @@
   import RunTime from '../../components/RunTime.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
-  import { count } from '../../lib/format.ts';
+  import { count, dateTime, scheduledTime } from '../../lib/format.ts';
   import { beyondQueue } from '../../lib/queues.ts';
-  import { jobHref } from '../../lib/routes.ts';
+  import { jobHref, pipelineHref } from '../../lib/routes.ts';
   import { hasEnded, isQueued, runTime, STATES } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
@@ -24,6 +24,12 @@
     sort?: string;
   }
   let { page, filters, range = $bindable(), sort }: Props = $props();
+
+  // The column stays once it has appeared, so that scrolling does not move the others back and forth.
+  let hasScheduled = $state(false);
+  $effect.pre(() => {
+    if (page.rows.some((job) => job.scheduled)) hasScheduled = true;
+  });
 </script>
 
 {#snippet sortable(label: string, first: string, align = '')}
@@ -35,12 +41,13 @@
   </div>
 {/snippet}
 
-<div class="jobs">
+<div class={['jobs', { scheduled: hasScheduled }]}>
   <VirtualTable label="Jobs" {page} {filters} bind:range key={(job) => job.uid} heights={{ wide: 2.375, narrow: 4.75 }}>
     {#snippet head()}
       {@render sortable('State', 'state')}
       {@render sortable('Job', 'name')}
       <div role="columnheader" class="roomy">Namespace</div>
+      {#if hasScheduled}<div role="columnheader" class="roomy">Scheduled for</div>{/if}
       <div role="columnheader">Cause</div>
       <div role="columnheader" class="roomy">Progress</div>
       {@render sortable('Duration', '-duration', 'end')}
@@ -59,12 +66,26 @@
         {#if job.deleted}<span class="tag">deleted</span>{/if}
       </div>
       <div role="cell" class="ns muted clip roomy">{job.ns}</div>
+      {#if hasScheduled}
+        <div role="cell" class="when number clip roomy">
+          {#if job.scheduled && job.cron}
+            <a
+              href={pipelineHref(job.ns, job.cron, job.scheduled)}
+              title="{dateTime(job.scheduled)}: show in the pipeline"
+            >
+              {scheduledTime(job.scheduled)}
+            </a>
+          {/if}
+        </div>
+      {/if}
       <div role="cell" class={['why clip', { muted: job.retriedAs }]} title={printable(job.why)}>
         {#if job.retriedAs}
           <a class="toned" data-tone={STATES[job.retriedAs.state].tone} href={jobHref({ ...job, ...job.retriedAs })}>
-            Retry {STATES[job.retriedAs.state].word.toLowerCase()}
-          </a> ·
+            {job.state === 'succeeded' ? 'Rerun' : 'Retry'}
+            {STATES[job.retriedAs.state].word.toLowerCase()}
+          </a>{job.why && ' ·'}
         {/if}
+        {#if job.changes}<span class="tag">with {printable(job.changes.join(', '))}</span>{/if}
         {#if job.queue?.position}
           {const rest = $derived(beyondQueue(job.why))}
           <strong class="number">#{count(job.queue.position)}</strong>
@@ -82,13 +103,24 @@
         <RunTime run={job} />
       </div>
       <div role="cell" class="age muted end">
-        <span class="narrow-only">{sort ? 'created' : 'ended'}</span>
-        <Ago time={sort ? job.created : job.ended} />
+        {#if narrow.current && job.scheduled}
+          for {scheduledTime(job.scheduled)}
+        {:else}
+          <span class="narrow-only">{sort ? 'created' : 'ended'}</span>
+          <Ago time={sort ? job.created : job.ended} />
+        {/if}
       </div>
       <div role="cell" class="actions">
-        {#if job.actions.retry && !settled}<ActionButton action="retry" target={job} look="small" />{/if}
+        {#if job.actions.retry && !settled && job.state !== 'skipped'}<ActionButton
+            action="retry"
+            target={job}
+            look="small"
+          />{/if}
         <a
-          class={['button small quiet', { unlikely: job.state === 'waiting' && job.failed + job.succeeded === 0 }]}
+          class={[
+            'button small quiet',
+            { unlikely: job.rootCause || (job.state === 'waiting' && job.failed + job.succeeded === 0) },
+          ]}
           href={jobHref(job, 'logs')}
           aria-keyshortcuts="o"
         >
@@ -101,7 +133,16 @@
 
 <style>
   .jobs {
-    --columns: 6rem minmax(0, 2fr) 5.5rem minmax(0, 3fr) 6.5rem 4rem 4rem 6rem;
+    --columns: 6rem minmax(0, 2fr) 5.5rem minmax(0, 3fr) 6.5rem 4rem 4rem 6.5rem;
+  }
+  @media (width >= 1100px) {
+    .scheduled {
+      --columns: 6rem minmax(0, 3fr) 4.5rem 6.75rem minmax(0, 5fr) 5.5rem 3.75rem 3.5rem 6.5rem;
+    }
+  }
+  .when a {
+    color: inherit;
+    text-decoration-color: var(--line-strong);
   }
   .name {
     display: flex;
@@ -144,7 +185,7 @@
   }
   @media (760px <= width < 1100px) {
     .jobs {
-      --columns: 6rem minmax(0, 3fr) minmax(0, 4fr) 4rem 4rem 6rem;
+      --columns: 6rem minmax(0, 3fr) minmax(0, 4fr) 4rem 4rem 6.5rem;
     }
     .roomy {
       display: none;
@@ -193,7 +234,8 @@
       content: '·' / '';
       margin-right: var(--s2);
     }
-    .actions {
+    .actions,
+    .when {
       display: none;
     }
     /* The whole row is the link. */

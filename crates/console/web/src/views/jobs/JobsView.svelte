@@ -16,7 +16,7 @@
   import CronFilter from './CronFilter.svelte';
   import JobTable from './JobTable.svelte';
 
-  const STATES = ['failed', 'waiting', 'running', 'suspended', 'succeeded', 'cancelled'] as const;
+  const STATES = ['failed', 'blocked', 'waiting', 'running', 'suspended', 'succeeded', 'skipped', 'cancelled'] as const;
 
   const filters = $derived({ ...router.params('ns', 'state', 'q', 'cron'), sort: router.param('sort') || 'state' });
   let range = $state.raw(FIRST_RANGE);
@@ -41,7 +41,7 @@
   <NamespaceSelect />
   <CronFilter />
 </PageHeading>
-<StateFilter states={STATES} counts={page?.counts} />
+<StateFilter states={page?.counts.replaced ? [...STATES, 'replaced'] : STATES} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the Jobs" />
 {:else}

@@ -13,7 +13,11 @@
 <span class="progress">
   <span class="track">
     <span data-tone="good" style:width="{(job.succeeded / whole) * 100}%"></span>
-    <span data-tone={tone} style:width="{(Math.min(rest, Math.max(0, whole - job.succeeded)) / whole) * 100}%"></span>
+    <span
+      data-tone={tone}
+      class={{ none: rest === 0 }}
+      style:width="{(Math.min(rest, Math.max(0, whole - job.succeeded)) / whole) * 100}%"
+    ></span>
   </span>
   <span class="number clip">
     {count(job.succeeded)}{job.completions === undefined ? '' : `/${count(job.completions)}`}
@@ -34,6 +38,10 @@
     overflow: hidden;
     border-radius: 3px;
     background: var(--line);
+  }
+  [data-tone='bad']:not(.none) {
+    flex: none;
+    min-width: 6px;
   }
   .track span {
     background: var(--fill);

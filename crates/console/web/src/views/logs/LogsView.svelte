@@ -65,7 +65,7 @@
       <ParamSelect
         param="container"
         label="Container"
-        options={[['', 'All containers'], ...page.containers.map(({ name }) => [name, name] as const)]}
+        options={[['', 'All containers'], ...page.containers.map((name) => [name, name] as const)]}
       />
     {/if}
     <button

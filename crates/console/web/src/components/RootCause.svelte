@@ -1,0 +1,16 @@
+<!-- The upstream run that blocked a Job, or made it unnecessary. -->
+<script lang="ts">
+  import type { Verdict } from '../api/types.ts';
+  import { runHref } from '../lib/routes.ts';
+  import { printable } from '../lib/text.ts';
+  import StateLabel from './StateLabel.svelte';
+
+  const { ns, root }: { ns: string; root: Verdict } = $props();
+</script>
+
+<p>
+  <strong>{root.state === 'succeeded' ? 'Not needed after' : 'Root cause'}:</strong>
+  <a href={runHref(ns, root)}>{printable(root.name)}</a>
+  <StateLabel state={root.state} />
+  {printable(root.why)}
+</p>

@@ -1,0 +1,19 @@
+<script lang="ts">
+  import type { JobPage } from '../../api/types.ts';
+  import type { Range } from '../../lib/window.ts';
+  import { explain } from '../../state/explanation.svelte.ts';
+  import Facts from './Facts.svelte';
+  import Pods from './Pods.svelte';
+  import Usage from './Usage.svelte';
+  import Why from './Why.svelte';
+
+  let { page, filters, range = $bindable() }: { page: JobPage; filters: string; range: Range } = $props();
+
+  const explained = explain(() => page.job);
+</script>
+
+<Why {page} {explained} />
+{#if page.job.deleted}<p class="muted">This Job was deleted. This page shows its record.</p>{/if}
+<Facts {page} />
+{#if explained.value}<Usage explanation={explained.value} />{/if}
+<Pods {page} {filters} bind:range />

@@ -1,0 +1,185 @@
+<!-- Creates the runs of past times, after a preview of exactly that request. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { ApiError, post } from '../../api/http.ts';
+  import type { Backfill, BackfillResult, Step } from '../../api/types.ts';
+  import Command from '../../components/Command.svelte';
+  import Dialog from '../../components/Dialog.svelte';
+  import { count, inputTime, parseTime, plural, scheduledTime, zone } from '../../lib/format.ts';
+  import { withParams } from '../../lib/routes.ts';
+  import type { Span } from '../../lib/scale.ts';
+  import { printable, sentence } from '../../lib/text.ts';
+  import { clock } from '../../state/clock.svelte.ts';
+  import { overlay } from '../../state/overlay.svelte.ts';
+  import Advice from '../job/Advice.svelte';
+
+  const props: { ns: string; name: string; steps: Step[]; span?: Span; onclose: () => void } = $props();
+
+  const { ns, name, steps, span } = untrack(() => props);
+  const [now, names] = [clock.now, steps.map((step) => step.name)];
+  let chosen = $state(names);
+  let first = $state(span ? inputTime(span.from) : `${inputTime(now - 7 * 86_400_000).slice(0, 10)}T00:00`);
+  let last = $state(span ? inputTime(span.to) : `${inputTime(now).slice(0, 10)}T23:59`);
+  let parallel = $state(1);
+  let skipSucceeded = $state(true);
+  let running = $state(false);
+  let error = $state('');
+  let previewed = $state.raw<{ request: unknown; result: BackfillResult }>();
+
+  const request = $derived.by((): Omit<Backfill, 'dryRun'> | undefined => {
+    const [from, end] = [parseTime(first), parseTime(last, 'last')];
+    if (from === undefined || end === undefined) return undefined;
+    // Not later than the preview, which would add times that it has not shown.
+    return {
+      cronJobs: names.filter((name) => chosen.includes(name)),
+      from,
+      to: Math.min(end, now),
+      parallel,
+      skipSucceeded,
+    };
+  });
+  const preview = $derived(previewed?.request === request ? previewed?.result : undefined);
+  const total = (result?: BackfillResult) => result?.steps.reduce((sum, step) => sum + step.created, 0) ?? 0;
+  const rfc3339 = (time: number) => `${new Date(time).toISOString().slice(0, 19)}Z`;
+
+  async function submit(close: () => void) {
+    const [sent, dryRun] = [request, total(preview) === 0];
+    if (running || !sent) return;
+    [running, error] = [true, ''];
+    try {
+      const result = await post<BackfillResult>(withParams('/ui/api/actions/backfill', { ns, name }), {
+        ...sent,
+        dryRun,
+      });
+      if (dryRun) previewed = { request: sent, result };
+      else {
+        const warnings = result.warnings
+          .filter((text) => !preview?.warnings.includes(text))
+          .map((text) => `Warning: ${text}`);
+        overlay.toast = {
+          text: [`Created ${plural(total(result), 'Job')}.`, ...warnings].join(' '),
+          warns: warnings.length > 0,
+        };
+        close();
+      }
+    } catch (thrown) {
+      const { message, outcome } = ApiError.from(thrown);
+      [error, previewed] = [dryRun ? message : outcome, undefined];
+    }
+    running = false;
+  }
+</script>
+
+<Dialog title="Backfill past times" onclose={props.onclose} onsubmit={submit}>
+  <p>
+    Creates a Job for each scheduled time in the range. A time whose Job still exists is left alone: retry that instead.
+  </p>
+  <div class="cluster range">
+    <label>
+      From ({zone(now)})<input class="field" type="datetime-local" required data-default bind:value={first} />
+    </label>
+    <label>To, inclusive<input class="field" type="datetime-local" required bind:value={last} /></label>
+    <label>In parallel<input class="field" type="number" min="1" max="1000" required bind:value={parallel} /></label>
+  </div>
+  {#if names.length > 1}
+    <fieldset class="cluster">
+      <legend>Steps</legend>
+      {#each names as name (name)}<label class="cluster">
+          <input type="checkbox" value={name} bind:group={chosen} />{name}
+        </label>{/each}
+    </fieldset>
+  {/if}
+  <label class="cluster">
+    <input type="checkbox" bind:checked={skipSucceeded} />Skip the times that have succeeded
+  </label>
+  <div class="stack" role="status">
+    {#if preview}
+      <table class="card">
+        <caption class="hidden">Preview</caption>
+        <thead><tr><th>Step</th><th>Will run</th><th>Left alone</th></tr></thead>
+        <tbody>
+          {#each preview.steps as { name, times, created, existing, skipped, failed } (name)}
+            <tr class="number">
+              <td>{name}</td>
+              <td>
+                {#if created > 0}<strong>{count(created)}:</strong>
+                  {times.map(scheduledTime).join(', ')}{created > times.length ? ', …' : ''}{:else}Nothing{/if}
+              </td>
+              <td>
+                {[skipped && `${count(skipped)} succeeded`, existing && `${count(existing)} with a Job`]
+                  .filter(Boolean)
+                  .join(', ')}
+                {#if failed}<p class="toned" data-tone="bad">{count(failed)} failed: needs a retry</p>{/if}
+              </td>
+            </tr>
+          {/each}
+        </tbody>
+      </table>
+      {#each preview.warnings as warning, index (index)}<p class="callout" data-tone="warn">
+          <Advice text={warning} />
+        </p>{/each}
+      {#if total(preview) === 0}<p>There is nothing to create in this range.</p>{/if}
+    {/if}
+  </div>
+  {#if request?.cronJobs.length}
+    <div class="stack">
+      <p class="caption">From a terminal</p>
+      <Command
+        text="raftsman cron backfill {request.cronJobs.join(' ')} -n {ns} --from {rfc3339(request.from)} --to {rfc3339(
+          request.to,
+        )} --parallel {parallel}{skipSucceeded ? ' --skip-succeeded' : ''}"
+      />
+    </div>
+  {/if}
+  {#if error}<p
+      class="callout"
+      role="alert"
+      data-tone="bad"
+      {@attach (alert) => alert.scrollIntoView({ block: 'nearest' })}
+    >
+      {sentence(printable(error))}
+    </p>{/if}
+  {#snippet footer(close)}
+    <button type="button" class="button" onclick={close}>Close</button>
+    <button class="button primary" aria-disabled={running}>
+      {total(preview) ? `Create ${plural(total(preview), 'Job')}` : 'Preview'}
+    </button>
+  {/snippet}
+</Dialog>
+
+<style>
+  .range input {
+    display: block;
+  }
+  [type='number'] {
+    width: 5rem;
+  }
+  fieldset {
+    max-height: 8rem;
+    column-gap: var(--s4);
+    overflow-y: auto;
+  }
+  [role='status']:not(:has(*)) {
+    margin-top: calc(-1 * var(--s4));
+  }
+  table {
+    border-spacing: 0;
+  }
+  th,
+  td {
+    padding: var(--s1) var(--s2);
+    overflow-wrap: normal;
+  }
+  th {
+    color: var(--muted);
+    font-size: var(--text-s);
+    font-weight: 500;
+  }
+  th {
+    text-align: left;
+  }
+  td {
+    vertical-align: top;
+    border-top: 1px solid var(--line);
+  }
+</style>

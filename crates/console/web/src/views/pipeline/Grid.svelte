@@ -1,0 +1,264 @@
+<!--
+  Steps by scheduled time, below the durations of the selected step. A row is a few SVG paths filled with the pattern of
+  each state, so the number of elements does not grow with the number of cells.
+-->
+<script lang="ts">
+  import type { Pipeline, Step } from '../../api/types.ts';
+  import { day, duration, scheduledTime, timeOfDay, zone } from '../../lib/format.ts';
+  import { areas, summarize, type Cell, type Rows } from '../../lib/grid.ts';
+  import { listHref } from '../../lib/routes.ts';
+  import { STATES } from '../../lib/states.ts';
+  import { printable } from '../../lib/text.ts';
+  import { narrow } from '../../state/screen.ts';
+  import Durations from './Durations.svelte';
+  import Tile from './Tile.svelte';
+
+  interface Props {
+    ns: string;
+    pipeline: Pipeline;
+    rows: Rows;
+    cell?: Cell;
+    onselect: (cell: Cell) => void;
+  }
+  const { ns, pipeline, rows, cell, onselect }: Props = $props();
+
+  const { steps, times, manual } = $derived(pipeline);
+  let available = $state(0);
+  let scroller: HTMLElement;
+  const side = $derived(narrow.current ? 124 : 200);
+  /** The width and height of a cell. */
+  const size = $derived(
+    Math.max(
+      narrow.current ? 24 : 16,
+      Math.min(steps.length > 12 ? 22 : 36, Math.floor((available - side - 16) / times.length)),
+    ),
+  );
+  const width = $derived(times.length * size);
+  /** Counted from the right, so that the latest time has a label. */
+  const ticks = $derived.by(() => {
+    const every = Math.ceil(60 / size);
+    return [...times.entries()].filter(
+      ([column]) => (times.length - 1 - column) % every === 0 && (column > 0 || size > 30),
+    );
+  });
+  const marks = (step: Step) =>
+    [...step.cells.matchAll(/[A-Z]/g)]
+      .map(({ index }) => `M${(index + 0.93) * size} ${size * 0.07}v${size * 0.42}l${size * -0.42} ${size * -0.42}z`)
+      .join('');
+  const about = (step: Step) =>
+    printable(
+      [`${step.schedule} ${step.timeZone ?? 'UTC'}`, step.dependsOn.length > 0 && `after ${step.dependsOn.join(', ')}`]
+        .filter(Boolean)
+        .join(', '),
+    );
+
+  function describe({ row, column }: Cell): string {
+    const [state, seconds = -1] = [rows[row]?.[column], steps[row]?.seconds[column]];
+    const parts = [steps[row]?.name, scheduledTime(times[column] ?? 0), state ? STATES[state].word : 'no run'];
+    return [...parts, ...(seconds < 0 ? [] : [duration(seconds * 1000)])].join(', ');
+  }
+
+  function columnOf(event: MouseEvent): number {
+    const left = (event.currentTarget as Element).getBoundingClientRect().left;
+    return Math.max(0, Math.min(times.length - 1, Math.floor((event.clientX - left) / size)));
+  }
+
+  function onkeydown(event: KeyboardEvent) {
+    if (!cell || event.target !== event.currentTarget || event.altKey || event.metaKey || event.ctrlKey) return;
+    if (event.key === 'Enter') return document.querySelector<HTMLElement>('[data-open]')?.click();
+    const moves: Record<string, [number, number]> = {
+      ArrowLeft: [0, -1],
+      ArrowRight: [0, 1],
+      ArrowUp: [-1, 0],
+      ArrowDown: [1, 0],
+      PageUp: [0, -7],
+      PageDown: [0, 7],
+      Home: [0, -Infinity],
+      End: [0, Infinity],
+    };
+    const move = moves[event.key];
+    if (!move) return;
+    event.preventDefault();
+    const within = (value: number, length: number) => Math.max(0, Math.min(length - 1, value));
+    onselect({ row: within(cell.row + move[0], steps.length), column: within(cell.column + move[1], times.length) });
+  }
+
+  // Not on every update, which would undo the user's scrolling.
+  const place = $derived(cell && `${cell.row}-${times[cell.column]}-${size}`);
+  $effect(() => {
+    void width;
+    scroller.scrollLeft = scroller.scrollWidth;
+  });
+  $effect(() => {
+    if (place && width) scroller.querySelector('.cursor')?.scrollIntoView({ block: 'nearest', inline: 'nearest' });
+  });
+</script>
+
+<svg class="hidden" aria-hidden="true">
+  {#each pipeline.states as state (state)}
+    <pattern id="tile-{state}" viewBox="0 0 16 16" width={size} height={size} patternUnits="userSpaceOnUse">
+      <Tile {state} />
+    </pattern>
+  {/each}
+</svg>
+<div
+  class="scroller card"
+  bind:this={scroller}
+  bind:clientWidth={available}
+  style:--side="{side}px"
+  style:--size="{size}px"
+>
+  <div class="top">
+    {#if cell}<Durations
+        {pipeline}
+        {rows}
+        {cell}
+        {size}
+        onclick={(event) => onselect({ row: cell.row, column: columnOf(event) })}
+      />{/if}
+    <div class="line axis" aria-hidden="true">
+      <p class="caption">Scheduled<br />{zone(times.at(-1) ?? 0)}{manual.length > 0 ? ', ▾ manual' : ''}</p>
+      <div style:width="{width}px">
+        {#each ticks as [column, time] (column)}
+          <span class="tick number" style:left="{(column + 0.5) * size}px">
+            {day(time)}<br /><span class="muted">{timeOfDay(time, 'minute')}</span>
+          </span>
+        {/each}
+        {#each manual as column (column)}<span class="manual" style:left="{(column + 0.5) * size}px">▾</span>{/each}
+      </div>
+    </div>
+  </div>
+  <div
+    role="grid"
+    tabindex="0"
+    aria-label="Runs by step and scheduled time. The arrow keys select a run, and Enter opens it"
+    aria-activedescendant={cell && `run-${place}`}
+    {onkeydown}
+  >
+    {#each steps as step, row (step.name)}
+      {const isSelected = $derived(cell?.row === row)}
+      <div role="row" class="line">
+        <div role="rowheader" class={['step', { isSelected }]} title={about(step)}>
+          <div class="clip">
+            <a class="name" href={listHref('history', { ns, cron: step.name })} tabindex={isSelected ? 0 : -1}>
+              {step.name}
+            </a>
+            {#if size >= 30 && step.dependsOn.length > 0}<p class="after muted clip">
+                after {step.dependsOn.join(', ')}
+              </p>{/if}
+          </div>
+          {#if step.paused}<span class="tag">paused</span>{/if}
+        </div>
+        <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus (the grid handles the keys) -->
+        <div
+          role="gridcell"
+          id={isSelected ? `run-${place}` : undefined}
+          aria-selected={isSelected}
+          aria-label={cell && isSelected ? describe(cell) : summarize(rows[row] ?? [])}
+          onclick={(event) => onselect({ row, column: columnOf(event) })}
+          onmousemove={(event) => (event.currentTarget.title = describe({ row, column: columnOf(event) }))}
+        >
+          <svg {width} height={size} aria-hidden="true">
+            {#each areas(rows[row] ?? [], size) as [state, d] (state)}<path {d} fill="url(#tile-{state})" />{/each}
+            <path class="retried" d={marks(step)} />
+          </svg>
+          {#if cell && isSelected}<span class="cursor" style:left="{cell.column * size}px"></span>{/if}
+        </div>
+      </div>
+    {/each}
+  </div>
+</div>
+
+<style>
+  .scroller {
+    max-height: max(20rem, 100dvh - 21rem);
+    overflow: auto;
+    padding-bottom: var(--s3);
+    scroll-padding: 9.5rem var(--s4) var(--s3) calc(var(--side) + var(--size));
+  }
+  .scroller:has([role='grid']:focus-visible) {
+    outline: 2px solid var(--accent);
+  }
+  .top,
+  [role='grid'] {
+    width: max-content;
+    min-width: 100%;
+    outline: none;
+  }
+  .top {
+    position: sticky;
+    z-index: 2;
+    top: 0;
+    background: var(--surface);
+  }
+  .scroller :global(.line) {
+    display: flex;
+    padding-right: var(--s4);
+  }
+  .scroller :global(.line > :first-child) {
+    position: sticky;
+    z-index: 1;
+    left: 0;
+    flex: none;
+    width: var(--side);
+    padding: 0 var(--s2) 0 var(--s3);
+    background: var(--surface);
+  }
+  .step {
+    display: flex;
+    align-items: center;
+    gap: var(--s1);
+    line-height: 1rem;
+  }
+  .after {
+    font-size: 0.6875rem;
+    line-height: 0.8rem;
+  }
+  .isSelected {
+    box-shadow: inset 3px 0 var(--accent);
+  }
+  .axis {
+    height: 2.75rem;
+  }
+  .axis p {
+    line-height: 1.25;
+  }
+  .axis > div,
+  [role='gridcell'] {
+    position: relative;
+  }
+  [role='gridcell'] {
+    cursor: pointer;
+  }
+  .tick,
+  .manual {
+    position: absolute;
+    bottom: 0;
+    translate: -50%;
+    font-size: 0.6875rem;
+    line-height: 1.25;
+    text-align: center;
+    white-space: nowrap;
+  }
+  .tick {
+    padding-bottom: 10px;
+    background: linear-gradient(var(--line-strong) 0 0) bottom 2px center / 1px 6px no-repeat;
+  }
+  [role='gridcell'] svg {
+    display: block;
+  }
+  .retried {
+    fill: var(--amber);
+  }
+  .cursor {
+    position: absolute;
+    top: 0;
+    width: var(--size);
+    height: var(--size);
+    border: 1px solid var(--surface);
+    border-radius: 20%;
+    box-shadow:
+      0 0 0 2px var(--text),
+      inset 0 0 0 1px var(--surface);
+  }
+</style>
