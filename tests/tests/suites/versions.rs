@@ -272,7 +272,7 @@ fn there_is_no_way_back(members: &mut Members) {
     let before = files(&store);
     launch_old(members, 2, "new");
     let refused = refusal(members, 2);
-    assert!(refused.contains(if released().is_some() { "has format 4" } else { "cannot be lowered" }), "{refused}");
+    assert!(refused.contains(if released().is_some() { "has format 5" } else { "cannot be lowered" }), "{refused}");
     assert!(files(&store) == before, "the data was changed");
     if let Some(old) = released() {
         let mut save = Command::new(old);
@@ -280,7 +280,7 @@ fn there_is_no_way_back(members: &mut Members) {
             .arg(members.folder().join("old.snap"))
             .arg("--data-dir")
             .arg(members.data_dir(2));
-        assert!(Ran::run(&mut save).fails(1).contains("has format 4"));
+        assert!(Ran::run(&mut save).fails(1).contains("has format 5"));
     }
 
     until_ok(|| members.member(&[0], &["remove", "c"]));
@@ -288,11 +288,11 @@ fn there_is_no_way_back(members: &mut Members) {
     fs::remove_dir_all(&store).unwrap();
     launch_old(members, 2, "existing");
     let refused = refusal(members, 2);
-    assert!(refused.contains("member c supports only version 1"), "{refused}");
+    assert!(refused.contains(&format!("member c supports only version {}", old_release().1)), "{refused}");
     members.set_binary(2, None);
     members.launch_as(2, "existing", &[], &[]);
     members.wait_ready(2);
-    assert!(fs::read_to_string(store.join("member.json")).unwrap().contains(r#""format": 4"#));
+    assert!(fs::read_to_string(store.join("member.json")).unwrap().contains(r#""format": 5"#));
 }
 
 #[test]

@@ -77,6 +77,11 @@ impl Explainer {
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {
             explained.state = record.result;
         }
+        let namesake = self.registry.cached(Target { resource: resource_of::<Job>(), namespace, name });
+        if explained.deleted && namesake.is_some() && explained.next_step.contains("`raftsman job retry ") {
+            let logs = api::why::commands::for_job("logs", namespace, (name, job.uid()), "");
+            explained.next_step = format!("A newer Job has its name, so it cannot be retried. Its logs: {logs}.");
+        }
         explained.suggestion = usage::suggest(&job, &history::earlier_runs(&self.registry, ctx, &job));
         if !explained.deleted && JobState::of(&job) != JobState::Complete {
             let pods = self.active_pods(&job);

@@ -158,9 +158,11 @@ fn causes(pipeline: &Pipeline, namespace: &str, zone: &Zone) -> String {
         open.iter().filter(|(run, _)| run.root_cause.as_ref().is_none_or(|it| !is_listed(&it.job))).collect();
     roots.sort_by_key(|(run, _)| std::cmp::Reverse(run.column));
     let mut lines = String::new();
-    for (_, it) in roots.iter().take(CAUSES_MAX) {
+    for (run, it) in roots.iter().take(CAUSES_MAX) {
+        let is_manual = pipeline.columns.get(run.column as usize).is_some_and(|column| column.manual);
         let at = time::opt(&it.scheduled_time);
         let command = match at.map(time::rfc3339).filter(|_| it.uid.is_empty()) {
+            Some(_) if is_manual => format!("raftsman cron run {} -n {namespace}", it.cron_job),
             Some(at) => format!("raftsman cron backfill {} -n {namespace} --from {at} --to {at}", it.cron_job),
             None => format!("raftsman job why {} -n {namespace} --uid {}", it.job, it.uid),
         };

@@ -125,7 +125,8 @@ async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> 
         }
         record => record.map_err(history::failure)?,
     };
-    if job_record::loses_progress(&record) && record.result != job_record::COMPLETE {
+    // Newer servers say this themselves. Only they set the verdict.
+    if record.verdict.is_none() && job_record::loses_progress(&record) && record.result != job_record::COMPLETE {
         eprintln!("Warning: the record of Job {name} was cut, so its retry repeats some work that had succeeded");
     }
     Ok(record.job.unwrap_or_default())

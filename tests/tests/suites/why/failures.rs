@@ -208,7 +208,7 @@ fn cron_list_keeps_the_result_of_a_run_that_its_ttl_has_deleted() {
     client.raftsman(&["cron", "run", "sweep", "--name", "once"]).ok();
     client.wait_until_gone("job", "once", seconds(180));
     eventually(seconds(60), || match client.raftsman(&["cron", "list", "-o", "wide"]).ok() {
-        table if table.contains(" Failed ") && table.contains("raftsman job why once") => Ok(table),
+        table if table.contains(" Failed ") && table.contains("exit 7") => Ok(table),
         table => Err(table),
     });
     let why = explained(&client, "once", "Failed", ["Error", "exit 7, table is missing", "job retry once"]);

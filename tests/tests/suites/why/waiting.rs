@@ -65,7 +65,7 @@ fn lasting() -> Vec<Case> {
         ),
         (
             job("gate").pod(json!({"schedulingGates": [{"name": "example.com/quota"}]})),
-            ["SchedulingGated", "example.com/quota", "kubectl patch pod"],
+            ["SchedulingGated", "example.com/quota", "kubectl patch -n"],
         ),
         (
             job("scheduler").pod(json!({"schedulerName": "other"})),

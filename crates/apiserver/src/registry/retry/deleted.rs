@@ -48,6 +48,7 @@ impl Registry {
         ctx: &RequestContext,
         target: Target<'_>,
         uid: &str,
+        warnings: &mut Vec<String>,
     ) -> Result<Job, StatusError> {
         let not_found = move || status::not_found(target.resource.info, target.name);
         let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
@@ -58,6 +59,11 @@ impl Registry {
             return Ok(live.decode().downcast::<Job>().unwrap_or_default());
         }
         let record = self.history.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
+        if job_record::loses_progress(&record) && record.result != COMPLETE {
+            let name = &latest.name;
+            warnings
+                .push(format!("the record of Job {name} was cut, so its retry repeats some work that had succeeded"));
+        }
         let job =
             job_record::for_retry(record).map_err(|why| status::conflict(target.resource.info, &latest.name, &why))?;
         Ok(self.without_gone_owners(job))

@@ -101,10 +101,11 @@ impl Registry {
         // A Job that is missing from this view has its record by the revision that is read next.
         let cached = self.caches.kind(target.resource).view(target.namespace, 0).objects;
         self.history.reached(self.caches.revision()).await?;
+        let mut warnings = Vec::new();
         let named = match self.current(ctx, &permit) {
             Ok(live) if uid.is_empty() || live.uid() == uid => live.decode().downcast::<Job>().unwrap_or_default(),
             Err(error) if !error.is_not_found() => return Err(error),
-            _ => self.recorded(ctx, target, uid).await?,
+            _ => self.recorded(ctx, target, uid, &mut warnings).await?,
         };
         let conflict = |why: retry::Error| status::conflict(target.resource.info, named.name(), &why.to_string());
         // There may be very many.
@@ -115,9 +116,9 @@ impl Registry {
         if let Some(root) = self.deleted_root_cause(&start, &jobs, ctx.now) {
             return Err(conflict(retry::Error::Blocked(root)));
         }
-        let left_out = self.restore_followers(ctx, &start, &mut jobs, rerun).await?;
+        warnings.extend(self.restore_followers(ctx, &start, &mut jobs, rerun).await?);
         let mut plan = threads::in_place(|| retry::plan(&start, &jobs, rerun));
-        plan.warnings.splice(..0, left_out);
+        plan.warnings.splice(..0, warnings);
         Ok((plan, jobs))
     }
 

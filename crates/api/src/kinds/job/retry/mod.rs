@@ -62,7 +62,7 @@ pub enum Error {
 pub struct Plan {
     /// The new Jobs, starting with that of the named one.
     pub retries: Vec<Job>,
-    /// The failures of the named Job's latest attempt.
+    /// The failures that decided the result of the named Job's latest attempt.
     pub failures: Vec<JobFailure>,
     /// What the new Jobs do not repair.
     pub warnings: Vec<String>,
@@ -155,9 +155,17 @@ pub fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
     let repeated: BTreeMap<&str, &Job> = chosen.iter().map(|job| (known_as(job), *job)).collect();
     Plan {
         retries: chosen.iter().map(|job| retry(job, free(job), &repeated, start_over.contains(job.uid()))).collect(),
-        failures: start.status.as_ref().map(|status| status.failures.clone()).unwrap_or_default(),
+        failures: decisive_failures(start),
         warnings: meant.values().filter_map(|job| warning(job, &meant, &repeated)).collect(),
     }
+}
+
+/// A failure that was overcome must not choose the container to change.
+fn decisive_failures(job: &Job) -> Vec<JobFailure> {
+    let status = job.status.iter().filter(|_| JobState::of(job) == JobState::Failed);
+    let (decisive, others): (Vec<_>, _) =
+        status.flat_map(|status| status.failures.iter().cloned()).partition(|failure| failure.decisive_pods > 0);
+    if decisive.is_empty() { others } else { decisive }
 }
 
 /// What a retry of the `repeated` Jobs leaves undone for `job`.

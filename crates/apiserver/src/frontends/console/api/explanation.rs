@@ -53,8 +53,8 @@ fn size(job: &Job, resource: &str, amount: fn(&Quantity) -> i64) -> (Option<i64>
 fn usage(job: &Job, explanation: &JobExplanation) -> Value {
     let (ended, suggestion) = (explanation.usage.unwrap_or_default(), explanation.suggestion.as_ref());
     let running = || explanation.live.iter().flat_map(|live| &live.containers);
-    let at_least =
-        ended.incomplete || explanation.live.as_ref().is_some_and(|live| live.measured_pods < live.running_pods);
+    // The containers that have ended in a running Pod are in neither figure.
+    let at_least = ended.incomplete || explanation.live.is_some();
     let positive = |amount: i64| (amount > 0).then_some(amount);
     let peak = running().map(|container| container.peak_memory_bytes).fold(ended.peak_memory_bytes, i64::max);
     let cpu_time =
