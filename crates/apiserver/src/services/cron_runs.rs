@@ -6,10 +6,12 @@ use std::collections::{BTreeSet, HashMap};
 use api::cron_backfill::{self, Action, Run};
 use api::kind::Kind;
 use api::meta::Object;
+use api::verdict::Verdict;
 use api::{cron_run, job_changes, retry, status, time};
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, CronJobRun, Job};
 use proto::raftsman_v1::{BackfillRequest, BackfillResponse, BackfillRun, BackfillStep, CronJobRunRequest};
 
+use super::history;
 use crate::model::context::RequestContext;
 use crate::model::resource::{Target, resource_of};
 use crate::registry::runs::all;
@@ -118,7 +120,10 @@ async fn plan(
     if !(1..=STEPS_MAX).contains(&names.len()) {
         return Err(status::bad_request(format!("a backfill takes 1 to {STEPS_MAX} CronJobs, got {}", names.len())));
     }
-    let cron_jobs = cron_jobs(registry, ctx, namespace, &names).await?;
+    let mut cron_jobs = cron_jobs(registry, ctx, namespace, &names).await?;
+    for cron_job in &mut cron_jobs {
+        add_recorded_successes(registry, ctx, cron_job);
+    }
     let planned = threads::in_place(|| {
         let jobs: Vec<Job> = all(&registry.caches, namespace).collect();
         cron_backfill::plan(cron_jobs, &jobs, request, ctx.now, version::current(&registry.caches), RUNS_MAX)
@@ -131,6 +136,25 @@ async fn plan(
         }
     }
     Ok(steps)
+}
+
+/// A CronJob's status may hold only its last 20 runs, and the pipeline's grid also shows those of the history.
+fn add_recorded_successes(registry: &Registry, ctx: &RequestContext, cron_job: &mut CronJob) {
+    let mut latest: HashMap<String, Verdict> = HashMap::new();
+    for entry in history::records_of(registry, ctx, cron_job.namespace(), cron_job.name()) {
+        let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
+        latest.insert(name.to_string(), entry.verdict);
+    }
+    let runs = &mut cron_job.status.get_or_insert_default().runs;
+    for run in &*runs {
+        latest.remove(&run.name);
+    }
+    let names = latest.into_iter().filter(|(_, verdict)| *verdict == Verdict::Succeeded).map(|(name, _)| name);
+    runs.extend(names.map(|name| CronJobRun {
+        name,
+        result: api::job_record::COMPLETE.to_owned(),
+        ..CronJobRun::default()
+    }));
 }
 
 struct Execution<'a> {

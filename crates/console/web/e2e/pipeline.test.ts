@@ -62,7 +62,7 @@ before(async () => {
     const schedule = `0 ${new Date(LAST).getUTCHours()} * * *`;
     await cluster.api('POST', CRON_JOBS, {
       metadata: { name },
-      spec: { schedule, successfulJobsHistoryLimit: 40, jobTemplate },
+      spec: { schedule, successfulJobsHistoryLimit: name === 'transform' ? 40 : 3, jobTemplate },
     });
   }
   cluster.raftsman('cron', 'backfill', ...STEPS, `--from=${iso(BAD)}`, `--to=${iso(BAD)}`);
@@ -112,6 +112,13 @@ test('a backfill creates nothing before its preview is confirmed', async () => {
   assert.equal((await cluster.api<{ items: [] }>('GET', '/apis/batch/v1/jobs')).items.length, 3);
   await activate(page, button('Create 87 Jobs'));
   await legend(/^Failed 1 Blocked 1 Succeeded 88$/);
+
+  // The status of `load` holds only 20 runs, and most of its Jobs have been deleted.
+  await activate(page, button('Backfill…'));
+  await dialog().getByLabel('From').fill(iso(NIGHTS[0]).slice(0, 16));
+  await activate(page, button('Preview'));
+  await dialog().getByText('There is nothing to create').waitFor();
+  await page.keyboard.press('Escape');
 });
 
 test('the history finds the failed night by cause, label and scheduled time', async () => {
