@@ -8,7 +8,7 @@ use api::kind::Kind;
 use api::meta::Object;
 use api::verdict::Verdict;
 use api::{cron_run, job_changes, retry, status, time};
-use proto::batch_v1::{CronJob, CronJobRun, Job};
+use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{BackfillRequest, BackfillResponse, BackfillRun, BackfillStep, CronJobRunRequest};
 
 use super::history;
@@ -140,21 +140,12 @@ async fn plan(
 
 /// A CronJob's status may hold only its last 20 runs, and the pipeline's grid also shows those of the history.
 fn add_recorded_successes(registry: &Registry, ctx: &RequestContext, cron_job: &mut CronJob) {
-    let mut latest: HashMap<String, Verdict> = HashMap::new();
-    for entry in history::records_of(registry, ctx, cron_job.namespace(), cron_job.name()) {
+    let entries = history::records_of(registry, ctx, cron_job.namespace(), cron_job.name());
+    let attempts = entries.iter().map(|entry| {
         let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
-        latest.insert(name.to_string(), entry.verdict);
-    }
-    let runs = &mut cron_job.status.get_or_insert_default().runs;
-    for run in &*runs {
-        latest.remove(&run.name);
-    }
-    let names = latest.into_iter().filter(|(_, verdict)| *verdict == Verdict::Succeeded).map(|(name, _)| name);
-    runs.extend(names.map(|name| CronJobRun {
-        name,
-        result: api::job_record::COMPLETE.to_owned(),
-        ..CronJobRun::default()
-    }));
+        (name.to_string(), entry.verdict == Verdict::Succeeded)
+    });
+    cron_backfill::add_successes(cron_job, attempts.collect());
 }
 
 struct Execution<'a> {

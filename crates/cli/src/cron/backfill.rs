@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, HashSet};
 
 use api::cron_backfill::{self, Action, Run, Step};
 use api::meta::Object;
-use api::{cron_run, cron_slot, retry, time};
+use api::{cron_run, cron_slot, job_record, retry, time};
 use chrono::Utc;
 use clap::Args;
 use client::ListOptions;
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job};
-use proto::raftsman_v1::{BackfillRequest, JobRetryWithRequest};
+use proto::raftsman_v1::{BackfillRequest, HistoryListRequest, JobRetryWithRequest};
 
 use super::chain;
 use crate::connection::Session;
@@ -32,7 +32,7 @@ pub struct BackfillArgs {
     /// Maximum concurrent runs of each CronJob, within the CronJob's own concurrency limit
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
-    /// Skip the times that the CronJob has recorded as succeeded, even if their Jobs have been deleted
+    /// Skip the times that are recorded as succeeded, even if their Jobs have been deleted
     #[arg(long)]
     skip_succeeded: bool,
 }
@@ -58,7 +58,13 @@ async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -
         ..BackfillRequest::default()
     };
     let mut namespaces: BTreeMap<String, Vec<CronJob>> = BTreeMap::new();
-    cron_jobs.into_iter().for_each(|it| namespaces.entry(it.namespace().to_owned()).or_default().push(it));
+    for mut cron_job in cron_jobs {
+        if args.skip_succeeded {
+            let attempts = recorded_attempts(session, &cron_job).await?;
+            cron_backfill::add_successes(&mut cron_job, attempts);
+        }
+        namespaces.entry(cron_job.namespace().to_owned()).or_default().push(cron_job);
+    }
     let (version, now) = (client.cluster_version().await?, Utc::now());
     for (namespace, cron_jobs) in namespaces {
         let jobs = match client.list::<Job>(ListOptions::namespace(&namespace)).await {
@@ -79,6 +85,33 @@ async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -
         }
     }
     Ok(steps)
+}
+
+/// The run of each record in the history, and whether it succeeded, oldest first.
+async fn recorded_attempts(session: &Session, cron_job: &CronJob) -> Result<Vec<(String, bool)>, client::Error> {
+    let mut request = HistoryListRequest {
+        namespace: cron_job.namespace().to_owned(),
+        cron_job: cron_job.name().to_owned(),
+        limit: 1_000,
+        ..HistoryListRequest::default()
+    };
+    let mut attempts = Vec::new();
+    loop {
+        let page = match session.client.job_history(request.clone()).await {
+            // The CronJob's own records still count.
+            Err(error) if error.is_unimplemented() || error.is_unauthorized() => return Ok(Vec::new()),
+            page => page?,
+        };
+        for record in page.records {
+            let job = record.job.unwrap_or_default();
+            attempts.push((retry::known_as(&job).to_owned(), record.result == job_record::COMPLETE));
+        }
+        if page.r#continue.is_empty() {
+            attempts.reverse();
+            return Ok(attempts);
+        }
+        request.r#continue = page.r#continue;
+    }
 }
 
 struct Backfill<'a> {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta};
-use proto::batch_v1::{CronJob, Job, JobDependency};
+use proto::batch_v1::{CronJob, CronJobRun, Job, JobDependency};
 use proto::raftsman_v1::BackfillRequest;
 
 use super::{run, slot};
@@ -162,6 +162,19 @@ pub fn plan(
         }
     }
     Ok(steps)
+}
+
+/// Adds the successes that only the Job history knows to `status.runs`, which may hold only 20. `history` has the name of
+/// each recorded attempt's run and whether it succeeded, oldest first.
+pub fn add_successes(cron_job: &mut CronJob, history: Vec<(String, bool)>) {
+    let mut latest: BTreeMap<String, bool> = BTreeMap::new();
+    latest.extend(history);
+    let runs = &mut cron_job.status.get_or_insert_default().runs;
+    for run in &*runs {
+        latest.remove(&run.name);
+    }
+    let success = |name| CronJobRun { name, result: JobState::Complete.word().to_owned(), ..CronJobRun::default() };
+    runs.extend(latest.into_iter().filter(|(_, has_succeeded)| *has_succeeded).map(|(name, _)| success(name)));
 }
 
 /// A handler that was not needed has the state Failed too.

@@ -119,6 +119,19 @@ fn the_backfill_of_a_missed_run_retries_what_it_blocked() {
 }
 
 #[test]
+fn a_backfill_skips_a_success_that_only_the_history_knows() {
+    on_stage(|stage| {
+        let cli = &stage.cli;
+        step(&stage, "extract", json!({}));
+        run(cli, &format!("cron backfill extract {NIGHT}")).ok();
+        stage.finish(&stage.pod(EXTRACT, None), true, "");
+        cli.wait_until_gone("job", EXTRACT, SOON);
+        cli.patch("cronjob", "extract/status", &json!({"status": {"runs": null}}));
+        assert_eq!(run(cli, &format!("cron backfill extract {NIGHT} --skip-succeeded")).ok(), "");
+    });
+}
+
+#[test]
 fn a_follower_of_the_first_index_to_fail_is_retried() {
     on_stage(|stage| {
         let mut spec = json!({"completionMode": "Indexed", "completions": 2, "parallelism": 2});
