@@ -21,7 +21,9 @@
 
 <div>
   <code>
-    {printable(first)}
+    {#each printable(first).split(/( )/) as word, index (index)}<span class={{ word: word !== ' ' }}>
+        {word}
+      </span>{/each}
     {#if others.length > 0}<span class="muted"># and {plural(others.length, 'more line')}</span>{/if}
   </code>
   <button type="button" class="button small quiet" aria-live="polite" onclick={copy}>{label}</button>
@@ -39,6 +41,10 @@
   code {
     flex: 1;
     overflow-wrap: anywhere;
+  }
+  /* A line breaks between words, and not at their hyphens. */
+  .word {
+    display: inline-block;
   }
   code::before {
     content: '$ ' / '';

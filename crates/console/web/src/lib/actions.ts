@@ -4,7 +4,7 @@ import { flags } from './changes.ts';
 import { shellWord } from './text.ts';
 
 export interface Target extends Partial<
-  Pick<JobRow, 'ns' | 'deleted' | 'why' | 'retryOf' | 'rootCause' | 'scheduled' | 'succeeded' | 'completions'>
+  Pick<JobRow, 'ns' | 'deleted' | 'why' | 'retryOf' | 'rootCause' | 'cron' | 'scheduled' | 'succeeded' | 'completions'>
 > {
   name: string;
   uid: string;

@@ -1,5 +1,5 @@
 // How each state looks. A state always has a word and a shape as well as a colour.
-import type { CronState, NodeState, PodState, QueueState, RunState } from '../api/types.ts';
+import type { CronState, JobRow, NodeState, PodState, QueueState, RunState } from '../api/types.ts';
 
 export type State = RunState | PodState | CronState | NodeState | QueueState | 'missing';
 export type Tone = 'bad' | 'warn' | 'good' | 'busy' | 'plain';
@@ -80,9 +80,15 @@ export function hasEnded(state: RunState | PodState): boolean {
   return !['waiting', 'starting', 'running', 'suspended'].includes(state);
 }
 
+/** A Job that is blocked or skipped at once has a start time, but nothing of it has run. */
+export function neverRan({ rootCause, succeeded = 0, failed = 0 }: Partial<JobRow>): boolean {
+  return rootCause !== undefined && succeeded + failed === 0;
+}
+
 /** How long a Job has run, or undefined if it never started. */
-export function runTime({ ran, runningSince }: { ran?: number; runningSince?: number }, now: number) {
-  return runningSince === undefined ? ran : Math.max(0, now - runningSince);
+export function runTime(job: Partial<JobRow>, now: number) {
+  if (neverRan(job)) return undefined;
+  return job.runningSince === undefined ? job.ran : Math.max(0, now - job.runningSince);
 }
 
 /** A Pod's times in the form of a Job's. */

@@ -121,6 +121,12 @@
   {#if !single}<NameList label="Affected {noun}s" names={proposed.map(fullName)} />{/if}
   {#if affected?.length}<NameList label="Affected Pods" names={affected} />{/if}
   {#if single && takesChanges}<ChangeFields target={single} isCron={action === 'run'} bind:fields />{/if}
+  {#if single?.cron && hasChanges(changes)}
+    <p class="callout" data-tone="warn">
+      The next runs of {single.cron} keep the old values. To change them too:
+      <code>kubectl edit cronjob {single.cron} -n {single.ns}</code>
+    </p>
+  {/if}
   <div class="stack">
     <p class="caption">From a terminal{lines.length > 1 ? ', either of these' : ''}</p>
     {#each lines as text, index (index)}<Command {text} />{/each}

@@ -6,6 +6,7 @@
   import VirtualTable from '../../components/VirtualTable.svelte';
   import { actionsOf } from '../../lib/actions.ts';
   import { nextQuarters, scheduledTime, timeOfDay, weekday, zone } from '../../lib/format.ts';
+  import { isProblem } from '../../lib/grid.ts';
   import { jobHref, pipelineHref, runHref } from '../../lib/routes.ts';
   import { position } from '../../lib/scale.ts';
   import { STATES } from '../../lib/states.ts';
@@ -56,6 +57,7 @@
       <div role="columnheader"><span class="hidden">Actions</span></div>
     {/snippet}
     {#snippet cells(cron: CronRow)}
+      {const open = $derived(cron.runs.filter((run) => isProblem(run.state)).length)}
       {const needsRepair = $derived(cron.state === 'failing' || cron.state === 'missed')}
       {const last = $derived(cron.health ?? cron.runs.at(-1))}
       <div role="cell" class="state">
@@ -68,7 +70,7 @@
         </p>
         {#if last}
           {const { word, tone } = $derived(STATES[last.state])}
-          <p class="caption cause">
+          <p class="caption two-lines">
             <a
               class={['last', { toned: tone === 'bad' }]}
               data-tone={tone}
@@ -82,6 +84,7 @@
                 .filter(Boolean)
                 .join(' ')}{cron.why && `: ${printable(cron.why)}`}
             </a>
+            {#if open > 0 && !needsRepair}· {open} earlier not repaired{/if}
             {#if last.uid}<a hidden href={jobHref({ ...cron, ...last }, 'logs')} aria-keyshortcuts="o">Logs</a>{/if}
           </p>
         {/if}
@@ -105,7 +108,7 @@
         </svg>
       </div>
       <div role="cell" class="actions">
-        {#if needsRepair}<a class="button small" href={pipelineHref(cron.ns, cron.name)}>Repair…</a>{/if}
+        {#if needsRepair}<a class="button small" href={pipelineHref(cron.ns, cron.name)}>Inspect</a>{/if}
         {#each actionsOf(cron) as action (action)}
           <ActionButton {action} target={cron} look={action === 'run' && !needsRepair ? 'small' : 'small quiet'} />
         {/each}
@@ -125,14 +128,6 @@
   }
   .name {
     margin-right: var(--s1);
-  }
-  .cause {
-    display: -webkit-box;
-    overflow: hidden;
-    line-height: 1.3;
-    -webkit-box-orient: vertical;
-    -webkit-line-clamp: 2;
-    line-clamp: 2;
   }
   .last:not(.toned) {
     color: inherit;

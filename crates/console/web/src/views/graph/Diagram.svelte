@@ -14,7 +14,7 @@
   const LABELS: Record<string, string> = { Failed: 'if failed', Finished: 'always', IndexComplete: 'by index' };
   const TONES = { Met: 'plain', Partial: 'busy', Waiting: 'plain', Failed: 'bad' };
 
-  const box = $derived({ width: narrow.current ? 150 : 190, height: 72 });
+  const box = $derived({ width: narrow.current ? 150 : 220, height: 86 });
   // As text, so that the layout is computed again only when the shape of the graph changes, and not with each state.
   const topology = $derived(
     JSON.stringify({
@@ -92,7 +92,7 @@
             <p>
               <StateLabel {state} />{#if row?.started}<span class="muted wide-only"><RunTime run={row} /></span>{/if}
             </p>
-            <span class="caption clip">
+            <span class="caption two-lines">
               {#if row?.why}{printable(row.why)}{:else if row?.started && narrow.current}<RunTime run={row} />{/if}
             </span>
             {#if needs.length > 0}<span class="hidden">Depends on {needs.join(', ')}.</span>{/if}

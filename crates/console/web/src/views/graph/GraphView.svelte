@@ -2,7 +2,7 @@
   import type { Graph, JobRow } from '../../api/types.ts';
   import Notice from '../../components/Notice.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
-  import { count, plural } from '../../lib/format.ts';
+  import { count, plural, shortDateTime } from '../../lib/format.ts';
   import { RUN_STATES, type State } from '../../lib/states.ts';
   import Diagram from './Diagram.svelte';
 
@@ -30,6 +30,7 @@
       {/each}
     </ul>
     <p class="muted">
+      {#if job.scheduled}Scheduled for {shortDateTime(job.scheduled)}.&emsp;{/if}
       {#if graph.total > graph.nodes.length}
         {plural(graph.total, 'Job')} are connected, so only direct neighbours are shown.
       {/if}

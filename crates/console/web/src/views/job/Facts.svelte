@@ -4,7 +4,7 @@
   import { splitAttempts } from '../../lib/attempts.ts';
   import { count, shortDateTime, UNKNOWN } from '../../lib/format.ts';
   import { queueHref } from '../../lib/routes.ts';
-  import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';
+  import { neverRan, NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
   import { session } from '../../state/session.svelte.ts';
   import Progress from '../jobs/Progress.svelte';
@@ -16,8 +16,7 @@
   const job = $derived(page.job);
   const { attempts, namesakes } = $derived(splitAttempts(page.attempts, job.uid));
   const unstarted = $derived(job.state === 'waiting' && job.succeeded + job.failed === 0);
-  const neverRan = $derived(job.rootCause && job.succeeded + job.failed === 0);
-  const started = $derived(unstarted || neverRan ? undefined : job.started);
+  const started = $derived(unstarted || neverRan(job) ? undefined : job.started);
 </script>
 
 {#snippet fact(label: string, value: string | undefined)}<div class={{ 'wide-only': !value }}>
@@ -34,7 +33,7 @@
     </div>
     <div>
       <dt>{unstarted ? 'Waiting for' : 'Duration'}</dt>
-      <dd><RunTime run={unstarted ? { runningSince: job.created } : neverRan ? {} : job} /></dd>
+      <dd><RunTime run={unstarted ? { runningSince: job.created } : job} /></dd>
     </div>
     {#if job.queue}
       {const { name, clusterQueue, position, waiting, expectedStart } = $derived(job.queue)}

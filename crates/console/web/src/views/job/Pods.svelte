@@ -10,7 +10,7 @@
   import { bytes, duration, plural, UNKNOWN } from '../../lib/format.ts';
   import { jobHref } from '../../lib/routes.ts';
   import { position, ticks } from '../../lib/scale.ts';
-  import { hasEnded, podTimes } from '../../lib/states.ts';
+  import { hasEnded, neverRan, podTimes } from '../../lib/states.ts';
   import { printable, shortPodName } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
@@ -54,7 +54,7 @@
     <Notice
       title={filtered
         ? 'No Pods match these filters'
-        : job.rootCause && job.succeeded + job.failed === 0
+        : neverRan(job)
           ? 'It never started, so it has no Pods or logs'
           : hasEnded(job.state)
             ? 'No Pods or archived logs remain'

@@ -7,6 +7,7 @@
   import { isQueued, STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
   import type { explain } from '../../state/explanation.svelte.ts';
+  import { overlay } from '../../state/overlay.svelte.ts';
   import { session } from '../../state/session.svelte.ts';
   import Advice from './Advice.svelte';
   import Failure from './Failure.svelte';
@@ -60,7 +61,13 @@
           {/if}
           {#if notice}<p class="muted">{sentence(printable(notice))}</p>{/if}
         </div>
-        {#if job.reason === 'Unschedulable' && session.me?.nodes}<a class="button small" href={listHref('nodes')}>
+        {#if job.reason === 'OOMKilled' && job.actions.retry}<button
+            class="button small"
+            onclick={() => (overlay.proposal = { action: 'retry', targets: [job] })}
+          >
+            Retry with more memory…
+          </button>
+        {:else if job.reason === 'Unschedulable' && session.me?.nodes}<a class="button small" href={listHref('nodes')}>
             View nodes
           </a>
         {:else if job.reason === 'WaitingForDependencies'}<a class="button small" href={jobHref(job, 'graph')}>

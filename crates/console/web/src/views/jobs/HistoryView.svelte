@@ -11,6 +11,7 @@
   import Unavailable from '../../components/Unavailable.svelte';
   import { parseTime, plural } from '../../lib/format.ts';
   import { listHref, parseAge } from '../../lib/routes.ts';
+  import { printable } from '../../lib/text.ts';
   import { FIRST_RANGE } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
   import { Live } from '../../state/feed.svelte.ts';
@@ -41,7 +42,8 @@
     if (by === 'scheduled') return { since, sort: by, scheduledSince: first, scheduledUntil: last };
     return { since: first && since ? Math.max(Number(first), Number(since)) : first || since, until: last };
   });
-  let expanded = $state(['label', 'cause', 'start', 'end'].some((name) => router.param(name)));
+  let expanded = $state(false);
+  const inUse = $derived(['label', 'cause', 'start', 'end'].map((name) => router.param(name)).filter(Boolean));
   let range = $state.raw(FIRST_RANGE);
   const live = new Live<HistoryWindow>(
     'history',
@@ -57,7 +59,7 @@
   <ParamSelect param="since" label="Ended" options={[...AGES]} />
 </PageHeading>
 <button class="button narrow-only" aria-expanded={expanded} onclick={() => (expanded = !expanded)}>
-  Label, cause and dates
+  <span class="clip">{inUse.length > 0 ? `Filters: ${printable(inUse.join(', '))}` : 'Label, cause and dates'}</span>
 </button>
 <div class={['cluster filters', { 'wide-only': !expanded }]}>
   <ParamInput param="label" label="Label" example="e.g. team=data" />
@@ -82,7 +84,7 @@
   </div>
   {#if page?.total}
     <p class="muted number">
-      {plural(page.total, 'Job')}. Missed and rejected times have none: see
+      {plural(page.total, 'Job')}. Missed and rejected runs are under
       <a href={listHref('crons', router.params('ns'))}>Schedules</a>.
     </p>
   {/if}
@@ -98,5 +100,16 @@
 <style>
   .filters {
     column-gap: var(--s5);
+  }
+  @media (width < 760px) {
+    .filters :global(:is(label, select)) {
+      flex: 1 0 100%;
+    }
+    .filters :global(label span) {
+      width: 2.5rem;
+    }
+    .filters :global(input) {
+      flex: 1;
+    }
   }
 </style>

@@ -19,7 +19,7 @@
   const [now, names] = [clock.now, steps.map((step) => step.name)];
   let chosen = $state(names);
   let first = $state(span ? inputTime(span.from) : `${inputTime(now - 7 * 86_400_000).slice(0, 10)}T00:00`);
-  let last = $state(span ? inputTime(span.to) : `${inputTime(now).slice(0, 10)}T23:59`);
+  let last = $state(inputTime(Math.min(now, span?.to ?? now)));
   let parallel = $state(1);
   let skipSucceeded = $state(true);
   let running = $state(false);
@@ -78,7 +78,7 @@
     <label>
       From ({zone(now)})<input class="field" type="datetime-local" required data-default bind:value={first} />
     </label>
-    <label>To, inclusive<input class="field" type="datetime-local" required bind:value={last} /></label>
+    <label>To ({zone(now)}), inclusive<input class="field" type="datetime-local" required bind:value={last} /></label>
     <label>In parallel<input class="field" type="number" min="1" max="1000" required bind:value={parallel} /></label>
   </div>
   {#if names.length > 1}
@@ -109,7 +109,9 @@
                 {[skipped && `${count(skipped)} succeeded`, existing && `${count(existing)} with a Job`]
                   .filter(Boolean)
                   .join(', ')}
-                {#if failed}<p class="toned" data-tone="bad">{count(failed)} failed: needs a retry</p>{/if}
+                {#if failed}<p class="toned" data-tone="bad">
+                    {count(failed)} failed or blocked: retry in the grid
+                  </p>{/if}
               </td>
             </tr>
           {/each}

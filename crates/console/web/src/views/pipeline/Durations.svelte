@@ -28,7 +28,7 @@
     const paths: Partial<Record<Tone, string>> = {};
     for (const [column, time] of seconds.entries()) {
       const state = states[column];
-      if (!state || time < 0) continue;
+      if (!state || time < 0 || (time === 0 && (state === 'blocked' || state === 'skipped'))) continue;
       const { tone } = STATES[state];
       paths[tone] = `${paths[tone] ?? ''}M${(column + 0.2) * size} ${HEIGHT}V${y(time)}h${size * 0.6}V${HEIGHT}z`;
     }

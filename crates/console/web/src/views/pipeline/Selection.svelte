@@ -9,7 +9,7 @@
   import type { Cell } from '../../lib/grid.ts';
   import { jobHref } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
-  import { STATES } from '../../lib/states.ts';
+  import { neverRan, STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
   import { Live } from '../../state/feed.svelte.ts';
 
@@ -92,7 +92,7 @@
     <p class="muted">
       {[
         run.verdict.uid ? `Job ${run.verdict.name}` : 'No Job or record exists',
-        seconds >= 0 && `ran for ${duration(seconds * 1000)}`,
+        job && neverRan(job) ? 'never started' : seconds >= 0 && `ran for ${duration(seconds * 1000)}`,
         job?.completions && job.completions > 1 && `${job.succeeded} of ${job.completions} succeeded`,
         run.attempts > 1 && `attempt ${run.attempts}`,
         run.changes.length > 0 &&
@@ -118,5 +118,16 @@
   .title {
     min-height: var(--control);
     column-gap: var(--s3);
+  }
+  @media (width < 760px) {
+    .spread {
+      display: contents;
+    }
+    .spread > * {
+      width: 100%;
+    }
+    .spread > :last-child {
+      order: 1;
+    }
   }
 </style>
