@@ -9,6 +9,7 @@ use proto::raftsman_v1::{UpdateWebhookRequest, WebhookHeader};
 use serde_json::json;
 use tests::cluster::{Client, Cluster};
 use tests::job_history::metric;
+use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::sim::scenario;
 use tests::simulated;
@@ -157,8 +158,11 @@ fn headers_reach_another_origin_only_if_they_are_given_again() {
 #[test]
 fn headers_and_new_event_types_need_cluster_version_3_and_existing_webhooks_opt_in() {
     scenario(|| {
-        let mut cluster = Cluster::start(&["--runtime", "simulated", "--max-cluster-version", "2"]);
-        let (client, url) = (cluster.client(), "http://127.0.0.1:1/");
+        let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
+        members.launch_as(0, "new", &["--max-cluster-version", "2"], &[]);
+        members.wait_ready(0);
+        members.wait_for_cluster_version();
+        let (client, url) = (members.admin(0, "default"), "http://127.0.0.1:1/");
         add(&client, "old", url, &[]);
         for command in [["add", "new"], ["update", "old"]] {
             for flag in [["--header", "X-Key: 1"], ["--events", "stuck"], ["--events", "failed,succeeded"]] {
@@ -173,8 +177,8 @@ fn headers_and_new_event_types_need_cluster_version_3_and_existing_webhooks_opt_
         let error = block_on(async { client::Client::connect(&config).unwrap().update_webhook(request).await });
         assert!(error.unwrap_err().to_string().contains("custom headers require cluster version 3"));
 
-        cluster.kill_and_restart(&["--runtime", "simulated"]);
-        let client = cluster.client();
+        assert_eq!(members.stop(0), Some(0));
+        members.restart(0);
         eventually(seconds(60), || match webhook(&client, &["update", "old", "--header", "X-Key: 1"], "") {
             ran if ran.code == Some(0) => Ok(()),
             ran => Err(ran.to_string()),
@@ -192,7 +196,7 @@ fn headers_and_new_event_types_need_cluster_version_3_and_existing_webhooks_opt_
 fn runs_are_reported_late_and_missed_but_not_for_a_suspension() {
     in_cluster(|client| {
         let (client, good) = (&client, Receiver::accepting());
-        let secret = add(client, "good", &good.url, &[]);
+        let secret = add(client, "good", &good.url, &["--events", "late,missed"]);
         let mut stuck = json!({"template": simulated::template("")});
         stuck["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
         create_cron_job(client, "paused", "1", json!({"schedule": "@every 1s", "suspend": true}), stuck.clone());
