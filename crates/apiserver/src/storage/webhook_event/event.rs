@@ -12,8 +12,10 @@ use crate::storage::commit::Change;
 
 /// The prefix of undelivered events. It is outside `/registry/`, so no watch cache holds them.
 pub(crate) const OUTBOX: &str = "/raftsman.io/webhooks/outbox/";
-/// Bytes of an event's message, and of its next step.
+/// Bytes of an event's message.
 const TEXT_MAX: usize = 1000;
+/// Bytes of its next step: as many as `job why` gives, so that no command is cut.
+const STEP_MAX: usize = 1500;
 const REASON_MAX: usize = 128;
 /// Blocked Jobs that an event names, and likewise CronJobs.
 pub(super) const NAMES_MAX: usize = 20;
@@ -193,7 +195,7 @@ impl Event {
     pub fn new(r#type: EventType, fact: &[&str], now: Instant, mut data: Details) -> Event {
         data.reason = api::text::line(&data.reason, REASON_MAX);
         data.message = api::text::line(&data.message, TEXT_MAX);
-        data.next_step = api::text::line(&data.next_step, TEXT_MAX);
+        data.next_step = api::text::line(&data.next_step, STEP_MAX);
         Event { id: id(&[r#type.as_str(), &fact.join("\n")]), r#type, timestamp: time::rfc3339(now), data }
     }
 

@@ -149,6 +149,8 @@ fn replaced_and_rejected_runs_are_failures_with_their_cause_and_a_cancelled_one_
         assert_health(client, "sync", "Rejected", true);
         client.delete("resourcequota", "q");
         client.wait_for("cronjob", "sync", seconds(90), |sync| sync["status"]["runs"].is_array());
+        client.patch("cronjob", "sync", &json!({"spec": {"suspend": true}}));
+        sleep(SOON);
         assert_health(client, "sync", "Succeeded", false);
         assert!(!events(&all).iter().any(|event| event.contains("kept")));
     });
