@@ -23,7 +23,8 @@ try {
     await cluster.api('POST', '/apis/batch/v1/namespaces/default/cronjobs', { metadata: { name }, spec });
   }
   for (let step = 0; step < STEPS; step++) {
-    cluster.raftsman('cron', 'backfill', `step-${step}`, `--from=${from}`, `--parallel=${DAYS}`);
+    const path = `/apis/batch/v1/namespaces/default/cronjobs/step-${step}/backfill`;
+    await cluster.api('POST', path, { from, parallelism: DAYS });
     await eventually(`step-${step} to finish`, async () => {
       const history = `/ui/rows/history?ns=default&cron=step-${step}&rows=0&follow=false`;
       return (await cluster.api<{ total: number }>('GET', history)).total >= DAYS;
