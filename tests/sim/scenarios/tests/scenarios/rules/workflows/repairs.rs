@@ -1,17 +1,22 @@
 //! Retries with changes, reruns, and nights whose Jobs have been deleted.
 
+use std::process::Command;
+
 use client::api::meta::Object;
 use proto::core_v1::Pod;
 use serde_json::{Value, json};
-use tests::cluster::{Client, Cluster};
+use tests::cluster::Client;
 use tests::jobs::{ends, names};
+use tests::members::{Members, Program, Setup};
+use tests::process::{Ran, binary};
 use tests::sim::scenario;
 
 use super::stage::{Stage, index_of, job_spec, on_stage};
 use crate::rules::SOON;
 
-fn run(cli: &Client, command: &str) -> tests::process::Ran {
-    cli.raftsman(&command.split(' ').collect::<Vec<_>>())
+/// In the namespace `default`, because a flag at the end would be among the words after `--`.
+fn run(cli: &Client, command: &str) -> Ran {
+    Ran::run(Command::new(binary("raftsman")).args(command.split(' ')).env("RAFTSMAN_KUBECONFIG", cli.kubeconfig()))
 }
 
 fn created(names: &[&str]) -> String {
@@ -56,7 +61,8 @@ fn a_retry_with_more_memory_repairs_a_night_whose_jobs_are_gone() {
             let pod = stage.pod(&extract, Some(1));
             assert_eq!(stage.pending().iter().map(index_of).collect::<Vec<_>>(), [Some(1)]);
             assert_eq!(memory(&pod), Some("8Gi"));
-            assert!(run(cli, &format!("job retry {EXTRACT} --cpu 2")).fails(1).contains(&format!("{extract} is ")));
+            let second = run(cli, &format!("job retry {EXTRACT} --cpu 2")).fails(1);
+            assert!(second.contains(&extract) && second.contains("wait until it has finished"), "{second}");
             stage.finish(&pod, attempt == 2, "new");
             cli.wait_until_gone("job", &extract, SOON);
             if attempt == 1 {
@@ -178,8 +184,11 @@ fn nothing_starts_before_all_arguments_are_understood() {
 #[test]
 fn changes_and_reruns_need_cluster_version_3() {
     scenario(|| {
-        let cluster = Cluster::start(&["--runtime", "simulated", "--max-cluster-version", "2"]);
-        let stage = Stage::new(cluster.client());
+        let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
+        members.launch_as(0, "new", &["--max-cluster-version", "2"], &[]);
+        members.wait_ready(0);
+        members.wait_for_cluster_version();
+        let stage = Stage::new(members.admin(0, "default"));
         step(&stage, "extract", json!({}));
         stage.create_job("a", json!({"backoffLimit": 0}));
         stage.finish(&stage.pod("a", None), false, "");
