@@ -49,7 +49,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("ExplainService", "Explain")
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
-        ("HistoryService", "GetPipeline") => Denied(vec![json!({"namespace": namespace, "cronJob": "any"})]),
+        ("HistoryService", "GetPipeline") => Denied(vec![json!({"namespace": namespace, "cron_job": "any"})]),
         ("HistoryService", "List" | "Get") => Denied(vec![named, json!({"namespace": namespace})]),
         ("QueueService", "List") => Denied(vec![json!({"namespace": namespace})]),
         ("QueueService", "Get") => Denied(vec![named]),
