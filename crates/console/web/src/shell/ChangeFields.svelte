@@ -106,7 +106,7 @@
     {@render field('args', 'More arguments', 'One on each line. They are appended to the command')}
   {/if}
   {@render field('memory', 'Memory', '', explanation?.memory.suggested)}
-  {@render field('cpu', 'CPU', '', explanation?.cpu.suggested)}
+  {@render field('cpu', 'CPU', 'Sets the request and the limit')}
   {@render field('gpus', 'GPUs')}
   {@render field('timeout', 'Timeout')}
   {#if ranOutOfMemory && !fields.memory.trim()}
