@@ -26,7 +26,7 @@ pub struct HistoryArgs {
     /// First scheduled time: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// Last scheduled time; a date alone means 00:00 of that day
+    /// Last scheduled time; a date alone includes that whole day
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
     /// Show at most this many scheduled times, the latest, up to 1000 [default: 30, or 1000 with --from]
@@ -60,11 +60,14 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
         let read = text.as_deref().map(|text| api::cron_backfill::read(text, &zone));
         read.transpose().map_err(|error| Failure::Usage(error.to_string()))
     };
+    let is_day = args.to.as_ref().is_some_and(|text| !text.contains('T'));
+    let to =
+        if is_day { read(&args.to.map(|day| day + "T23:59"))?.map(|at| time::later(at, 59)) } else { read(&args.to)? };
     let request = PipelineRequest {
         namespace: session.namespace.clone(),
         cron_job: args.name.clone(),
         from: read(&args.from)?.map(time::to_time),
-        to: read(&args.to)?.map(time::to_time),
+        to: to.map(time::to_time),
         limit: args.limit.unwrap_or(if args.from.is_some() { 1000 } else { 30 }),
     };
     let pipeline = session.client.pipeline(request).await.map_err(|error| match error.is_unimplemented() {

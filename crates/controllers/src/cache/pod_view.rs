@@ -181,6 +181,7 @@ impl PodView {
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
+        let incidents = if is_tracked { why::pod::incidents(&spec, &status, was_deleted) } else { Vec::new() };
         let (wait, waits_since) = wait(&spec, &status, is_tracked).unzip();
         let claim_error = meta.annotations.get(api::volumes::CLAIM_ERROR);
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
@@ -195,11 +196,7 @@ impl PodView {
             has_claim_error: claim_error.is_some(),
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
-            incidents: if is_tracked {
-                why::pod::incidents(&spec, &status, was_deleted).into()
-            } else {
-                Box::default()
-            },
+            incidents: incidents.into(),
             data_loss: why::unsent_data::of_pod(&status).cloned().map(Box::new),
             usage: why::usage::of_pod(&status),
             claims: pod_claims::of(&meta.name, &spec),
