@@ -80,7 +80,7 @@ async fn what_failed_is_made_anew_in_one_revision() {
     );
 
     let (code, reason, message) = retry(&plane, &jobs, "extract", "").await.status();
-    let told = "Operation cannot be fulfilled on jobs.batch \"extract\": its retry extract-r1 is Running, and only a failed Job can be retried; wait until it has finished";
+    let told = "Operation cannot be fulfilled on jobs.batch \"extract\": its retry extract-r1 is Running, and only a failed Job can be retried; wait until it has finished, or cancel it";
     assert_eq!((code, reason.as_str(), message.as_str()), (409, "Conflict", told));
 }
 

@@ -74,8 +74,9 @@ impl Verdict {
         }
     }
 
-    /// Ignores case.
+    /// Ignores case. Tables call a success Complete.
     pub fn parse(word: &str) -> Option<Verdict> {
+        let word = if word.eq_ignore_ascii_case(job_record::COMPLETE) { Verdict::Succeeded.word() } else { word };
         Verdict::ALL.into_iter().find(|verdict| verdict.word().eq_ignore_ascii_case(word))
     }
 

@@ -72,8 +72,7 @@ fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
     let (mut latest, now) = (HashMap::<String, Run>::new(), Utc::now());
     for job in jobs {
         let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(&job), job.controller()) else { continue };
-        // As for the health, a manual run with changes says nothing about the CronJob.
-        if job.status.as_ref().is_some_and(|status| status.retry_of.is_empty() && !status.changes.is_empty()) {
+        if cron_run::is_trial(&job) {
             continue;
         }
         let created = job.created_at();

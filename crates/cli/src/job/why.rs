@@ -273,6 +273,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
+    #[expect(clippy::large_enum_variant, reason = "it is parsed and dropped")]
     enum Noun {
         #[command(subcommand)]
         Job(crate::JobCommand),
@@ -311,7 +312,7 @@ mod tests {
         let mut parsed = 0;
         for job in failed_jobs() {
             let step = api::why::of(&job, Utc::now()).next_step;
-            assert!(step.matches('`').count() % 2 == 0 && !step.contains("describe pods"), "{step}");
+            assert!(step.matches('`').count().is_multiple_of(2) && !step.contains("describe pods"), "{step}");
             let is_ours =
                 |command: &&str| ["raftsman job ", "raftsman cron "].iter().any(|noun| command.starts_with(noun));
             for command in step.split('`').filter(is_ours) {

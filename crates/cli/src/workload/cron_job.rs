@@ -36,7 +36,7 @@ pub struct PolicyArgs {
     /// How many successful Jobs to keep, with their logs
     #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
     keep_successful: i32,
-    /// How many failed Jobs to keep, with their logs; only those can be retried
+    /// How many failed Jobs to keep; older ones stay in the history
     #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
     keep_failed: i32,
 }

@@ -137,7 +137,7 @@ impl<'s> Decision<'s> {
     }
 
     fn note_success(&mut self, job: &Job) {
-        if JobState::of(job) != JobState::Complete {
+        if JobState::of(job) != JobState::Complete || cron_run::is_trial(job) {
             return;
         }
         let completed = job.status.as_ref().and_then(|status| time::opt(&status.completion_time));

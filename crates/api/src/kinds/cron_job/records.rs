@@ -33,14 +33,13 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
     let (name, result) = (retry::known_as(job), JobState::of(job).word());
     let finished = ended_at(job).filter(|_| detailed);
     let has_verdict = is_judged && JobState::of(job) != JobState::Complete;
-    let has_changes = job.status.as_ref().is_some_and(|status| !status.changes.is_empty());
     let record = || CronJobRun {
         verdict: has_verdict.then(|| {
             let verdict = verdict::of(job, finished.unwrap_or_default());
             verdict::shortened(JobVerdict { cron_job: String::new(), scheduled_time: None, ..verdict })
         }),
         root_cause: verdict::root_cause(job).filter(|_| is_judged).cloned(),
-        changed: is_judged && has_changes && name == job.name(),
+        changed: is_judged && run::is_trial(job),
         name: name.to_owned(),
         result: result.to_owned(),
         finish_time: finished.map(time::to_time),

@@ -54,6 +54,11 @@ pub fn is_by_user(job: &Job) -> bool {
     is_manual(job) || retry::known_as(job) != job.name()
 }
 
+/// Whether this is a manual run with changes, such as `--dry-run`. It shows nothing about the CronJob's own work.
+pub fn is_trial(job: &Job) -> bool {
+    job.status.as_ref().is_some_and(|status| status.retry_of.is_empty() && !status.changes.is_empty())
+}
+
 /// Gives a new manual run the present as its scheduled time. The milliseconds order runs that follow each other closely.
 pub fn stamp(job: &mut Job, cron_job: &CronJob, now: Instant) {
     let zone = schedule::zone(cron_job.spec.as_ref().and_then(|spec| spec.time_zone.as_deref()));

@@ -50,8 +50,9 @@ pub(super) fn key(namespace: &str, root: &Root) -> String {
     match (Verdict::parse(&root.verdict), seconds(root.scheduled_time.as_ref())) {
         (Some(Verdict::Waiting), _) => {
             // A stored verdict has only the beginning of its message.
-            let obstacle = api::meta::cut(&root.message, MESSAGE_MAX / 2)
-                .replace(|character: char| character.is_ascii_digit(), "");
+            let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
+            // Counts of nodes, such as `0/3`, change while the obstacle stays.
+            let obstacle: String = words.filter(|word| word.contains(char::is_alphabetic)).collect();
             format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, &obstacle]))
         }
         (Some(Verdict::Running), _) => format!("waits/{namespace}/job/{}", root.job_uid),
@@ -59,6 +60,11 @@ pub(super) fn key(namespace: &str, root: &Root) -> String {
         (_, Some(second)) => format!("missed/{namespace}/{}/{second:020}", root.cron_job),
         (_, None) => format!("waits/{namespace}/name/{}", root.job),
     }
+}
+
+/// One Job's wait is reported once, even if the wording of its obstacle changes.
+fn stuck_key(namespace: &str, root: &Root) -> String {
+    format!("waits/{namespace}/stuck/{}", root.job_uid)
 }
 
 /// The part of a note's key after the webhook.
@@ -121,7 +127,12 @@ impl Causes {
             EventType::Late if data.root_cause.is_none() => {
                 self.set(format!("{webhook}/waits/{namespace}/cronjob/{}", data.cron_job), note);
             }
-            EventType::Late | EventType::Stuck => self.set(own, note),
+            EventType::Late | EventType::Stuck => {
+                if root.verdict == Verdict::Waiting.word() {
+                    self.set(format!("{webhook}/{}", stuck_key(namespace, &root)), note.clone());
+                }
+                self.set(own, note);
+            }
             EventType::Succeeded | EventType::Test => {}
         }
         true
@@ -134,7 +145,8 @@ impl Causes {
         // A run that has ended needs an alert for that, even if it was late before.
         let may_be_late = !root.cron_job.is_empty() && !own.starts_with("ended/");
         let late = until(format!("waits/{namespace}/cronjob/{}", root.cron_job)).filter(|_| may_be_late);
-        self.ended(webhook, namespace, root).is_some() || late.max(until(own)) >= Some(began.timestamp())
+        let stuck = until(stuck_key(namespace, root)).filter(|_| root.verdict == Verdict::Waiting.word());
+        self.ended(webhook, namespace, root).is_some() || late.max(stuck).max(until(own)) >= Some(began.timestamp())
     }
 
     /// The note that says that the root cause has ended, or never began.
@@ -227,6 +239,13 @@ mod tests {
         }
         causes.prune(|webhook| webhook == "told", at(200));
         assert_eq!(causes.notes.keys().collect::<Vec<_>>(), ["told/ended/n/a"]);
+    }
+
+    #[test]
+    fn obstacles_differ_by_their_names_but_not_by_counts() {
+        let key = |message: &str| key("n", &Root { message: message.into(), ..job("a", Verdict::Waiting) });
+        assert_ne!(key(r#"secret "db1" not found"#), key(r#"secret "db2" not found"#));
+        assert_eq!(key("0/3 nodes are available: 3 node(s)"), key("0/4 nodes are available: 4 node(s)"));
     }
 
     #[test]

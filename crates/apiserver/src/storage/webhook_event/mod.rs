@@ -64,7 +64,7 @@ impl Source<'_> {
         if verdict.is_failure() {
             let blocked = blocked::by(self.caches, job, cron_job.as_ref());
             events.push(finished::failed(job, cron_job.as_ref(), blocked, self.now));
-        } else if verdict == Verdict::Succeeded && reports_success {
+        } else if verdict == Verdict::Succeeded && reports_success && !api::cron_run::is_trial(job) {
             events.push(finished::succeeded(job, cron_job.as_ref(), self.now));
         }
         if verdict.is_success() && may_recover {

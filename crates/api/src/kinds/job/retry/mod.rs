@@ -38,7 +38,7 @@ pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-config
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The attempt that is meant, and its state.
-    #[error("{0} is {1}, and only a failed Job can be retried; wait until it has finished")]
+    #[error("{0} is {1}, and only a failed Job can be retried; wait until it has finished, or cancel it")]
     Unfinished(String, &'static str),
     /// The attempt that is meant.
     #[error("{0} is Complete, and only a failed Job can be retried; use --rerun to repeat it")]

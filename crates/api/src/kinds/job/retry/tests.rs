@@ -115,7 +115,7 @@ fn a_retry_that_failed_is_what_runs_again() {
     let refused = again(&jobs[0], &jobs).expect_err("it runs");
     assert_eq!(
         refused,
-        "its retry extract-r1 is Running, and only a failed Job can be retried; wait until it has finished"
+        "its retry extract-r1 is Running, and only a failed Job can be retried; wait until it has finished, or cancel it"
     );
     jobs[5] = retry_of(job("extract-r1", 10, BROKE), "extract");
     jobs.push(retry_of(after(job("transform-r1", 10, FELL), "extract", "Failed", "uid-extract-r1"), "transform"));

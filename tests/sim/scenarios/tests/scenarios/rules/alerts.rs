@@ -105,6 +105,10 @@ fn a_pipeline_alerts_only_for_its_root_cause_and_a_backfill_clears_nothing() {
         client.raftsman(&[&["cron", "backfill", "extract", "load"][..], &range].concat()).ok();
         sleep(seconds(20));
         assert_eq!(events(&all), ["failed extract Failed"]);
+        let pings = heartbeat.accepted().len();
+        client.raftsman(&["cron", "run", "extract", "-e", "DRY=1"]).ok();
+        sleep(SOON);
+        assert_eq!(heartbeat.accepted().len(), pings, "a run with changes proves nothing");
         assert_health(client, "extract", "Failed", true);
 
         sleep_until(10);
