@@ -166,7 +166,9 @@ fn headers_and_new_event_types_need_cluster_version_3_and_existing_webhooks_opt_
         add(&client, "old", url, &[]);
         for command in [["add", "new"], ["update", "old"]] {
             for flag in [["--header", "X-Key: 1"], ["--events", "stuck"], ["--events", "failed,succeeded"]] {
-                let error = webhook(&client, &[command, ["--url", url], flag].concat(), "").fails(1);
+                // The CLI itself refuses headers, which an old server would drop. The server forbids the events.
+                let code = if flag[0] == "--header" { 1 } else { 4 };
+                let error = webhook(&client, &[command, ["--url", url], flag].concat(), "").fails(code);
                 assert!(error.contains("require cluster version 3"), "{error}");
             }
         }
