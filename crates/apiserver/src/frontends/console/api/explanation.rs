@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn running_pods_add_to_the_usage_and_unmeasured_ones_make_it_a_lower_bound() {
+    fn running_pods_add_to_the_usage_and_make_it_a_lower_bound() {
         let container =
             LiveContainer { memory_bytes: 30, peak_memory_bytes: 50, cpu_milliseconds: 5, ..LiveContainer::default() };
         let of = |measured_pods| {
@@ -114,6 +114,6 @@ mod tests {
         };
         let (whole, partial) = (of(2), of(1));
         assert_eq!([&whole["memory"]["used"], &whole["memory"]["now"], &whole["cpuMilliseconds"]], [50, 30, 12]);
-        assert_eq!([&whole["memory"]["atLeast"], &partial["memory"]["atLeast"]], [false, true]);
+        assert_eq!([&whole["memory"]["atLeast"], &partial["memory"]["atLeast"]], [true, true]);
     }
 }
