@@ -321,7 +321,7 @@ mod tests {
                 parsed += 1;
             }
         }
-        assert!(parsed > 100, "{parsed}");
+        assert!(parsed >= failed_jobs().len(), "{parsed}");
     }
 
     #[test]
