@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tests::cluster::{Cluster, EVICTION_HARD, IMAGE_ROOT};
-use tests::peers::peer;
+use tests::peers::{peer, python};
 use tests::process::{Ran, binary, top};
 use tests::turn::{self, LIGHT};
 
@@ -80,7 +80,8 @@ fn check(page: &Page, block: &Block, scripts: &[&Block], printed: impl Fn(&Block
 
 /// Inherits only `PATH`, so that no example can reach the developer's own cluster.
 fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
-    let tools = [binary("raftsman"), peer("kubectl"), peer("grpcurl")].map(|tool| tool.parent().unwrap().to_owned());
+    let tools =
+        [binary("raftsman"), peer("kubectl"), peer("grpcurl"), python()].map(|tool| tool.parent().unwrap().to_owned());
     let inherited = std::env::var_os("PATH").unwrap();
     let path = std::env::join_paths(tools.into_iter().chain(std::env::split_paths(&inherited))).unwrap();
     fs::create_dir(home.join("work")).unwrap();
@@ -93,11 +94,19 @@ fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
     command
 }
 
+/// A tutorial that needs several machines has no `sh` block.
+fn is_tested(page: &Page) -> bool {
+    let has_script = page.blocks.iter().any(|block| block.language == "sh");
+    page.path == "docs/quickstart.md"
+        || page.path.starts_with("docs/guides/")
+        || (page.path.starts_with("docs/tutorials/") && has_script)
+}
+
 #[test]
 fn the_quickstart_and_every_guide_run() {
     let only = std::env::var("RAFTSMAN_PAGE").unwrap_or_default();
     let mut pages = Page::all();
-    pages.retain(|page| page.path == "docs/quickstart.md" || page.path.starts_with("docs/guides/"));
+    pages.retain(is_tested);
     pages.retain(|page| page.path.contains(&only));
     assert!(!pages.is_empty(), "no page has {only:?} in its path");
     let problems: Vec<String> = std::thread::scope(|scope| {

@@ -16,7 +16,8 @@ const INTRODUCTION: &str = "\
 <!-- Generated from proto/ by `make docs`. Do not edit. -->
 
 The API port serves the package `raftsman.v1`, server reflection and `grpc.health.v1.Health`. The
-[gRPC guide](../guides/grpc.md) covers authentication, stub generation, pagination, watches and warnings.
+[gRPC guide](../guides/grpc.md) covers authentication and stub generation. See [API conventions](api.md#grpc) for
+pagination, watches and warnings.
 
 Types that this page does not define, such as `Job` and `Status`, are Kubernetes' protobuf messages, which are in
 [proto/k8s.io](../../proto/k8s.io). [Extensions](extensions.md) describes the fields that Raftsman adds to them.
