@@ -27,6 +27,7 @@ mod pulls;
 mod registry;
 mod roots;
 mod store;
+mod tools;
 pub mod tree;
 mod view;
 
@@ -109,6 +110,8 @@ pub struct Images {
     logins: Option<PathBuf>,
     attempts: Mutex<Attempts>,
     pulls: Pulls,
+    /// The layer of the built-in image, which is written at its first use.
+    tools: tokio::sync::OnceCell<PathBuf>,
     /// The disk fills with what is in use, and that was told.
     is_full: AtomicBool,
 }
@@ -132,13 +135,14 @@ impl Images {
             folder: settings.folder,
             attempts: Mutex::default(),
             pulls: Pulls::default(),
+            tools: Default::default(),
             is_full: AtomicBool::new(false),
         })
     }
 
     /// Whether containers of this name run on the node's own root.
     pub fn is_on_node(&self, name: &str) -> bool {
-        let root = Name::parse(name).ok().and_then(|name| self.roots.find(&name));
+        let root = Name::parse(name).ok().filter(|name| !tools::is_named(name)).and_then(|name| self.roots.find(&name));
         root.is_some_and(|root| root.folder == Path::new("/"))
     }
 

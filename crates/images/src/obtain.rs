@@ -11,7 +11,7 @@ use crate::digest::Digest;
 use crate::index::Meaning;
 use crate::name::Name;
 use crate::pull::disk;
-use crate::{Image, Images};
+use crate::{Image, Images, tools};
 
 /// After a failure its own reason is shown for a moment, then that it is tried again later.
 const SHOWN_FOR: Duration = Duration::from_secs(2);
@@ -89,6 +89,12 @@ impl Images {
 
     /// What is here and may be used without asking a registry.
     async fn find(&self, name: &Name, wanted: &Wanted<'_>) -> std::io::Result<Option<Image>> {
+        if tools::is_named(name) {
+            let (store, program) = (self.folder.clone(), self.puller.program.clone());
+            let write = || async { threads::blocking(move || tools::write(&store, &program)).await? };
+            let layers = vec![self.tools.get_or_try_init(write).await?.clone()];
+            return Ok(Some(Image { id: name.to_string(), layers, ..Image::default() }));
+        }
         if let Some(root) = self.roots.find(name) {
             let (id, layers) = (name.to_string(), vec![root.folder.clone()]);
             return Ok(Some(Image { id, layers, config: root.config.clone(), record: None }));

@@ -103,6 +103,14 @@ pub struct Size {
     pub files: u64,
 }
 
+impl std::ops::Add for Size {
+    type Output = Size;
+
+    fn add(self, other: Size) -> Size {
+        Size { bytes: self.bytes + other.bytes, files: self.files + other.files }
+    }
+}
+
 /// More than a disk has.
 const ENDLESS: u64 = 1 << 50;
 

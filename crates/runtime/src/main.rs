@@ -10,6 +10,7 @@
 mod create;
 mod enosys;
 mod exec;
+mod files;
 mod filter;
 mod first;
 mod groups;
@@ -19,6 +20,7 @@ mod process;
 mod program;
 mod root;
 mod terminal;
+mod tools;
 mod unpack;
 mod user;
 
@@ -26,12 +28,19 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use file_tree::Overwrite;
+
 const USAGE: &str = "usage: raftsman-runtime create DIRECTORY GATE TOLD (run by raftsman-shim)
        raftsman-runtime exec DIRECTORY LINE pipes|input|terminal COMMAND... (run by the agent)
        raftsman-runtime poststop DIRECTORY (run by the agent)
        raftsman-runtime check [DIRECTORY] (run by the agent)
        raftsman-runtime filter < PROFILE (run by the agent)
-       raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)";
+       raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)
+       raftsman-runtime extract DIRECTORY UID GID < TAR (run by the agent)
+       raftsman-runtime pack DIRECTORY complete|partial PATH... > TAR (run by the agent)
+       raftsman-runtime hold (run by raftsman volume cp)
+       raftsman-runtime tar-create PATH > TAR (run by raftsman volume cp)
+       raftsman-runtime tar-extract DIRECTORY [--force] < TAR (run by raftsman volume cp)";
 
 fn main() -> ExitCode {
     // What this program creates, and the programs in a container, must not depend on how the agent was started.
@@ -58,6 +67,17 @@ fn main() -> ExitCode {
             println!("{digest}");
             0
         }),
+        ["extract", dir, uid, gid] => match (uid.parse(), gid.parse()) {
+            (Ok(uid), Ok(gid)) => Ok(files::report(files::extract(Path::new(dir), uid, gid))),
+            _ => Err(USAGE.to_owned()),
+        },
+        ["pack", dir, kind @ ("complete" | "partial"), ref paths @ ..] => {
+            Ok(files::report(files::pack(Path::new(dir), paths, kind == "partial")))
+        }
+        ["hold"] => Ok(files::report(tools::hold())),
+        ["tar-create", path] => Ok(files::report(tools::create(Path::new(path)))),
+        ["tar-extract", dir] => Ok(files::report(tools::extract(Path::new(dir), Overwrite::Never))),
+        ["tar-extract", dir, "--force"] => Ok(files::report(tools::extract(Path::new(dir), Overwrite::Files))),
         ["exec", dir, line, streams, ref command @ ..] if !command.is_empty() => {
             match (line.parse(), exec::Streams::named(streams)) {
                 (Ok(line), Some(streams)) => sealed().map(|()| exec::exec(Path::new(dir), line, streams, command)),

@@ -52,7 +52,8 @@ pub fn unpack(folder: &Path, input: impl Read) -> Result<String, String> {
     let has_owners = geteuid().is_root();
     // Only root may change its root. In its namespace all files are the user's own.
     user::become_root()?;
-    confine(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let confined = fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).and_then(|()| confine(folder));
+    confined.map_err(|error| format!("{}: {error}", folder.display()))?;
     let unreadable = |error: io::Error| format!("{UNREADABLE}: {error}");
     let tar = Hashed { input: decompressed(input).map_err(unreadable)?, hash: Sha256::new() };
     let mut archive = Reader::new(tar);
@@ -69,10 +70,9 @@ pub fn unpack(folder: &Path, input: impl Read) -> Result<String, String> {
 }
 
 /// From here on nothing outside the folder has a name.
-fn confine(folder: &Path) -> io::Result<()> {
+pub fn confine(folder: &Path) -> io::Result<()> {
     setrlimit(Resource::RLIMIT_AS, MEMORY_MAX, MEMORY_MAX)?;
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
     chroot(folder)?;
     std::env::set_current_dir("/")
 }
@@ -241,14 +241,21 @@ impl Layer {
             return Ok(());
         }
         (self.bytes, self.files) = (0, 0);
-        let disk = statvfs("/")?;
-        let free = disk.blocks_available().saturating_mul(disk.fragment_size());
-        let all = disk.blocks().saturating_mul(disk.fragment_size());
-        // Some file systems have no limit of files and say 0.
-        let has_files = disk.files() == 0 || disk.files_available() > disk.files() / 20;
-        match free > DISK_RESERVE.min(all / 20) && has_files {
-            true => Ok(()),
-            false => Err(io::Error::other(format!("the disk is nearly full ({free} bytes free of {all})"))),
+        check_disk()
+    }
+}
+
+/// Fails if the disk of this process's root is nearly full.
+pub fn check_disk() -> io::Result<()> {
+    let disk = statvfs("/")?;
+    let free = disk.blocks_available().saturating_mul(disk.fragment_size());
+    let all = disk.blocks().saturating_mul(disk.fragment_size());
+    // Some file systems have no limit of files and say 0.
+    let has_files = disk.files() == 0 || disk.files_available() > disk.files() / 20;
+    match free > DISK_RESERVE.min(all / 20) && has_files {
+        true => Ok(()),
+        false => {
+            Err(io::Error::new(ErrorKind::StorageFull, format!("the disk is nearly full ({free} bytes free of {all})")))
         }
     }
 }

@@ -30,6 +30,8 @@ pub struct Spec {
     pub silence: Option<Silence>,
     /// The file systems of these paths are synced before the exit is recorded.
     pub sync: Vec<PathBuf>,
+    /// A regular file that the container reads as its stdin.
+    pub stdin_file: Option<PathBuf>,
 }
 
 /// How long the node may hear nothing from the control plane before the container must be over.
@@ -60,6 +62,7 @@ impl Spec {
             oom_group: None,
             silence: None,
             sync: Vec::new(),
+            stdin_file: None,
         }
     }
 
@@ -83,6 +86,7 @@ impl Spec {
             ("runtime", Some(&self.runtime)),
             ("memory_events", self.memory_events.as_ref()),
             ("cpu_usage", self.cpu_usage.as_ref()),
+            ("stdin_file", self.stdin_file.as_ref()),
             ("lease", silence.map(|silence| &silence.lease)),
         ];
         for (key, path) in paths.into_iter().chain(self.sync.iter().map(|path| ("sync", Some(path)))) {
@@ -134,6 +138,7 @@ impl Spec {
                 b"cpu_usage" => spec.cpu_usage = Some(path(value)),
                 b"oom_group" => spec.oom_group = Some(number("oom_group", value)? != 0),
                 b"sync" => spec.sync.push(path(value)),
+                b"stdin_file" => spec.stdin_file = Some(path(value)),
                 b"lease" => lease = Some(path(value)),
                 b"fence_after_ms" => after_ms = Some(number("fence_after_ms", value)?),
                 b"fence_grace_ms" => grace_ms = number("fence_grace_ms", value)?,
@@ -180,6 +185,7 @@ mod tests {
             oom_group: Some(false),
             silence: Some(silence),
             sync: vec!["/a".into(), "/b=c".into()],
+            stdin_file: Some("/i".into()),
         };
         for spec in [plain, full] {
             assert_eq!(Spec::parse(&spec.bytes()), Ok(spec));

@@ -75,6 +75,7 @@ fn own(dir: &Path) -> Result<(), String> {
     let signals = supervise::listen_for_signals().map_err(during("signals"))?;
 
     let (stdin, input) = launch::input(dir).map_err(during("stdin"))?.unzip();
+    let stdin = spec.stdin_file.as_ref().map(File::open).transpose().map_err(during("stdin"))?.or(stdin);
     let waiting = launch::make(&spec, dir, stdin).map_err(|error| error.to_string())?;
     // Making the container took a while. Nothing is on record still.
     if let Err(why) = permit_start(&mut deadline) {
