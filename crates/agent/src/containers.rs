@@ -39,7 +39,8 @@ impl Containers {
     pub fn take_in(&self, pod: &mut Pod) {
         let Some(spec) = &mut pod.spec else { return };
         if self.runtime.is_simulated() {
-            spec.volumes.clear();
+            // A Pod that collects files must not succeed without them.
+            spec.volumes = api::files::collected(spec).cloned().into_iter().collect();
             spec.subdomain.clear();
         } else {
             implied::add(spec, |image| self.images.is_on_node(image));

@@ -25,6 +25,7 @@ pub mod directory;
 pub mod dns;
 mod duties;
 mod events;
+mod files;
 pub mod firewall;
 mod folders;
 mod health;
@@ -235,6 +236,7 @@ fn sandboxes(
         max_pods: config.max_pods,
         network: config.network,
         dns: config.dns.clone(),
+        runtime_program: config.helpers.runtime.clone(),
     };
     Sandboxes::open(config, runtime, client)
 }

@@ -41,6 +41,7 @@ const AGENT: Layers = &[
     &["runtime", "sources"],
     &["cluster_view"],
     &["firewall", "dns", "network", "volumes"],
+    &["files"],
     &["sandbox"],
     &["containers", "events", "report", "node", "log_spool"],
     &["shared"],
@@ -64,12 +65,13 @@ const STORAGE: Layers = &[
 
 const SERVICES: Layers = &[
     &["reconciler"],
-    &["history"],
+    &["blobs", "history"],
     &[
         "advertiser",
         "certificates",
         "cron_runs",
         "encryption",
+        "files",
         "gauges",
         "health",
         "log_archive",
@@ -104,13 +106,14 @@ const CONTROLLERS: Layers = &[
 ];
 
 const RAFTSMAN: Layers =
-    &[&["embedded", "glibc", "logs", "memory", "shutdown"], &["daemon"], &["commands"], &["settings"]];
+    &[&["embedded", "glibc", "logs", "memory", "shutdown"], &["daemon"], &["commands"], &["hints"], &["settings"]];
 
 const CLI: Layers = &[
-    &["connection", "dispatch", "failures", "name", "print"],
+    &["connection", "dispatch", "failures", "interrupt", "name", "pod_stream", "print"],
     &["select"],
     &["listing", "report"],
     &["restored", "workload"],
+    &["files"],
     &["job", "recovery_key"],
     &[
         "completion",
@@ -125,6 +128,7 @@ const CLI: Layers = &[
         "ui",
         "user",
         "version",
+        "volume",
         "webhook",
     ],
 ];
@@ -162,7 +166,8 @@ const DAEMON: Layers = &[
     &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
     &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],
-    &["controllers", "group", "log_archive", "renewal", "scheduler"],
+    &["blobs"],
+    &["controllers", "group", "job_files", "log_archive", "renewal", "scheduler"],
     &["apiserver", "store"],
     &["member"],
     &["join"],

@@ -25,7 +25,7 @@ use expand::{TEXT_BYTES_MAX, expand};
 use limits::Limits;
 use security::{Security, security};
 use sharing::{Circle, Pinned, Sharing, sharing};
-pub use user::User;
+pub use user::{User, user as user_of};
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -66,6 +66,8 @@ pub struct Launch {
     pub stop_signal: Option<i32>,
     /// Whether it reads what somebody who attaches to it writes.
     pub stdin: bool,
+    /// A file that it reads instead.
+    pub stdin_file: Option<PathBuf>,
     pub terminal: bool,
     /// Its position among the Pod's containers, if it is a sidecar.
     pub sidecar_index: Option<usize>,
@@ -168,6 +170,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         limits: limits::in_pod(spec, container),
         stop_signal: stop_signal::number(&image.config.stop_signal),
         stdin: container.stdin,
+        stdin_file: None,
         terminal: container.tty,
         sidecar_index: members(spec)
             .position(|member| member.role == Role::Sidecar && member.container.name == container.name),

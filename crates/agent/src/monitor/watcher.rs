@@ -145,6 +145,7 @@ impl Watcher {
         let short = self.shortages();
         let is_disk_short = short.iter().any(|shortage| shortage.signal.condition() == Signal::Disk.condition());
         if is_disk_short {
+            shared.containers.sandboxes.files.reclaim(0).await;
             shared.containers.images.clean_up().await;
         }
         let device = |path: &Path| std::fs::metadata(path).map(|about| about.dev()).ok();
@@ -177,7 +178,11 @@ impl Watcher {
             tracing::info!(message);
             shared.teller.node(node, true, "LogsReclaimed", message);
         }
-        if reclaim::covers(freed, needed) { others } else { self.shortages() }
+        if reclaim::covers(freed, needed) {
+            return others;
+        }
+        shared.containers.sandboxes.files.reclaim(needed.bytes.saturating_sub(freed.bytes)).await;
+        self.shortages()
     }
 
     /// Notes what has changed.
@@ -239,7 +244,7 @@ impl Watcher {
 
 /// The Pods that run, with what they use of what is short.
 async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
-    let containers = &shared.containers;
+    let (containers, sandboxes) = (&shared.containers, &shared.containers.sandboxes);
     let usage: HashMap<StartId, Usage> =
         containers.runtime.usage().await.into_iter().map(|usage| (usage.id.clone(), usage)).collect();
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -257,7 +262,7 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
         }
         let volumes = match signal {
             Signal::Memory | Signal::Pids => 0,
-            _ => number(of_files(containers.sandboxes.volumes.evictable_size(&pod).await)),
+            _ => number(of_files(sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await)),
         };
         if !used.is_empty() {
             candidates.push(Candidate { pod, containers: used, volumes });

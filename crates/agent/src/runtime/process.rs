@@ -181,6 +181,7 @@ impl ProcessRuntime {
             output_files_max: self.settings.log_max_files,
             stop_signal: launch.stop_signal,
             sync: launch.sync.clone(),
+            stdin_file: launch.stdin_file.clone(),
             ..Spec::new(self.programs.runtime())
         };
         let place = self.starts.acquire().await.expect("the semaphore is never closed");

@@ -25,6 +25,8 @@ pub enum Error {
     Namespace { action: &'static str, kind: &'static str, source: io::Error },
     #[error("cannot check that the Pod's data was delivered (this needs the kernel module tcp_diag): {0}")]
     Sockets(io::Error),
+    #[error("cannot release the Pod's files: {0}")]
+    Files(io::Error),
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
 }

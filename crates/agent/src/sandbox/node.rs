@@ -4,6 +4,7 @@ use std::future::pending;
 use std::time::{Duration, Instant};
 
 use client::Recorder;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::drain::{Drain, State};
 use super::error::Error;
@@ -31,6 +32,9 @@ impl Sandboxes {
     ) {
         let subscriber = self.subscriber.lock().take();
         let Some(subscriber) = subscriber else { return pending().await };
+        // In a task of its own, so that it cannot delay the Lease.
+        let files = self.files.clone();
+        let _files = AbortOnDropHandle::new(tokio::spawn(async move { files.run().await }));
         tokio::join!(
             subscriber.run(),
             self.network.clone().run(self.view.clone(), warn.clone()),
@@ -85,6 +89,7 @@ impl Sandboxes {
         futures::future::join_all(drains).await;
         self.dns.stop().await;
         self.volumes.unmount_all().await;
+        self.files.shut_down().await;
         let mut outcome = self.volumes.empty_memory().map_err(Error::from);
         let had_network = self.network.state().borrow().node.is_some();
         let uids: Vec<String> = self.network.pods().into_iter().chain(self.ipc.recorded()).collect();

@@ -113,6 +113,7 @@ impl Sandbox {
             return Ok(false);
         }
         node.volumes.prepare(facts, &mut self.volumes).await.map_err(Error::Mount)?;
+        node.files.provide(facts.pod, &mut self.volumes);
         if self.ipc.is_none() && has_company(spec) && !spec.host_ipc {
             self.ipc = node.ipc.set_up(uid).await?;
         }
@@ -221,6 +222,7 @@ impl Sandbox {
     /// Puts a container into the sandbox.
     pub async fn enter(&self, pod: &Pod, container: &Container, launch: &mut Launch) -> Result<(), CannotLaunch> {
         launch.mounts = self.node.volumes.mounts(pod, container, &launch.env, &self.volumes).await?;
+        launch.stdin_file = self.node.files.stdin(pod, container);
         launch.sync = self.volumes.written_by(pod, container);
         let network = match &self.network {
             Network::Own(attachment) => Some(attachment.namespace.clone()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use client::Client;
@@ -18,6 +18,7 @@ use super::ipc::IpcNamespaces;
 use super::namespace;
 use crate::cluster_view::{ClusterView, Subscriber};
 use crate::dns::{self, Dns};
+use crate::files::Files;
 use crate::firewall::{self, Firewall};
 use crate::network::{self, Mode, Network};
 use crate::runtime::Runtime;
@@ -31,6 +32,8 @@ pub struct Config<'a> {
     pub max_pods: u32,
     pub network: network::Options,
     pub dns: dns::Settings,
+    /// `raftsman-runtime`.
+    pub runtime_program: PathBuf,
 }
 
 /// What the sandboxes of one node are made from.
@@ -39,6 +42,7 @@ pub struct Sandboxes {
     pub(super) runtime: Arc<dyn Runtime>,
     pub view: ClusterView,
     pub(crate) volumes: Volumes,
+    pub(crate) files: Arc<Files>,
     pub(super) ipc: IpcNamespaces,
     pub network: Arc<Network>,
     pub(super) firewall: Firewall,
@@ -52,7 +56,7 @@ pub struct Sandboxes {
 impl Sandboxes {
     /// Reads what an earlier agent has left. It changes nothing outside the data directory.
     pub fn open(config: Config<'_>, runtime: Arc<dyn Runtime>, client: &Client) -> io::Result<Sandboxes> {
-        let Config { data_dir, node_name, node_ip, max_pods, network: mut options, dns } = config;
+        let Config { data_dir, node_name, node_ip, max_pods, network: mut options, dns, runtime_program } = config;
         let (view, subscriber) = if runtime.is_simulated() {
             options.enabled = Some(false);
             (ClusterView::unavailable(), None)
@@ -73,6 +77,7 @@ impl Sandboxes {
             node_name,
             runtime,
             volumes: Volumes::open(data_dir, client.clone())?,
+            files: Arc::new(Files::open(data_dir, runtime_program, client)),
             ipc: IpcNamespaces::new(data_dir),
             network,
             firewall: Firewall::new(view.clone()),
@@ -137,12 +142,13 @@ impl Sandboxes {
 
     /// The disk space that the Pod's own volumes use.
     pub async fn volume_size(&self, pod_uid: &str) -> tree::Size {
-        self.volumes.size(pod_uid).await
+        self.volumes.size(pod_uid).await + self.files.size(pod_uid).await
     }
 
     /// The UIDs of the Pods for which any provider holds something.
     pub fn recorded(&self) -> Result<BTreeSet<String>, Error> {
-        Ok(self.volumes.recorded()?.into_iter().chain(self.network.pods()).chain(self.ipc.recorded()).collect())
+        let volumes = self.volumes.recorded()?.into_iter().chain(self.files.recorded());
+        Ok(volumes.chain(self.network.pods()).chain(self.ipc.recorded()).collect())
     }
 
     /// Frees the Pod's volumes ahead of the teardown. None of its containers may run.
@@ -155,9 +161,10 @@ impl Sandboxes {
     /// Releases all that the Pod's sandbox holds, or whatever a crash has left of it. None of its containers may run.
     pub async fn tear_down(&self, pod_uid: &str) -> Result<(), Error> {
         self.runtime.release(pod_uid).await?;
+        let files = self.files.release(pod_uid).map_err(Error::Files);
         // A hung volume must not keep the Pod's address.
         let (namespaces, volumes) = tokio::join!(self.remove_namespaces(pod_uid), self.volumes.remove(pod_uid));
-        namespaces.and(volumes.map_err(Error::from))
+        namespaces.and(volumes.map_err(Error::from)).and(files)
     }
 
     pub(super) async fn remove_namespaces(&self, pod_uid: &str) -> Result<(), Error> {

@@ -25,12 +25,13 @@ impl Volumes {
         env: &[(String, String)],
         upkeep: &Upkeep,
     ) -> Result<Vec<Mount>, CannotLaunch> {
-        let (own, available) = (self.folder.join(uid(pod)), &upkeep.persistent.available);
+        let (own, available) = (self.folder.join(uid(pod)), &upkeep.available());
         let mut prepared = Vec::new();
         for (volume, mut mount) in mounts::mounts(pod, container, &own, available, env)? {
             if !mount.inside.is_empty() {
                 let is_protected = available.get(&volume.name).is_some_and(|it| it.is_protected);
-                let may_create = !is_protected && is_writable(spec(pod), &volume.name, &mount.inside);
+                let is_own = api::files::source(volume).is_some();
+                let may_create = !is_protected && (is_own || is_writable(spec(pod), &volume.name, &mount.inside));
                 prepare_sub_path(&mount, &own, may_create, volume, container).await?;
             } else if upkeep.missing.contains(&volume.name) {
                 self.replace_if_missing(pod, volume, &own, &mut mount).await?;
@@ -39,6 +40,12 @@ impl Volumes {
             prepared.push(mount);
         }
         Ok(prepared)
+    }
+
+    pub(super) fn warn_of_created_host_path(&self, pod: &Pod, path: &str) {
+        let node = &spec(pod).node_name;
+        let message = format!("hostPath {path} did not exist on node {node}, and was created as an empty directory");
+        self.storage.record(EventDraft::warning(api::meta::object_reference(pod), "HostPathCreated", message));
     }
 
     /// Manifests rely on a missing `hostPath` without a type being an empty directory. An init container may have created it.
@@ -55,7 +62,8 @@ impl Volumes {
         let subject = format!("Volume {:?}: hostPath {}", volume.name, source.path);
         let failed = |problem: String| config_error(format!("{subject}: {problem}"));
         let checked = tokio::time::timeout(subprocess::TIMEOUT, host_path::check(source, false)).await;
-        if checked.ok().and_then(Result::ok).unwrap_or_else(|| Err(NO_RESPONSE.to_owned())).map_err(failed)? {
+        let outcome = checked.ok().and_then(Result::ok).unwrap_or_else(|| Err(NO_RESPONSE.to_owned()));
+        if outcome.map_err(failed)? != host_path::Outcome::Missing {
             return Ok(());
         }
         (mount.source, mount.access) = (own.join(&volume.name), Access::ReadOnly);

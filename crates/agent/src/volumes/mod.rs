@@ -52,7 +52,7 @@ use crate::types::{spec, uid};
 use files::{File, Given};
 use folder::Medium;
 pub use persistent::Releaser;
-use persistent::{Progress, Storage};
+use persistent::{Available, Progress, Storage};
 pub use subprocess::{COMMAND as HELPER_COMMAND, run_helper};
 
 /// How old the files of a running Pod may be, and how long a folder may be larger than it should. Kubernetes takes up to a minute.
@@ -94,6 +94,8 @@ pub struct Upkeep {
     /// The read-only hostPath volumes whose path did not exist at set-up.
     missing: BTreeSet<String>,
     persistent: Progress,
+    /// The `files` volumes, which another module sets up.
+    provided: BTreeMap<String, Available>,
 }
 
 impl Upkeep {
@@ -107,13 +109,25 @@ impl Upkeep {
         TimeDelta::from_std(backoff.delay(self.failures - 1)).unwrap_or_default()
     }
 
+    /// Makes a `files` volume available at `path`. The file system of `sync` is synced when a container that writes it exits.
+    pub fn provide(&mut self, name: &str, path: PathBuf, is_read_only: bool, sync: Option<PathBuf>) {
+        let sync = sync.into_iter().collect();
+        let available = Available { path, is_read_only, is_protected: is_read_only, options: Vec::new(), sync };
+        self.provided.insert(name.to_owned(), available);
+    }
+
+    /// The volumes that are outside the Pod's directory, by name.
+    fn available(&self) -> BTreeMap<String, Available> {
+        self.persistent.available.clone().into_iter().chain(self.provided.clone()).collect()
+    }
+
     /// One path on each file system that the container can write through a persistent volume. Valid after [`Volumes::prepare`].
     pub fn written_by(&self, pod: &Pod, container: &Container) -> Vec<PathBuf> {
         // In a shared PID namespace, /proc/PID/root leads to the mounts of the other containers.
         let sees_all = spec(pod).share_process_namespace == Some(true);
         let writes = |name: &str| container.volume_mounts.iter().any(|mount| mount.name == name && !mount.read_only);
-        let written = self.persistent.available.iter().filter(|(name, _)| sees_all || writes(name));
-        written.flat_map(|(_, volume)| volume.sync.clone()).collect()
+        let written = self.available().into_iter().filter(|(name, _)| sees_all || writes(name));
+        written.flat_map(|(_, volume)| volume.sync).collect()
     }
 }
 
@@ -269,8 +283,12 @@ impl Volumes {
                 return Err(format!("context deadline exceeded: hostPath {path} did not respond within {limit} s"));
             };
             upkeep.host_paths.remove(&volume.name);
-            if !prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)))? {
-                upkeep.missing.insert(volume.name.clone());
+            match prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)))? {
+                host_path::Outcome::Ready => {}
+                host_path::Outcome::Created => self.warn_of_created_host_path(facts.pod, &host_path.path),
+                host_path::Outcome::Missing => {
+                    upkeep.missing.insert(volume.name.clone());
+                }
             }
             return Ok(());
         }
@@ -283,6 +301,7 @@ impl Volumes {
                 return Ok(());
             }
             (Some(empty), None) => medium(empty),
+            (None, None) if source.files.is_some() => return Ok(()),
             (None, None) => return Err(UNSUPPORTED.to_owned()),
         };
         make(&folder, medium, facts).map_err(|error| error.to_string())

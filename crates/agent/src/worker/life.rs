@@ -163,5 +163,11 @@ pub const TURNED_OUT: &str = "TerminationByKubelet";
 pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
-const OWN_CONDITIONS: [&str; 5] =
-    ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", unsent_data::CONDITION];
+const OWN_CONDITIONS: [&str; 6] = [
+    "PodReadyToStartContainers",
+    "Initialized",
+    "Ready",
+    "ContainersReady",
+    unsent_data::CONDITION,
+    api::files::STORED_CONDITION,
+];

@@ -4,7 +4,7 @@
 //!   mailbox (newest Pod) ──┐
 //!   ends of containers  ───┼──▶ decide ──▶ sandbox, start, stop ──▶ status, when it changed ──▶ sleep
 //!   time                ───┘
-//!                        over: drain ──▶ last status stored ──▶ deleted? remove the object ──▶ the worker ends
+//!                        over: drain ──▶ seal results ──▶ last status stored ──▶ deleted? remove the object ──▶ the worker ends
 //! ```
 //!
 //! What happened before this process began comes from the runtime's records, so a worker does not know whether it is the
@@ -16,6 +16,7 @@ pub mod conditions;
 pub mod decide;
 mod drain;
 mod ephemeral;
+mod files;
 pub mod life;
 pub mod mailbox;
 mod recovery;
@@ -78,6 +79,7 @@ struct Worker {
     pod: Pod,
     lives: Vec<Life>,
     sandbox: Sandbox,
+    fetch: files::Fetch,
     checks: Checks,
     metrics: PodMetrics,
     ends: FuturesUnordered<End>,
@@ -131,6 +133,7 @@ pub async fn run(
         pod,
         lives,
         checks: Checks::default(),
+        fetch: files::Fetch::NotStarted,
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
         stopping_since: None,
@@ -172,7 +175,11 @@ impl Worker {
             }
             if plan.over {
                 if self.exited_at.is_none() && !self.shared.containers.runtime.is_simulated() {
+                    self.release_files().await;
                     Box::pin(self.drain()).await;
+                }
+                if api::files::collected(spec(&self.pod)).is_some() {
+                    Box::pin(self.store_results()).await;
                 }
                 if let Some(finished) = self.finish().await {
                     return finished;

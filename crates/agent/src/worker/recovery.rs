@@ -165,7 +165,9 @@ impl Worker {
 
     fn load_outcome(&self) -> Option<PodStatus> {
         let outcome = PodStatus::decode(&*fs::read(self.outcome_file()?).ok()?).ok()?;
-        is_terminal(&outcome.phase).then_some(outcome)
+        // A restore that has undone the Pod's success may have removed the record of its results too.
+        let needs_results = outcome.phase == "Succeeded" && api::files::collected(spec(&self.pod)).is_some();
+        (is_terminal(&outcome.phase) && !needs_results).then_some(outcome)
     }
 
     /// Keeps how the Pod ended, in case a restore makes the API forget it. Otherwise an evicted Pod would be restarted or count

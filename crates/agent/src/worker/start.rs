@@ -35,12 +35,15 @@ impl Worker {
     }
 
     async fn try_start(&mut self, index: usize, plan: &Plan, tenure: u64) -> ControlFlow<()> {
+        self.await_fetch(plan).await?;
         let mut files = self.set_up_sandbox().await?;
         let checked = Instant::now();
         match self.image(index, plan).await {
             None => return Break(()),
             Some(Err(refused)) => self.refuse(index, refused),
             Some(Ok(image)) => {
+                self.start_fetch(&image);
+                self.await_fetch(plan).await?;
                 if checked.elapsed() > SANDBOX_FRESH_FOR {
                     files = self.set_up_sandbox().await?;
                 }

@@ -3,6 +3,7 @@
 use api::meta::Object;
 use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
+use api::why::reason::RUN_DEADLINE_EXCEEDED;
 use chrono::{DateTime, Utc};
 use proto::core_v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
@@ -40,7 +41,7 @@ pub fn status(
     let is_fenced = over && !is_terminal(&before.phase) && lives.iter().any(Life::is_fenced);
     let phase = match before.phase.as_str() {
         phase if is_terminal(phase) => phase.to_owned(),
-        _ if over && (overdue.is_some() || is_fenced || before.reason == EVICTED) => "Failed".to_owned(),
+        _ if over && overdue.is_some() => "Failed".to_owned(),
         _ => context.phase().to_owned(),
     };
     let host_ip = node.ip.get();
@@ -54,6 +55,7 @@ pub fn status(
         Some(Overdue::End) => {
             (DEADLINE_EXCEEDED.to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
         }
+        Some(Overdue::Run) => (RUN_DEADLINE_EXCEEDED.to_owned(), "A container exceeded runDeadlineSeconds".to_owned()),
         Some(Overdue::Start) => ("StartDeadlineExceeded".to_owned(), never_started(lives)),
         None if is_fenced && before.reason.is_empty() => (NODE_UNREACHABLE.to_owned(), CUT_OFF.to_owned()),
         None => match unsynced(pod, lives).filter(|_| over && before.reason.is_empty()) {
@@ -80,6 +82,24 @@ pub fn status(
     status
 }
 
+/// For a Pod of which nothing runs or will run. It can still fail for a deadline, or for its results.
+pub fn have_containers_succeeded(pod: &Pod, lives: &[Life]) -> bool {
+    let is_good = |member: Member| match (member.role, &lives[member.index]) {
+        (_, life) if life.is_fenced() => false,
+        (Role::Init, life) => member.will_restart(life) || !life.has_failed(),
+        (Role::Main, life) => life.exit().is_some_and(|exit| member.is_complete(exit)),
+        (Role::Sidecar | Role::Ephemeral, _) => true,
+    };
+    let is_evicted = pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
+    !is_evicted && unsynced(pod, lives).is_none() && members(spec(pod)).all(is_good)
+}
+
+/// The Pod collects files, and they are not sealed.
+fn lacks_results(pod: &Pod) -> bool {
+    let is_stored = |status: &PodStatus| api::condition::is_true(&status.conditions, api::files::STORED_CONDITION);
+    api::files::collected(spec(pod)).is_some() && !pod.status.as_ref().is_some_and(is_stored)
+}
+
 /// The exit of a container whose writes to a persistent volume may be lost. Even a sidecar's fails the Pod.
 fn unsynced<'a>(pod: &Pod, lives: &'a [Life]) -> Option<&'a Exit> {
     let exits = || members(spec(pod)).filter_map(|member| Some((member, lives[member.index].exit()?)));
@@ -100,6 +120,7 @@ fn unsynced<'a>(pod: &Pod, lives: &'a [Life]) -> Option<&'a Exit> {
 fn writes_persistent(spec: &PodSpec, container: &Container) -> bool {
     let is_writable = |source: &VolumeSource| {
         source.ephemeral.is_some()
+            || source.files.as_ref().is_some_and(|files| !files.collect.is_empty())
             || source.persistent_volume_claim.as_ref().is_some_and(|claim| !claim.read_only)
             || source.nfs.as_ref().is_some_and(|nfs| !nfs.read_only)
     };
@@ -127,12 +148,8 @@ impl Context<'_> {
     fn phase(&self) -> &'static str {
         let all = || members(spec(self.pod)).map(|member| (member, &self.lives[member.index]));
         let main = || all().filter(|(member, _)| member.role == Role::Main);
-        let init_failed =
-            all().any(|(member, life)| member.role == Role::Init && !member.will_restart(life) && life.has_failed());
         if self.over {
-            let succeeded = !init_failed
-                && unsynced(self.pod, self.lives).is_none()
-                && main().all(|(member, life)| life.exit().is_some_and(|exit| member.is_complete(exit)));
+            let succeeded = have_containers_succeeded(self.pod, self.lives) && !lacks_results(self.pod);
             return if succeeded { "Succeeded" } else { "Failed" };
         }
         let started = main().all(|(_, life)| life.current.is_some() || life.previous.is_some());

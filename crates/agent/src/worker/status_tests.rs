@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use proto::core_v1::{PodCondition, PodReadinessGate, Volume, VolumeMount};
+use proto::core_v1::{FilesVolumeSource, PodCondition, PodReadinessGate, Volume, VolumeMount};
 use proto::meta_v1::ObjectMeta;
 
 use super::super::decide::Silence;
@@ -291,4 +291,38 @@ fn the_totals_cover_every_run_once_also_after_a_restart_of_the_agent() {
     };
     assert_eq!(recover(Some(all)), all);
     assert!(recover(None).incomplete, "the first run is lost");
+}
+
+#[test]
+fn the_run_deadline_counts_only_while_a_main_container_runs() {
+    let passed = |seconds, lives: [Life; 2], now| {
+        let mut pod = pod("Never", &["i"], &["a"]);
+        pod.spec.as_mut().unwrap().run_deadline_seconds = Some(seconds);
+        overdue(&pod, &lives, circumstances(now)) == Some(Overdue::Run)
+    };
+    // Runs start at 1 and end at 5.
+    assert!(!passed(3, [running(), Life::default()], 99));
+    assert!(!passed(3, [exited(0), running()], 3) && passed(3, [exited(0), running()], 4));
+    assert!(!passed(5, [exited(0), exited(0)], 99) && passed(3, [exited(0), exited(0)], 99));
+}
+
+#[test]
+fn a_pod_that_collects_succeeds_only_with_synced_and_sealed_results() {
+    let mut pod = pod("Never", &["sidecar"], &["a"]);
+    let files = Some(FilesVolumeSource { collect: vec!["out".into()], ..Default::default() });
+    let spec = pod.spec.as_mut().unwrap();
+    spec.volumes.push(Volume { name: "v".into(), volume_source: Some(VolumeSource { files, ..Default::default() }) });
+    spec.init_containers[0].restart_policy = Some("Always".into());
+    spec.init_containers[0].volume_mounts.push(VolumeMount { name: "v".into(), ..Default::default() });
+    let lives = [exited(143), exited(0)];
+    assert!(have_containers_succeeded(&pod, &lives));
+    let unsynced = Life { current: Some(Run::Exited(Exit::unknown(at(5)))), ..exited(0) };
+    assert!(!have_containers_succeeded(&pod, &[unsynced, exited(0)]));
+    assert_eq!([of(&pod, &lives, false).phase, of(&pod, &lives, true).phase], ["Running", "Failed"]);
+    for (status, phase) in [("False", "Failed"), ("True", "Succeeded")] {
+        let stored =
+            PodCondition { r#type: api::files::STORED_CONDITION.into(), status: status.into(), ..Default::default() };
+        pod.status.as_mut().unwrap().conditions = vec![stored];
+        assert_eq!(of(&pod, &lives, true).phase, phase);
+    }
 }

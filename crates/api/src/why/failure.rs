@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 
 use proto::batch_v1::{Job, JobCondition, JobFailure};
 
-use super::{Cause, commands, pod_spec, reason, waiting};
+use super::{Cause, commands, files, pod_spec, reason, waiting};
+use crate::files::{COLLECT_FAILED, UNAVAILABLE};
 use crate::job_state::JobState;
 use crate::quantity::Quantity;
 use crate::resources::is_sidecar;
@@ -76,7 +77,7 @@ pub(super) fn ranked(job: &Job) -> Vec<&JobFailure> {
 }
 
 /// The groups that can explain a failure, the most relevant first.
-pub(super) fn causes(job: &Job) -> impl Iterator<Item = &JobFailure> {
+pub fn causes(job: &Job) -> impl Iterator<Item = &JobFailure> {
     ranked(job).into_iter().filter(|group| !is_consequence(group))
 }
 
@@ -121,11 +122,14 @@ fn without_container(failure: &JobFailure) -> String {
         reason::DELETED => ("deleted before it finished".to_owned(), ": "),
         reason::STOPPED => ("stopped because the Job failed".to_owned(), ": "),
         reason::OTHER => ("other causes".to_owned(), ": "),
+        reason::RUN_DEADLINE_EXCEEDED => return "exceeded the task timeout (runDeadlineSeconds)".to_owned(),
         reason::DEADLINE_EXCEEDED if failure.message.is_empty() => return "stopped at the Job's deadline".to_owned(),
         reason::DEADLINE_EXCEEDED => return "exceeded the Pod's deadline (activeDeadlineSeconds)".to_owned(),
         reason::UNHEALTHY if failure.message.ends_with(" failed") => ("stopped as unhealthy".to_owned(), ": "),
         reason::UNHEALTHY => ("stopped after a failed probe or postStart hook".to_owned(), ": "),
         reason::PREEMPTED => ("preempted".to_owned(), " "),
+        UNAVAILABLE => (format!("could not get its files ({UNAVAILABLE})"), ": "),
+        COLLECT_FAILED => (format!("could not store its results ({COLLECT_FAILED})"), ": "),
         other => (other.to_owned(), ": "),
     };
     match failure.message.as_str() {
@@ -205,6 +209,9 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         (reason::DEADLINE_EXCEEDED, _) => {
             format!("Raise activeDeadlineSeconds in the Pod template, or see where it hung: {logs}.")
         }
+        (reason::RUN_DEADLINE_EXCEEDED, _) => format!("See how far it got: {logs}."),
+        (UNAVAILABLE, _) => files::unavailable_step(job, &group.message),
+        (COLLECT_FAILED, _) => files::collect_step(job, &group.message),
         ("StartDeadlineExceeded", _) => waiting::container_step(job, &group.message),
         (reason::EVICTED, _) if is_preemption(group) => {
             format!("A Pod of higher priority needed the node. Give the Job a higher priorityClassName. {tolerate}")

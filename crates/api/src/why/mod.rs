@@ -14,6 +14,7 @@ pub mod commands;
 pub mod explanation;
 mod explanation_json;
 pub mod failure;
+pub mod files;
 mod log_tail;
 pub mod node;
 pub mod pod;

@@ -5,7 +5,7 @@ use proto::batch_v1::JobFailure;
 use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
 
 use super::waiting::NOMINATED;
-use super::{REASON_MAX, failure, reason, unsent_data};
+use super::{REASON_MAX, failure, files, reason, unsent_data};
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
 use crate::{condition, text};
@@ -67,8 +67,8 @@ pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>
     if status.container_statuses.is_empty() {
         return (status.phase != "Running").then(|| (Wait::step(reason::NOT_STARTED, &spec.node_name), bound));
     }
-    if let Some(unsent) = unsent_data::draining(status) {
-        return Some((Wait::obstacle(&unsent.reason, &unsent.message), time::opt(&unsent.last_transition_time)));
+    if let Some(held) = unsent_data::draining(status).or_else(|| files::storing(status)) {
+        return Some((Wait::obstacle(&held.reason, &held.message), time::opt(&held.last_transition_time)));
     }
     let sandbox = condition::find(&status.conditions, "PodReadyToStartContainers");
     if let Some(sandbox) = sandbox.filter(|it| !it.reason.is_empty()) {

@@ -3,8 +3,9 @@
 use proto::batch_v1::{Job, JobWaiting};
 
 use super::node::TROUBLES;
-use super::{Cause, RESUBMIT, commands, pod_spec, queue, reason, running, unsent_data};
+use super::{Cause, RESUBMIT, commands, files, pod_spec, queue, reason, running, unsent_data};
 use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
+use crate::files::{FETCHING, STORING};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::quantity::Quantity;
@@ -210,6 +211,8 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
             format!("has exited, and waits for its data to be delivered: {message}"),
             unsent_data::DRAINING_STEP.to_owned(),
         ),
+        FETCHING => (format!("waits for its node to fetch files: {message}"), files::transfer_step(job, message)),
+        STORING => (format!("waits for its results to be stored: {message}"), files::transfer_step(job, message)),
         reason::BACK_OFF => {
             let latest = Some(Cause::new("", message, read_logs(job))).filter(|_| !message.is_empty());
             return back_off(job, time::opt(&waiting.until), latest.or(lead));
@@ -426,6 +429,8 @@ pub(super) fn container_step(job: &Job, message: &str) -> String {
         "Add the key to the Secret or ConfigMap.".to_owned()
     } else if message.contains("failed to prepare subPath") || message.contains("in a read-only volume") {
         format!("The Pod starts when that path is usable in the volume. Otherwise correct the mount {RESUBMIT}.")
+    } else if message.contains(FETCHING) {
+        format!("Allow more time to fetch the files: raise startDeadlineSeconds {RESUBMIT}.")
     } else if message.contains("ErrImage") || message.contains(reason::IMAGE_PULL) {
         image_step()
     } else {

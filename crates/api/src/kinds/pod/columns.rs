@@ -138,6 +138,10 @@ fn main_containers(status: &PodStatus, view: &mut View) {
         let ready = status.conditions.iter().any(|c| c.r#type == "Ready" && c.status == "True");
         view.reason = if ready { "Running".to_string() } else { "NotReady".to_string() };
     }
+    let stored = crate::condition::find(&status.conditions, crate::files::STORED_CONDITION);
+    if let Some(stored) = stored.filter(|stored| stored.status == "False") {
+        view.reason.clone_from(&stored.reason);
+    }
 }
 
 fn ended_reason(ended: &proto::core_v1::ContainerStateTerminated) -> String {

@@ -157,6 +157,7 @@ fn obstacle(job: &Job, now: Instant) -> Option<Instant> {
             is_busy && !placement::never_fits(message)
         }
         reason::FAILED_CREATE => message.contains("exceeded quota") && !exceeds_whole_quota(message),
+        api::files::FETCHING | api::files::STORING => !message.starts_with(why::files::RETRYING),
         other => HARMLESS.contains(&other),
     };
     time::opt(since).or(job.created_at()).filter(|_| !is_harmless)

@@ -1,0 +1,28 @@
+//! The volume source `files`: fetches uploads and the results of other Jobs, and stores a Pod's own results.
+//!
+//! ```text
+//!  DATA/files/cache/KEY/      unpacked bundles, shared by Pods                      (cache.rs, fetch.rs)
+//!             pods/UID/NAME/  one volume: an overlay, a copy or a link              (volume.rs)
+//!             spool/UID/      the directory of a Pod that ended without success     (spool.rs)
+//!             drafts/, trash/ what is being written, and what is being removed      (scratch.rs)
+//! ```
+//!
+//! Directories move between these by `rename`, so a crash leaves nothing half-written outside the last two. `marker.rs` covers
+//! power failures.
+
+mod cache;
+mod confined;
+mod error;
+mod fetch;
+mod marker;
+mod node;
+mod results;
+mod scratch;
+mod spool;
+mod status;
+mod volume;
+
+pub use error::Error;
+pub use node::Files;
+pub use status::Status;
+pub use volume::Owner;

@@ -1,0 +1,277 @@
+//! The files of one node: each Pod's from its set-up to its release, and the background work.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::files::STDIN_FILE;
+use client::Client;
+use images::tree;
+use pacing::Backoff;
+use parking_lot::Mutex;
+use proto::core_v1::{Container, FilesVolumeSource, Pod};
+use tokio::sync::{Notify, Semaphore};
+use transfer::{Progress, Source, Transfer};
+
+use super::cache::Bound;
+use super::error::Error;
+use super::fetch::Fetcher;
+use super::results::{ARCHIVE, Collection, RECORD};
+use super::scratch::{ROOT, Scratch, children, move_to, subdirectories, unblock, unmount};
+use super::spool::Spool;
+use super::status::Status;
+use super::volume::{self, Owner};
+use super::{confined, marker};
+use crate::runtime::listing::{is_plain, names};
+use crate::types::{members, spec, uid};
+use crate::volumes::Upkeep;
+
+const UNUSED_CACHE: Bound = Bound { bytes: 10 << 30, count: 256, seconds: 24 * 3600 };
+const TRIM_INTERVAL: Duration = Duration::from_secs(600);
+/// One sync covers all Pods that start within this time, and those that end within it need none.
+const SYNC_DELAY: Duration = Duration::from_secs(5);
+/// A transfer that makes no progress for this long makes way for others, and is tried again.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
+const STORE_TIMEOUT: Duration = Duration::from_secs(3600);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
+/// Pods whose results are stored at once, and volumes that are copied at once.
+const CONCURRENCY: usize = 4;
+
+pub struct Files {
+    directory: PathBuf,
+    pods: PathBuf,
+    program: PathBuf,
+    /// Has its own connection, so Lease renewals never queue behind chunks.
+    transfer: Transfer,
+    scratch: Arc<Scratch>,
+    fetcher: Fetcher,
+    spool: Spool,
+    creating: Semaphore,
+    storing: Semaphore,
+    created: Notify,
+}
+
+impl Files {
+    /// `program` is `raftsman-runtime`.
+    pub fn open(data: &Path, program: PathBuf, client: &Client) -> Files {
+        let directory = data.join("files");
+        let (scratch, transfer) = (Scratch::open(&directory), Transfer::new(client, ATTEMPT_TIMEOUT));
+        Files {
+            pods: directory.join("pods"),
+            fetcher: Fetcher::new(&directory, scratch.clone(), transfer.clone(), program.clone()),
+            spool: Spool::new(&directory, scratch.clone()),
+            creating: Semaphore::new(CONCURRENCY),
+            storing: Semaphore::new(CONCURRENCY),
+            created: Notify::new(),
+            directory,
+            program,
+            transfer,
+            scratch,
+        }
+    }
+
+    /// Sets up the Pod's volumes and standard inputs, and retries until that succeeds or never can. `has_started`: one of its
+    /// containers has run, so a fresh volume would lack what it wrote. Cancel-safe.
+    pub async fn set_up(&self, pod: &Pod, owner: Owner, has_started: bool, status: &Status) -> Result<(), Error> {
+        let owner = if nix::unistd::geteuid().is_root() { owner } else { Owner::default() };
+        status.set("waiting for the transfer to start");
+        for (name, source) in sources(pod) {
+            let (directory, mut backoff) = (self.pods.join(uid(pod)).join(&name), RETRY);
+            loop {
+                let existing = directory.clone();
+                let result = match unblock(move || volume::reopen(&existing)).await {
+                    Err(Error::Lost) if !has_started => self.create(pod, &source, owner, &directory, status).await,
+                    result => result,
+                };
+                match result {
+                    Ok(()) => break,
+                    Err(error) if error.is_final() => return Err(Error::Volume { name, source: Box::new(error) }),
+                    Err(error) => status.failed(&error),
+                }
+                tokio::time::sleep(backoff.fail()).await;
+            }
+        }
+        // The shim opens it on the node, where a symlink or a directory would lead out of the container.
+        let mut inputs = members(spec(pod)).filter_map(|member| self.stdin(pod, member.container));
+        if !inputs.all(|path| path.symlink_metadata().is_ok_and(|about| about.is_file())) {
+            return Err(Error::Rejected(format!("the upload in stdinUpload has no regular file {STDIN_FILE:?}")));
+        }
+        Ok(())
+    }
+
+    async fn create(
+        &self,
+        pod: &Pod,
+        source: &FilesVolumeSource,
+        owner: Owner,
+        directory: &Path,
+        status: &Status,
+    ) -> Result<(), Error> {
+        let (draft, own) = (self.scratch.draft()?, source.clone());
+        let tree = self.fetcher.obtain(pod, source, owner, &draft.path, status).await?;
+        status.set("preparing the volume");
+        let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
+        let draft = unblock(move || volume::create(&draft.path, tree.as_deref(), &own, owner).map(|()| draft)).await?;
+        if let Some(collection) = Collection::of(pod).filter(|_| !source.collect.is_empty()) {
+            collection.write(&self.pods.join(uid(pod)))?;
+        }
+        self.scratch.discard(directory)?;
+        move_to(&draft.path, directory)?;
+        self.created.notify_one();
+        Ok(())
+    }
+
+    /// Records where containers find the Pod's volumes after [`Files::set_up`].
+    pub fn provide(&self, pod: &Pod, upkeep: &mut Upkeep) {
+        for volume in &spec(pod).volumes {
+            let Some(source) = api::files::source(volume) else { continue };
+            let directory = self.pods.join(uid(pod)).join(&volume.name);
+            // An exit record then implies that the results have reached the disk.
+            let sync = (!source.collect.is_empty()).then(|| directory.clone());
+            upkeep.provide(&volume.name, directory.join(ROOT), !source.results_of.is_empty(), sync);
+        }
+    }
+
+    /// The file that is the container's standard input after [`Files::set_up`].
+    pub fn stdin(&self, pod: &Pod, container: &Container) -> Option<PathBuf> {
+        stdin_volume(container).map(|(name, _)| self.pods.join(uid(pod)).join(name).join(ROOT).join(STDIN_FILE))
+    }
+
+    /// Packs and seals the results of a Pod whose containers have succeeded, and returns warnings. Cancel-safe and repeatable.
+    pub async fn store(&self, pod: &Pod, status: &Status) -> Result<String, Error> {
+        let collection = Collection::of(pod).ok_or_else(|| Error::Rejected("no Job controls the Pod".to_owned()))?;
+        let (directory, failing_since) = (self.pods.join(uid(pod)), Arc::new(Mutex::new(None::<Instant>)));
+        let (observer, since) = (status.clone(), failing_since.clone());
+        let transfer = self.transfer.with_progress(Arc::new(move |progress: Progress| {
+            if progress.done > 0 && !progress.retrying {
+                *since.lock() = None;
+            }
+            if since.lock().is_none() {
+                observer.progress(progress);
+            }
+        }));
+        let (mut packed, mut backoff) = (None, RETRY);
+        status.set("packing the files");
+        loop {
+            let attempt = async {
+                let _permit = self.storing.acquire().await.expect("the semaphore is never closed");
+                let (source, warnings) = match &mut packed {
+                    Some(packed) => packed,
+                    empty => empty.insert(self.pack(&directory, &collection).await?),
+                };
+                transfer.upload(source, collection.request(false)).await?;
+                Ok::<String, Error>(warnings.clone())
+            };
+            match attempt.await {
+                Ok(warnings) => {
+                    // It is missing if an earlier agent has sealed the same results.
+                    let _ = fs::remove_file(directory.join(RECORD));
+                    return Ok(warnings);
+                }
+                Err(error) if error.is_final() => return Err(error),
+                Err(error) if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= STORE_TIMEOUT => {
+                    return Err(Error::Stalled(Box::new(error)));
+                }
+                Err(error) => status.failed(&error),
+            }
+            tokio::time::sleep(backoff.fail()).await;
+        }
+    }
+
+    /// The archive exists for as long as the source keeps it open.
+    async fn pack(&self, directory: &Path, collection: &Collection) -> Result<(Source, String), Error> {
+        let (draft, volume) = (self.scratch.draft()?, directory.join(&collection.volume));
+        let tar = draft.path.join(ARCHIVE);
+        let warnings = confined::pack(&self.program, &volume, &collection.paths, false, &tar).await?;
+        Ok((Source::from_tar(&tar).await?, warnings))
+    }
+
+    /// Gives up the files of a Pod whose containers have exited. Results that are not sealed go to the spool.
+    pub fn release(&self, pod_uid: &str) -> io::Result<()> {
+        let directory = self.pods.join(pod_uid);
+        if !is_plain(pod_uid) || !directory.try_exists()? {
+            return Ok(());
+        }
+        if directory.join(RECORD).exists() {
+            self.spool.add(pod_uid, &directory)
+        } else {
+            self.scratch.discard(&directory)
+        }
+    }
+
+    /// The UIDs of the Pods that have files here.
+    pub fn recorded(&self) -> Vec<String> {
+        names(&self.pods).unwrap_or_default()
+    }
+
+    /// What the Pod's volumes take of the disk, without the cache.
+    pub async fn size(&self, pod_uid: &str) -> tree::Size {
+        let directory = self.pods.join(pod_uid);
+        unblock(move || tree::size(&directory, u64::MAX)).await
+    }
+
+    /// For a node under disk pressure: removes all unused entries of the cache, and this much of the partial results.
+    pub async fn reclaim(&self, partial_bytes: u64) {
+        self.spool.shed(partial_bytes);
+        self.clean(Bound::NOTHING).await;
+    }
+
+    async fn clean(&self, bound: Bound) {
+        let (scratch, cache) = (self.scratch.clone(), self.fetcher.cache.clone());
+        let work = move || {
+            // Discarded volumes still pin their entries.
+            scratch.empty_trash();
+            cache.trim(bound).map(|()| scratch.empty_trash())
+        };
+        if let Err(error) = unblock(work).await {
+            tracing::warn!(%error, "cannot remove unused files from the cache");
+        }
+    }
+
+    async fn sync(&self) {
+        let (pods, cache) = (self.pods.clone(), self.fetcher.cache.directory.clone());
+        let work =
+            move || marker::sync(children(&pods).iter().chain([&cache]).flat_map(|parent| subdirectories(parent)));
+        if let Err(error) = unblock(work).await {
+            tracing::warn!(%error, "cannot sync the files of Pods");
+        }
+    }
+
+    /// Never returns.
+    pub async fn run(&self) {
+        let clean = async {
+            loop {
+                self.clean(UNUSED_CACHE).await;
+                let _ = tokio::time::timeout(TRIM_INTERVAL, self.scratch.discarded.notified()).await;
+            }
+        };
+        let sync = async {
+            loop {
+                self.sync().await;
+                self.created.notified().await;
+                tokio::time::sleep(SYNC_DELAY).await;
+            }
+        };
+        tokio::join!(clean, sync, self.spool.keep_packing(&self.program), self.spool.keep_uploading(&self.transfer));
+    }
+
+    /// Unmounts all volumes, and keeps their files. No container may run.
+    pub async fn shut_down(&self) {
+        self.sync().await;
+        let parents = children(&self.directory);
+        unblock(move || parents.iter().flat_map(|parent| children(parent)).for_each(|it| unmount(&it))).await;
+    }
+}
+
+/// A container's standard input is a volume of its own, because the container can reopen it for writing through `/proc`.
+fn stdin_volume(container: &Container) -> Option<(String, FilesVolumeSource)> {
+    let uploads = (!container.stdin_upload.is_empty()).then(|| vec![container.stdin_upload.clone()])?;
+    Some((format!("{}.stdin", container.name), FilesVolumeSource { uploads, ..FilesVolumeSource::default() }))
+}
+
+fn sources(pod: &Pod) -> Vec<(String, FilesVolumeSource)> {
+    let volumes = spec(pod).volumes.iter().filter_map(|it| Some((it.name.clone(), api::files::source(it)?.clone())));
+    volumes.chain(members(spec(pod)).filter_map(|member| stdin_volume(member.container))).collect()
+}

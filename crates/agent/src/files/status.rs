@@ -1,0 +1,35 @@
+//! What a transfer is doing, as a message for the Pod's status.
+
+use std::sync::Arc;
+
+use api::why::files::RETRYING;
+use parking_lot::Mutex;
+use transfer::Progress;
+
+use super::error::Error;
+
+/// Clones share the message.
+#[derive(Clone, Default)]
+pub struct Status(Arc<Mutex<String>>);
+
+impl Status {
+    pub fn message(&self) -> String {
+        self.0.lock().clone()
+    }
+
+    pub(super) fn set(&self, message: impl Into<String>) {
+        *self.0.lock() = message.into();
+    }
+
+    pub(super) fn progress(&self, Progress { done, total, retrying }: Progress) {
+        let [done, total] = [done, total].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        self.set(match retrying {
+            true => format!("{RETRYING}the servers are unreachable or busy"),
+            false => format!("{done:.1} of {total:.1} MiB"),
+        });
+    }
+
+    pub(super) fn failed(&self, error: &Error) {
+        self.set(format!("{RETRYING}{error}"));
+    }
+}
