@@ -1,0 +1,19 @@
+//! Directory trees as tar archives: a deterministic writer, and an extractor for untrusted archives.
+//!
+//! [`Writer`] streams an archive. [`Archive`] produces any range of the same bytes on demand, without storing them.
+
+mod archive;
+mod entry;
+mod error;
+mod extract;
+mod limits;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use archive::Archive;
+pub use entry::{Attributes, END_BYTES, Entry, Kind, Root, children, relative_name};
+pub use error::Error;
+pub use extract::{Modes, Options, Overwrite, extract};
+pub use limits::{ENTRIES_MAX, Limits, Summary};
+pub use writer::{Writer, wrap_stream};

@@ -1,0 +1,30 @@
+//! Why a transfer failed.
+
+use std::time::Duration;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Api(#[from] client::Error),
+    #[error("the transfer made no progress for {}: {cause}", pacing::duration::format(*.timeout))]
+    Stalled { timeout: Duration, cause: String },
+    #[error(transparent)]
+    Tree(#[from] file_tree::Error),
+    #[error(transparent)]
+    Bundle(#[from] bundle::chunk::Error),
+    /// Holds the bundle's ID.
+    #[error("the server's data for {0} does not match its digest")]
+    Corrupt(String),
+}
+
+impl Error {
+    /// The bundle, or what it belongs to, does not exist.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Error::Api(error) if error.is_not_found())
+    }
+
+    /// The namespace or the servers have no room.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Error::Api(error) if error.reason() == api::files::FULL)
+    }
+}

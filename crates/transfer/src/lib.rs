@@ -1,0 +1,16 @@
+//! Uploads and downloads of bundles, for the CLI and the agent: chunking, verification, retries and progress.
+//!
+//! A transfer holds only a few chunks in memory. Dropping its future cancels it, and repeating an upload resumes it.
+
+mod chunking;
+mod download;
+mod error;
+mod session;
+mod source;
+mod upload;
+
+pub use download::Download;
+pub use error::Error;
+pub use session::{OnProgress, Progress, Transfer};
+pub use source::Source;
+pub use upload::Uploaded;

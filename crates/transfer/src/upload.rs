@@ -1,0 +1,82 @@
+//! Begin, Put and Seal. The server says which chunks it lacks, so resuming, failing over and deduplicating are the same.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleRef, PutChunkRequest};
+use tokio::time::Instant;
+
+use crate::error::Error;
+use crate::session::{BACKOFF, PARALLEL, Session, Transfer};
+use crate::source::Source;
+
+/// How often the servers may ask for a new start before the upload fails.
+const RESTARTS_MAX: u32 = 10;
+/// The least time that the servers get to replicate a bundle, during which they report no progress.
+const SEAL_TIMEOUT: Duration = Duration::from_secs(1800);
+const SEAL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Debug)]
+pub struct Uploaded {
+    pub id: String,
+    /// The uncompressed size of the chunks that had to be sent.
+    pub sent: u64,
+}
+
+impl Transfer {
+    /// Returns when the bundle is durable. Fills in `request.index`.
+    pub fn upload<'a>(
+        &'a self,
+        source: &'a Source,
+        request: BeginBundleRequest,
+    ) -> BoxFuture<'a, Result<Uploaded, Error>> {
+        Box::pin(async move {
+            let request = BeginBundleRequest { index: Some(BundleIndex::clone(&source.index)), ..request };
+            let (session, mut restarts) = (self.start(), 0);
+            loop {
+                match store(&session, source, &request).await {
+                    Err(Error::Api(error)) if error.is_conflict() && restarts < RESTARTS_MAX => restarts += 1,
+                    stored => {
+                        return stored.map(|id| Uploaded { id, sent: session.done() });
+                    }
+                }
+                tokio::time::sleep(BACKOFF.delay(restarts)).await;
+            }
+        })
+    }
+}
+
+async fn store(session: &Session, source: &Source, request: &BeginBundleRequest) -> Result<String, Error> {
+    let Transfer { files, stall_timeout, .. } = &session.transfer;
+    let begun = session.retry(|| files.begin(request.clone())).await?;
+    let bundle = BundleRef { namespace: request.namespace.clone(), id: begun.id, pod: String::new() };
+    let (mut missing, mut first_seal, timeout) = (begun.missing, None, SEAL_TIMEOUT.max(*stall_timeout));
+    loop {
+        put_all(session, source, &bundle, missing).await?;
+        let progress = session.retry(|| files.seal(bundle.clone())).await?;
+        if progress.sealed {
+            return Ok(bundle.id);
+        }
+        if first_seal.get_or_insert_with(Instant::now).elapsed() > timeout {
+            return Err(Error::Stalled { timeout, cause: "the servers have not made the files durable".to_owned() });
+        }
+        missing = progress.missing;
+        tokio::time::sleep(SEAL_INTERVAL).await;
+    }
+}
+
+async fn put_all(session: &Session, source: &Source, bundle: &BundleRef, missing: Vec<u32>) -> Result<(), Error> {
+    let size = |chunk: u32| source.index.chunks.get(chunk as usize).map(|chunk| u64::from(chunk.size));
+    let total: Option<u64> = missing.iter().copied().map(size).sum();
+    session.set_remaining(total.ok_or_else(|| Error::Corrupt(bundle.id.clone()))?);
+    let put = |chunk: u32| async move {
+        // A chunk that waits for its retry holds neither memory nor a permit.
+        let _permit = session.transfer.in_flight.acquire().await;
+        let data = source.compressed(chunk as usize).await?;
+        session.transfer.files.put(PutChunkRequest { bundle: Some(bundle.clone()), chunk, data, raw: false }).await?;
+        session.advance(size(chunk).unwrap_or_default());
+        Ok::<(), Error>(())
+    };
+    stream::iter(missing).map(|chunk| session.retry(move || put(chunk))).buffer_unordered(PARALLEL).try_collect().await
+}
