@@ -24,6 +24,7 @@
 # make test-console    test the console in Chromium with 10,000 Jobs
 # make test-chaos      inject random faults for 30 minutes
 # make test-queues     run 100 queued Jobs through ten leader kills, and two gangs of 1,000
+# make test-files      on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
 # make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
 # make test-cgroup2    test container limits in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
@@ -56,7 +57,7 @@ LAST_RELEASE := 5b3836f
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify audit fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo build dist test test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -146,6 +147,11 @@ test-chaos: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
 	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
+	RAFTSMAN_KILL_RUNS=4 cargo test --locked --workspace --test suites -- --nocapture kills::nothing_is_lost
+
+test-files: build rocksdb
+	RAFTSMAN_BIN="$(abspath $(TARGET))/release" RAFTSMAN_FILES_FULL=1 \
+	  cargo test --locked --workspace --test suites -- --nocapture --include-ignored --test-threads=1 files::servers
 
 test-network: rocksdb peers
 	@scripts/needs.sh test
@@ -196,12 +202,20 @@ docs: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
 
-# --all-targets leaves out the suites and the scenarios, even if they are named beside it.
 verify: rocksdb
 	@scripts/needs.sh verify
-	time scripts/lint.sh
-	time scripts/console.sh verify
-	time cargo fmt --all --check
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=line verify-rust verify-others
+
+# At a low priority, these use the core that is idle while clippy checks one large crate.
+verify-others:
+	time nice scripts/lint.sh
+	time nice scripts/console.sh verify
+	time nice cargo fmt --all --check
+
+# --all-targets leaves out the suites and the scenarios, even if they are named beside it. Cargo must not inherit the two jobs.
+verify-rust: export MAKEFLAGS =
+verify-rust: export MFLAGS =
+verify-rust:
 	time cargo clippy --locked --workspace --all-targets -- -D warnings
 	time cargo clippy --locked --workspace --test suites --test scenarios -- -D warnings
 	time cargo test --locked --package tidy

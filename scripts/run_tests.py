@@ -39,6 +39,9 @@ SUITES = "tests/suites"
 SCENARIOS = "scenarios/scenarios"
 # About three minutes on two cores. The first two seeds run twice, to compare their traces.
 SEEDS = ["run", "--from=1", "--count=6", "--twice=2"]
+# A simulation's result does not depend on load, so it runs in the time that other tests leave idle. Only its limits count real
+# time: the one for a whole run is raised, and a lower priority could trip the watchdog for a single step.
+IN_BACKGROUND = ["nice", "-n10", "env", f"RAFTSMAN_SIM_MINUTES={os.environ.get('RAFTSMAN_SIM_MINUTES', '40')}"]
 # Shorter tests are not listed in tests/durations.txt.
 LONG_SECONDS = 30
 
@@ -103,7 +106,7 @@ class Report:
         built = Build()
         return built if self.step(phase, ["nice", f"-n{niceness}", *BUILD, *targets], built.add) else None
 
-    def test(self, binary: Binary, threads: int, filters: Sequence[str] = (), phase: str = "") -> None:
+    def test(self, binary: Binary, threads: int, filters: Sequence[str] = (), phase: str = "", prefix: Sequence[str] = ()) -> None:
         """Runs a test executable. A test's time excludes its wait for a turn (tests/src/turn.rs)."""
         phase = phase or binary.name
         running: set[str] = set()
@@ -118,6 +121,8 @@ class Report:
                 summary.update(event)
             elif event["type"] == "test" and event["event"] == "started":
                 running.add(event["name"])
+            elif event["type"] == "test" and event["event"] == "ignored":
+                running.discard(event["name"])
             elif event["type"] == "test" and event["event"] == "timeout" and binary.name != SUITES:
                 echo(f"still running: {binary.name} {event['name']}\n")
             elif event["type"] == "test" and event["event"] in ("ok", "failed"):
@@ -134,7 +139,7 @@ class Report:
             # libtest prints times only with this variable. Nothing is compiled with it.
             env = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
             flags = ["-Zunstable-options", "--format=json", "--report-time", f"--test-threads={threads}"]
-            code = self.run(phase, [binary.path, *flags, *filters], read, cwd=binary.directory, env=env)
+            code = self.run(phase, [*prefix, binary.path, *flags, *filters], read, cwd=binary.directory, env=env)
             held = seconds_in_turns(turns)
             self.tests.update({(binary.name, test): held[test] for test in held if (binary.name, test) in self.tests})
         if "passed" not in summary or (code != 0 and not summary["failed"]):
@@ -222,8 +227,8 @@ def run_suites(report: Report, suites: Binary) -> None:
 
 def run_simulations(report: Report, scenarios: Binary) -> None:
     # A simulation keeps exactly one CPU busy.
-    report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios")
-    report.step("the simulation's fixed seeds", [scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
+    report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios", prefix=IN_BACKGROUND)
+    report.step("the simulation's fixed seeds", [*IN_BACKGROUND, scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
 
 
 def run_all(report: Report) -> None:
@@ -231,16 +236,17 @@ def run_all(report: Report) -> None:
         return
     check_demo_build(report, built)
     suites = built.binary(SUITES)
-    with ThreadPoolExecutor() as pool:
-        compiled = pool.submit(report.build, "build the unit tests", "--tests", niceness=19)
+    with ThreadPoolExecutor(1) as background:
+        compiled = background.submit(report.build, "build the unit tests", "--tests", niceness=19)
         # Apart from the others, because its six daemons share the CPU weight of one cgroup.
         report.test(suites, 4, ["docker::"], "the Docker suite")
+        simulated = background.submit(run_simulations, report, built.binary(SCENARIOS))
         run_suites(report, suites)
-        run_simulations(report, built.binary(SCENARIOS))
         if units := compiled.result():
             run_units(report, units, {})
-    report.step("the console's unit tests", [ROOT / "scripts/console.sh", "unit"])
-    report.step("the tests of this script", [sys.executable, "-B", "-m", "unittest", "discover", "-q", "-s", "scripts/tests"])
+        report.step("the console's unit tests", [ROOT / "scripts/console.sh", "unit"])
+        report.step("the tests of this script", [sys.executable, "-B", "-m", "unittest", "discover", "-q", "-s", "scripts/tests"])
+        simulated.result()
 
 
 def run_quick(report: Report) -> None:

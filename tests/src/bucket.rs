@@ -123,7 +123,11 @@ fn serve_s3(contents: &mut Contents, Parts { method, uri, headers, .. }: Parts, 
     if contents.denies || !signature.contains(&format!("Credential={KEY_ID}/")) {
         return error(StatusCode::FORBIDDEN, "AccessDenied");
     }
-    if method == Method::PUT && !["content-md5", "x-amz-checksum-sha256"].iter().any(|name| signature.contains(name)) {
+    let copied = headers.get("x-amz-copy-source").map(|source| source.to_str().unwrap().trim_start_matches("backups/"));
+    if method == Method::PUT
+        && copied.is_none()
+        && !["content-md5", "x-amz-checksum-sha256"].iter().any(|name| signature.contains(name))
+    {
         return error(StatusCode::BAD_REQUEST, "Content-MD5 is required");
     }
     let root = if headers[header::HOST].as_bytes().starts_with(b"backups.") { "" } else { "/backups" };
@@ -150,6 +154,13 @@ fn serve_s3(contents: &mut Contents, Parts { method, uri, headers, .. }: Parts, 
         (Method::PUT, Some(number)) => {
             contents.parts.insert((key, number.parse().unwrap()), body);
             respond(Vec::new())
+        }
+        (Method::PUT, None) if copied.is_some() => {
+            let Some(bytes) = copied.and_then(|source| contents.objects.get(source)).cloned() else {
+                return error(StatusCode::NOT_FOUND, "NoSuchKey");
+            };
+            contents.store(key, bytes);
+            respond("<CopyObjectResult/>".into())
         }
         (Method::PUT, None) => {
             contents.store(key, body.to_vec());

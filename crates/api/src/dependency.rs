@@ -180,6 +180,7 @@ pub fn parse(text: &str) -> Result<Vec<JobDependency>, String> {
             cron_job: cron_job.to_string(),
             condition: condition.to_string(),
             when_failed: "Fail".to_string(),
+            files: None,
         });
     }
     Ok(dependencies)

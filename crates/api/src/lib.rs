@@ -14,6 +14,7 @@ pub mod duration;
 pub mod ephemeral_containers;
 pub mod field;
 pub mod fields;
+pub mod files;
 pub mod indexes;
 pub mod kind;
 pub mod kinds;

@@ -11,11 +11,29 @@ pub const EPHEMERAL_CONTAINERS: &str = "EphemeralContainers";
 /// The agent mounts `persistentVolumeClaim`, `ephemeral` and `nfs` volumes, and deletes released volumes.
 pub const PERSISTENT_VOLUMES: &str = "PersistentVolumes";
 
+/// The agent provides `files` volumes, `stdinUpload` and the tools image.
+pub const FILES: &str = "Files";
+
+/// The agent sends stdout and stderr separately on request, and replays earlier output to an attach session.
+pub const OUTPUT_STREAMS: &str = "OutputStreams";
+
+/// The agent enforces `spec.runDeadlineSeconds`.
+pub const RUN_DEADLINE: &str = "RunDeadline";
+
 /// The features of this release's agent, sorted.
-pub const DECLARED: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING, PERSISTENT_VOLUMES];
+pub const DECLARED: &[&str] =
+    &[EPHEMERAL_CONTAINERS, FILES, GRACEFUL_FENCING, OUTPUT_STREAMS, PERSISTENT_VOLUMES, RUN_DEADLINE];
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
-pub const KNOWN: &[&str] = &[EPHEMERAL_CONTAINERS, GRACEFUL_FENCING, PERSISTENT_VOLUMES, crate::network::POD_NETWORK];
+pub const KNOWN: &[&str] = &[
+    EPHEMERAL_CONTAINERS,
+    FILES,
+    GRACEFUL_FENCING,
+    OUTPUT_STREAMS,
+    PERSISTENT_VOLUMES,
+    crate::network::POD_NETWORK,
+    RUN_DEADLINE,
+];
 
 /// The entry of a Node's `status.images` for `--image-root NAME=/`, with which containers run on the node's own files.
 pub fn host_root(name: &str) -> ContainerImage {
@@ -28,8 +46,10 @@ pub fn is_host_root(image: &ContainerImage) -> bool {
 }
 
 /// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
-pub fn required(spec: &PodSpec) -> &[String] {
-    &spec.required_node_features
+pub fn required(spec: &PodSpec) -> Vec<String> {
+    let files = crate::files::is_used(spec).then(|| FILES.to_owned());
+    let run_deadline = spec.run_deadline_seconds.map(|_| RUN_DEADLINE.to_owned());
+    spec.required_node_features.iter().cloned().chain(files).chain(run_deadline).collect()
 }
 
 /// The first of the `required` features that a node has not `declared`.

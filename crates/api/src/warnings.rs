@@ -225,6 +225,7 @@ fn unsupported_volume(source: &VolumeSource) -> Option<&'static str> {
         source.projected.is_some(),
         source.persistent_volume_claim.is_some(),
         source.ephemeral.is_some(),
+        source.files.is_some(),
         source.nfs.is_some(),
     ];
     if supported.contains(&true) {

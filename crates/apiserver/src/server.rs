@@ -24,12 +24,13 @@ use crate::registry::subdomains::Subdomains;
 use crate::registry::{EventLease, Registry, WriteRate};
 use crate::services::advertiser::{Advertisement, Advertiser};
 use crate::services::certificates::{self, Certificates};
+use crate::services::files::{self, Files};
 use crate::services::gauges::Gauges;
 use crate::services::log_archive::{self, LogArchive};
 use crate::services::network_view::NetworkViews;
 use crate::services::{
-    bootstrap, encryption, history, network, quota_status, role_aggregation, system_services, token_controller, users,
-    webhooks,
+    blobs, bootstrap, encryption, history, network, quota_status, role_aggregation, system_services, token_controller,
+    users, webhooks,
 };
 use crate::storage::cache::{self, Caches};
 use crate::storage::client::{ConnectError, Storage, StoreEndpoint, clock, discovery};
@@ -63,7 +64,9 @@ pub struct Config {
     /// The retention of Job records.
     pub history: job_record::Config,
     /// Where the logs of Jobs are archived.
-    pub log_archive: log_archive::Config,
+    pub log_archive: blobs::Config,
+    /// Where the uploads and results of Jobs are stored.
+    pub files: blobs::Config,
     /// Per-caller limits.
     pub fairness: fairness::Config,
     /// What clients learn of this server; `None` keeps it off the list.
@@ -274,6 +277,7 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
     let log_archive = LogArchive::new(registry.clone(), config.log_archive.clone(), &mut config.metrics.lock());
     registry.agents.fall_back_to(&log_archive);
     Ok(Backends {
+        files: Files::new(registry.clone(), config.files.clone(), &mut config.metrics.lock()),
         registry,
         authenticator,
         certificates: config.certificates.clone(),
@@ -308,6 +312,7 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
     tasks.spawn(token_controller::run(registry.clone()));
     tasks.spawn(users::share_tokens_file(registry.clone(), backends.authenticator.clone()));
     tasks.spawn(log_archive::run(backends.log_archive.clone()));
+    tasks.spawn(files::run(backends.files.clone()));
     tasks.spawn(webhooks::run(registry.clone(), webhooks::Metrics::register(&mut config.metrics.lock())));
     tasks
 }

@@ -92,6 +92,15 @@ impl Write {
         )
     }
 
+    /// Makes a change of metadata, such as [`Write::release`], also set an annotation.
+    #[must_use]
+    pub fn annotated(mut self, key: &str, value: &str) -> Write {
+        if let Op::Metadata(write) = &mut self.op {
+            write.annotations.insert(key.to_owned(), value.to_owned());
+        }
+        self
+    }
+
     /// Removes the owner references with these uids, without sending the object.
     pub fn disown(kind: &'static KindInfo, seen: &ObjectMeta, owner_uids: Vec<String>) -> Write {
         Self::metadata(kind, seen, MetadataWrite { remove_owner_uids: owner_uids, ..Default::default() })

@@ -71,8 +71,15 @@ impl Owner {
     /// The daemon's files in `data_dir` that belong to another user.
     pub fn foreign_files(self, data_dir: &Path) -> impl Iterator<Item = (PathBuf, std::fs::Metadata)> {
         // Further down in `agent` are the files of Pods and images, which have any owner.
-        let parts =
-            [("", 1), ("store", STORE_DEPTH), ("pki", 1), ("log-archive", 2), ("agent", 1), ("agent/images", 2)];
+        let parts = [
+            ("", 1),
+            ("store", STORE_DEPTH),
+            ("pki", 1),
+            ("log-archive", 2),
+            ("files", 2),
+            ("agent", 1),
+            ("agent/images", 2),
+        ];
         let entries = parts.into_iter().flat_map(move |(part, depth)| walk(&data_dir.join(part), depth).skip(1));
         let files = entries.filter_map(|entry| Some((entry.path().to_owned(), entry.path().metadata().ok()?)));
         files.filter(move |(_, metadata)| metadata.uid() != self.uid)

@@ -145,6 +145,14 @@ impl Report {
                 .insert("certificates".to_owned(), format!("only this machine's are shown, because {why}"));
             report.unavailable.insert("tenancy".to_owned(), why);
         }
+        if let Some(lost) = facts.cluster.as_ref().map(|cluster| &cluster.lost_files).filter(|lost| !lost.is_empty()) {
+            let remedy =
+                "restore a server's directory of files, upload them again, or remove them with `raftsman files delete`";
+            report.warning(
+                "FilesLost",
+                format!("no server has these uploads or results: {}; {remedy}", names(lost.clone())),
+            );
+        }
         match facts.cluster {
             Some(cluster) => report.add_cluster(cluster, facts.is_dev, now),
             None => {

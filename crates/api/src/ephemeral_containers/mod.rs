@@ -42,6 +42,7 @@ pub fn container(ephemeral: &EphemeralContainer) -> Container {
         security_context: common.security_context.map(Box::new),
         stdin: common.stdin,
         stdin_once: common.stdin_once,
+        stdin_upload: String::new(),
         tty: common.tty,
     }
 }

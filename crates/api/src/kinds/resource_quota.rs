@@ -123,7 +123,9 @@ impl Kind for ResourceQuota {
 /// No object uses this limit, and it does not count a kind that is known to have no objects.
 fn is_probably_misspelled(name: &str) -> bool {
     let counted = name.strip_prefix("count/").unwrap_or(name);
-    quota::kind_of(name).is_none() && unsupported_kinds::ALL.iter().all(|kind| kind.info.group_resource() != counted)
+    name != crate::files::QUOTA
+        && quota::kind_of(name).is_none()
+        && unsupported_kinds::ALL.iter().all(|kind| kind.info.group_resource() != counted)
 }
 
 fn validate_amounts(list: &BTreeMap<String, resource::Quantity>, at: &Path<'_>, errors: &mut Errors) {

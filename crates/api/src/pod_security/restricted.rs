@@ -35,6 +35,7 @@ fn forbidden_type(source: &VolumeSource) -> Option<&'static str> {
         source.downward_api.is_some(),
         source.empty_dir.is_some(),
         source.ephemeral.is_some(),
+        source.files.is_some(),
         source.image.is_some(),
         source.persistent_volume_claim.is_some(),
         source.projected.is_some(),

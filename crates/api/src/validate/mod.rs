@@ -7,6 +7,7 @@ mod container;
 pub(crate) mod data;
 mod dns;
 mod environment;
+pub(crate) mod files;
 mod health;
 pub(crate) mod meta;
 mod options;

@@ -5,7 +5,7 @@
 use proto::core_v1::{PodGang, PodSpec, PodTemplateSpec};
 
 use super::meta::{annotations, labels};
-use super::{affinity, complain, container, dns, one_of, resources, scheduling, security, volume};
+use super::{affinity, complain, container, dns, files, one_of, resources, scheduling, security, volume};
 use crate::field::{Error, Errors, Path};
 use crate::{job_gang, names, node_features};
 
@@ -42,6 +42,7 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
         errors.push(Error::required(&at.child("containers"), ""));
     }
     container::containers(spec, &volumes, at, errors);
+    files::pod_spec(spec, at, errors);
     resources::of_pod(spec, &at.child("resources"), errors);
     resources::overhead(&spec.overhead, &at.child("overhead"), errors);
     let policies = ["Always", "OnFailure", "Never"];
@@ -66,6 +67,7 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
     }
     deadline(spec.active_deadline_seconds, &at.child("activeDeadlineSeconds"), errors);
     deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
+    deadline(spec.run_deadline_seconds, &at.child("runDeadlineSeconds"), errors);
     required_features(&spec.required_node_features, &at.child("requiredNodeFeatures"), errors);
     if let Some(gang) = &spec.gang {
         pod_gang(gang, &at.child("gang"), errors);

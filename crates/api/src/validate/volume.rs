@@ -8,7 +8,7 @@ use proto::core_v1::{
     Container, EmptyDirVolumeSource, HostPathVolumeSource, NfsVolumeSource, Pod, Volume, VolumeSource,
 };
 
-use super::{complain, path, projection, volume_claim};
+use super::{complain, files, path, projection, volume_claim};
 use crate::field::{Error, Errors, Path, quote};
 use crate::meta::Object;
 use crate::quantity::Quantity;
@@ -53,6 +53,7 @@ fn source(source: &VolumeSource, at: &Path<'_>, errors: &mut Errors) {
         (source.config_map.is_some(), "configMap"),
         (source.projected.is_some(), "projected"),
         (source.ephemeral.is_some(), "ephemeral"),
+        (source.files.is_some(), "files"),
     ];
     for (_, name) in given.into_iter().filter(|(given, _)| *given).skip(1) {
         errors.push(Error::forbidden(&at.child(name), "may not specify more than 1 volume type"));
@@ -75,6 +76,8 @@ fn source(source: &VolumeSource, at: &Path<'_>, errors: &mut Errors) {
         projection::config_map(map, &at.child("configMap"), errors);
     } else if let Some(projected) = &source.projected {
         projection::projected(projected, &at.child("projected"), errors);
+    } else if let Some(source) = &source.files {
+        files::source(source, &at.child("files"), errors);
     } else if let Some(ephemeral) = &source.ephemeral {
         let at = at.child("ephemeral.volumeClaimTemplate");
         match &ephemeral.volume_claim_template {

@@ -1,6 +1,6 @@
 //! What somebody wants to do: the question that the authorizer answers.
 
-/// The API group of Raftsman's own resources, which exist only for authorization and are cluster-scoped.
+/// The API group of Raftsman's own resources, which exist only for authorization. All but `files` are cluster-scoped.
 pub const OWN_GROUP: &str = "raftsman.io";
 
 /// As much of a request as decides who may send it.

@@ -42,6 +42,10 @@ pub(super) fn may(agent: Agent<'_>, deed: &Deed<'_>) -> Option<Reach> {
     if deed.group == OWN_GROUP {
         return match (deed.resource, deed.subresource) {
             ("commits", "") => Some(Reach::All),
+            // Only before the body is read. The file service then checks the Pod that the request names.
+            (api::files::RESOURCE, "") if deed.namespace.is_none() && matches!(agent, Agent::Of(_)) => {
+                matches!(deed.verb, "get" | "create").then_some(Reach::Own)
+            }
             ("agents" | "networkviews", "") => agent.reach(deed.name),
             _ => None,
         };

@@ -6,6 +6,7 @@ use crate::auth::Authenticator;
 use crate::registry::Registry;
 use crate::services::advertiser::ApiServers;
 use crate::services::certificates::Certificates;
+use crate::services::files::Files;
 use crate::services::log_archive::LogArchive;
 use crate::services::network_view::NetworkViews;
 
@@ -17,6 +18,7 @@ pub(crate) struct Backends {
     pub api_servers: Arc<ApiServers>,
     pub network_views: Arc<NetworkViews>,
     pub log_archive: Arc<LogArchive>,
+    pub files: Arc<Files>,
     /// `gitVersion` of `/version`.
     pub version: String,
 }

@@ -9,6 +9,7 @@
 //!  /registry/raftsman.io/version             the cluster version of the API
 //!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports
 //!  /registry/raftsman.io/default-storage-class   the class `local` has been created
+//!  /registry/raftsman.io/files/...           the records of uploads and results (model::bundle)
 //!  /raftsman.io/history/...                  Job records and their templates (job_record::keys)
 //!  /registry/raftsman.io/webhooks/NAME       a webhook
 //!  /raftsman.io/webhooks/...                 undelivered events and delivery state (webhooks::outbox)
@@ -28,6 +29,10 @@ pub(crate) const SIDE: &str = "/registry/raftsman.io/";
 pub(crate) const VERSION: &str = "/registry/raftsman.io/version";
 /// The prefix under which API servers register.
 pub(crate) const SERVERS: &str = "/registry/raftsman.io/servers/";
+/// The prefix under which servers advertise their log archives.
+pub(crate) const LOG_ARCHIVES: &str = "/registry/raftsman.io/log-archives/";
+/// The same for their stores of uploads and results.
+pub(crate) const FILE_STORES: &str = "/registry/raftsman.io/file-stores/";
 
 /// The key of one object.
 pub(crate) fn object(resource: &Resource, namespace: &str, name: &str) -> String {

@@ -35,7 +35,7 @@ impl Registry {
         let node = self.cached(Target { resource, namespace: "", name: &spec.node_name });
         let declared =
             node.and_then(|node| node.decode().downcast::<Node>()?.status).unwrap_or_default().declared_features;
-        let Some(feature) = node_features::missing(required, &declared) else { return Ok(()) };
+        let Some(feature) = node_features::missing(&required, &declared) else { return Ok(()) };
         let meta = Object::metadata(pod);
         let name = if meta.generate_name.is_empty() { &meta.name } else { &meta.generate_name };
         let cause = format!(

@@ -41,6 +41,7 @@ mod prepare;
 mod quota;
 mod read;
 mod restriction;
+mod results;
 mod retry;
 mod review;
 mod running;
@@ -66,6 +67,7 @@ pub(crate) use internal::{replacement, target_of};
 pub(crate) use manifest::{Action, Applied, ApplyOptions};
 pub use options::*;
 pub(crate) use running::Ports;
+pub(crate) use token::token_warning;
 pub(crate) use write_rate::WriteRate;
 
 use crate::auth::{Authorizer, Permit, ServiceAccountKeys, TrustBundle, is_component};

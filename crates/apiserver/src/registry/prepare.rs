@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::admission::{Admission, Effects, Request};
 use super::ask::{Ask, Effect};
-use super::{DeleteOptions, Registry, StatusError, delete, history, metadata};
+use super::{DeleteOptions, Registry, StatusError, delete, history, metadata, results};
 use crate::auth::Permit;
 use crate::model::context::{Identity, RequestContext};
 use crate::model::keys;
@@ -123,6 +123,10 @@ impl Registry {
         if prepared.effect != Effect::Unchanged {
             let stored = (prepared.effect == Effect::Stored).then_some(&*prepared.object);
             prepared.changes.extend(super::cluster_ip::guard_changes(&self.caches, ask.target(), stored));
+            if let Some((condition, change)) = self.counted_result(&prepared.object) {
+                prepared.conditions.push(condition);
+                prepared.changes.push(change);
+            }
         }
         Ok(leased(prepared, ask.target().resource, event_lease))
     }
@@ -178,6 +182,7 @@ impl Registry {
         }
         strategy.complete_create(&mut *object);
         self.set_creator(&ctx.identity, &mut object);
+        results::set_id(&mut object);
         let mut effects = admission.validate(&*object)?;
         effects.warnings.extend(strategy.warnings(&*object, None));
         let own = Condition { key: keys::object(resource, target.namespace, &name), revision: 0 };
@@ -217,6 +222,7 @@ impl Registry {
             Part::Binding | Part::Metadata => {}
         }
         history::keep_origin(&mut new, old);
+        results::keep_id(&mut new, old);
         if changed == Part::Main {
             self.note_schedule_change(&mut new, old, ctx.now);
         }
@@ -278,6 +284,7 @@ impl Registry {
         let key = keys::object(resource, target.namespace, target.name);
         let own = Condition { key: key.clone(), revision: current.revision() };
         let mut prepared = Prepared::admitted(object, own, Effects::default());
+        prepared.warnings = options.warnings(resource);
         if gone {
             prepared.effect = Effect::Removed;
             prepared.attachment = self.attachment(&old, &prepared.object, true, ctx.now);

@@ -1,16 +1,18 @@
 //! What the API server does beyond reading and writing objects: management operations, derived views and background reconcilers.
 
 pub(crate) mod advertiser;
+pub mod blobs;
 pub(crate) mod bootstrap;
 pub mod certificates;
 pub(crate) mod cron_runs;
 pub mod encryption;
 pub(crate) mod explain;
+pub(crate) mod files;
 pub(crate) mod gauges;
 pub(crate) mod health;
 pub(crate) mod history;
 pub mod join;
-pub mod log_archive;
+pub(crate) mod log_archive;
 pub mod network;
 pub(crate) mod network_view;
 pub(crate) mod pipeline;

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::quantity::Quantity;
 use api::resources::Amounts;
 use api::status::StatusError;
 use proto::core_v1::ResourceQuota;
@@ -27,18 +28,22 @@ pub(crate) async fn run(registry: Arc<Registry>) {
     // Any object may change the usage, but without quotas no write should wake this task.
     let (mut active, mut idle) =
         (reconciler().on_change(caches.subscribe()), reconciler().on_change(cache.subscribe()));
-    // The revision at which each quota was last looked at.
-    let mut seen: HashMap<String, i64> = HashMap::new();
+    // The revision at which each quota was last looked at, and the size of its namespace's files then.
+    let mut seen: HashMap<String, (i64, u64)> = HashMap::new();
     loop {
         let pass = async {
             let quotas = cache.view("", 0).objects;
             let limited: HashSet<&str> = quotas.iter().map(|quota| quota.namespace()).collect();
             let changed = registry.ledger.take_changed(caches, |namespace| limited.contains(namespace));
+            let states: HashMap<String, _> = quotas
+                .iter()
+                .map(|quota| (quota.key().to_owned(), (quota.revision(), file_bytes(&registry, quota))))
+                .collect();
             let due = quotas.iter().filter(|quota| {
-                changed.contains(quota.namespace()) || seen.get(quota.key()) != Some(&quota.revision())
+                changed.contains(quota.namespace()) || seen.get(quota.key()) != states.get(quota.key())
             });
             let outdated: Vec<ResourceQuota> = due.filter_map(|quota| with_new_status(&registry, quota)).collect();
-            seen = quotas.iter().map(|quota| (quota.key().to_owned(), quota.revision())).collect();
+            seen = states;
             write(&registry, &outdated).await.map(|()| quotas.len())
         };
         match active.attempt(pass).await {
@@ -47,6 +52,13 @@ pub(crate) async fn run(registry: Arc<Registry>) {
             Some(_) => active.next_due().await,
         }
     }
+}
+
+fn file_bytes(registry: &Registry, quota: &CachedObject) -> u64 {
+    let usages = &registry.caches.side.files;
+    let has_files = usages.borrow().total.bundles > 0;
+    let namespace = has_files.then(|| registry.namespace_uid(quota.namespace())).flatten();
+    namespace.map_or(0, |uid| usages.borrow().of(&uid).bytes)
 }
 
 /// `None` if the stored status is right.
@@ -58,6 +70,8 @@ fn with_new_status(registry: &Registry, stored: &CachedObject) -> Option<Resourc
     for resource in registry.resources().iter().filter(|resource| kinds.contains(&resource.info)) {
         used.extend(registry.ledger.used(&registry.caches, resource, stored.namespace(), spec));
     }
+    let files = Quantity::parse(&format!("{}Ki", file_bytes(registry, stored).div_ceil(1024)));
+    used.extend(files.map(|size| (api::files::QUOTA.to_owned(), size)));
     let status = api::quota::status(spec, &used);
     (quota.status.clone().unwrap_or_default() != status).then_some(ResourceQuota { status: Some(status), ..quota })
 }

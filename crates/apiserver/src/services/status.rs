@@ -40,6 +40,7 @@ pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusErro
     if let Some(encryption) = status.encryption.as_mut().filter(|_| registry.caches.ready()) {
         encryption.secrets = Some(encryption::manage::count(&registry.caches));
     }
+    status.lost_files = crate::services::files::lost(registry);
     Ok(status)
 }
 

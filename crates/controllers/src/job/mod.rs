@@ -5,6 +5,7 @@
 //! ```
 
 pub mod decide;
+mod inputs;
 mod nodes;
 mod observe;
 mod outputs;

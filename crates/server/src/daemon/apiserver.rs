@@ -67,6 +67,8 @@ pub struct ApiserverArgs {
     #[command(flatten)]
     log_archive: super::log_archive::LogArchiveFlags,
     #[command(flatten)]
+    job_files: super::job_files::JobFilesFlags,
+    #[command(flatten)]
     s3: crate::backup::s3::S3Flags,
     /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
@@ -83,7 +85,9 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
     let store = args.store.endpoint(files.as_ref())?;
     let port = listen::bind("--listen-api", &args.listen_api, !args.insecure).await?;
     let log_archive = args.log_archive.config(None, &args.s3, files.as_ref())?;
-    let log_archive = apiserver::log_archive::Config { name: port.url.clone(), url: port.url.clone(), ..log_archive };
+    let job_files = args.job_files.config(None, &args.s3, files.as_ref())?;
+    let log_archive = apiserver::blobs::Config { name: port.url.clone(), url: port.url.clone(), ..log_archive };
+    let job_files = apiserver::blobs::Config { name: port.url.clone(), url: port.url.clone(), ..job_files };
     let ready = Ready::default().with("api", &port.url);
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     let renewal = renewal::server::Config {
@@ -101,6 +105,7 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
         certificates: renewal::server::start(components, renewal).await?,
         requests: args.requests.resolve(None),
         log_archive,
+        job_files,
         advertise: None,
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
@@ -152,7 +157,8 @@ pub struct Apiserver {
     pub files: Option<MemberFiles>,
     pub certificates: Arc<Certificates>,
     pub requests: Requests,
-    pub log_archive: apiserver::log_archive::Config,
+    pub log_archive: apiserver::blobs::Config,
+    pub job_files: apiserver::blobs::Config,
     pub advertise: Option<Advertisement>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
@@ -196,6 +202,7 @@ impl Apiserver {
             fairness: self.requests.fairness,
             history: self.requests.history,
             log_archive: self.log_archive,
+            files: self.job_files,
             advertise: self.advertise,
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,

@@ -51,6 +51,8 @@ pub struct DevArgs {
     #[command(flatten)]
     log_archive: super::log_archive::LogArchiveFlags,
     #[command(flatten)]
+    job_files: super::job_files::JobFilesFlags,
+    #[command(flatten)]
     s3: crate::backup::s3::S3Flags,
     #[command(flatten)]
     certificates: CertificateFlags,
@@ -100,6 +102,7 @@ pub async fn run(mut args: DevArgs, prepare: PrepareNode, components: &mut Compo
     let files = cluster::ensure_dev(&data, Utc::now())?;
     args.node.keep_name(&data, host_name::of_dev(files.folder())?)?;
     let log_archive = args.log_archive.config(Some(&data), &args.s3, Some(&files))?;
+    let job_files = args.job_files.config(Some(&data), &args.s3, Some(&files))?;
     let api = listen::bind("--listen-api", &args.listen_api, true).await?;
     let client = listen::bind("--listen-client", &args.listen_client, true).await?;
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
@@ -128,6 +131,7 @@ pub async fn run(mut args: DevArgs, prepare: PrepareNode, components: &mut Compo
         requests: args.requests.resolve(Some(&data)),
         snapshots: None,
         log_archive,
+        job_files,
         encrypt_new_cluster: false,
         allow_simulated_nodes: args.node.is_simulated(),
         pod_defaults: PodDefaults { fallback_storage_class: true, ..args.pod_defaults },

@@ -35,7 +35,8 @@ pub struct Member {
     /// Further kubeconfigs on this machine that the member renews.
     pub local_kubeconfigs: Vec<PathBuf>,
     pub requests: Requests,
-    pub log_archive: apiserver::log_archive::Config,
+    pub log_archive: apiserver::blobs::Config,
+    pub job_files: apiserver::blobs::Config,
     pub snapshots: Option<snapshots::Settings>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
@@ -79,17 +80,19 @@ impl Member {
         if let (Some(home), Some(_)) = (&home, &self.advertise_api) {
             super::known_members::start(components, self.data_dir, home.clone()).await?;
         }
+        let located = |config| apiserver::blobs::Config {
+            name: name.clone(),
+            url: self.advertise_api.clone().unwrap_or_else(|| url.clone()),
+            is_member: home.is_some(),
+            ..config
+        };
         let server = Apiserver {
             store,
             files: files.clone(),
             certificates,
             requests: self.requests,
-            log_archive: apiserver::log_archive::Config {
-                name: name.clone(),
-                url: self.advertise_api.clone().unwrap_or_else(|| url.clone()),
-                is_member: home.is_some(),
-                ..self.log_archive
-            },
+            log_archive: located(self.log_archive),
+            job_files: located(self.job_files),
             // Without TLS a client could not tell this cluster from another one at the same loopback address.
             advertise: self.advertise_api.filter(|_| files.is_some()).map(|url| Advertisement {
                 name: name.clone(),

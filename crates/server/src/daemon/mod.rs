@@ -10,6 +10,7 @@
 pub mod address_change;
 pub mod agent;
 pub mod apiserver;
+mod blobs;
 mod bound_store;
 mod components;
 pub mod config;
@@ -22,6 +23,7 @@ pub mod flags;
 mod group;
 mod history;
 mod host_name;
+mod job_files;
 pub mod join;
 pub mod known_members;
 pub mod lifecycle;

@@ -61,6 +61,8 @@ pub struct ServerArgs {
     requests: RequestFlags,
     #[command(flatten)]
     log_archive: super::log_archive::LogArchiveFlags,
+    #[command(flatten)]
+    job_files: super::job_files::JobFilesFlags,
     /// Accept agents with --runtime simulated that register many nodes, for scale tests
     #[arg(long, env = "RAFTSMAN_ALLOW_SIMULATED_NODES")]
     allow_simulated_nodes: bool,
@@ -160,6 +162,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
     }
     let snapshots = args.snapshots.settings(&data_dir, files.as_ref(), args.store.store_endpoints.is_empty())?;
     let log_archive = args.log_archive.config(Some(&data_dir), &args.snapshots.s3, files.as_ref())?;
+    let job_files = args.job_files.config(Some(&data_dir), &args.snapshots.s3, files.as_ref())?;
     components.hold(data_lock::lock(&data_dir)?);
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
     if let Some(advertised) = args.advertised(managed.as_ref()) {
@@ -188,6 +191,7 @@ pub async fn run(args: ServerArgs, components: &mut Components) -> Result<Ready,
         local_kubeconfigs: Vec::new(),
         snapshots,
         log_archive,
+        job_files,
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,

@@ -18,6 +18,7 @@ pub fn of(job: &Job) -> JobSummary {
         completed_indexes: status.completed_indexes.clone(),
         outputs: status.outputs.clone(),
         outputs_left_out: status.outputs_left_out,
+        results_id: if status.succeeded > 0 { status.results_id.clone() } else { String::new() },
     }
 }
 
@@ -29,12 +30,19 @@ pub fn drop_outputs(summary: &mut JobSummary) {
 
 /// A Job that stands in for a deleted one. `result` is Complete or Failed.
 pub fn stand_in(name: &str, result: &str, reason: &str, summary: JobSummary) -> Job {
-    let JobSummary { completions, completed_indexes, outputs, outputs_left_out } = summary;
+    let JobSummary { completions, completed_indexes, outputs, outputs_left_out, results_id } = summary;
     let conditions = vec![condition::job(result, true, reason, "", Instant::default())];
     let indexed = |_| JobSpec { completions, completion_mode: Some(INDEXED.to_owned()), ..Default::default() };
     Job {
         metadata: Some(ObjectMeta { name: name.to_owned(), ..Default::default() }),
         spec: completions.map(indexed),
-        status: Some(JobStatus { conditions, completed_indexes, outputs, outputs_left_out, ..Default::default() }),
+        status: Some(JobStatus {
+            conditions,
+            completed_indexes,
+            outputs,
+            outputs_left_out,
+            results_id,
+            ..Default::default()
+        }),
     }
 }

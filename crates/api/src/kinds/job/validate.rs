@@ -11,7 +11,7 @@ use crate::meta::{Object, same_content};
 use crate::selector::LabelSelector;
 use crate::validate::meta::label_selector;
 use crate::validate::pod_spec::{self, Owner};
-use crate::validate::{IMMUTABLE, complain, immutable, non_negative};
+use crate::validate::{IMMUTABLE, complain, files, immutable, non_negative};
 use crate::{condition, dependency, names};
 
 const INDEXED_PARALLELISM_MAX: i32 = 100_000;
@@ -105,6 +105,7 @@ pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     non_negative(spec.ttl_seconds_after_finished.map(i64::from), &at.child("ttlSecondsAfterFinished"), errors);
     non_negative(spec.backoff_limit_per_index.map(i64::from), &at.child("backoffLimitPerIndex"), errors);
     non_negative(spec.keep_failed_pods.map(i64::from), &at.child("keepFailedPods"), errors);
+    files::job_spec(spec, at, errors);
     pod_spec::deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     if spec.max_failed_indexes.is_some() {
         non_negative(spec.max_failed_indexes.map(i64::from), &at.child("maxFailedIndexes"), errors);

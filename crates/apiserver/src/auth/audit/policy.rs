@@ -5,7 +5,7 @@ use crate::auth::{OWN_GROUP, is_component};
 use crate::model::context::Identity;
 
 /// The resources of Raftsman's own group that are not about management. Components use them all the time.
-const ROUTINE: [&str; 4] = ["commits", "claims", "agents", "logarchives"];
+const ROUTINE: [&str; 5] = ["commits", "claims", "agents", "logarchives", "filestores"];
 
 /// Whether a request with this outcome is logged. `user` is `None` if authentication failed.
 pub(super) fn is_logged(user: Option<&Identity>, request: &RequestInfo, code: u16) -> bool {
@@ -16,6 +16,8 @@ pub(super) fn is_logged(user: Option<&Identity>, request: &RequestInfo, code: u1
     let is_write = !request.is_read() && !is_component(user);
     match (request.group.as_str(), request.resource.as_str(), request.subresource.as_str()) {
         (_, "", _) => false,
+        // One transfer has thousands of chunks.
+        (OWN_GROUP, "files", subresource) => subresource.is_empty() && !is_component(user),
         (OWN_GROUP, resource, _) if !ROUTINE.contains(&resource) => true,
         ("", "secrets", _) | ("", "serviceaccounts", "token") | ("", "pods", "exec" | "attach" | "portforward") => true,
         // These are POSTs, but they only tell callers about themselves.
@@ -46,6 +48,8 @@ mod tests {
             ("create", "", "pods", "exec", 101, [true; 3]),
             ("create", "authorization.k8s.io", "selfsubjectaccessreviews", "", 201, [false; 3]),
             ("create", OWN_GROUP, "commits", "", 200, [true, false, false]),
+            ("get", OWN_GROUP, "files", "", 200, [true, false, false]),
+            ("get", OWN_GROUP, "files", "chunks", 200, [false; 3]),
             ("get", OWN_GROUP, "encryption", "", 200, [true; 3]),
         ] {
             let request = RequestInfo {

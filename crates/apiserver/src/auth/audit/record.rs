@@ -60,6 +60,7 @@ struct Notes {
     /// The first thing that the handler asked permission for.
     target: Option<RequestInfo>,
     name: String,
+    namespace: String,
     annotations: BTreeMap<&'static str, String>,
     is_dry_run: bool,
     error: Option<Outcome>,
@@ -155,6 +156,9 @@ impl Entry {
         }
         if request.name.is_empty() {
             request.name = std::mem::take(&mut notes.name);
+        }
+        if request.namespace.is_empty() {
+            request.namespace = std::mem::take(&mut notes.namespace);
         }
         request
     }
@@ -289,6 +293,11 @@ pub fn name(name: &str) {
             notes.name.push_str(cut(name, NAME_MAX));
         }
     });
+}
+
+/// The namespace of an RPC that is not about a stored kind.
+pub(crate) fn namespace(namespace: &str) {
+    note(|_, notes| cut(namespace, NAME_MAX).clone_into(&mut notes.namespace));
 }
 
 /// The current request is a dry run.

@@ -131,6 +131,7 @@ metadata:
   labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true"}
 rules:
   - {apiGroups: [batch], resources: [jobs/cancel, jobs/retry], verbs: [create]}
+  - {apiGroups: [raftsman.io], resources: [files], verbs: [create, delete, get, list]}
   - {apiGroups: [kueue.x-k8s.io], resources: [workloads], verbs: [patch]}
 ---
 kind: ClusterRole

@@ -63,6 +63,9 @@ const SESSIONS: usize = 250;
 const LOGS: usize = 2048;
 /// Watches of one node. It has one for each Pod with a subdomain.
 const NODE_WATCHES: usize = 1000;
+/// Bytes of files that have not been read yet: of one caller, and of all users or all nodes.
+const FILE_RESPONSE_BYTES: (usize, usize) = (32 << 20, 256 << 20);
+const FILES_PATH: &str = "/raftsman.v1.FileService/";
 const LOG_UPLOAD_PATH: &str = "/raftsman.v1.LogArchiveService/Upload";
 
 /// The limits that an operator can change.
@@ -85,6 +88,9 @@ pub struct Fairness {
     nodes: Class,
     users: Class,
     anonymous: Class,
+    /// Transfers have their own accounts, so that they never use up the body memory of a Lease renewal.
+    user_files: Class,
+    node_files: Class,
     node_leases: Arc<Level>,
     node_status: Arc<Level>,
     /// Log uploads can wait long for a bucket, so they share neither seats nor body memory with heartbeats and Pod statuses.
@@ -101,6 +107,8 @@ struct Class {
     max_watches: usize,
     /// Whether a request takes seats in proportion to its CPU time, instead of one.
     is_metered: bool,
+    /// For transfers: the unread responses of all callers.
+    unread: Option<Usage>,
 }
 
 impl Fairness {
@@ -115,6 +123,15 @@ impl Fairness {
             intake: Intake::new(body_bytes, BODY_TIMEOUT),
             max_watches: config.max_watches,
             is_metered: true,
+            unread: None,
+        };
+        let transfers = |name| Class {
+            accounts: Accounts::new(1, 1, Instant::now()),
+            level: level(name, 8, 128),
+            intake: Intake::new(128 << 20, BODY_TIMEOUT).for_slow_links(),
+            max_watches: 0,
+            is_metered: false,
+            unread: Some(Usage::default()),
         };
         Fairness {
             authorizer,
@@ -125,9 +142,12 @@ impl Fairness {
                 intake: Intake::new(128 << 20, BODY_TIMEOUT),
                 max_watches: NODE_WATCHES,
                 is_metered: false,
+                unread: None,
             },
             users: people(level("users", 16, 128), 128 << 20),
             anonymous: people(level("anonymous", 8, 128), 8 << 20),
+            user_files: transfers("files"),
+            node_files: transfers("node-files"),
             node_leases: level("node-leases", 16, 128),
             node_status: level("node-status", 16, 128),
             node_logs: level("node-logs", 16, 128),
@@ -150,7 +170,9 @@ impl Fairness {
     {
         let (head, body) = request.into_parts();
         let Some((class, account)) = self.classify(caller, source, &head) else {
-            let (body, _held) = self.exempt.bound(body, None);
+            // An admin's upload must not take the control plane's body memory.
+            let intake = if head.uri.path().starts_with(FILES_PATH) { &self.user_files.intake } else { &self.exempt };
+            let (body, _held) = intake.bound(body, None);
             return route(router, head, Body::new(body)).await;
         };
         // Boxed, so that the future of an exempt request stays small.
@@ -162,17 +184,20 @@ impl Fairness {
         if caller.in_group(CONTROL_PLANE) || caller.in_group(SIMULATED_NODES) {
             return None;
         }
+        let is_transfer = head.uri.path().starts_with(FILES_PATH);
+        let (nodes, users) =
+            if is_transfer { (&self.node_files, &self.user_files) } else { (&self.nodes, &self.users) };
         let (class, name) = if caller.node().is_some() && !caller.in_group(MASTERS) {
-            (&self.nodes, Cow::Borrowed(caller.name.as_str()))
+            (nodes, Cow::Borrowed(caller.name.as_str()))
         } else if self.authorizer.is_cluster_admin(caller) {
             // An admin may impersonate anybody, so the header needs no check. Others are charged for whom they act as.
             let user = head.headers.get("impersonate-user")?.to_str().ok()?;
             if head.headers.get_all("impersonate-group").iter().any(|group| group == MASTERS) {
                 return None;
             }
-            (&self.users, Cow::Borrowed(user))
+            (users, Cow::Borrowed(user))
         } else if caller.in_group(AUTHENTICATED) {
-            (&self.users, Cow::Borrowed(caller.name.as_str()))
+            (users, Cow::Borrowed(caller.name.as_str()))
         } else {
             (&self.anonymous, Cow::Owned(source.map(|address| address.to_string()).unwrap_or_default()))
         };
@@ -220,6 +245,10 @@ impl Fairness {
         } else {
             seated(seat, SEAT_HELD, routed).await
         };
+        let response = match &class.unread {
+            Some(unread) => response.map(|body| Body::new(response::Counted::new(body, unread.clone(), ()))),
+            None => response,
+        };
         response.map(|body| Body::new(response::Counted::new(body, account.response_bytes.clone(), stream)))
     }
 
@@ -243,6 +272,12 @@ fn check_caps(
     if account.response_bytes.get() > RESPONSE_BYTES {
         let message = format!("this caller has not read {} MiB of earlier responses", RESPONSE_BYTES >> 20);
         return Err(level.reject(Reason::ResponseBytes, message));
+    }
+    let (own, all) = FILE_RESPONSE_BYTES;
+    if class.unread.as_ref().is_some_and(|unread| unread.get() > all || account.response_bytes.get() > own) {
+        return Err(
+            level.reject(Reason::ResponseBytes, "this server is sending too many files; try again later".to_owned())
+        );
     }
     let open = |usage: &Usage, most, reason, what| {
         let message = || format!("this caller already has {most} {what} open on this server; close some and try again");

@@ -26,6 +26,16 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("Encryption", "Enable", "update", "encryption"),
     ("Encryption", "Get", "get", "encryption"),
     ("Encryption", "Rotate", "update", "encryption"),
+    ("File", "Begin", "create", "files"),
+    ("File", "Delete", "delete", "files"),
+    ("File", "GetIndex", "get", "files"),
+    ("File", "List", "list", "files"),
+    ("File", "ListResults", "get", "files"),
+    ("File", "Put", "create", "files"),
+    ("File", "Read", "get", "files"),
+    ("File", "Seal", "create", "files"),
+    ("FilePeer", "Fetch", "get", "filestores"),
+    ("FilePeer", "Replicate", "update", "filestores"),
     ("JoinToken", "Create", "create", "jointokens"),
     ("JoinToken", "List", "list", "jointokens"),
     ("JoinToken", "Revoke", "delete", "jointokens"),
@@ -106,6 +116,9 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
 fn own(service: &str, method: &str) -> Option<Deed<'static>> {
     let (_, _, verb, resource) = OWN.iter().find(|row| (row.0, row.1) == (service, method))?;
     let deed = Deed::cluster_wide(verb, OWN_GROUP, resource);
+    if service == "File" {
+        return Some(Deed { namespace: None, name: None, ..deed });
+    }
     // An agent names its nodes in its first message.
     Some(if matches!(service, "Agent" | "LogArchive" | "NetworkView") { Deed { name: None, ..deed } } else { deed })
 }

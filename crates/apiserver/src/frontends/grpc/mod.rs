@@ -8,6 +8,7 @@ mod compression;
 mod election;
 mod encryption;
 mod explain;
+mod files;
 mod follow;
 mod health;
 mod history;
@@ -103,6 +104,7 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
         .merge(kinds::router(registry))
         .merge(network_view::router(backends))
         .merge(log_archive::router(archive))
+        .merge(files::router(&backends.files))
         .merge(explain::router(Explainer::new(registry.clone(), archive.clone())));
     Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
 }
@@ -169,6 +171,8 @@ fn services(registry: &Registry) -> Vec<String> {
         "Commit",
         "Election",
         "Explain",
+        "File",
+        "FilePeer",
         "History",
         "LogArchive",
         "LogPeer",

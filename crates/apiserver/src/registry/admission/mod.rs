@@ -12,6 +12,7 @@
 pub(crate) mod cluster_ip;
 mod ephemeral_containers;
 mod escalation;
+mod files;
 mod limit_ranger;
 mod loopback_endpoints;
 mod namespace_lifecycle;
@@ -45,6 +46,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &limit_ranger::LimitRanger,
     &pod_security::PodSecurity,
     &storage::Storage,
+    &files::Files,
     &ephemeral_containers::EphemeralContainers,
     &network_policy::NetworkPolicyWarnings,
     &escalation::Escalation,

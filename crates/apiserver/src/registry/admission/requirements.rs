@@ -9,14 +9,14 @@ use api::field::Path;
 use api::kind::{Kind, KindInfo};
 use api::meta::{controller_of, same_content};
 use api::warnings::{self, Found};
-use proto::batch_v1::{CronJob, Job, JobSpec};
-use proto::core_v1::{ConfigMap, Namespace, Node, Pod, PodSpec, PodTemplate, Secret, ServiceAccount};
-use proto::meta_v1::ObjectMeta;
+use proto::batch_v1::CronJob;
+use proto::core_v1::{ConfigMap, Namespace, Node, Pod, Secret, ServiceAccount};
 
 use super::{Effects, Plugin, Request};
 use crate::auth::{Attributes, Deed, is_component};
 use crate::model::object::Object;
 use crate::model::resource::{self, Part, Target};
+use crate::model::workload::Workload;
 use crate::registry::StatusError;
 use crate::storage::cache::CachedObject;
 
@@ -62,41 +62,6 @@ fn is_checked(request: &Request<'_>, object: &dyn Object) -> bool {
     let is_pod = object.downcast_ref::<Pod>().is_some();
     let is_managed = || request.old.is_some() || controller_of(object.metadata()).is_some();
     request.part == Part::Main && !is_component(&request.ctx.identity) && !(is_pod && is_managed())
-}
-
-/// The Pod spec of an object.
-#[derive(Clone, Copy)]
-struct Workload<'a> {
-    spec: &'a PodSpec,
-    /// The field path of `spec`.
-    at: &'static str,
-    /// The template's metadata; `None` for a Pod.
-    metadata: Option<&'a ObjectMeta>,
-    is_parallel: bool,
-}
-
-impl<'a> Workload<'a> {
-    fn of(object: &'a dyn Object) -> Option<Self> {
-        if let Some(pod) = object.downcast_ref::<Pod>() {
-            return Some(Workload { spec: pod.spec.as_ref()?, at: "spec", metadata: None, is_parallel: false });
-        }
-        if let Some(job) = object.downcast_ref::<Job>() {
-            return Workload::of_job(job.spec.as_ref()?, "spec.template.spec");
-        }
-        if let Some(cron_job) = object.downcast_ref::<CronJob>() {
-            let job = cron_job.spec.as_ref()?.job_template.as_ref()?.spec.as_ref()?;
-            return Workload::of_job(job, "spec.jobTemplate.spec.template.spec");
-        }
-        let template = object.downcast_ref::<PodTemplate>()?.template.as_ref()?;
-        let metadata = template.metadata.as_ref();
-        Some(Workload { spec: template.spec.as_ref()?, at: "template.spec", metadata, is_parallel: false })
-    }
-
-    fn of_job(job: &'a JobSpec, at: &'static str) -> Option<Self> {
-        let template = job.template.as_ref()?;
-        let is_parallel = job.parallelism > Some(1) && job.completions != Some(1);
-        Some(Workload { spec: template.spec.as_ref()?, at, metadata: template.metadata.as_ref(), is_parallel })
-    }
 }
 
 fn add_ons(object: &dyn Object) -> Vec<String> {

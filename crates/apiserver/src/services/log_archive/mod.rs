@@ -8,8 +8,6 @@
 //!                    nodes (logs of existing Pods, and runs that are not uploaded yet)
 //! ```
 
-mod config;
-mod holders;
 pub(crate) mod list;
 mod metrics;
 pub(crate) mod name;
@@ -21,13 +19,15 @@ mod upload;
 
 use std::sync::Arc;
 
-pub use config::{Backend, Bucket, Config, PeerError, Peers};
 pub use list::Runs;
 pub use sources::LogArchive;
 
+use crate::model::keys::LOG_ARCHIVES;
+use crate::services::blobs::holders;
+
 /// Advertises this server's part of the archive and applies the retention, until it is dropped.
 pub(crate) async fn run(archive: Arc<LogArchive>) {
-    tokio::join!(holders::run(&archive.registry, &archive.config, archive.store.as_ref()), async {
+    tokio::join!(holders::run(&archive.registry, LOG_ARCHIVES, &archive.config, archive.store.as_deref()), async {
         if let Some(store) = &archive.store {
             retention::run(&archive.registry, &archive.config, store, &archive.metrics).await;
         }

@@ -15,12 +15,12 @@ use object_store::ObjectMeta;
 use object_store::path::Path as Key;
 use parking_lot::Mutex;
 
-use super::config::Config;
 use super::metrics::Metrics;
 use super::name;
-use super::sources::cluster_prefix;
 use super::store::{self, Store, charge};
 use crate::registry::Registry;
+use crate::services::blobs::Config;
+use crate::services::blobs::store::cluster_prefix;
 use crate::services::reconciler::Reconciler;
 
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);

@@ -1,29 +1,29 @@
 //! The whole archive as one server sees it: its own store, and those of the other servers.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::status::{self, StatusError};
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, future};
 use object_store::path::Path as Key;
-use parking_lot::Mutex;
 use proto::raftsman_v1::{LogRun, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
 use tokio::sync::Semaphore;
 
-use super::config::{Config, PeerError, Peers};
-use super::holders::{self, Holder};
 use super::metrics::Metrics;
 use super::name;
 use super::store::{self, Store};
 use crate::model::context::RequestContext;
+use crate::model::keys::LOG_ARCHIVES;
 use crate::model::resource::{Target, pods};
 use crate::registry::Registry;
+use crate::services::blobs::Config;
+use crate::services::blobs::holders::{self, Holder};
+use crate::services::blobs::store::cluster_prefix;
 
+const NAME: &str = "the log archive";
 const PEER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Every node retries while the store is down.
-const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Objects that are being fetched at once.
 const FETCHES_MAX: usize = 32;
 /// Memory for the compressed logs that are being read.
@@ -37,14 +37,6 @@ pub struct LogArchive {
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
     pub(super) read_bytes: Arc<Semaphore>,
-    failure_logged: Mutex<Option<Instant>>,
-}
-
-/// The prefix of this cluster's objects, so that clusters which share a bucket never delete each other's.
-pub(super) fn cluster_prefix(registry: &Registry) -> Result<Key, StatusError> {
-    // That namespace cannot be deleted.
-    let uid = namespace_uid(registry, "kube-system");
-    uid.map(Key::from).ok_or_else(|| status::service_unavailable("the cluster is still starting"))
 }
 
 pub(super) fn namespace_uid(registry: &Registry, name: &str) -> Option<String> {
@@ -64,7 +56,6 @@ impl LogArchive {
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
-            failure_logged: Mutex::default(),
         })
     }
 
@@ -82,36 +73,31 @@ impl LogArchive {
     }
 
     /// What users are told about a failure of this server's store. The cause goes to the server's log.
-    pub(super) fn failed(&self, error: &store::Error) -> StatusError {
-        let mut logged = self.failure_logged.lock();
-        if logged.is_none_or(|at| at.elapsed() > FAILURE_LOG_INTERVAL) {
-            *logged = Some(Instant::now());
-            tracing::warn!(%error, "a request to the log archive failed");
-        }
-        let name = &self.config.name;
-        status::service_unavailable(format!(
-            "the log archive of server {name} is unavailable; that server logs the cause"
-        ))
+    pub(super) fn failed(&self, store: &Store, error: &store::Error) -> StatusError {
+        store.report(NAME, &self.config.name, error)
     }
 
     /// The runs in this server's own store.
     pub(crate) async fn list_own(&self, request: &PeerLogListRequest) -> Result<PeerLogListResponse, StatusError> {
         let Some(store) = &self.store else { return Ok(PeerLogListResponse::default()) };
         let job = self.job_prefix(&request.namespace_uid, &request.job_uid)?;
-        store.list(&job, request).await.map_err(|error| self.failed(&error))
+        store.list(&job, request).await.map_err(|error| self.failed(store, &error))
     }
 
     /// The object of a run in this server's own store.
     pub(crate) async fn fetch_own(&self, namespace_uid: &str, run: &LogRun) -> Result<Option<Bytes>, StatusError> {
         let Some(store) = &self.store else { return Ok(None) };
-        store.fetch(&self.job_prefix(namespace_uid, &run.job_uid)?, run).await.map_err(|error| self.failed(&error))
+        store
+            .fetch(&self.job_prefix(namespace_uid, &run.job_uid)?, run)
+            .await
+            .map_err(|error| self.failed(store, &error))
     }
 
     /// A page from each directory or bucket. One that cannot be read yields a warning.
     pub(super) async fn list_stored(&self, request: &PeerLogListRequest) -> Vec<PeerLogListResponse> {
         let locations = self.other_locations().await;
         let others = locations.iter().map(|holders| {
-            self.ask(holders, |peers, url| {
+            holders::ask(&self.config, NAME, holders, |peers, url| {
                 let page = tokio::time::timeout(PEER_LIST_TIMEOUT, peers.list(url, request.clone()));
                 Box::pin(async move { page.await? })
             })
@@ -130,8 +116,10 @@ impl LogArchive {
         }
         let request = PeerLogFetchRequest { namespace_uid: namespace_uid.to_owned(), run: Some(run.clone()) };
         let locations = self.other_locations().await;
-        let mut others: FuturesUnordered<_> =
-            locations.iter().map(|holders| self.ask(holders, |peers, url| peers.fetch(url, request.clone()))).collect();
+        let mut others: FuturesUnordered<_> = locations
+            .iter()
+            .map(|holders| holders::ask(&self.config, NAME, holders, |peers, url| peers.fetch(url, request.clone())))
+            .collect();
         while let Some(fetched) = others.next().await {
             match fetched {
                 Ok(Some(object)) => return Ok(Some(object.into())),
@@ -143,32 +131,6 @@ impl LogArchive {
     }
 
     pub(super) async fn other_locations(&self) -> Vec<Vec<Holder>> {
-        let own = match &self.store {
-            Some(store) => store.id().await.ok(),
-            None => None,
-        };
-        holders::others(&self.registry.caches, own)
-    }
-
-    /// The response of the first of these servers that gives one.
-    async fn ask<'a, T>(
-        &'a self,
-        holders: &'a [Holder],
-        call: impl Fn(&'a dyn Peers, &'a str) -> future::BoxFuture<'a, Result<T, PeerError>>,
-    ) -> Result<T, StatusError> {
-        for Holder { name, url, .. } in holders {
-            let outcome = match self.config.peers.as_deref() {
-                // This server would ask itself.
-                _ if *url == self.config.url => Err("it has this server's URL; set --advertise-api".into()),
-                Some(peers) => call(peers, url).await,
-                None => Err("this server has no control-plane.kubeconfig".into()),
-            };
-            match outcome {
-                Ok(response) => return Ok(response),
-                Err(error) => tracing::warn!(server = name, url, %error, "cannot read the log archive of a server"),
-            }
-        }
-        let names = holders.iter().map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ");
-        Err(status::service_unavailable(format!("the log archive of server {names} cannot be reached")))
+        holders::others(&self.registry.caches, LOG_ARCHIVES, self.store.as_deref()).await
     }
 }

@@ -12,12 +12,14 @@ use container_log::packed::{self, UPLOAD_RUNS_MAX};
 use futures::StreamExt;
 use proto::raftsman_v1::{LogRun, LogUpload, LogUploadResult};
 
+use super::name;
 use super::sources::{LogArchive, namespace_uid};
 use super::store::{self, Store};
-use super::{holders, name};
 use crate::auth::{Attributes, Deed, OWN_GROUP};
 use crate::model::context::RequestContext;
+use crate::model::keys::LOG_ARCHIVES;
 use crate::model::resource::{Target, pods};
+use crate::services::blobs::holders;
 use crate::services::history;
 
 const WRITES_AT_ONCE: usize = 16;
@@ -99,14 +101,14 @@ impl LogArchive {
         name::validate(&run).map_err(|error| Refusal::Discard(error.to_string()))?;
         packed::validate(&log).map_err(|error| Refusal::Discard(error.to_string()))?;
         let job = self.job_prefix(&self.verify(&run).await?, &run.job_uid)?;
-        let id = store.id().await.map_err(|error| self.failed(&error))?;
-        if !holders::is_advertised(&self.registry.caches, &self.config.name, id) {
+        let id = store.id().await.map_err(|error| self.failed(store, &error))?;
+        if !holders::is_advertised(&self.registry.caches, LOG_ARCHIVES, &self.config.name, id) {
             return Err(Refusal::Retry("this server has not advertised its log archive yet".to_owned()));
         }
         let object = store::encode(&run, &log);
         drop(log);
         self.require_room(store, object.len() as u64)?;
-        store.put(&job, &run, object).await.map_err(|error| self.failed(&error))?;
+        store.put(&job, &run, object).await.map_err(|error| self.failed(store, &error))?;
         let bytes = store.bytes.load(Ordering::Relaxed);
         self.metrics.bytes.set(bytes.try_into().unwrap_or(i64::MAX));
         if bytes > self.config.max_bytes {

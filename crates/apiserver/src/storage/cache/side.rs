@@ -6,6 +6,8 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
+use crate::model::bundle::{self, Usages};
+
 /// One such key's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Side {
@@ -22,11 +24,13 @@ pub struct Side {
 pub struct SideKeys {
     keys: RwLock<BTreeMap<String, Side>>,
     changed: watch::Sender<u64>,
+    /// The sums of the records of bundles. Their many changes signal only this.
+    pub(crate) files: watch::Sender<Usages>,
 }
 
 impl Default for SideKeys {
     fn default() -> Self {
-        SideKeys { keys: RwLock::default(), changed: watch::Sender::new(0) }
+        SideKeys { keys: RwLock::default(), changed: watch::Sender::new(0), files: watch::Sender::default() }
     }
 }
 
@@ -61,17 +65,26 @@ impl SideKeys {
     }
 
     pub(super) fn fill(&self, keys: BTreeMap<String, Side>) {
+        let mut files = Usages::default();
+        for (key, side) in keys.iter().filter(|(key, _)| key.starts_with(bundle::PREFIX)) {
+            files.replace(key, None, Some(&side.value));
+        }
         *self.keys.write() = keys;
+        self.files.send_replace(files);
         self.changed.send_modify(|count| *count += 1);
     }
 
     pub(super) fn apply(&self, key: String, state: Option<Side>) {
-        let mut keys = self.keys.write();
-        match state {
-            Some(state) => keys.insert(key, state),
-            None => keys.remove(&key),
+        let new = state.as_ref().map(|side| side.value.clone());
+        let old = match state {
+            Some(state) => self.keys.write().insert(key.clone(), state),
+            None => self.keys.write().remove(&key),
         };
-        drop(keys);
+        if key.starts_with(bundle::PREFIX) {
+            return self
+                .files
+                .send_modify(|files| files.replace(&key, old.map(|side| side.value).as_deref(), new.as_deref()));
+        }
         self.changed.send_modify(|count| *count += 1);
     }
 }

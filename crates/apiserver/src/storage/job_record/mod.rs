@@ -86,6 +86,11 @@ impl Records {
         self.config.limits(self.quota.load(Ordering::Relaxed))
     }
 
+    /// The store's quota in bytes.
+    pub fn store_quota(&self) -> u64 {
+        Some(self.quota.load(Ordering::Relaxed)).filter(|quota| *quota > 0).unwrap_or(retention::DEFAULT_QUOTA)
+    }
+
     pub fn set_quota(&self, bytes: u64) {
         self.quota.store(bytes, Ordering::Relaxed);
     }
@@ -159,6 +164,15 @@ impl Records {
             None => {}
         }
         Ok(Some(record))
+    }
+
+    /// At most [`BATCH`] templates. One that has been pruned is empty.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn templates_by_hash(&self, namespace_uid: &str, hashes: &[Arc<str>]) -> Result<Vec<Job>, StatusError> {
+        let values = self.values(hashes.iter().map(|hash| keys::template(namespace_uid, hash))).await?;
+        values.into_iter().map(|value| Job::decode(value.unwrap_or_default()).map_err(status::internal_error)).collect()
     }
 
     /// The values of these keys at one revision.

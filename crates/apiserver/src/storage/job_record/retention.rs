@@ -13,7 +13,7 @@ use super::index::Entry;
 /// The number of runs of each CronJob that the size limit spares for as long as it can.
 pub(crate) const LAST_RUNS: usize = 30;
 /// etcd's default, assumed for a store that does not report its quota.
-const DEFAULT_QUOTA: u64 = 2 << 30;
+pub(super) const DEFAULT_QUOTA: u64 = 2 << 30;
 /// The least room for records that arrive while the pruner works.
 const HEADROOM_MIN: u64 = 8 << 20;
 /// The longest time for which an expired record is still stored.

@@ -12,6 +12,7 @@ use api::{job_summary, retry};
 
 use super::gate::Gate;
 use super::turn::Turn;
+use crate::job::inputs;
 use crate::job::outputs::{self, Missing};
 
 /// Bytes of a list of indexes in a message.
@@ -45,6 +46,7 @@ pub(super) fn judge(
     (status.state, status.indexes) = (state.to_owned(), open.to_string());
     if let Some(live) = live.filter(|_| state != STATE_WAITING) {
         live.uid().clone_into(&mut status.uid);
+        inputs::record(&mut status, on, live);
         if is_over && turn.snapshot.cluster_version >= job_summary::SINCE {
             JobState::of(live).word().clone_into(&mut status.result);
             job_summary::drop_outputs(status.summary.insert(job_summary::of(live)));

@@ -15,6 +15,7 @@ use api::{condition, cron_records, cron_run, job_summary, retry, time};
 use super::by_index;
 use super::gate::Gate;
 use super::turn::Turn;
+use crate::job::inputs;
 use crate::job::outputs::{self, Missing};
 
 const WAITING_REASON: &str = "WaitingForDependencies";
@@ -126,8 +127,10 @@ fn judge_one(on: &JobDependency, parent: Option<&Job>, room: &mut usize) -> (Job
     };
     let uid = parent.filter(|_| state != STATE_WAITING).map(|parent| parent.uid().to_owned()).unwrap_or_default();
     let mut status = JobDependencyStatus { name: on.name.clone(), uid, state: state.to_owned(), ..Default::default() };
-    let taken = parent.filter(|_| state == STATE_MET).map(|parent| outputs::take_all(&mut status, parent, room));
-    (status, taken.unwrap_or(Ok(())))
+    let Some(parent) = parent.filter(|_| state == STATE_MET) else { return (status, Ok(())) };
+    inputs::record(&mut status, on, parent);
+    let taken = outputs::take_all(&mut status, parent, room);
+    (status, taken)
 }
 
 /// Says how the parent ended, as far as that is still known.

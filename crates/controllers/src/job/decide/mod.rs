@@ -65,6 +65,8 @@ mod property_tests;
 #[cfg(test)]
 mod queue_tests;
 #[cfg(test)]
+mod result_tests;
+#[cfg(test)]
 mod world;
 
 use std::collections::BTreeMap;

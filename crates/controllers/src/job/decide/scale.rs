@@ -13,7 +13,7 @@ use super::ledger::Ledger;
 use super::turn::Turn;
 use super::{backoff, failures, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
-use crate::job::{outputs, template};
+use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
 
 /// Bytes of new Pods in one group: with the rest of it they stay below a Commit's limit.
@@ -138,6 +138,7 @@ fn create_due(
         let name = free_name(base, &mut random, |name| names.contains(name) || is_taken(name));
         let mut pod = template::pod(job, name.clone(), *index, failures);
         outputs::give(&mut pod, &dependencies, &turn.status.dependencies, *index);
+        inputs::mount(pod.spec.get_or_insert_default(), &dependencies, &turn.status.dependencies, *index);
         placement::stamp(turn, &mut pod, together);
         let write = Write::create(pod);
         bytes += write.encoded_len();

@@ -101,8 +101,9 @@ impl<'a> Turn<'a> {
 
     /// How many more Pods this group can write.
     pub(super) fn room(&self) -> usize {
-        // The Job's own write comes on top.
-        self.snapshot.group_max - 1 - self.plan.writes.len()
+        // The Job's own write comes on top. With a counted Pod, the API server also writes the record of its results.
+        let keys_per_pod = if self.status.results_id.is_empty() { 1 } else { 2 };
+        self.snapshot.group_max / keys_per_pod - 1 - self.plan.writes.len()
     }
 
     /// Whether this group may write the Pod.
@@ -128,7 +129,11 @@ impl<'a> Turn<'a> {
 
     /// Counts a Pod: it is released in the same group in which it enters the ledger.
     pub(super) fn count(&mut self, ended: &Ended<'_>) {
-        self.release(ended.pod);
+        let release = Write::release(Pod::INFO, &ended.pod.seen(), JOB_TRACKING);
+        self.write(match self.result_bundle(ended) {
+            Some(id) => release.annotated(api::files::RESULT_ANNOTATION, &id),
+            None => release,
+        });
         let failed_before = self.counted.failed();
         self.counted.add(ended);
         if self.records_causes() {
@@ -143,6 +148,17 @@ impl<'a> Turn<'a> {
             self.strays = true;
             self.more();
         }
+    }
+
+    /// The ID of the Pod's files, if counting it makes them the result of its index. The first success of an index decides.
+    fn result_bundle(&self, ended: &Ended<'_>) -> Option<String> {
+        if self.status.results_id.is_empty() || ended.outcome != Outcome::Succeeded {
+            return None;
+        }
+        let index = ended.pod.index.filter(|_| self.counted.done().is_some());
+        let is_first = index.map_or(self.counted.succeeded() == 0, |index| !self.counted.settled().contains(index));
+        is_first
+            .then(|| api::files::result_bundle(&self.status.results_id, index.map(i32::cast_unsigned), &ended.pod.uid))
     }
 
     /// Keeps what a Pod that succeeded has left for others, or counts it as left out.

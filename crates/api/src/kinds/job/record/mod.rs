@@ -150,6 +150,7 @@ pub fn for_retry(record: JobRecord) -> Result<Job, String> {
         (status.succeeded, status.outputs_left_out) = (0, 0);
         status.completed_indexes.clear();
         status.outputs.clear();
+        status.results_id.clear();
     } else if !has_indexes {
         let completed = Indexes::known(&status.completed_indexes, i32::MAX);
         status.succeeded = i32::try_from(completed.len()).unwrap_or(i32::MAX);
@@ -230,6 +231,7 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
         outputs_left_out: status.outputs_left_out,
+        results_id: meta::cut(&status.results_id, NAME_MAX).to_owned(),
         incidents: prefix(
             &status.incidents,
             room - failures.iter().map(entry_len).sum::<usize>(),

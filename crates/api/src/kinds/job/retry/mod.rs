@@ -235,6 +235,7 @@ fn retry(job: &Job, name: String, repeated: &BTreeMap<&str, &Job>, start_over: b
         retry_of: known_as(job).to_string(),
         succeeded: if counts { before.succeeded } else { 0 },
         completed_indexes: before.completed_indexes,
+        results_id: before.results_id,
         outputs: before.outputs,
         outputs_left_out: if counts { before.outputs_left_out } else { 0 },
         dependencies: links(job)

@@ -1,4 +1,4 @@
-//! The settings of the log archive, and what it needs from the process that runs it.
+//! The settings of a blob store, and what it needs from the process that runs it.
 
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use object_store::ObjectStore;
-use proto::raftsman_v1::{PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
+use proto::raftsman_v1::{
+    PeerFileFetchRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
+};
 
 /// The default stores nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
-    /// `None`: this server stores no logs, but reads those of other servers.
+    /// `None`: this server stores nothing, but reads from other servers.
     pub backend: Option<Backend>,
     pub max_age: Duration,
     pub max_bytes: u64,
@@ -28,7 +30,7 @@ pub struct Config {
     pub peers: Option<Arc<dyn Peers>>,
 }
 
-/// Where a server stores logs.
+/// Where a server stores blobs.
 #[derive(Clone, Debug)]
 pub enum Backend {
     Directory(PathBuf),
@@ -47,9 +49,13 @@ pub trait Bucket: Debug + Send + Sync {
 
 pub type PeerError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Calls `LogPeerService` on other servers.
+/// Calls `LogPeerService` and `FilePeerService` on other servers.
 pub trait Peers: Debug + Send + Sync {
     fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>>;
     /// `None`: that server does not store the run. Fails if the connection stalls, and has no other time limit.
     fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>>;
+    /// Empty if that server does not have the object.
+    fn fetch_file(&self, url: &str, request: PeerFileFetchRequest) -> BoxFuture<'_, Result<Vec<u8>, PeerError>>;
+    /// Whether that server now has the whole bundle.
+    fn replicate(&self, url: &str, request: PeerReplicateRequest) -> BoxFuture<'_, Result<bool, PeerError>>;
 }

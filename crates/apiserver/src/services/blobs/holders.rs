@@ -1,12 +1,13 @@
-//! Which servers store logs. A server's record stays while it is down, so that readers know what they may be missing.
+//! Which servers store blobs. A server's record stays while it is down, so that readers know what they may be missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
+use futures::future;
 use serde::{Deserialize, Serialize};
 
-use super::config::Config;
+use super::config::{Config, PeerError, Peers};
 use super::store::Store;
 use crate::registry::Registry;
 use crate::services::reconciler::Reconciler;
@@ -14,7 +15,6 @@ use crate::storage::cache::Caches;
 use crate::storage::client::{health, unavailable};
 use crate::storage::records::{self, Record, Transaction};
 
-const PREFIX: &str = "/registry/raftsman.io/log-archives/";
 const INTERVAL: Duration = Duration::from_secs(2);
 const RENEW_SECONDS: i64 = 3600;
 
@@ -25,23 +25,27 @@ pub struct Holder {
     /// The ID of its directory or bucket.
     location: String,
     member: bool,
-    /// The Unix time after which all its logs have expired, unless it renews this.
+    /// The Unix time after which all its data has expired, unless it renews this.
     expires: i64,
 }
 
-fn key(name: &str, location: &str) -> String {
-    format!("{PREFIX}{name}/{location}")
+fn key(prefix: &str, name: &str, location: &str) -> String {
+    format!("{prefix}{name}/{location}")
 }
 
-/// Whether readers know that this server stores logs.
-pub fn is_advertised(caches: &Caches, name: &str, location: &str) -> bool {
-    caches.side.get(&key(name, location)).is_some()
+/// Whether readers know that this server stores blobs.
+pub fn is_advertised(caches: &Caches, prefix: &str, name: &str, location: &str) -> bool {
+    caches.side.get(&key(prefix, name, location)).is_some()
 }
 
 /// For each directory or bucket other than `own`, the servers that can read it.
-pub fn others(caches: &Caches, own: Option<&str>) -> Vec<Vec<Holder>> {
+pub async fn others(caches: &Caches, prefix: &str, own: Option<&Store>) -> Vec<Vec<Holder>> {
+    let own = match own {
+        Some(store) => store.id().await.ok(),
+        None => None,
+    };
     let mut locations = BTreeMap::<String, Vec<Holder>>::new();
-    for Record { value, .. } in records::list::<Holder>(caches, PREFIX) {
+    for Record { value, .. } in records::list::<Holder>(caches, prefix) {
         if Some(value.location.as_str()) != own {
             locations.entry(value.location.clone()).or_default().push(value);
         }
@@ -49,15 +53,17 @@ pub fn others(caches: &Caches, own: Option<&str>) -> Vec<Vec<Holder>> {
     locations.into_values().collect()
 }
 
-pub async fn run(registry: &Registry, config: &Config, store: Option<&Store>) {
-    let (mut reconciler, mut is_first) = (Reconciler::periodic("advertise the log archive", INTERVAL), true);
+pub async fn run(registry: &Registry, prefix: &str, config: &Config, store: Option<&Store>) {
+    let (mut reconciler, mut is_first) =
+        (Reconciler::periodic("advertise the log archive or the file store", INTERVAL), true);
     loop {
-        is_first &= !reconciler.pass(maintain(registry, config, store, is_first)).await;
+        is_first &= !reconciler.pass(maintain(registry, prefix, config, store, is_first)).await;
     }
 }
 
 async fn maintain(
     registry: &Registry,
+    prefix: &str,
     config: &Config,
     store: Option<&Store>,
     is_first: bool,
@@ -65,11 +71,11 @@ async fn maintain(
     if registry.caches.subscribe().wait_for(|revision| *revision > 0).await.is_err() {
         return Ok(());
     }
-    let (now, mut stored) = (registry.now().timestamp(), records::list::<Holder>(&registry.caches, PREFIX));
+    let (now, mut stored) = (registry.now().timestamp(), records::list::<Holder>(&registry.caches, prefix));
     let mut own_key = None;
     if let Some(store) = store {
         let location = store.id().await.map_err(status::internal_error)?.to_owned();
-        let key = own_key.insert(key(&config.name, &location));
+        let key = own_key.insert(key(prefix, &config.name, &location));
         let expires = now.saturating_add_unsigned(config.max_age.as_secs()) + RENEW_SECONDS;
         let own =
             Holder { name: config.name.clone(), url: config.url.clone(), location, member: config.is_member, expires };
@@ -103,4 +109,27 @@ async fn was_removed(registry: &Registry, holder: &Holder) -> Result<bool, Statu
     }
     let members = health::member_names(registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
     Ok(!members.contains(&holder.name))
+}
+
+/// The response of the first of these servers that gives one.
+pub async fn ask<'a, T>(
+    config: &'a Config,
+    what: &str,
+    holders: &'a [Holder],
+    call: impl Fn(&'a dyn Peers, &'a str) -> future::BoxFuture<'a, Result<T, PeerError>>,
+) -> Result<T, StatusError> {
+    for Holder { name, url, .. } in holders {
+        let outcome = match config.peers.as_deref() {
+            // This server would ask itself.
+            _ if *url == config.url => Err("it has this server's URL; set --advertise-api".into()),
+            Some(peers) => call(peers, url).await,
+            None => Err("this server has no control-plane.kubeconfig".into()),
+        };
+        match outcome {
+            Ok(response) => return Ok(response),
+            Err(error) => tracing::warn!(server = name, url, %error, "cannot use {what} of a server"),
+        }
+    }
+    let names = holders.iter().map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ");
+    Err(status::service_unavailable(format!("{what} of server {names} cannot be reached")))
 }

@@ -1,0 +1,130 @@
+//! The volume source `files`, and `stdinUpload`.
+
+use proto::batch_v1::JobSpec;
+use proto::core_v1::{FilesVolumeSource, PodSpec};
+
+use super::{complain, path};
+use crate::field::{Error, Errors, Path};
+use crate::files::{self, COLLECT_MAX, UPLOADS_MAX};
+use crate::indexes::{Indexes, is_indexed};
+use crate::names;
+
+const PATH_BYTES_MAX: usize = 1024;
+
+pub(super) fn source(source: &FilesVolumeSource, at: &Path<'_>, errors: &mut Errors) {
+    let (uploads, collect) = (at.child("uploads"), at.child("collect"));
+    for (at, count, max) in
+        [(&uploads, source.uploads.len(), UPLOADS_MAX), (&collect, source.collect.len(), COLLECT_MAX)]
+    {
+        if count > max {
+            return errors.push(Error::too_many(at, count, max));
+        }
+        if count > 0 && !source.results_of.is_empty() {
+            errors.push(Error::forbidden(at, "may not be combined with `resultsOf`"));
+        }
+    }
+    for (i, upload) in source.uploads.iter().enumerate() {
+        digest(upload, &uploads.index(i), errors);
+    }
+    for (i, collected) in source.collect.iter().enumerate() {
+        let at = collect.index(i);
+        match collected.len() {
+            0 => errors.push(Error::required(&at, "")),
+            1..=PATH_BYTES_MAX if collected.contains('\0') => {
+                errors.push(Error::invalid(&at, collected, "must not contain NUL"))
+            }
+            1..=PATH_BYTES_MAX => path::descending(collected, &at, errors),
+            _ => errors.push(Error::too_long(&at, PATH_BYTES_MAX)),
+        }
+    }
+    if !source.results_of.is_empty() {
+        complain(names::dns_label(&source.results_of), &source.results_of, &at.child("resultsOf"), errors);
+    } else if !source.indexes.is_empty() {
+        errors.push(Error::forbidden(&at.child("indexes"), "requires `resultsOf`"));
+    }
+    if !source.indexes.is_empty()
+        && let Err(problem) = Indexes::parse(&source.indexes, i32::MAX)
+    {
+        errors.push(Error::invalid(&at.child("indexes"), &source.indexes, &problem));
+    }
+}
+
+/// The rules that concern several volumes, or containers.
+pub(super) fn pod_spec(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
+    let volumes = at.child("volumes");
+    let sources = spec.volumes.iter().enumerate().filter_map(|(i, volume)| Some((i, volume, files::source(volume)?)));
+    for (nth, (i, volume, _)) in sources.filter(|(_, _, source)| !source.collect.is_empty()).enumerate() {
+        let mut mounts = spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.volume_mounts);
+        let problem = match nth {
+            0 if mounts.any(|mount| mount.name == volume.name && !mount.read_only) => continue,
+            0 => "no container mounts this volume for writing",
+            _ => "only one volume may collect files",
+        };
+        errors.push(Error::forbidden(&volumes.index(i).child("files.collect"), problem));
+    }
+    for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
+        let list = at.child(list);
+        for (i, container) in containers.iter().enumerate().filter(|(_, it)| !it.stdin_upload.is_empty()) {
+            let at = list.index(i);
+            let at = at.child("stdinUpload");
+            digest(&container.stdin_upload, &at, errors);
+            if container.stdin || container.tty {
+                errors.push(Error::forbidden(&at, "may not be combined with `stdin` or `tty`"));
+            }
+        }
+    }
+}
+
+/// Results are filed by index, so the Pods of other Jobs could not be told apart.
+pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
+    // A CronJob's template has no defaults yet.
+    let is_single = matches!((spec.completions, spec.parallelism), (Some(1), _) | (None, None));
+    if files::collects(spec) && !is_indexed(spec) && !is_single {
+        let detail = "a Job that collects files must have `completionMode: Indexed` or `completions: 1`";
+        errors.push(Error::forbidden(&at.child("completions"), detail));
+    }
+}
+
+fn digest(text: &str, at: &Path<'_>, errors: &mut Errors) {
+    if !files::is_digest(text) {
+        errors.push(Error::invalid(at, text, "must be a digest, sha256:HEX, as `raftsman files upload` prints it"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problems(uploads: &[&str], collect: &[&str], results_of: &str, indexes: &str) -> String {
+        let owned = |all: &[&str]| all.iter().map(ToString::to_string).collect();
+        let files = FilesVolumeSource {
+            uploads: owned(uploads),
+            collect: owned(collect),
+            results_of: results_of.into(),
+            indexes: indexes.into(),
+        };
+        let mut errors = Errors::new();
+        source(&files, &Path::new("files"), &mut errors);
+        errors.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_source_is_accepted_up_to_its_limits() {
+        let digest = format!("sha256:{}", "a".repeat(64));
+        assert_eq!(problems(&[digest.as_str(); 16], &["out/"; 64], "", ""), "");
+        assert_eq!(problems(&[], &[], "1b-2c", "1,3-5"), "");
+        for (found, field) in [
+            (problems(&[digest.as_str(); 17], &[], "", ""), "files.uploads: Too many"),
+            (problems(&["./src"], &[], "", ""), "files.uploads[0]: Invalid"),
+            (problems(&[], &["a", "/etc"], "", ""), "files.collect[1]: Invalid"),
+            (problems(&[], &["a/../../b"], "", ""), "files.collect[0]: Invalid"),
+            (problems(&[], &[&"a".repeat(1025)], "", ""), "files.collect[0]: Too long"),
+            (problems(&[], &["a"], "1b", ""), "files.collect: Forbidden"),
+            (problems(&[], &[], "a/b", ""), "files.resultsOf: Invalid"),
+            (problems(&[], &[], "", "1"), "files.indexes: Forbidden"),
+            (problems(&[], &[], "1b", "x"), "files.indexes: Invalid"),
+        ] {
+            assert!(found.starts_with(field), "{found}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Rejects a workload whose uploads do not exist, or whose results could not be stored.
+//!
+//! The write compares the revision of each upload's record, so it cannot race with a deletion. Controllers are skipped: their
+//! templates keep the uploads, and a Pod that fails says more than one that is never created.
+
+use std::collections::BTreeSet;
+
+use api::meta::controller_of;
+use api::{files, status};
+
+use super::{Effects, Plugin, Request};
+use crate::auth::is_component;
+use crate::model::bundle::{self, Bundle, State};
+use crate::model::keys;
+use crate::model::object::Object;
+use crate::model::resource::Part;
+use crate::model::workload::Workload;
+use crate::registry::StatusError;
+use crate::storage::commit::Condition;
+use crate::storage::{records, version};
+
+pub(super) struct Files;
+
+impl Plugin for Files {
+    fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        let Request { registry, target, .. } = request;
+        if request.part != Part::Main || is_component(&request.ctx.identity) {
+            return Ok(());
+        }
+        let Some(Workload { spec, .. }) = Workload::of(object).filter(|new| files::is_used(new.spec)) else {
+            return Ok(());
+        };
+        // The version gate rejects it, with a better message.
+        if version::current(&registry.caches) < files::SINCE {
+            effects.needs_fresh = true;
+            return Ok(());
+        }
+        let reject = |cause: &str| Err(status::forbidden(target.resource.info, target.name, cause));
+        if request.old.is_none() && files::collected(spec).is_some() {
+            if object.kind().kind == "Pod" && controller_of(object.metadata()).is_none_or(|owner| owner.kind != "Job") {
+                return reject("only the Pods of a Job can collect files");
+            }
+            if registry.caches.side.values(keys::FILE_STORES).is_empty() {
+                return reject(bundle::NO_STORE);
+            }
+        }
+        let known: BTreeSet<&str> =
+            request.old.and_then(Workload::of).into_iter().flat_map(|old| files::uploads(old.spec)).collect();
+        let namespace_uid = registry.namespace_uid(target.namespace).unwrap_or_default();
+        for digest in files::uploads(spec).filter(|digest| !known.contains(digest)) {
+            let record = records::get::<Bundle>(&registry.caches, &bundle::key(&namespace_uid, digest))?;
+            let Some(record) = record.filter(|record| record.value.state == State::Sealed && !record.value.lost) else {
+                let namespace = target.namespace;
+                return reject(&format!(
+                    "upload {digest} is not stored in namespace {namespace}; upload the files again with `raftsman files upload`"
+                ));
+            };
+            effects.conditions.push(Condition { key: record.key, revision: record.revision });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,3 @@
+//! The format in which uploads and results are sent and stored: a tar archive, cut into compressed chunks.
+
+pub mod chunk;

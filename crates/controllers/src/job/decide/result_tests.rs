@@ -1,0 +1,26 @@
+//! Which Pod's files become the result of its index.
+
+use api::files::RESULT_ANNOTATION;
+use api::proto::raftsman_v1::write::Op;
+use serde_json::json;
+
+use super::world::World;
+use crate::cache::pod_view::Phase;
+
+#[test]
+fn only_a_pod_that_counts_as_a_success_provides_a_result() {
+    let mut world = World::of(&json!({"completionMode": "Indexed", "completions": 3, "parallelism": 3}));
+    world.settle();
+    world.job.status.as_mut().unwrap().results_id = "id".to_owned();
+    let [failed, succeeded, interrupted] = &world.created.clone()[..] else { panic!("{:?}", world.created) };
+    world.report(failed, Phase::Failed);
+    world.report(succeeded, Phase::Succeeded);
+    world.delete(interrupted);
+    world.report(interrupted, Phase::Succeeded);
+
+    let marks = world.decide().writes.into_iter().filter_map(|write| match write.op() {
+        Op::Metadata(release) => release.annotations.get(RESULT_ANNOTATION).cloned(),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(marks), [format!("id/0000000001/{}", world.pods[succeeded].uid)]);
+}

@@ -1,0 +1,162 @@
+//! What the log archive and the files of Jobs share: the syntax of their flags, and access to S3 and to other servers.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use apiserver::blobs::{Backend, Config, PeerError, Peers};
+use client::Client;
+use data_dir::member::MemberFiles;
+use exit_code::Failure;
+use futures::future::BoxFuture;
+use object_store::ObjectStore;
+use pacing::duration;
+use proto::raftsman_v1::{
+    PeerFileFetchRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
+};
+use sha2::{Digest, Sha256};
+
+use super::remote;
+use crate::backup::location::Location;
+use crate::backup::s3::{self, Bucket, S3Flags, S3Url};
+
+pub fn retention(text: &str, instead: &str) -> Result<Duration, String> {
+    let age = duration::parse(text).map_err(|error| error.to_string())?;
+    if age.as_secs() == 0 {
+        return Err(format!("the minimum is 1s; use {instead}"));
+    }
+    Ok(age)
+}
+
+pub fn size(text: &str) -> Result<u64, &'static str> {
+    super::sizes::bytes(text).ok_or("expected a size such as 500Mi or 10Gi")
+}
+
+pub fn max_size(text: &str) -> Result<u64, &'static str> {
+    size(text).ok().filter(|bytes| *bytes >= 64 << 10).ok_or("expected a size of at least 64Ki, such as 10Gi")
+}
+
+/// The settings that follow from the value of `--FLAG`. The default is the directory FLAG in `data_dir`.
+pub fn config(
+    flag: &str,
+    value: Option<&Path>,
+    data_dir: Option<&Path>,
+    s3: &S3Flags,
+    files: Option<&MemberFiles>,
+) -> Result<Config, Failure> {
+    let invalid = |error| Failure::Usage(format!("--{flag}: {error}"));
+    let backend = match value {
+        None => data_dir.map(|dir| Backend::Directory(dir.join(flag))),
+        Some(path) if path.as_os_str().eq_ignore_ascii_case("off") => None,
+        Some(path) => Some(match Location::parse(path).map_err(invalid)? {
+            Location::Path(dir) if dir.exists() && !dir.is_dir() => {
+                return Err(Failure::Usage(format!("--{flag}: {} is not a directory", dir.display())));
+            }
+            Location::Path(dir) => {
+                // A broken archive must not keep the server from starting.
+                if let Some(point) = crate::backup::mounts::missing(&dir, data_dir.unwrap_or(Path::new("/"))) {
+                    tracing::warn!(
+                        "--{flag}: {} is in /etc/fstab but is not mounted, so the data goes to the local disk; \
+                             mount it and restart the server",
+                        point.display()
+                    );
+                }
+                Backend::Directory(dir)
+            }
+            Location::S3(url) => {
+                // Checks the flags and the credentials. The bucket itself may be down.
+                Bucket::open(&url, s3).map_err(invalid)?;
+                Backend::Bucket(Arc::new(Prefix { url, flags: s3.clone() }))
+            }
+        }),
+    };
+    let kubeconfig = files.map(|files| files.path("control-plane.kubeconfig"));
+    Ok(Config {
+        backend,
+        peers: Some(Arc::new(Servers { kubeconfig, clients: Mutex::default() })),
+        ..Config::default()
+    })
+}
+
+#[derive(Debug)]
+struct Prefix {
+    url: S3Url,
+    flags: S3Flags,
+}
+
+impl apiserver::blobs::Bucket for Prefix {
+    fn id(&self) -> String {
+        let endpoint = self.flags.endpoint().ok().flatten().map(String::from).unwrap_or_default();
+        format!("{:.32x}", Sha256::digest(format!("{endpoint} {}", self.url)))
+    }
+
+    fn open(&self, stall: Duration) -> std::io::Result<Arc<dyn ObjectStore>> {
+        Ok(Bucket::open_with_timeout(&self.url, &self.flags, stall).map_err(std::io::Error::other)?.below(&self.url))
+    }
+
+    fn describe(&self, error: &object_store::Error) -> String {
+        format!("{}: {}", self.url, s3::reason(error))
+    }
+}
+
+/// The other servers, called with this one's control-plane credentials.
+struct Servers {
+    /// `None`: plaintext.
+    kubeconfig: Option<PathBuf>,
+    /// By URL.
+    clients: Mutex<HashMap<String, Client>>,
+}
+
+impl std::fmt::Debug for Servers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Servers").field("kubeconfig", &self.kubeconfig).finish_non_exhaustive()
+    }
+}
+
+impl Servers {
+    fn client(&self, url: &str) -> Result<Client, PeerError> {
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(client) = clients.get(url) {
+            return Ok(client.clone());
+        }
+        let config =
+            remote::config(self.kubeconfig.as_deref(), vec![url.to_owned()]).map_err(|error| error.to_string())?;
+        // Without discovery, because another server cannot respond for this one.
+        let client = Client::connect(&client::Config { server_cache: None, ..config })?;
+        Ok(clients.entry(url.to_owned()).or_insert(client).clone())
+    }
+}
+
+impl Peers for Servers {
+    fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>> {
+        let client = self.client(url);
+        Box::pin(async move { Ok(client?.list_peer_logs(request).await?) })
+    }
+
+    fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>> {
+        let client = self.client(url);
+        Box::pin(async move {
+            let client = client?;
+            let mut chunks = match client.fetch_peer_log(request).await {
+                Err(error) if error.is_not_found() => return Ok(None),
+                opened => opened?,
+            };
+            let mut object = Vec::new();
+            while let Some(chunk) = chunks.next().await? {
+                object.extend(chunk.data);
+            }
+            Ok(Some(object))
+        })
+    }
+
+    fn fetch_file(&self, url: &str, request: PeerFileFetchRequest) -> BoxFuture<'_, Result<Vec<u8>, PeerError>> {
+        let client = self.client(url);
+        Box::pin(async move { Ok(client?.fetch_peer_file(request).await?.data) })
+    }
+
+    fn replicate(&self, url: &str, request: PeerReplicateRequest) -> BoxFuture<'_, Result<bool, PeerError>> {
+        let client = self.client(url);
+        Box::pin(async move { Ok(client?.replicate_bundle(request).await?.sealed) })
+    }
+}
