@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use atomic_file::{Durability, write_atomic};
+use parking_lot::Mutex;
 
 use crate::name::Name;
 
@@ -15,6 +16,9 @@ pub fn is_named(name: &Name) -> bool {
 
 /// Writes the image's layer below the store's directory, and returns its path. Blocking.
 pub fn write(store: &Path, program: &Path) -> io::Result<PathBuf> {
+    // A caller that is cancelled leaves its write running, and the next one would use the same temporary file.
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _writing = WRITING.lock();
     let (layer, content) = (store.join("tools"), fs::read(program)?);
     let file = layer.join("raftsman-runtime");
     if !fs::read(&file).is_ok_and(|existing| existing == content) {
