@@ -13,6 +13,12 @@ pub struct Teller {
 impl Teller {
     pub fn started(&self, pod: &Pod, container: &Container, run: &Run) {
         let name = &container.name;
+        let mut limits = container.resources.iter().flat_map(|resources| resources.limits.keys());
+        if limits.any(|resource| resource == "cpu" || resource == "memory") && !nix::unistd::geteuid().is_root() {
+            let message =
+                format!("Node {} is rootless, and does not enforce CPU and memory limits", spec(pod).node_name);
+            self.warning(pod, container, "LimitsNotEnforced", message);
+        }
         self.normal(pod, container, "Created", format!("Created container: {name}"));
         match run {
             Run::Exited(exit) if exit.reason == CANNOT_RUN => {

@@ -3,6 +3,8 @@
 //! A line is written when its last part has arrived, so lines are ordered and stamped by their ends. An unfinished line is written
 //! when the reader has caught up, or when it is too long to hold. That line is then *open*, and the other stream has to wait. If
 //! it cannot wait any longer, the open line gets a line break, and its remainder becomes a line of its own.
+//!
+//! With [`Selection::separate`], records pass through unchanged, and one of the other stream waits for the next chunk.
 
 use std::collections::VecDeque;
 
@@ -24,6 +26,8 @@ pub struct Selection {
     pub limit: Option<u64>,
     /// Only what was written to this one, `stdout` or `stderr`.
     pub stream: Option<&'static str>,
+    /// Each chunk has the exact bytes of one stream, without timestamps.
+    pub separate: bool,
 }
 
 /// What [`Lines::write`] may do besides writing finished lines.
@@ -85,11 +89,14 @@ pub struct Lines {
     /// The open line has a carriage return, so it may never end.
     is_progress: bool,
     last_time: Option<Timestamp>,
+    /// With separate streams: that of the latest chunk.
+    current: usize,
 }
 
 impl Lines {
     pub fn new(selection: Selection, Bookmark { from, open }: Bookmark) -> Lines {
-        Lines { selection, from, queues: Default::default(), open, is_progress: false, last_time: None }
+        let open = open.filter(|_| !selection.separate);
+        Lines { selection, from, queues: Default::default(), open, is_progress: false, last_time: None, current: 0 }
     }
 
     /// Where to continue after what has been written, if the next record is at `next`.
@@ -104,10 +111,26 @@ impl Lines {
         self.queues.iter().any(|queue| !queue.parts.is_empty())
     }
 
+    /// The stream of the latest chunk. `None`: the streams are merged.
+    pub fn stream(&self) -> Option<&'static str> {
+        self.selection.separate.then_some(STREAMS[self.current])
+    }
+
+    /// Whether the chunk must end, because a record of the other stream is next.
+    pub fn is_switching(&self) -> bool {
+        self.selection.separate && self.is_waiting()
+    }
+
     /// Takes the record at `at`. Call it only after [`Lines::write`] has returned false.
     pub fn push(&mut self, record: Record, at: Position, out: &mut Vec<u8>) {
         let Record { time, stream, is_full, text } = record;
         if at < self.from[stream] || self.selection.stream.is_some_and(|wanted| wanted != STREAMS[stream]) {
+            return;
+        }
+        if self.selection.separate {
+            if self.is_recent(&time) {
+                self.queues[stream].push(Part { at, time, is_full, text: text.to_vec() });
+            }
             return;
         }
         let queue = &mut self.queues[stream];
@@ -125,6 +148,9 @@ impl Lines {
 
     /// Writes at most one part. Returns false if nothing is due.
     pub fn write(&mut self, flush: Flush, out: &mut Vec<u8>) -> bool {
+        if self.selection.separate {
+            return self.pass_through(out);
+        }
         let Some(stream) = self.open else { return self.open_line(flush, out) };
         if let Some(part) = self.queues[stream].pop() {
             self.is_progress |= !part.is_full && part.text.contains(&b'\r');
@@ -158,6 +184,16 @@ impl Lines {
         self.stamp(self.last_time.unwrap_or(fallback_time), out);
         out.extend_from_slice(text.as_bytes());
         out.push(b'\n');
+    }
+
+    fn pass_through(&mut self, out: &mut Vec<u8>) -> bool {
+        if out.is_empty() && !self.queues[1 - self.current].parts.is_empty() {
+            self.current = 1 - self.current;
+        }
+        let Some(part) = self.queues[self.current].pop() else { return false };
+        out.extend_from_slice(&part.text);
+        out.extend(part.is_full.then_some(b'\n'));
+        true
     }
 
     fn open_line(&mut self, flush: Flush, out: &mut Vec<u8>) -> bool {

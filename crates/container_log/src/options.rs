@@ -14,6 +14,7 @@ pub fn request(asked: &OutputRequest, now: DateTime<Utc>) -> Request {
             since: since(asked, now),
             limit: asked.limit_bytes.and_then(|limit| u64::try_from(limit).ok()),
             stream: None,
+            separate: asked.separate_streams,
         },
         tail: asked.tail_lines.map(|lines| usize::try_from(lines).unwrap_or(0)),
         follow: asked.follow,

@@ -139,6 +139,11 @@ impl Reader {
         self.lines.bookmark(self.records.position())
     }
 
+    /// The stream of the latest chunk, or empty if the streams are merged.
+    pub fn stream(&self) -> &'static str {
+        self.lines.stream().unwrap_or_default()
+    }
+
     /// The next bytes, never none; `None`: the end. A loss is reported as a line among them.
     pub async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         while let Some(Chunk { mut data, loss }) = self.next_chunk().await? {
@@ -198,7 +203,7 @@ impl Reader {
                 self.held_since = None;
             }
             match self.next {
-                _ if out.len() >= CHUNK_BYTES => break,
+                _ if out.len() >= CHUNK_BYTES || self.lines.is_switching() => break,
                 Next::Record => self.next = self.read(out)?,
                 Next::Report(loss) => {
                     self.next = Next::Record;

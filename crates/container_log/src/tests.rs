@@ -204,3 +204,20 @@ async fn random_logs_come_back_whole_with_any_tail_and_after_any_interruption() 
         assert!(resumed == whole.as_bytes(), "seed {seed}");
     }
 }
+
+#[tokio::test]
+async fn separate_streams_are_exact_and_resume_after_any_chunk() {
+    let dir = log(&[(0, &["stdout P a", "stderr P x", "stderr F y", "stdout F "]), (1, &["stdout P b", "stderr P z"])]);
+    let request = Request { selection: Selection { separate: true, ..Selection::default() }, ..Request::default() };
+    let open = |at| Reader::open_at(dir.path().to_owned(), request.clone(), at).unwrap();
+    for reconnects in [false, true] {
+        let (mut reader, mut chunks) = (open(None), Vec::new());
+        while let Some(data) = reader.next().await.unwrap() {
+            chunks.push(format!("{} {}", reader.stream(), String::from_utf8(data).unwrap()));
+            if reconnects {
+                reader = open(Some(reader.bookmark()));
+            }
+        }
+        assert_eq!(chunks, ["stdout a", "stderr xy\n", "stdout \nb", "stderr z"]);
+    }
+}

@@ -109,7 +109,7 @@ pub async fn attach(
     let dir = runtime.running(&request.pod_uid, &request.container);
     let dir = dir.ok_or_else(|| not_found(&request.container))?;
     let failed = |error| internal(format!("cannot read the output of container {:?}: {error}", request.container));
-    let open = |stream| follow(dir.clone(), stream);
+    let open = |stream| follow(dir.clone(), stream, request.replay);
     let (mut stdout, mut stderr) = (open("stdout").map_err(failed)?, open("stderr").map_err(failed)?);
     inlet.begin().await;
     let outputs = async {
@@ -163,10 +163,10 @@ async fn type_in<T>(dir: &Path, stdin: bool, ends_input: bool, mut inlet: Inlet)
     std::future::pending().await
 }
 
-/// What the container writes from now on.
-fn follow(dir: PathBuf, stream: &'static str) -> std::io::Result<Reader> {
+/// What the container writes from now on, or with `replay` from its start.
+fn follow(dir: PathBuf, stream: &'static str, replay: bool) -> std::io::Result<Reader> {
     let selection = Selection { stream: Some(stream), ..Selection::default() };
-    Reader::open(dir, Request { selection, tail: Some(0), follow: true })
+    Reader::open(dir, Request { selection, tail: (!replay).then_some(0), follow: true })
 }
 
 async fn hand_on(reader: &mut Reader, piece: fn(Vec<u8>) -> Answer, outlet: &Outlet) -> std::io::Result<()> {

@@ -74,7 +74,8 @@ pub async fn answer(
             return Answer::Output(data);
         }
         let position = asked.resume.as_ref().map(|_| format!("{number}.{}", reader.bookmark())).unwrap_or_default();
-        Answer::Output(OutputChunk { data, warning: warning(&asked, losses), position }.encode_to_vec())
+        let stream = reader.stream().to_owned();
+        Answer::Output(OutputChunk { data, warning: warning(&asked, losses), position, stream }.encode_to_vec())
     };
     if chunks {
         let losses = reader.take_known_losses();

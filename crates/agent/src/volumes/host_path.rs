@@ -8,8 +8,18 @@ use std::path::Path;
 use proto::core_v1::HostPathVolumeSource;
 use tokio::sync::oneshot;
 
+/// What became of a path that passed its check.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Outcome {
+    Ready,
+    /// It has no type and did not exist, so it may be a typo.
+    Created,
+    /// It has no type and stays missing, because the Pod only reads it.
+    Missing,
+}
+
 /// The result of [`prepare`], when it comes.
-pub type Check = oneshot::Receiver<Result<bool, String>>;
+pub type Check = oneshot::Receiver<Result<Outcome, String>>;
 
 /// Runs [`prepare`] on a thread of its own. The path may be on a mount that hangs, and a thread of tokio's pool would then be
 /// lost to other Pods and hold up the agent's exit.
@@ -21,9 +31,7 @@ pub fn check(source: &HostPathVolumeSource, is_writable: bool) -> Check {
 }
 
 /// Checks that the place is what the Pod expects, and makes it where that is asked for. Errors are in a kubelet's words.
-///
-/// Returns `false` if a path without a type is missing and stays so, because the Pod only reads it.
-pub fn prepare(source: &HostPathVolumeSource, is_writable: bool) -> Result<bool, String> {
+pub fn prepare(source: &HostPathVolumeSource, is_writable: bool) -> Result<Outcome, String> {
     let (path, kind) = (Path::new(&source.path), source.r#type.as_deref().unwrap_or_default());
     let failed = |error: io::Error| format!("{}: {error}", path.display());
     let about = match fs::metadata(path) {
@@ -32,16 +40,17 @@ pub fn prepare(source: &HostPathVolumeSource, is_writable: bool) -> Result<bool,
         Err(error) => return Err(failed(error)),
     };
     let expected = match (kind, about) {
-        ("", None) if !is_writable => return Ok(false),
+        ("", None) if !is_writable => return Ok(Outcome::Missing),
         // Container engines make what is missing where nothing is asked for.
         ("" | "DirectoryOrCreate", None) => {
-            return DirBuilder::new().recursive(true).mode(0o755).create(path).map(|()| true).map_err(failed);
+            let outcome = if kind.is_empty() { Outcome::Created } else { Outcome::Ready };
+            return DirBuilder::new().recursive(true).mode(0o755).create(path).map(|()| outcome).map_err(failed);
         }
         ("FileOrCreate", None) => {
             OpenOptions::new().create_new(true).write(true).open(path).map_err(failed)?;
-            return fs::set_permissions(path, Permissions::from_mode(0o644)).map(|()| true).map_err(failed);
+            return fs::set_permissions(path, Permissions::from_mode(0o644)).map(|()| Outcome::Ready).map_err(failed);
         }
-        ("", Some(_)) => return Ok(true),
+        ("", Some(_)) => return Ok(Outcome::Ready),
         (_, None) => return Err(format!("hostPath {} doesn't exist", path.display())),
         ("Directory" | "DirectoryOrCreate", _) => ("Directory", "directory"),
         ("File" | "FileOrCreate", _) => ("File", "file"),
@@ -51,7 +60,7 @@ pub fn prepare(source: &HostPathVolumeSource, is_writable: bool) -> Result<bool,
         (other, _) => return Err(format!("{other} is an invalid volume type")),
     };
     match about.map_or("", kind_of) {
-        found if found == expected.0 => Ok(true),
+        found if found == expected.0 => Ok(Outcome::Ready),
         found => {
             let path = path.display();
             Err(format!("hostPath type check failed: {path} is not a {}, it's a {found}", expected.1))
@@ -80,7 +89,7 @@ mod tests {
         let of = |name: &str, kind: &str| {
             let path = scene.path().join(name).display().to_string();
             prepare(&HostPathVolumeSource { path, r#type: Some(kind.into()) }, true)
-                .map(|exists| assert!(exists))
+                .map(|outcome| assert_eq!(outcome, if name == "a/c" { Outcome::Created } else { Outcome::Ready }))
                 .map_err(|error| error.replace(&scene.path().display().to_string(), ""))
         };
         let _socket = std::os::unix::net::UnixListener::bind(scene.path().join("socket")).unwrap();
@@ -101,6 +110,6 @@ mod tests {
             assert_eq!(of(name, kind), expected.map_err(str::to_owned), "{name} {kind}");
         }
         let null = HostPathVolumeSource { path: "/dev/null".into(), r#type: Some("CharDevice".into()) };
-        assert_eq!(prepare(&null, false), Ok(true));
+        assert_eq!(prepare(&null, false), Ok(Outcome::Ready));
     }
 }

@@ -11,12 +11,13 @@
 use std::time::Duration;
 
 use api::silence::NODE_LOST;
+use api::why::reason::RUN_DEADLINE_EXCEEDED;
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 
 use super::backoff;
 use super::life::Life;
-use crate::types::{EVICTED, LAST_GRACE, Member, Role, is_terminal, members, spec};
+use crate::types::{EVICTED, LAST_GRACE, Member, Role, Run, is_terminal, members, spec};
 
 /// One effect; `index` counts the Pod's containers, the init containers first.
 #[derive(Clone, Debug, PartialEq)]
@@ -171,6 +172,8 @@ pub enum Overdue {
     End,
     /// To start any container: spec.startDeadlineSeconds.
     Start,
+    /// To end a run of a main container: spec.runDeadlineSeconds.
+    Run,
 }
 
 /// The deadline that has passed.
@@ -184,7 +187,22 @@ fn deadlines(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> impl Iterator<I
     let to_start = spec(pod).start_deadline_seconds.filter(|_| !has_begun);
     let limits = [(spec(pod).active_deadline_seconds, Overdue::End), (to_start, Overdue::Start)];
     let after = move |seconds: i64| since.checked_add_signed(TimeDelta::try_seconds(seconds)?);
-    limits.into_iter().filter_map(move |(seconds, overdue)| Some((after(seconds?)?, overdue)))
+    let to_run = run_deadline(pod, lives, since).map(|at| (at, Overdue::Run));
+    limits.into_iter().filter_map(move |(seconds, overdue)| Some((after(seconds?)?, overdue))).chain(to_run)
+}
+
+/// The earliest deadline of the main containers that have not ended in time.
+fn run_deadline(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> Option<DateTime<Utc>> {
+    let limit = TimeDelta::try_seconds(spec(pod).run_deadline_seconds?)?;
+    // Once reported, it stands, even if the container turns out to have exited a moment before.
+    if pod.status.as_ref().is_some_and(|status| status.reason == RUN_DEADLINE_EXCEEDED) {
+        return Some(since);
+    }
+    let deadline = |member: Member| match lives[member.index].current.as_ref()? {
+        Run::Running { started_at } => started_at.checked_add_signed(limit),
+        Run::Exited(exit) => exit.started_at.checked_add_signed(limit).filter(|at| exit.finished_at > *at),
+    };
+    members(spec(pod)).filter(|member| member.role == Role::Main).filter_map(deadline).min()
 }
 
 pub fn grace_of(pod: &Pod) -> TimeDelta {

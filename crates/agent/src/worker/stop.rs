@@ -49,7 +49,7 @@ impl Worker {
             return Some(Interruption { reason: EVICTED.to_owned(), message: status.message.clone(), is_disruption });
         }
         let circumstances = self.circumstances(self.shared.renewals.standing());
-        let reason = if overdue(&self.pod, &self.lives, circumstances) == Some(Overdue::End) {
+        let reason = if matches!(overdue(&self.pod, &self.lives, circumstances), Some(Overdue::End | Overdue::Run)) {
             DEADLINE_EXCEEDED
         } else {
             self.lives[index].health.condemned.map(|_| UNHEALTHY)?

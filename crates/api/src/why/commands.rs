@@ -71,9 +71,14 @@ pub(super) fn memory_flag(bytes: i64) -> String {
 
 /// Twice the deadline that has passed.
 pub(super) fn longer_timeout_flag(seconds: i64) -> String {
+    format!(" --timeout {}", doubled(seconds))
+}
+
+/// Twice as long, as the value of a flag.
+pub(super) fn doubled(seconds: i64) -> String {
     match seconds.saturating_mul(2).max(1) {
-        seconds if seconds % 3600 == 0 => format!(" --timeout {}h", seconds / 3600),
-        seconds if seconds % 60 == 0 => format!(" --timeout {}m", seconds / 60),
-        seconds => format!(" --timeout {seconds}s"),
+        seconds if seconds % 3600 == 0 => format!("{}h", seconds / 3600),
+        seconds if seconds % 60 == 0 => format!("{}m", seconds / 60),
+        seconds => format!("{seconds}s"),
     }
 }

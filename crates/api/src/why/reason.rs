@@ -49,6 +49,8 @@ pub const EVICTED: &str = "Evicted";
 pub const DELETED: &str = "Deleted";
 /// With a message, the deadline is the Pod's; without, the Job's.
 pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
+/// A main container ran longer than `runDeadlineSeconds`.
+pub const RUN_DEADLINE_EXCEEDED: &str = "RunDeadlineExceeded";
 /// The Pod was stopped because its Job had failed.
 pub const STOPPED: &str = "Stopped";
 /// The failures for which `status.failures` has no room.

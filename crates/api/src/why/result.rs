@@ -3,7 +3,7 @@
 use proto::batch_v1::{Job, JobFailure, JobStatus};
 
 use super::commands::{self, logs, retry};
-use super::{Cause, failure, reason, upstream, usage, waiting};
+use super::{Cause, failure, pod_spec, reason, upstream, usage, waiting};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::{job_demand, queue, text};
@@ -82,6 +82,11 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
     let oom_kill = failure::causes(job).take(1).chain(also.iter().copied()).find_map(more_memory);
     match (lead, oom_kill) {
         (reason::OOM_KILLED, Some(retry)) => format!(" To repeat the failed work with more memory, run {retry}."),
+        (reason::RUN_DEADLINE_EXCEEDED, _) => {
+            let seconds = pod_spec(job).and_then(|pod| pod.run_deadline_seconds);
+            let longer = seconds.map_or("DURATION".to_owned(), commands::doubled);
+            format!(" If it only needs longer, run {}.", retry(job, &format!(" --task-timeout {longer}")))
+        }
         // A retry cannot change the command or the Pod's own deadline.
         (reason::START_ERROR, _) => {
             format!(" Then submit the Job again. If the image is wrong, add --image to {}.", retry(job, ""))
@@ -104,6 +109,7 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
     };
     let seconds = seconds.map(|seconds| format!(" of {seconds}s")).unwrap_or_default();
     let line = format!("{PAST_DEADLINE}{seconds} ({setting})");
+    let is_array = job.spec.as_ref().and_then(|spec| spec.completions) > Some(1);
     let (line, step) = match (&status.waiting, lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);
@@ -116,9 +122,11 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
             format!("{line}; before that: {}", lead.line),
             format!("{} If it only needs longer, {raise}.", lead.next_step),
         ),
+        (None, None) if is_array => (line, format!("To finish the remaining tasks, {raise}.")),
         (None, None) => (line, format!("See where it hung: {}. If it only needs longer, {raise}.", logs(job))),
     };
-    Cause::new(reason::DEADLINE_EXCEEDED, line, step)
+    let scope = " The deadline covers all tasks together; to limit each one, use --task-timeout (runDeadlineSeconds).";
+    Cause::new(reason::DEADLINE_EXCEEDED, line, if is_array { step + scope } else { step })
 }
 
 /// The `activeDeadlineSeconds` in a line of [`past_deadline`].

@@ -75,7 +75,8 @@ pub fn mount(request: &MountRequest) -> Result<Mounted, Error> {
         Driver::Directory(directory) => directory.open(request.is_written)?,
         Driver::HostPath { path, kind } => {
             let source = HostPathVolumeSource { path: path.clone(), r#type: kind.clone() };
-            if !host_path::prepare(&source, request.is_written).map_err(Error::HostPath)? {
+            if host_path::prepare(&source, request.is_written).map_err(Error::HostPath)? == host_path::Outcome::Missing
+            {
                 return Err(Error::PathMissing(path.into()));
             }
             path.into()

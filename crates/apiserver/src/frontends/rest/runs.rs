@@ -43,13 +43,36 @@ pub(crate) struct Changes {
     image: String,
     env: BTreeMap<String, String>,
     timeout_seconds: Option<i64>,
+    task_timeout_seconds: Option<i64>,
     args: Vec<String>,
 }
 
 impl From<Changes> for JobChanges {
     fn from(changes: Changes) -> JobChanges {
-        let Changes { container, memory, cpu, gpus, gpu_resource, image, env, timeout_seconds, args } = changes;
-        JobChanges { container, memory, cpu, gpus, image, env, timeout_seconds, args, gpu_resource }
+        let Changes {
+            container,
+            memory,
+            cpu,
+            gpus,
+            gpu_resource,
+            image,
+            env,
+            timeout_seconds,
+            task_timeout_seconds,
+            args,
+        } = changes;
+        JobChanges {
+            container,
+            memory,
+            cpu,
+            gpus,
+            image,
+            env,
+            timeout_seconds,
+            task_timeout_seconds,
+            args,
+            gpu_resource,
+        }
     }
 }
 

@@ -23,6 +23,9 @@ pub fn validate(request: &OutputRequest) -> Result<(), StatusError> {
         let detail = "at most one of `sinceTime` or `sinceSeconds` may be specified";
         errors.push(FieldError::forbidden(&Path::new(""), detail));
     }
+    if request.separate_streams && request.timestamps {
+        errors.push(FieldError::forbidden(&Path::new("timestamps"), "cannot be combined with `separateStreams`"));
+    }
     if errors.is_empty() { Ok(()) } else { Err(status::invalid_kind("", "PodLogOptions", &request.pod, &errors)) }
 }
 

@@ -174,6 +174,7 @@ impl Reading {
 
     fn chunk(&self, data: Vec<u8>, losses: &[Loss]) -> OutputChunk {
         let position = self.request.resume.as_ref().map(|_| format!("{}.{}", self.run, self.reader.bookmark()));
-        OutputChunk { data, warning: options::warning(&self.request, losses), position: position.unwrap_or_default() }
+        let (warning, stream) = (options::warning(&self.request, losses), self.reader.stream().to_owned());
+        OutputChunk { data, warning, position: position.unwrap_or_default(), stream }
     }
 }

@@ -86,6 +86,11 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
         spec.active_deadline_seconds = (seconds > 0).then_some(seconds);
         entries.push(format!("timeout={}", duration(seconds)));
     }
+    if let Some(seconds) = changes.task_timeout_seconds {
+        let pod = spec.template.get_or_insert_default().spec.get_or_insert_default();
+        pod.run_deadline_seconds = (seconds > 0).then_some(seconds);
+        entries.push(format!("task-timeout={}", duration(seconds)));
+    }
     if changes_container(changes) {
         let template = spec.template.get_or_insert_default();
         let name = select(template, changes, failures)?;
@@ -107,7 +112,12 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
 }
 
 fn changes_container(changes: &JobChanges) -> bool {
-    !is_empty(&JobChanges { container: String::new(), timeout_seconds: None, ..changes.clone() })
+    !is_empty(&JobChanges {
+        container: String::new(),
+        timeout_seconds: None,
+        task_timeout_seconds: None,
+        ..changes.clone()
+    })
 }
 
 fn validate(changes: &JobChanges) -> Result<(), Error> {
@@ -124,6 +134,8 @@ fn validate(changes: &JobChanges) -> Result<(), Error> {
     let (gpus, seconds) = (changes.gpus.unwrap_or_default(), changes.timeout_seconds.unwrap_or_default());
     require(u16::try_from(gpus).is_ok(), "gpus", &gpus.to_string(), "0 to 65535")?;
     require(u32::try_from(seconds).is_ok(), "timeout", &seconds.to_string(), "0 to 4294967295 seconds")?;
+    let seconds = changes.task_timeout_seconds.unwrap_or_default();
+    require((0..=i32::MAX.into()).contains(&seconds), "task timeout", &seconds.to_string(), "0 to 2147483647 seconds")?;
     let resource = &changes.gpu_resource;
     require(resource.is_empty() || resource.contains('/'), "GPU resource", resource, "a name such as amd.com/gpu")?;
     for name in changes.env.keys() {

@@ -66,7 +66,8 @@ pub async fn exec(mut call: Call, permit: Permit<'_>) -> Result<Response, Status
 pub async fn attach(mut call: Call, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = Wanted::parse(&call.query)?;
     let container = call.query.get("container").to_string();
-    let request = AttachRequest { container, stdin: wanted.stdin, ..Default::default() };
+    let request =
+        AttachRequest { container, stdin: wanted.stdin, replay: call.query.flag("replay"), ..Default::default() };
     let upgrade = Upgrade::session(&mut call, PROTOCOLS)?;
     let (session, ends_stdin) = call.registry().attach(&call.ctx, permit, request).await?;
     let recorder = ends_stdin.then(|| Recorder::new(call.face.registry.clone(), &call.ctx, permit.target()));
