@@ -2,18 +2,25 @@
 //!
 //! This crate links no server code, so that it rebuilds quickly. A command that needs some belongs in `admin`.
 
+// Printing macros that do not panic.
+#[macro_use]
+extern crate exit_code;
+
 pub mod completion;
 pub mod connection;
 mod cron;
 pub mod dispatch;
 pub mod encryption;
 mod failures;
+mod files;
 pub mod generate;
+mod interrupt;
 mod job;
 mod join_token;
 mod listing;
 mod name;
 mod node;
+mod pod_stream;
 pub mod print;
 mod queue;
 mod recovery_key;
@@ -25,6 +32,7 @@ pub mod token;
 mod ui;
 mod user;
 mod version;
+mod volume;
 mod webhook;
 mod workload;
 
@@ -35,6 +43,7 @@ pub use ui::{HELP as UI_HELP, UiArgs};
 export_commands!(
     cron::CronCommand,
     encryption::EncryptionCommand,
+    files::FilesCommand,
     job::JobCommand,
     join_token::JoinTokenCommand,
     node::NodeCommand,
@@ -43,5 +52,6 @@ export_commands!(
     storage_class::StorageClassCommand,
     user::UserCommand,
     version::VersionArgs,
+    volume::VolumeCommand,
     webhook::WebhookCommand,
 );

@@ -44,6 +44,9 @@ pub enum Command {
     /// Manage CronJobs and preview their schedules
     #[command(subcommand, visible_aliases = ["cronjob", "cronjobs", "cj"])]
     Cron(cli::CronCommand),
+    /// Upload files for Jobs, and list or delete stored uploads and results
+    #[command(subcommand, alias = "file")]
+    Files(cli::FilesCommand),
     /// Limit how many Jobs run at once, and share the cluster between teams
     #[command(subcommand, visible_alias = "queues")]
     Queue(cli::QueueCommand),
@@ -78,6 +81,9 @@ pub enum Command {
     /// Send alerts about Jobs and CronJobs to Slack or any URL
     #[command(subcommand, alias = "webhooks")]
     Webhook(cli::WebhookCommand),
+    /// Create persistent volumes, and copy files to and from them
+    #[command(subcommand, alias = "volumes")]
+    Volume(cli::VolumeCommand),
     /// Map storage class names to local or shared directories
     #[command(subcommand, alias = "storageclass")]
     StorageClass(cli::StorageClassCommand),
@@ -183,6 +189,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Scheduler(args) => daemon(Config::Scheduler(args)),
         Command::Job(command) => command.run(),
         Command::Cron(command) => command.run(),
+        Command::Files(command) => command.run(),
         Command::Queue(command) => command.run(),
         Command::Node(command) => command.run(),
         Command::Member(command) => command.run(),
@@ -190,6 +197,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Bench(command) => command.run(),
         Command::User(command) => command.run(),
         Command::Webhook(command) => command.run(),
+        Command::Volume(command) => command.run(),
         Command::StorageClass(command) => command.run(),
         Command::JoinToken(command) => command.run(),
         Command::Certificate(command) => command.run(),

@@ -22,6 +22,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use exit_code::Failure;
 
 use crate::commands::{self, Cli};
+use crate::hints;
 use file::{Error, File, Setting};
 
 mod file;
@@ -36,16 +37,20 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let mut command = path::expand_in(hide_environment(commands::command()));
     let args = leading::move_behind_verb(&command, &args).map_err(|error| Failure::Usage(error.to_string()))?;
     let mut warnings = Vec::new();
-    // This parse only looks for the file. The real one reports the errors. Clients skip it, because the copy takes milliseconds.
-    let may_have_file = args.iter().any(|word| command.find_subcommand(word).is_some_and(reads_file));
+    // This parse only looks for the file. The real one reports the errors. Clients must skip it, because it would consume an
+    // --env-file that is a pipe.
+    let may_have_file = args.iter().skip(1).find_map(|word| command.find_subcommand(word)).is_some_and(reads_file);
     let given = may_have_file.then(|| command.clone().ignore_errors(true).try_get_matches_from(&args).ok()).flatten();
     if let Some((daemon, given)) = given.as_ref().and_then(ArgMatches::subcommand)
         && let Ok(Some(path)) = given.try_get_one::<PathBuf>("config")
     {
         (command, warnings) = with_file(command, daemon, given, path)?;
     }
-    let cli = command.try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
-    Ok(Cli { warnings, ..cli.map_err(|error| Failure::Clap(Box::new(error)))? })
+    let matches = command.try_get_matches_from_mut(&args);
+    let usage = |error| Failure::Clap(Box::new(hints::add(error, &command, &args)));
+    let matches = matches.map_err(usage)?;
+    hints::reject_trailing_words(&command, &args, &matches)?;
+    Ok(Cli { warnings, ..Cli::from_arg_matches(&matches).map_err(usage)? })
 }
 
 fn reads_file(subcommand: &Command) -> bool {

@@ -7,6 +7,7 @@ use exit_code::Failure;
 use proto::batch_v1::CronJob;
 
 use crate::connection::Connection;
+use crate::files::flags::FileArgs;
 use crate::name;
 use crate::workload::cron_job::{PolicyArgs, Scheduled};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun};
@@ -40,6 +41,8 @@ pub struct CreateArgs {
     policy: PolicyArgs,
     #[command(flatten)]
     workload: WorkloadArgs,
+    #[command(flatten)]
+    files: FileArgs,
     /// Accepted as in `job run`. This command never waits.
     #[arg(short = 'd', long = "detach", hide = true)]
     _detach: bool,
@@ -53,16 +56,18 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     let CreateArgs { workload, connection, delivery, .. } = &args;
     let scheduled = Scheduled {
         name: args.name.as_deref().or(args.name_flag.as_deref()).unwrap_or_default(),
-        schedule: &args.schedule,
+        schedule: &super::import::schedule::of_flag(&args.schedule),
         time_zone: args.time_zone.as_deref(),
         job_spec: workload.job_spec(BareName::CronJob),
     };
     let draft = Draft::<CronJob>::new(scheduled.manifest(&workload.template, args.policy), connection)?;
+    let draft = args.files.attach(draft, false, delivery.dry_run, connection).await?;
     if delivery.dry_run != DryRun::None {
         return draft.dry_run(*delivery, connection).await;
     }
     let session = connection.open()?;
     let created = draft.create(&session, false).await?;
+    workload.warn_of_mistakes(&session, false).await;
     workload.warn_of_missing_dependencies(&session, BareName::CronJob).await;
     if let Some(format) = delivery.output {
         return delivery::print(&[delivery::to_value(&created)], format);

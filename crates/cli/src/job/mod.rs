@@ -8,7 +8,9 @@ use super::listing::ListArgs;
 use super::report::ActionArgs;
 use super::restored::ResumeArgs;
 
+mod bar;
 mod cancel;
+mod command;
 pub mod graph;
 mod history;
 mod history_filter;
@@ -25,6 +27,8 @@ pub mod submit;
 mod tries;
 pub mod watch;
 mod why;
+
+pub use run::{Attachment, attach, waiting};
 
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
@@ -57,6 +61,8 @@ pub enum JobCommand {
     #[command(after_help = "Examples:\n  raftsman job logs report --follow\n  \
         raftsman job logs -l team=data --since 10m --tail 20")]
     Logs(logs::LogsArgs),
+    /// Download the files that a Job has collected
+    Download(crate::files::download::DownloadArgs),
     /// Stop and delete Jobs, including their retries and Pods
     #[command(visible_alias = "delete")]
     #[command(after_help = "Jobs that depend on an unfinished Job treat its cancellation as a failure. -l and --all \
@@ -107,6 +113,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Watch(args) => watch::run(args).await,
         JobCommand::Why(args) => why::run(args).await,
         JobCommand::Logs(args) => logs::run(args).await,
+        JobCommand::Download(args) => crate::files::download::run(args).await,
         JobCommand::Cancel(args) => cancel::run(args).await,
         JobCommand::Suspend(args) => steer::suspend(args, true).await,
         JobCommand::Resume(args) => steer::resume(args).await,

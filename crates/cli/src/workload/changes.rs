@@ -17,7 +17,7 @@ pub struct ChangesArgs {
     #[arg(long, visible_alias = "cpus", value_name = "QUANTITY", value_parser = values::cpu)]
     cpu: Option<String>,
     /// Number of GPUs
-    #[arg(long, alias = "gpu", value_name = "N")]
+    #[arg(long, alias = "gpu", value_name = "N", value_parser = values::gpus)]
     gpus: Option<u16>,
     /// The resource that --gpus requests [default: the container's, or nvidia.com/gpu]
     #[arg(long, value_name = "NAME", requires = "gpus")]
@@ -31,6 +31,9 @@ pub struct ChangesArgs {
     /// Fail the Job after this long, such as 90s or 1h30m
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     timeout: Option<u32>,
+    /// Fail a task whose command has run this long
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit)]
+    task_timeout: Option<u32>,
     /// The container to change [default: the one that failed, or else the default container]
     #[arg(short, long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     container: Option<String>,
@@ -47,6 +50,7 @@ impl ChangesArgs {
             image: self.image.clone().unwrap_or_default(),
             env: self.env.iter().cloned().collect(),
             timeout_seconds: self.timeout.map(i64::from),
+            task_timeout_seconds: self.task_timeout.map(i64::from),
             args: Vec::new(),
         }
     }

@@ -33,10 +33,10 @@ pub struct PolicyArgs {
     /// Start no runs until `raftsman cron resume`
     #[arg(long, alias = "paused")]
     pub suspend: bool,
-    /// How many successful Jobs to keep, with their logs
+    /// How many successful Jobs to keep. Older ones stay in `job history`, and their logs in the archive
     #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
     keep_successful: i32,
-    /// How many failed Jobs to keep; older ones stay in the history
+    /// How many failed Jobs to keep. Older ones stay in `job history`, where `job logs` and `job retry` still find them
     #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
     keep_failed: i32,
 }

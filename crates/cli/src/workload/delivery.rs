@@ -8,6 +8,7 @@ use exit_code::Failure;
 use proto::Root;
 use serde_json::{Value, json};
 
+use super::status_line;
 use crate::connection::{Connection, Session};
 use crate::print;
 pub(crate) use crate::print::to_value;
@@ -129,5 +130,5 @@ pub fn warn(warnings: &[String]) {
 /// Writes `LABEL: TEXT` to stderr. The text can quote an input, which must not control the terminal.
 pub fn report(label: &str, text: &str) {
     // A closed stderr stops nothing.
-    writeln!(std::io::stderr(), "{label}: {}", text.replace(char::is_control, " ")).ok();
+    status_line::above(|| writeln!(std::io::stderr(), "{label}: {}", text.replace(char::is_control, " "))).ok();
 }

@@ -6,7 +6,13 @@ mod after;
 pub mod changes;
 pub mod cron_job;
 pub mod delivery;
+mod env_file;
+pub mod mistakes;
+mod secret;
+mod spelling;
+pub mod status_line;
 pub mod template;
+pub mod user;
 pub mod values;
 
 use api::indexes::INDEXED;
@@ -15,11 +21,10 @@ use serde_json::{Value, json};
 pub use after::BareName;
 use after::Dependency;
 use template::{Process, TemplateArgs};
+use values::ARRAY_MAX;
 
 use super::connection::Session;
 
-/// The API's limit for an Indexed Job with `backoffLimitPerIndex` and no `maxFailedIndexes`.
-const ARRAY_MAX: i64 = 100_000;
 /// Keeps a large array from filling the scheduler's queue.
 const DEFAULT_PARALLEL_MAX: i32 = 1_000;
 
@@ -28,8 +33,9 @@ const DEFAULT_PARALLEL_MAX: i32 = 1_000;
 pub struct WorkloadArgs {
     #[command(flatten)]
     pub template: TemplateArgs,
-    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
+    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1. In an argument, '$(JOB_COMPLETION_INDEX)' is replaced
+    /// with the index
+    #[arg(long, value_name = "N", value_parser = values::array)]
     array: Option<i32>,
     /// How many indexes of the array run at once [default: all, but without --gang at most 1000]
     #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
@@ -71,6 +77,15 @@ impl WorkloadArgs {
         }
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         template::without_unset(spec)
+    }
+
+    /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.
+    pub async fn warn_of_mistakes(&self, session: &Session, is_attached: bool) {
+        delivery::warn(&mistakes::in_command(&self.command));
+        delivery::warn(&mistakes::missing_claims(&self.template, session).await);
+        if !is_attached {
+            delivery::warn(&mistakes::missing_host_paths(&self.template));
+        }
     }
 
     /// A misspelled dependency is valid, because it may be created later, so the Job would wait forever.

@@ -5,7 +5,13 @@ use std::collections::BTreeMap;
 use api::job_changes::{DEFAULT_GPU, escape};
 use serde_json::{Value, json};
 
+use super::env_file::{self, EnvFile};
+use super::secret::{self, SecretUse, Target};
+use super::user::{self, User};
 use super::values::{self, Volume};
+
+/// The only references that the node expands. They let a program get these values without a shell.
+pub(super) const EXPANDED: [&str; 2] = ["JOB_COMPLETION_INDEX", "CRONJOB_SCHEDULED_TIME"];
 
 /// The flags that describe the container and how it is retried.
 #[derive(Debug, clap::Args)]
@@ -16,6 +22,17 @@ pub struct TemplateArgs {
     /// Set an environment variable; NAME alone copies it from your environment. Repeatable
     #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]
     env: Vec<(String, String)>,
+    /// Set the variables in a file of NAME=VALUE lines. Like those of --env, which override them, they are stored in the Job.
+    /// Repeatable
+    #[arg(long, value_name = "FILE", value_parser = env_file::read)]
+    env_file: Vec<EnvFile>,
+    /// Pass a Secret without storing its values in the Job: NAME sets a variable for each key, NAME:/DIR mounts a file for
+    /// each key, and VARIABLE=NAME/KEY sets one variable. Create Secrets with `job submit`. Repeatable
+    #[arg(long, value_name = "SECRET", value_parser = secret::parse)]
+    secret: Vec<SecretUse>,
+    /// Run as this user and group. Names are looked up on this machine, not in the image
+    #[arg(short, long, value_name = "USER[:GROUP]", value_parser = user::parse)]
+    pub user: Option<User>,
     /// CPUs to reserve and be limited to, such as 2 or 500m
     #[arg(long, visible_alias = "cpus", value_name = "QUANTITY", value_parser = values::cpu)]
     cpu: Option<String>,
@@ -23,7 +40,7 @@ pub struct TemplateArgs {
     #[arg(long, value_name = "QUANTITY", value_parser = values::memory)]
     memory: Option<String>,
     /// Number of GPUs
-    #[arg(long, alias = "gpu", value_name = "N")]
+    #[arg(long, alias = "gpu", value_name = "N", value_parser = values::gpus)]
     gpus: Option<u16>,
     /// The resource that --gpus requests
     #[arg(long, value_name = "NAME", default_value = DEFAULT_GPU, requires = "gpus")]
@@ -31,9 +48,13 @@ pub struct TemplateArgs {
     /// How often to retry a failed command (each index of an array separately)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
     retries: i32,
-    /// Fail the Job after this long, such as 90s or 1h30m. Includes retries, but not the wait for dependencies or in a queue
+    /// Fail the Job after this long, such as 90s or 1h30m. Includes retries and all tasks of an array, but not the wait
+    /// for dependencies or in a queue
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     timeout: Option<u32>,
+    /// Fail an attempt whose command has run this long (each task of an array separately). No waiting counts
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit)]
+    task_timeout: Option<u32>,
     /// Fail an attempt whose container has not started this long after it was assigned to a node
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     start_timeout: Option<u32>,
@@ -42,7 +63,10 @@ pub struct TemplateArgs {
     workdir: Option<String>,
     /// Mount a path of the node, or with CLAIM:PATH a PersistentVolumeClaim, into the container. Repeatable
     #[arg(short, long, value_name = "HOST_PATH[:PATH][:ro]", value_parser = values::volume)]
-    volume: Vec<Volume>,
+    pub(super) volume: Vec<Volume>,
+    /// Run only on nodes with this label, such as kubernetes.io/hostname=NODE. Repeatable
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = values::label)]
+    node_selector: Vec<(String, String)>,
     /// Wait in this queue until it has quota for the Job
     #[arg(long, value_name = "NAME")]
     queue: Option<String>,
@@ -89,6 +113,9 @@ impl TemplateArgs {
             true => json!({"name": volume_name(index), "hostPath": {"path": source}}),
             false => json!({"name": volume_name(index), "persistentVolumeClaim": {"claimName": source}}),
         };
+        let secrets =
+            self.secret_volumes().map(|(name, secret, _)| json!({"name": name, "secret": {"secretName": secret}}));
+        let volumes: Value = self.volume.iter().enumerate().map(volume).chain(secrets).collect();
         json!({
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,
@@ -98,19 +125,49 @@ impl TemplateArgs {
                 "spec": {
                     "restartPolicy": "Never",
                     "priorityClassName": self.priority_class,
+                    "nodeSelector": self.node_selector.iter().cloned().collect::<BTreeMap<_, _>>(),
+                    "runDeadlineSeconds": self.task_timeout,
+                    // An older server then rejects the Job, instead of dropping the deadline.
+                    "requiredNodeFeatures": self.task_timeout.map(|_| [api::node_features::RUN_DEADLINE]),
                     // Otherwise the command is PID 1, which ignores every signal that it has no handler for.
                     "shareProcessNamespace": true,
                     "containers": [self.container(process)],
-                    "volumes": self.volume.iter().enumerate().map(volume).collect::<Value>(),
+                    "volumes": volumes,
                 },
             },
         })
     }
 
+    /// The volume's name, the Secret's name and the mount path.
+    fn secret_volumes(&self) -> impl Iterator<Item = (String, &String, &String)> {
+        self.secret.iter().enumerate().filter_map(|(index, secret)| match &secret.target {
+            Target::Directory(path) => Some((format!("secret-{index}"), &secret.name, path)),
+            _ => None,
+        })
+    }
+
+    fn variables(&self, process: &Process) -> Value {
+        let files = self.env_file.iter().flat_map(|file| &file.variables);
+        let plain = process.env.iter().chain(files).chain(&self.env);
+        let mut all: BTreeMap<_, _> =
+            plain.map(|(name, value)| (name, json!({"name": name, "value": literal(value, &EXPANDED)}))).collect();
+        for secret in &self.secret {
+            if let Target::Variable { name, key } = &secret.target {
+                all.insert(
+                    name,
+                    json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret.name, "key": key}}}),
+                );
+            }
+        }
+        all.into_values().collect()
+    }
+
     fn container(&self, process: &Process) -> Value {
-        let variables: BTreeMap<_, _> =
-            process.env.iter().chain(&self.env).map(|(name, value)| (name, value)).collect();
-        let env: Value = variables.iter().map(|(name, value)| json!({"name": name, "value": escape(value)})).collect();
+        let user = self.user.map(|User { uid, gid }| User { uid, gid: gid.or(process.user.map(|(_, gid)| gid)) });
+        let user = user.or(process.user.map(|(uid, gid)| User { uid, gid: Some(gid) }));
+        let whole_secrets = self.secret.iter().filter(|secret| secret.target == Target::Variables);
+        let secrets =
+            self.secret_volumes().map(|(name, _, path)| json!({"name": name, "mountPath": path, "readOnly": true}));
         let mount = |(index, volume): (usize, &Volume)| {
             let read_only = volume.read_only.then_some(true);
             json!({"name": volume_name(index), "mountPath": volume.container, "readOnly": read_only})
@@ -123,16 +180,24 @@ impl TemplateArgs {
         let mut container = json!({
             "name": "main",
             "image": self.image,
-            "env": env,
+            "env": self.variables(process),
+            "envFrom": whole_secrets.map(|secret| json!({"secretRef": {"name": secret.name}})).collect::<Value>(),
             "workingDir": self.workdir.as_ref().or(process.workdir.as_ref()),
             "resources": {"requests": requests, "limits": limits},
-            "securityContext": process.user.map(|(uid, gid)| json!({"runAsUser": uid, "runAsGroup": gid})),
-            "volumeMounts": self.volume.iter().enumerate().map(mount).collect::<Value>(),
+            "securityContext": user.map(|User { uid, gid }| json!({"runAsUser": uid, "runAsGroup": gid})),
+            "volumeMounts": self.volume.iter().enumerate().map(mount).chain(secrets).collect::<Value>(),
         });
         let field = if process.keep_entrypoint { "args" } else { "command" };
-        container[field] = process.argv.iter().map(|word| escape(word)).collect();
+        container[field] = process.argv.iter().map(|word| literal(word, &EXPANDED)).collect();
         container
     }
+}
+
+/// Escapes `text`, except for `$(NAME)` with one of these names.
+fn literal(text: &str, except: &[&str]) -> String {
+    let [name, others @ ..] = except else { return escape(text) };
+    let reference = format!("$({name})");
+    text.split(&reference).map(|part| literal(part, others)).collect::<Vec<_>>().join(&reference)
 }
 
 fn volume_name(index: usize) -> String {

@@ -3,12 +3,26 @@
 use api::job_changes::MEMORY_MIN;
 use api::quantity::Quantity;
 
+use super::spelling;
+
+/// The API's limit for an Indexed Job with `backoffLimitPerIndex` and no `maxFailedIndexes`.
+pub const ARRAY_MAX: i64 = 100_000;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("expected a positive number of CPUs, such as 2, 0.5 or 500m")]
     Cpu,
-    #[error("expected at least 1M, with a unit such as 512Mi or 4Gi (a lowercase m means thousandths of a byte)")]
-    Memory,
+    #[error("expected at least 1M, with a unit such as 512Mi or 4Gi{}", hint(.0))]
+    Memory(Option<String>),
+    #[error("expected the number of tasks, at most {ARRAY_MAX}, whose indexes then start at 0{}", hint(.0))]
+    Array(Option<String>),
+    #[error("expected a number of GPUs, such as 1; choose a model with --node-selector or --gpu-resource")]
+    Gpus,
+    #[error(
+        "a volume is an absolute path on the node, or CLAIM:CONTAINER_PATH; to send local files into the working \
+         directory, use --upload {0}, and --collect to get results back"
+    )]
+    LocalVolume(String),
     #[error("expected KEY=VALUE")]
     Label,
     #[error("expected NAME=VALUE, or the NAME of a variable that is set to UTF-8 text in this environment")]
@@ -17,8 +31,12 @@ pub enum Error {
     Volume,
     #[error("expected an absolute path")]
     Path,
-    #[error("expected a positive duration with units s, m, h or d, such as 90s, 10m or 1h30m")]
-    Duration,
+    #[error("expected a positive duration with units s, m, h or d, such as 90s, 10m or 1h30m{}", hint(.0))]
+    Duration(Option<String>),
+}
+
+fn hint(correction: &Option<String>) -> String {
+    correction.as_ref().map(|correction| format!("; write {correction}")).unwrap_or_default()
 }
 
 /// A path of the node or a PersistentVolumeClaim, mounted into the container.
@@ -35,7 +53,17 @@ pub fn cpu(text: &str) -> Result<String, Error> {
 }
 
 pub fn memory(text: &str) -> Result<String, Error> {
-    Quantity::parse(text).ok().filter(|bytes| bytes.value() >= MEMORY_MIN).map(|_| text.to_owned()).ok_or(Error::Memory)
+    let is_valid = |text: &str| Quantity::parse(text).is_ok_and(|bytes| bytes.value() >= MEMORY_MIN);
+    is_valid(text).then(|| text.to_owned()).ok_or_else(|| Error::Memory(spelling::size(text).filter(|it| is_valid(it))))
+}
+
+pub fn array(text: &str) -> Result<i32, Error> {
+    let size = text.parse().ok().filter(|size: &i32| (1..=ARRAY_MAX).contains(&i64::from(*size)));
+    size.ok_or_else(|| Error::Array(spelling::array(text)))
+}
+
+pub fn gpus(text: &str) -> Result<u16, Error> {
+    text.parse().map_err(|_| Error::Gpus)
 }
 
 pub fn label(text: &str) -> Result<(String, String), Error> {
@@ -57,6 +85,9 @@ pub fn volume(text: &str) -> Result<Volume, Error> {
     let paths = read_only.or_else(|| text.strip_suffix(":rw")).unwrap_or(text);
     let (source, container) = paths.split_once(':').unwrap_or((paths, paths));
     let is_source = source.starts_with('/') || api::names::dns_subdomain(source).is_empty();
+    if !is_source && (source.starts_with(['.', '~']) || source.contains('/')) {
+        return Err(Error::LocalVolume(source.to_owned()));
+    }
     if !is_source || !container.starts_with('/') || container.contains(':') {
         return Err(Error::Volume);
     }
@@ -65,6 +96,44 @@ pub fn volume(text: &str) -> Result<Volume, Error> {
 
 /// Whole seconds, rounded up.
 pub fn seconds(text: &str) -> Result<u32, Error> {
-    let duration = pacing::duration::parse(text).map_err(|_| Error::Duration)?;
-    u32::try_from(duration.as_millis().div_ceil(1000)).ok().filter(|seconds| *seconds > 0).ok_or(Error::Duration)
+    let duration = pacing::duration::parse(text).map_err(|_| Error::Duration(spelling::duration(text)))?;
+    u32::try_from(duration.as_millis().div_ceil(1000)).ok().filter(|seconds| *seconds > 0).ok_or(Error::Duration(None))
+}
+
+/// Like [`seconds`], but rejects a bare number, which means minutes to Slurm's `--time`.
+pub fn seconds_with_unit(text: &str) -> Result<u32, Error> {
+    let seconds = seconds(text)?;
+    text.ends_with(char::is_alphabetic)
+        .then_some(seconds)
+        .ok_or_else(|| Error::Duration(Some(format!("{text}m or {text}s"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_of_slurm_and_docker_get_the_right_form() {
+        for (error, end) in [
+            (array("0-9").err(), "write --array 10"),
+            (array("1-10%2").err(), "write --array 10 --parallel 2, and add 1 to the index in your command"),
+            (array("9-0").err(), "start at 0"),
+            (array("0-15:4").err(), "start at 0"),
+            (array("100001").err(), "start at 0"),
+            (memory("4GB").err(), "write 4Gi"),
+            (memory("8g").err(), "write 8Gi"),
+            (memory("1.5 GiB").err(), "write 1.5Gi"),
+            (memory("256m").err(), "write 256Mi"),
+            (memory("4096").err(), "write 4096Mi"),
+            (memory("4kb").err(), "512Mi or 4Gi"),
+            (seconds("01:30:00").err(), "write 1h30m"),
+            (seconds("2-12").err(), "write 2d12h"),
+            (seconds_with_unit("10").err(), "write 10m or 10s"),
+            (seconds("10:00").err(), "write 10m"),
+            (volume("./data:/data").err(), "--upload ./data, and --collect to get results back"),
+        ] {
+            let error = error.expect(end).to_string();
+            assert!(error.ends_with(end), "{error}");
+        }
+    }
 }

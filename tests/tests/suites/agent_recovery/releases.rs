@@ -38,7 +38,7 @@ fn opens_the_directory_of(release: &str) {
     assert_eq!(site.client.kubectl(&["logs", "--previous", "done"]).ok(), "first run\n");
     assert_eq!(site.client.get("pod", "done")["status"], before["status"]);
     let status = &site.client.get("node", "n1")["status"];
-    assert_eq!(status["declaredFeatures"], json!(["EphemeralContainers", "GracefulFencing", "PersistentVolumes"]));
+    assert_eq!(status["declaredFeatures"], json!(client::api::node_features::DECLARED));
     let version = status["nodeInfo"]["kubeletVersion"].as_str().unwrap();
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
 }

@@ -90,7 +90,7 @@ fn an_agent_registers_a_node_that_the_backup_lacks() {
     site.back_up();
     let _agent = site.agent("n1", &[]);
     site.restore();
-    let features = json!(["EphemeralContainers", "GracefulFencing", "PersistentVolumes"]);
+    let features = json!(client::api::node_features::DECLARED);
     site.client.wait_for("node", "n1", seconds(60), |node| node["status"]["declaredFeatures"] == features);
     site.release("later");
     site.create("later", json!({}));

@@ -1,7 +1,10 @@
 //! `raftsman job run`, `raftsman cron create` and `raftsman job submit --dry-run`.
 
 mod exit_codes;
+pub mod flags;
 mod manifests;
+mod streams;
+mod volume;
 
 use std::process::Command;
 

@@ -18,6 +18,7 @@ use super::read::{Outage, RETRY_AFTER, read};
 use super::schedule::Schedule;
 use super::{Options, Tally, archive, list_pods, select};
 use crate::connection::Session;
+use crate::workload::delivery::report;
 
 /// A Pod, and whether it has been deleted.
 type Change = (Pod, bool);
@@ -28,7 +29,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let known = archive::inventory(session, &job, args.index).await?;
     let mut tally = Tally::new(args, &known);
     let (mut schedule, notes) = Schedule::new(args.filter(), !has_several_pods, known, args.tail());
-    notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
+    notes.iter().for_each(|note| report("raftsman", note));
     let (sender, mut changes) = mpsc::unbounded_channel();
     let mut tracking = pin!(track(session, &job, sender));
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
@@ -37,7 +38,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
             schedule.update(pod, is_deleted);
         }
         let due = schedule.due();
-        due.notes.iter().for_each(|note| eprintln!("raftsman: {note}"));
+        due.notes.iter().for_each(|note| report("raftsman", note));
         for (key, request, run) in due.reads {
             let request = args.complete(request);
             let writer = console.writer(args.prefix(has_several_pods, &request));
@@ -62,7 +63,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         End::Finished(finished) => tally.conclude(&finished),
         End::Deleted if JobState::of(&job).is_finished() => tally.conclude(&job),
         End::Deleted if has_ttl => {
-            eprintln!("raftsman: Job {} was deleted", job.name());
+            report("raftsman", &format!("Job {} was deleted", job.name()));
             tally.conclude(&job)
         }
         End::Deleted => Err(Failure::Failed(format!("Job {} was deleted before it finished", job.name()))),

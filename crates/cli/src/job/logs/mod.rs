@@ -40,13 +40,19 @@ pub struct LogsArgs {
     selection: Selection<Job>,
     #[command(flatten)]
     options: Options,
+    /// Read the named Job itself instead of its latest retry
+    #[arg(long)]
+    exact: bool,
+    /// Read the Job with this UID, such as an earlier Job of the same name; `job history -o wide` shows UIDs
+    #[arg(long, value_name = "UID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    uid: Option<String>,
 }
 
 #[derive(Debug, Default, Args)]
-struct Options {
+pub struct Options {
     /// Stream the logs through restarts and replacement Pods until the Jobs finish; at most 50 Jobs at a time
     #[arg(short, long)]
-    follow: bool,
+    pub follow: bool,
     /// Print only the logs of this container
     #[arg(short, long, default_value = "", hide_default_value = true)]
     container: String,
@@ -59,12 +65,6 @@ struct Options {
     /// Print the logs from before the latest restart of each container
     #[arg(short, long, conflicts_with = "follow")]
     previous: bool,
-    /// Read the named Job itself instead of its latest retry
-    #[arg(long)]
-    exact: bool,
-    /// Read the Job with this UID, such as an earlier Job of the same name; `job history -o wide` shows UIDs
-    #[arg(long, value_name = "UID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    uid: Option<String>,
     /// Print only this many recent lines of each container [default: all lines, also selected by -1]
     #[arg(long, value_name = "LINES", allow_negative_numbers = true)]
     #[arg(value_parser = clap::value_parser!(i64).range(-1..=i64::from(u32::MAX)))]
@@ -81,6 +81,9 @@ struct Options {
     /// Prefix each line with the name of its Pod [default: when there is more than one Pod or Job]
     #[arg(long)]
     prefix: bool,
+    /// Print the containers' stderr on stderr, and their stdout unchanged [default: both on stdout, line by line]
+    #[arg(long, conflicts_with = "timestamps")]
+    separate_streams: bool,
     #[arg(skip)]
     shows_namespace: bool,
 }
@@ -94,13 +97,25 @@ impl Options {
         Filter { container: &self.container, all_containers: self.all_containers, index: self.index }
     }
 
+    /// A fixed time, by the server's clock, selects the same lines after a reconnect.
+    fn fix_since(&mut self, session: &Session) {
+        if let Some(age) = self.since.filter(|age| !age.is_zero()) {
+            self.since_time = Some(session.client.now() - age);
+        }
+    }
+
     fn tail(&self) -> Option<u32> {
         self.tail.and_then(|lines| u32::try_from(lines).ok())
     }
 
     /// Adds the options that are the same for all containers.
     fn complete(&self, request: OutputRequest) -> OutputRequest {
-        OutputRequest { timestamps: self.timestamps, since_time: self.since_time.map(read::precise), ..request }
+        OutputRequest {
+            timestamps: self.timestamps,
+            separate_streams: self.separate_streams,
+            since_time: self.since_time.map(read::precise),
+            ..request
+        }
     }
 
     fn prefix(&self, has_several_pods: bool, request: &OutputRequest) -> String {
@@ -116,26 +131,23 @@ impl Options {
     }
 }
 
-pub async fn run(LogsArgs { selection, options: mut args }: LogsArgs) -> Result<(), Failure> {
-    if args.uid.is_some() && !selection.is_single_name() {
+pub async fn run(LogsArgs { selection, options: mut args, exact, uid }: LogsArgs) -> Result<(), Failure> {
+    if uid.is_some() && !selection.is_single_name() {
         return Err(Failure::Usage("--uid requires exactly one Job name".to_owned()));
     }
     let (mut targets, mut failures) = (selection.required_targets().await?, Failures::default());
     let session = targets[0].session.clone();
-    if !args.exact {
+    if !exact {
         tries::drop_superseded(&mut targets);
     }
     let (mut jobs, mut seen) = (Vec::new(), HashSet::new());
     for target in &targets {
-        let job = failures.check(archive::find_job(target, args.exact, args.uid.as_deref()).await)?;
+        let job = failures.check(archive::find_job(target, exact, uid.as_deref()).await)?;
         jobs.extend(job.filter(|job| seen.insert(job.uid().to_owned())));
     }
     args.prefix |= !selection.is_single_name();
     args.shows_namespace = selection.filter.spans_namespaces();
-    // A fixed time, by the server's clock, selects the same lines after a reconnect.
-    if let Some(age) = args.since.filter(|age| !age.is_zero()) {
-        args.since_time = Some(session.client.now() - age);
-    }
+    args.fix_since(&session);
     if args.follow && jobs.len() > FOLLOWED_JOBS_MAX {
         eprintln!("raftsman: following {FOLLOWED_JOBS_MAX} of {} Jobs at a time", jobs.len());
     }
@@ -150,8 +162,16 @@ pub async fn run(LogsArgs { selection, options: mut args }: LogsArgs) -> Result<
 }
 
 /// Like `job logs --follow` for exactly this Job, which is in the session's namespace.
-pub async fn follow_job(session: &Session, job: &Job) -> Result<(), Failure> {
-    follow::follow(session, &Options { follow: true, ..Options::default() }, job.clone(), &Console::default()).await
+pub async fn follow_job(session: &Session, job: &Job, separate_streams: bool) -> Result<(), Failure> {
+    let console = if separate_streams { Console::default() } else { Console::warning_of_binary() };
+    follow::follow(session, &Options { follow: true, separate_streams, ..Options::default() }, job.clone(), &console)
+        .await
+}
+
+/// Like `job logs` for exactly this Job, which is in the session's namespace.
+pub async fn print_job(session: Session, mut options: Options, job: Job) -> Result<(), Failure> {
+    options.fix_since(&session);
+    print(session, &options, job, &Console::default()).await
 }
 
 async fn print(session: Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {

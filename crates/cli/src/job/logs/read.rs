@@ -7,10 +7,11 @@ use client::Client;
 use client::output::Output;
 use exit_code::Failure;
 use proto::meta_v1::Time;
-use proto::raftsman_v1::{LogRun, OutputRequest};
+use proto::raftsman_v1::{LogRun, OutputChunk, OutputRequest};
 
 use super::console::Writer;
 use crate::job::log_cursor::Cursor;
+use crate::workload::delivery::report;
 
 pub const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long `--follow` retries while no server responds, or none reaches the Pod's node.
@@ -53,7 +54,7 @@ pub fn precise(at: DateTime<Utc>) -> Time {
 struct Read<'a> {
     request: OutputRequest,
     writer: Writer<'a>,
-    /// Only while following.
+    /// Only while following merged streams. Whoever can separate them also sends positions.
     cursor: Option<Cursor>,
     /// The last position received. Empty: the server or the agent does not send any.
     position: String,
@@ -87,7 +88,8 @@ pub async fn read(
     run: Option<LogRun>,
     writer: Writer<'_>,
 ) -> Result<Outcome, Failure> {
-    let cursor = request.follow.then(|| Cursor::new(std::mem::replace(&mut request.timestamps, true)));
+    let needs_cursor = request.follow && !request.separate_streams;
+    let cursor = needs_cursor.then(|| Cursor::new(std::mem::replace(&mut request.timestamps, true)));
     let mut read = Read { request, writer, cursor, position: String::new(), has_printed: false, has_gap: false };
     let (mut outage, mut first_opened, mut attempts) = (Outage::default(), None, 0);
     let error = loop {
@@ -116,6 +118,17 @@ pub async fn read(
     read.conclude(error)
 }
 
+/// An older server or agent ignores `separate_streams`.
+fn require_stream(request: &OutputRequest, chunk: &OutputChunk) -> Result<(), Failure> {
+    if request.separate_streams && chunk.stream.is_empty() && !chunk.data.is_empty() {
+        let pod = &request.pod;
+        return Err(Failure::Failed(format!(
+            "cannot separate stdout and stderr of pod {pod}; upgrade every server and the agent of its node"
+        )));
+    }
+    Ok(())
+}
+
 impl Read<'_> {
     /// Prints one response, and returns the error that ended it.
     async fn print(&mut self, mut output: Output) -> Result<Option<client::Error>, Failure> {
@@ -133,6 +146,7 @@ impl Read<'_> {
                 Ok(Some(chunk)) => chunk,
                 end => return Ok(end.err()),
             };
+            require_stream(&self.request, &chunk)?;
             if let Some(cursor) = &mut self.cursor {
                 let is_resumed = !self.position.is_empty() && !chunk.position.is_empty();
                 if std::mem::take(&mut is_first) && !is_resumed {
@@ -142,10 +156,10 @@ impl Read<'_> {
             }
             self.position = chunk.position;
             self.has_printed |= !chunk.data.is_empty();
-            self.writer.write(&chunk.data)?;
+            self.writer.write(&chunk.data, chunk.stream == "stderr")?;
             if !chunk.warning.is_empty() {
                 self.has_gap = true;
-                eprintln!("raftsman: {}", chunk.warning);
+                report("raftsman", &chunk.warning);
             }
         }
     }
@@ -166,19 +180,33 @@ impl Read<'_> {
         match error {
             Some(error) if error.is_unreachable() || error.is_unauthorized() => Err(error.into()),
             Some(error) if error.reason() == "BadRequest" && !self.has_printed && !self.request.follow => {
-                eprintln!("raftsman: {error}");
+                report("raftsman", &error.to_string());
                 Ok(Outcome::NoRun)
             }
             Some(error) => {
-                eprintln!("raftsman: {log} is incomplete: {error}");
+                report("raftsman", &format!("{log} is incomplete: {error}"));
                 Ok(Outcome::Incomplete)
             }
             None if self.cursor.is_some_and(|cursor| cursor.has_gap()) => {
-                eprintln!("raftsman: {log} may be incomplete: it was rotated or restarted during a reconnect");
+                report("raftsman", &format!("{log} may be incomplete: it was rotated or restarted during a reconnect"));
                 Ok(Outcome::Incomplete)
             }
             None if self.has_gap => Ok(Outcome::Incomplete),
             None => Ok(Outcome::Complete),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merged_data_is_never_taken_for_stdout() {
+        for (separate_streams, stream, is_accepted) in [(true, "", false), (true, "stdout", true), (false, "", true)] {
+            let chunk = OutputChunk { data: vec![1], stream: stream.to_owned(), ..OutputChunk::default() };
+            let request = OutputRequest { separate_streams, ..OutputRequest::default() };
+            assert_eq!(require_stream(&request, &chunk).is_ok(), is_accepted);
         }
     }
 }

@@ -105,7 +105,8 @@ impl Selected<'_> {
     /// What keeps it from starting, unless that is routine.
     pub fn obstacle(&self) -> Option<&str> {
         let reason = self.state()?.waiting.as_ref()?.reason.as_str();
-        (!["ContainerCreating", "PodInitializing", "CrashLoopBackOff"].contains(&reason)).then_some(reason)
+        (!["ContainerCreating", "PodInitializing", "CrashLoopBackOff", api::files::FETCHING].contains(&reason))
+            .then_some(reason)
     }
 
     pub fn request(&self) -> OutputRequest {

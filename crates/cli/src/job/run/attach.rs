@@ -1,38 +1,78 @@
 //! Stays with a Job until it has ended, its container turns out to be unable to start, or a signal arrives.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use api::job_state::JobState;
 use api::meta::Object;
-use exit_code::Failure;
+use exit_code::{CLOSED_PIPE, Failure};
+use indicatif::ProgressDrawTarget;
+use nix::sys::stat::{SFlag, fstat};
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::node_warnings::NodeWarnings;
 use super::outcome::{self, Code};
-use super::waiting;
+use super::streams::Streams;
+use super::{terminal, waiting};
 use crate::connection::{Connection, Session};
-use crate::job::{cancel, logs};
+use crate::job::progress::Progress;
+use crate::job::{bar, cancel, logs};
 use crate::workload::delivery::report;
+use crate::workload::status_line;
 
-/// What a shell reports for a program that SIGPIPE has killed.
-const BROKEN_PIPE: u8 = 141;
 /// How long the message after a signal may wait for a blocked stderr.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
-pub async fn attach(session: &Session, connection: &Connection, job: &Job, remove: bool) -> Result<(), Failure> {
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Attachment {
+    /// Delete the Job after its end.
+    pub remove: bool,
+    pub streams: Streams,
+}
+
+pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: Attachment) -> Result<(), Failure> {
     let name = job.name();
     let flag = connection.namespace_flag().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let detached = format!(
         "Job {name} was not stopped: follow it with `raftsman job logs -f {name}{flag}`, \
          wait for its result with `raftsman job watch {name}{flag}`, or stop it with `raftsman job cancel {name}{flag}`"
     );
-    exit_on_signal(detached.clone()).map_err(Failure::failed)?;
+    let is_terminal = how.streams == Streams::Terminal;
+    if !is_terminal {
+        exit_on_signal(detached.clone()).map_err(Failure::failed)?;
+    }
+    show_progress(job);
+    let mut warnings = NodeWarnings::new(&session.client, job);
     let logs = tokio::select! {
-        logs = logs::follow_job(session, job) => logs,
-        obstacle = waiting::explain(session, job) => return give_up(session, job, &obstacle).await,
+        logs = logs::follow_job(session, job, how.streams == Streams::Separate), if !is_terminal => logs,
+        shown = terminal::interact(session, connection, job), if is_terminal => match shown {
+            Ok(shown) => shown,
+            Err(failure) => return give_up(session, job, failure).await,
+        },
+        never = warnings.follow(), if !is_terminal => match never {},
+        // The node would retry forever, and run the command at a time when nobody expects it.
+        obstacle = waiting::explain(session, job) => {
+            let failure = Code::CannotStart.failure(format!("Job {name} cannot start: {obstacle}"));
+            return give_up(session, job, failure).await;
+        }
     };
-    conclude(session, job, logs, &detached, remove).await
+    warnings.finish().await;
+    conclude(session, connection, job, logs, &detached, how).await.inspect_err(|_| status_line::clear())
+}
+
+/// A bar for an array, unless a program such as `tee` may print over it.
+fn show_progress(job: &Job) {
+    let is_piped =
+        fstat(std::io::stdout()).is_ok_and(|stat| stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFIFO.bits());
+    let progress = Progress::of(job);
+    if progress.wanted > 1 && std::io::stderr().is_terminal() && !is_piped {
+        let shown = bar::new(job.name().to_owned(), &progress);
+        shown.set_draw_target(ProgressDrawTarget::stderr());
+        bar::start(&shown);
+        status_line::install(shown);
+    }
 }
 
 /// Uses a thread of its own, because the main thread can be blocked in a write to stdout.
@@ -47,16 +87,19 @@ fn exit_on_signal(detached: String) -> std::io::Result<()> {
             _ = interrupt.recv() => (130, "interrupted"),
             _ = terminate.recv() => (143, "terminated"),
         };
-        let farewell = threads::blocking(move || report("raftsman", &format!("{what}; {detached}")));
+        let farewell = threads::blocking(move || {
+            status_line::clear();
+            report("raftsman", &format!("{what}; {detached}"));
+        });
         tokio::time::timeout(FAREWELL_MAX, farewell).await.ok();
         code
     };
     threads::start("signals", move || std::process::exit(runtime.block_on(wait))).map(drop)
 }
 
-/// The node would retry forever, and run the command at a time when nobody expects it.
-async fn give_up(session: &Session, job: &Job, obstacle: &str) -> Result<(), Failure> {
-    let failure = Code::CannotStart.failure(format!("Job {} cannot start: {obstacle}", job.name()));
+/// Cancels the Job, and returns `failure`.
+async fn give_up(session: &Session, job: &Job, failure: Failure) -> Result<(), Failure> {
+    status_line::clear();
     // Jobs that depend on this one have marked it in the meantime.
     let current = session.client.get::<Job>(&session.namespace, job.name()).await.ok();
     let current = current.filter(|current| current.uid() == job.uid());
@@ -69,10 +112,11 @@ async fn give_up(session: &Session, job: &Job, obstacle: &str) -> Result<(), Fai
 /// `logs`: how following the logs has ended.
 async fn conclude(
     session: &Session,
+    connection: &Connection,
     job: &Job,
     logs: Result<(), Failure>,
     detached: &str,
-    remove: bool,
+    how: Attachment,
 ) -> Result<(), Failure> {
     let name = job.name();
     let unknown = |error| Failure::from(error).and(detached);
@@ -81,8 +125,16 @@ async fn conclude(
         Err(error) if !error.is_not_found() => return Err(unknown(error)),
         _ => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
     };
-    // The log reader reports a closed stdout with an empty message.
-    let is_pipe_closed = matches!(&logs, Err(Failure::Failed(message)) if message.is_empty());
+    let progress = Progress::of(&current);
+    if let Some(shown) = status_line::current() {
+        bar::update(shown, &progress);
+        shown.abandon();
+    }
+    if how.streams == Streams::Separate && progress.wanted == 1 && progress.succeeded + progress.failed > 1 {
+        report("Warning", "the command ran more than once, and stdout has the output of every attempt");
+    }
+    super::results::announce(session, connection, &current).await;
+    let is_pipe_closed = logs.as_ref().is_err_and(Failure::is_closed_pipe);
     let result = match (JobState::of(&current), logs) {
         (JobState::Failed, logs) => {
             let pods = session.client.list::<Pod>(waiting::pods_of(job, "Failed")).await;
@@ -96,21 +148,23 @@ async fn conclude(
             Err(failure)
         }
         (JobState::Complete, Ok(())) => Ok(()),
-        (JobState::Complete, Err(_)) if is_pipe_closed => Err(Failure::Exit(BROKEN_PIPE, String::new())),
+        (JobState::Complete, Err(_)) if is_pipe_closed => Err(Failure::Exit(CLOSED_PIPE, String::new())),
         // The Job is kept in spite of --rm, because its logs may still be readable.
         (JobState::Complete, Err(lost)) => {
             return Err(
                 Code::LogsLost.failure(format!("Job {name} succeeded, but not all of its logs were printed: {lost}"))
             );
         }
-        _ if is_pipe_closed => return Err(Failure::Exit(BROKEN_PIPE, format!("stdout was closed; {detached}"))),
+        _ if is_pipe_closed => return Err(Failure::Exit(CLOSED_PIPE, format!("stdout was closed; {detached}"))),
         (_, Err(Failure::Failed(lost))) => {
             return Err(Code::LogsLost.failure(format!("cannot print the logs: {lost}; {detached}")));
         }
         (_, logs) => return Err(logs.err().unwrap_or_else(|| Failure::failed("the logs ended early")).and(detached)),
     };
     outcome::warn_of_missing_outputs(&current);
-    if remove && let Err(error) = session.delete(job, "Background").await {
+    if how.remove
+        && let Err(error) = session.delete(job, "Background").await
+    {
         eprintln!("Warning: Job {name} could not be deleted: {error}");
     }
     result

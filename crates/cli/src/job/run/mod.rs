@@ -1,34 +1,42 @@
 //! `raftsman job run`: creates a Job from flags, streams its logs and exits with its command's exit code.
 
 mod attach;
+mod node_warnings;
 mod outcome;
-mod waiting;
+mod results;
+mod streams;
+mod terminal;
+pub mod waiting;
 
 use exit_code::Failure;
 use proto::batch_v1::Job;
 use serde_json::json;
 
 use crate::connection::Connection;
+use crate::files::flags::FileArgs;
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun, Format};
 use crate::workload::template::without_unset;
 use crate::workload::{BareName, WorkloadArgs, slug};
+pub use attach::{Attachment, attach};
+use streams::StreamArgs;
 
 /// Leaves room for the random suffix and an array index in a hostname of 63 bytes.
 const NAME_STEM_MAX: usize = 40;
 
 const AFTER_HELP: &str = "\
 Exits with the command's exit code (128+N after signal N, 137 if out of memory), or with:
-  120  the Job failed for another reason   124  --timeout expired
+  120  the Job failed for another reason   124  a timeout expired
   121  logs could not be printed           125  the container could not start
   122  it was cancelled or deleted         126  the command is not executable
   123  a dependency failed                 127  the command was not found
-Ctrl-C detaches and leaves the Job running.
+Ctrl-C detaches and leaves the Job running; with -it, it goes to the command.
 
 Examples:
   raftsman job run --image busybox -- echo hello
   raftsman job run --image busybox --array 10 --parallel 2 -- sh -c 'echo $JOB_COMPLETION_INDEX'
   raftsman job run --image busybox --name load --after extract --detach -- ./load.sh
   raftsman job run --image busybox --queue nightly --array 4 --gang -- ./train.sh
+  raftsman job run --image busybox --rm -it -- sh
   raftsman job run --image busybox --memory 1Gi --dry-run -o yaml -- date";
 
 #[derive(Debug, clap::Args)]
@@ -39,10 +47,15 @@ pub struct RunArgs {
     name: Option<String>,
     #[command(flatten)]
     workload: WorkloadArgs,
+    #[command(flatten)]
+    files: FileArgs,
+    #[command(flatten)]
+    streams: StreamArgs,
     /// Print the Job's name and exit without waiting
     #[arg(short, long)]
     detach: bool,
-    /// Delete the Job when it has finished and its logs have been printed
+    /// Delete the Job when it has finished and its logs have been printed. Its archived logs, its results and its record
+    /// in `job history`, including the values of --env, stay until they expire; pass passwords with --secret
     #[arg(long, conflicts_with = "detach")]
     rm: bool,
     #[command(flatten)]
@@ -59,19 +72,23 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {"name": name, "labels": workload.template.job_labels()},
-        "spec": workload.job_spec(BareName::Job),
+        "spec": args.streams.apply(workload.job_spec(BareName::Job)),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
+    let with_files = args.files.attach(draft, args.streams.uploads_stdin(), delivery.dry_run, connection);
     if delivery.dry_run != DryRun::None {
-        return draft.dry_run(*delivery, connection).await;
+        return with_files.await?.dry_run(*delivery, connection).await;
     }
     if delivery.output.is_some() && !args.detach {
         return Err(Failure::Usage("-o needs --detach or --dry-run, because the logs go to stdout".to_owned()));
     }
     let session = connection.open()?;
-    let job = draft.create(&session, false).await?;
+    args.streams.check(&session).await?;
+    let job = with_files.await?.create(&session, false).await?;
+    args.streams.warn_of_ignored_input();
+    workload.warn_of_mistakes(&session, !args.detach).await;
     if !args.detach {
-        return attach::attach(&session, connection, &job, args.rm).await;
+        return attach(&session, connection, &job, Attachment { remove: args.rm, streams: args.streams.mode() }).await;
     }
     workload.warn_of_missing_dependencies(&session, BareName::Job).await;
     delivery::print(&[delivery::to_value(&job)], delivery.output.unwrap_or(Format::Name))

@@ -1,12 +1,15 @@
 //! The exit code and the message for a Job that did not succeed.
 
+use std::path::Path;
+
 use api::indexes::{INDEX, Indexes};
 use api::job_state::JobState;
 use api::meta::Object;
 use exit_code::Failure;
 use proto::batch_v1::Job;
-use proto::core_v1::{ContainerState, Pod};
+use proto::core_v1::{ContainerState, Pod, PodSpec};
 
+pub use crate::job::command::pod_spec;
 use crate::job::progress::Progress;
 use crate::workload::delivery::warn;
 
@@ -43,14 +46,17 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
             let seconds = spec.active_deadline_seconds.unwrap_or_default();
             let waited = status.waiting.map(|waiting| format!(" ({}: {})", waiting.reason, waiting.message));
             let waited = waited.unwrap_or_default();
-            return Code::Timeout.failure(format!("Job {name} timed out after {seconds}s{waited}"));
+            let failure = Code::Timeout.failure(format!("Job {name} timed out after {seconds}s{waited}"));
+            let scope = "--timeout covers the whole array, and --task-timeout limits each task";
+            return if spec.completions > Some(1) { failure.and(scope) } else { failure };
         }
         _ => {}
     }
     let failed_indexes = status.failed_indexes.unwrap_or_default();
     let indexes = Indexes::known(&failed_indexes, spec.completions.unwrap_or(1));
     let index = indexes.iter().next().map(|index| index.to_string());
-    let attempts: Vec<&Pod> = pods.iter().filter(|pod| pod.annotation(INDEX) == index.as_deref()).collect();
+    let attempts: Vec<&Pod> =
+        pods.iter().filter(|pod| index.is_none() || pod.annotation(INDEX) == index.as_deref()).collect();
     let (code, cause) = match attempts.iter().max_by_key(|pod| pod.created_at()) {
         Some(pod) => of_pod(pod),
         // With IndexComplete, an index fails without a Pod when it has failed in the dependency.
@@ -59,20 +65,51 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
         }
         None => {
             let recorded = status.failures.iter().max_by_key(|failure| api::time::opt(&failure.last_time));
+            // With this policy the controller deletes the Pod after its last restart.
+            let restarts = pod_spec(job).is_some_and(|pod| pod.restart_policy == "OnFailure");
+            let code = recorded.filter(|_| restarts).and_then(|failure| u8::try_from(failure.exit_code?).ok());
             let recorded = recorded.map(|failure| format!(": {}", api::why::describe(failure))).unwrap_or_default();
-            (Code::Other as u8, format!("its Pod was deleted or evicted ({}){recorded}", condition.reason))
+            match code {
+                Some(code @ 1..) => (code, format!("{}{recorded}", condition.reason)),
+                _ => (Code::Other as u8, format!("its Pod was deleted or evicted ({}){recorded}", condition.reason)),
+            }
         }
     };
     let scope = index.map(|index| format!("failed indexes: {failed_indexes}; index {index}: ")).unwrap_or_default();
     let tries = if attempts.len() > 1 { format!(" ({} attempts)", attempts.len()) } else { String::new() };
-    Failure::Exit(code, format!("Job {name} failed: {scope}{cause}{tries}"))
+    let hint =
+        pod_spec(job).and_then(|pod| command_hint(pod, code)).map(|hint| format!("; {hint}")).unwrap_or_default();
+    Failure::Exit(code, format!("Job {name} failed: {scope}{cause}{tries}{hint}"))
+}
+
+/// The likely mistake in a command that has failed with `code`. Interpreters exit with 1, 2 or 127 if their script is missing.
+fn command_hint(pod: &PodSpec, code: u8) -> Option<String> {
+    let container = pod.containers.first().filter(|_| matches!(code, 1 | 2 | 127))?;
+    let program = container.command.first().filter(|_| code == Code::NotFound as u8);
+    let is_local = |word: &str| {
+        Path::new(word).is_file() && (Path::new(word).is_relative() || program.is_some_and(|it| it == word))
+    };
+    let mut sources = pod.volumes.iter().flat_map(|volume| &volume.volume_source);
+    let has_files = sources.any(|source| source.files.as_ref().is_some_and(|files| !files.uploads.is_empty()))
+        || (!container.working_dir.is_empty() && container.volume_mounts.iter().any(|it| it.name.starts_with("host-")));
+    let mut words = container.command.iter().chain(&container.args).flat_map(|argument| argument.split_whitespace());
+    match (words.find(|word| is_local(word)), program) {
+        (_, Some(program)) if program.contains([' ', '=']) => {
+            Some("the command runs without a shell: pass each word separately, or use -- sh -c 'COMMAND'".to_owned())
+        }
+        (Some(file), _) if !has_files => Some(format!(
+            "{file} exists on this machine, but local files are sent only with --upload, such as --upload ."
+        )),
+        (Some(file), Some(program)) if file == program && !file.contains('/') => Some(format!("write ./{file}")),
+        _ => None,
+    }
 }
 
 pub fn warn_of_missing_outputs(job: &Job) {
     warn(Progress::of(job).warning.as_slice());
 }
 
-/// The state of the Pod's only container.
+/// The state of the Pod's first container.
 pub fn container_state(pod: &Pod) -> Option<&ContainerState> {
     pod.status.as_ref()?.container_statuses.first()?.state.as_ref()
 }
@@ -80,7 +117,13 @@ pub fn container_state(pod: &Pod) -> Option<&ContainerState> {
 /// Why a Pod failed. The code is never 0.
 fn of_pod(pod: &Pod) -> (u8, String) {
     let status = pod.status.clone().unwrap_or_default();
-    let ended = container_state(pod).and_then(|state| state.terminated.as_ref());
+    // The Pods of a CronJob can have several containers.
+    let containers = status.container_statuses.iter().chain(status.init_container_statuses.iter().rev());
+    let ended = containers.filter_map(|it| it.state.as_ref()?.terminated.as_ref()).find(|ended| ended.exit_code != 0);
+    if status.reason == api::why::reason::RUN_DEADLINE_EXCEEDED {
+        let seconds = pod.spec.as_ref().and_then(|spec| spec.run_deadline_seconds).unwrap_or_default();
+        return (Code::Timeout as u8, format!("the command timed out after {seconds}s (--task-timeout)"));
+    }
     // The node has rejected or evicted the Pod, so an exit code is not the command's own result.
     if !status.reason.is_empty() {
         let code = if status.reason == "StartDeadlineExceeded" { Code::CannotStart } else { Code::Other };

@@ -12,8 +12,11 @@ use proto::core_v1::{Event, Pod};
 
 use super::outcome::container_state;
 use crate::connection::Session;
+use crate::job::bar;
+use crate::job::progress::Progress;
 use crate::job::refusal::Stalled;
 use crate::workload::delivery::report;
+use crate::workload::status_line;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// How many polls in a row must find an ordinary step, such as a pull, before it is reported.
@@ -47,6 +50,24 @@ pub fn pods_of(job: &Job, phase: &str) -> ListOptions {
     }
 }
 
+/// Waits until a Pod of the Job runs. `None`: the Job has ended or is gone.
+pub async fn running_pod(session: &Session, job: &Job) -> Result<Option<Pod>, client::Error> {
+    let mut pause = POLL_EVERY / 20;
+    loop {
+        let running = session.client.list::<Pod>(pods_of(job, "Running")).await?.items;
+        if let Some(pod) = running.into_iter().find(|pod| container_state(pod).is_some_and(|it| it.running.is_some())) {
+            return Ok(Some(pod));
+        }
+        match session.client.get::<Job>(job.namespace(), job.name()).await {
+            Ok(current) if current.uid() == job.uid() && !JobState::of(&current).is_finished() => {}
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => return Ok(None),
+        }
+        tokio::time::sleep(pause).await;
+        pause = POLL_EVERY.min(pause * 5 / 4);
+    }
+}
+
 /// Reports each new reason. Returns only if the Job cannot start, with the cause.
 pub async fn explain(session: &Session, job: &Job) -> String {
     let (mut reported, mut last, mut polls) = (String::new(), None, 0);
@@ -71,6 +92,9 @@ pub async fn explain(session: &Session, job: &Job) -> String {
 async fn observe(session: &Session, job: &Job) -> Result<Option<Wait>, client::Error> {
     let pending = session.client.list::<Pod>(pods_of(job, "Pending")).await?.items;
     let job: Job = session.client.get(job.namespace(), job.name()).await?;
+    if let Some(shown) = status_line::current() {
+        bar::update(shown, &Progress::of(&job));
+    }
     if let Some(stalled) = Stalled::of(&job, job.name())
         && let Some(cause) = stalled.cause(&session.client).await
     {
@@ -122,6 +146,10 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
         } else {
             Wait::Reason(format!("cannot start a Pod: {cause}"))
         });
+    }
+    // A Pod that stores its results is still Running.
+    if why.reason == api::files::STORING && why.running == 0 {
+        return Some(Wait::Reason(why.line));
     }
     if !is_idle {
         return None;

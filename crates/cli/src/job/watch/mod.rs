@@ -75,6 +75,7 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
     let refusals = refusal::report_all(&client, watcher.stalled.subscribe());
     let end = tokio::select! {
         end = until(deadline, watcher.follow(&client)) => end,
+        lost = lost_output() => Some(lost),
         never = refusals => match never {},
     };
     watcher.display.close();
@@ -93,6 +94,14 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
         None if report.failures.is_empty() => report.finish(Err(Failure::Exit(TIMED_OUT, waiting))),
         // Waiting longer would not make the command succeed.
         None => report.finish(Err(Failure::Failed(waiting))),
+    }
+}
+
+/// Ends the watch when its progress can no longer be printed.
+async fn lost_output() -> Result<(), Failure> {
+    loop {
+        tokio::time::sleep(RETRY_PAUSE).await;
+        exit_code::output::check()?;
     }
 }
 
@@ -117,7 +126,8 @@ impl Watcher {
             Watched { label, progress: Progress::of(&job), job }
         };
         let jobs: Vec<Watched> = jobs.into_iter().map(watched).collect();
-        let mut display = Display::new(jobs.iter().map(|one| one.label.clone()).collect(), shows_progress);
+        let mut display =
+            Display::new(jobs.iter().map(|one| (one.label.clone(), &one.progress)).collect(), shows_progress);
         let mut unfinished = HashMap::new();
         for (index, Watched { job, progress, .. }) in jobs.iter().enumerate() {
             display.show(index, progress);

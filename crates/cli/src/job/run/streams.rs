@@ -1,0 +1,103 @@
+//! The flags that connect the command's stdin, stdout and stderr.
+
+use std::io::{IsTerminal, stdin};
+use std::os::fd::AsFd;
+
+use api::node_features::OUTPUT_STREAMS;
+use exit_code::Failure;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::stat::{SFlag, fstat};
+use serde_json::{Value, json};
+
+use crate::connection::Session;
+use crate::workload::delivery::report;
+
+/// The cluster version with `separate_streams`, and with `replay` for attach.
+const SINCE: u32 = 3;
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct StreamArgs {
+    /// Pass piped input to the command, and separate its stdout and stderr
+    #[arg(short = 'i', long, alias = "interactive")]
+    stdin: bool,
+    /// With -i: connect the command to your terminal, as for a shell
+    #[arg(short, long, requires = "stdin", conflicts_with_all = ["array", "retries", "detach", "separate_streams"])]
+    tty: bool,
+    /// Print the command's stderr on stderr, and its stdout unchanged [default: both on stdout, line by line]
+    #[arg(long, conflicts_with = "detach")]
+    separate_streams: bool,
+}
+
+/// How the command's output is shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub enum Streams {
+    #[default]
+    Merged,
+    Separate,
+    Terminal,
+}
+
+impl StreamArgs {
+    pub fn uploads_stdin(self) -> bool {
+        self.stdin && !self.tty
+    }
+
+    pub fn mode(self) -> Streams {
+        match (self.tty, self.stdin || self.separate_streams) {
+            (true, _) => Streams::Terminal,
+            (false, true) => Streams::Separate,
+            (false, false) => Streams::Merged,
+        }
+    }
+
+    /// Completes the `spec` of the Job.
+    pub fn apply(self, mut spec: Value) -> Value {
+        let pod = &mut spec["template"]["spec"];
+        if self.mode() != Streams::Merged {
+            let features = &mut pod["requiredNodeFeatures"];
+            *features = features.as_array().into_iter().flatten().cloned().chain([json!(OUTPUT_STREAMS)]).collect();
+        }
+        if self.tty {
+            for field in ["stdin", "stdinOnce", "tty"] {
+                pod["containers"][0][field] = json!(true);
+            }
+        }
+        spec
+    }
+
+    /// Refuses what could only fail after the command has started.
+    pub async fn check(self, session: &Session) -> Result<(), Failure> {
+        if self.tty && !stdin().is_terminal() {
+            return Err(Failure::Usage("-t needs a terminal on stdin; for piped input, use -i alone".to_owned()));
+        }
+        if self.uploads_stdin() && stdin().is_terminal() {
+            return Err(Failure::Usage("-i reads a pipe or a file; to type into the command, use -it".to_owned()));
+        }
+        if self.mode() != Streams::Merged && session.client.cluster_version().await? < SINCE {
+            return Err(Failure::Failed(format!(
+                "nothing was created: -i, -t and --separate-streams require cluster version {SINCE}; upgrade every server"
+            )));
+        }
+        Ok(())
+    }
+
+    pub fn warn_of_ignored_input(self) {
+        if !self.stdin && may_have_input() {
+            report("Warning", "stdin is not passed to the command; add -i to pass it, or </dev/null to ignore it");
+        }
+    }
+}
+
+/// Whether stdin is a pipe or a file, and not known to be empty. It reads nothing, because a shell loop may own the input.
+fn may_have_input() -> bool {
+    let stdin = stdin();
+    let Ok(stat) = fstat(&stdin) else { return false };
+    match SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT {
+        SFlag::S_IFREG => stat.st_size > 0,
+        SFlag::S_IFIFO => {
+            let mut polled = [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)];
+            poll(&mut polled, PollTimeout::ZERO).is_ok() && polled[0].revents() != Some(PollFlags::POLLHUP)
+        }
+        _ => false,
+    }
+}

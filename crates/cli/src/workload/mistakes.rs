@@ -1,0 +1,64 @@
+//! Warnings about flags that are valid, but probably not meant.
+
+use std::path::Path;
+
+use proto::core_v1::PersistentVolumeClaim;
+
+use super::template::{EXPANDED, TemplateArgs};
+use crate::connection::Session;
+
+/// Variables that will not have the expected value.
+pub fn in_command(command: &[String]) -> Vec<String> {
+    let uses = |word: &str, name: &str| word.contains(&format!("${name}")) || word.contains(&format!("${{{name}"));
+    let mut warnings = Vec::new();
+    let is_defined = command.iter().any(|word| word.contains("SLURM_ARRAY_TASK_ID="));
+    if !is_defined && command.iter().any(|word| uses(word, "SLURM_ARRAY_TASK_ID")) {
+        warnings.push("the command uses $SLURM_ARRAY_TASK_ID; here, the index is in $JOB_COMPLETION_INDEX".to_owned());
+    }
+    // What follows `-c`, or has spaces, may be a script.
+    let is_script_flag = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
+    let plain =
+        command.iter().take_while(|word| !is_script_flag(word)).filter(|word| !word.contains(char::is_whitespace));
+    for name in EXPANDED.iter().filter(|name| plain.clone().any(|word| uses(word, name))) {
+        warnings.push(format!("only a shell expands ${name}; as an argument, write '$({name})'"));
+    }
+    warnings
+}
+
+/// Docker would create the volume. The user may also have meant a relative path.
+pub async fn missing_claims(template: &TemplateArgs, Session { client, namespace }: &Session) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for name in template.volume.iter().map(|volume| &volume.source).filter(|source| !source.starts_with('/')) {
+        if client.get::<PersistentVolumeClaim>(namespace, name).await.is_err_and(|error| error.is_not_found()) {
+            warnings.push(format!(
+                "--volume: create the claim with `raftsman volume create {name} \
+                 --size SIZE`, or send a local directory with --upload"
+            ));
+        }
+    }
+    warnings
+}
+
+pub fn missing_host_paths(template: &TemplateArgs) -> Vec<String> {
+    let paths = template.volume.iter().map(|volume| &volume.source).filter(|source| source.starts_with('/'));
+    let missing = paths.filter(|path| Path::new(path).try_exists().is_ok_and(|exists| !exists));
+    let consequence = "if the node lacks it too, the command sees an empty directory";
+    missing.map(|path| format!("--volume: {path} does not exist on this machine; {consequence}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_variable_that_nothing_expands_is_pointed_out() {
+        for (command, count) in [
+            ("sim|--seed=$JOB_COMPLETION_INDEX", 1),
+            ("./sim.sh|${CRONJOB_SCHEDULED_TIME}", 1),
+            ("sh|-c|sim $SLURM_ARRAY_TASK_ID", 1),
+            ("sim|$(JOB_COMPLETION_INDEX)", 0),
+            ("sh|-ec|./part-$JOB_COMPLETION_INDEX", 0),
+        ] {
+            let words: Vec<String> = command.split('|').map(str::to_owned).collect();
+            assert_eq!(super::in_command(&words).len(), count, "{command}");
+        }
+    }
+}

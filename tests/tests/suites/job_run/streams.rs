@@ -1,0 +1,70 @@
+//! Separate streams, and `job run` on a terminal.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
+use tests::process::{Ran, assert_has, binary};
+
+use super::{raftsman, run, script};
+
+#[test]
+fn separate_streams_are_exact_from_the_node_and_after_deletion() {
+    let client = Cluster::shared("run-streams");
+    let text = "printf a; printf x >&2; cat /bin/sh; printf 'y\\nz' >&2; printf '\\r\\303'";
+    let expected = [b"a", &std::fs::read("/bin/sh").unwrap()[..], b"\r\xc3"].concat();
+    let check = |mut command: Command| {
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let is_exact = output.status.success() && output.stdout == expected && stderr.ends_with("xy\nz");
+        is_exact.then_some(()).ok_or_else(|| format!("{} bytes; {stderr}", output.stdout.len()))
+    };
+    check(script(&client, "job run --name s --rm --separate-streams", text)).unwrap();
+    eventually(seconds(60), || client.list("pods", "").is_empty().then_some(()).ok_or("the Pod exists".to_owned()));
+    eventually(seconds(60), || check(raftsman(&client, "job logs s --separate-streams")));
+}
+
+#[test]
+fn ignored_input_and_merged_binary_output_cause_warnings() {
+    let client = Cluster::shared("run-merged");
+    let ran = Ran::with_input(&mut script(&client, "job run", "printf '\\0' >&2"), b"data");
+    assert_has(&ran.stderr, &["add -i", "--separate-streams"]);
+    assert_eq!(ran.ok(), "\0");
+    assert_has(&run(&client, "job run -it", "true").fails(2), &["needs a terminal"]);
+    assert_eq!(client.list("jobs", "").len(), 1);
+}
+
+/// The exit code and the screen of `job run ARGUMENTS` under script(1).
+fn on_terminal(client: &Client, arguments: &str, typed: &str) -> (Option<i32>, String) {
+    let (program, namespace) = (binary("raftsman"), &client.namespace);
+    let line =
+        format!("stty cols 150 rows 33; {} job run -n {namespace} --image busybox {arguments}", program.display());
+    let mut command = Command::new("script");
+    command.args(["--quiet", "--return", "--command", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.env("RAFTSMAN_KUBECONFIG", client.kubeconfig()).env("TERM", "xterm").spawn().unwrap();
+    let mut keyboard = child.stdin.take().unwrap();
+    keyboard.write_all(typed.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[test]
+fn an_interactive_command_gets_keys_and_the_window_size() {
+    let client = Cluster::shared("run-terminal");
+    let text =
+        r#"echo early; read word; until [ "$(stty size)" = "33 150" ]; do sleep 0.1; done; echo got-$word; exit 7"#;
+    let (code, screen) = on_terminal(&client, &format!("--rm --task-timeout 1m -it -- sh -c '{text}'"), "keys\n");
+    assert_eq!((code, screen.matches("early").count(), screen.contains("got-keys")), (Some(7), 1, true), "{screen}");
+    let (code, screen) = on_terminal(&client, "--rm -it -- echo short", "");
+    assert_eq!((code, screen.matches("short").count()), (Some(0), 1), "{screen}");
+    assert_eq!(client.list("jobs", "").len(), 0);
+}
+
+#[test]
+fn an_attached_array_has_a_progress_bar() {
+    let (code, screen) =
+        on_terminal(&Cluster::shared("run-bar"), "--array 3 -- printf 'task-$(JOB_COMPLETION_INDEX)'", "");
+    assert_has(&screen, &["0/3", "3/3", "task-2\r\n"]);
+    assert!(code == Some(0) && !screen.contains(" 0/1 "), "{screen}");
+}
