@@ -36,9 +36,15 @@ before(async () => {
   await cluster.addNode('node-1');
   await Promise.all(['team-a', 'team-b'].map((name) => cluster.createNamespace(name)));
   const failsOnce = 'case $POD in *-r1-*) echo imported ;; *) echo "connection refused" >&2; exit 3 ;; esac';
+  const collecting = {
+    pod: { volumes: [{ name: 'work', files: { collect: ['out'] } }] },
+    container: { volumeMounts: [{ name: 'work', mountPath: '/mnt' }] },
+  };
   // A Job without completions succeeds without a Pod.
   const jobs = Array.from({ length: JOBS }, (_, n) => `import-${n}`).map((name) =>
-    name === NEEDLE ? job(name, failsOnce) : job(name, 'true', { spec: { completions: 0 } }),
+    name === NEEDLE
+      ? job(name, `echo "rows of $POD" >/mnt/out; ${failsOnce}`, collecting)
+      : job(name, 'true', { spec: { completions: 0 } }),
   );
   await Promise.all(jobs.map((one) => cluster.createJob('team-a', one)));
   await eventually('all Jobs to end', async () => {
@@ -86,13 +92,18 @@ test('by keyboard alone: sign in, find the failed Job, read its logs, retry it a
   await cluster.waitForJob('team-a', `${NEEDLE}-r1`, 'Complete');
 });
 
-test('a deleted Job keeps its page, its logs and their download', async () => {
+test('a deleted Job keeps its page, and the downloads of its results and logs', async () => {
   await cluster.api('DELETE', `${jobPath('team-a', NEEDLE)}?propagationPolicy=Background`);
   const pods = `/api/v1/namespaces/team-a/pods?labelSelector=job-name%3D${NEEDLE}`;
   await eventually('its Pod to go', async () => (await cluster.api<{ items: [] }>('GET', pods)).items.length === 0);
   await visit('/ui/history?state=failed');
   await activate(page, link(NEEDLE));
   await text(/exit 3/).waitFor();
+  // It shares its results with its retry.
+  const [result] = await Promise.all([page.waitForEvent('download'), activate(page, button(`Download ${NEEDLE}.tar`))]);
+  assert.equal(result.suggestedFilename(), `${NEEDLE}.tar`);
+  assert.match(await readFile(await result.path(), 'latin1'), /rows of import-\d+-r1-/);
+  await text(`raftsman job download ${NEEDLE} -n team-a`).waitFor();
   await activate(page, link('Logs'));
   // The archive may still be fetching the log from the node.
   await eventually('the archived log', async () => {

@@ -11,6 +11,7 @@
 
 export type * from './manifest.ts';
 export type * from './pipeline.ts';
+export type * from './results.ts';
 
 export type Time = number;
 
@@ -236,6 +237,8 @@ export interface JobPage {
   attempts: JobRow[];
   /** Whether it depends on a Job, or a Job depends on it. */
   hasGraph: boolean;
+  /** Whether it collects files. */
+  collects: boolean;
   /** Whether the caller may read its logs. */
   mayReadLogs: boolean;
   /** What was left out of its record. */

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Walk;
 use crate::tenancy::victim::{Address, NAME, anonymized};
 
-const OBJECTS: [&str; 8] = [
+const OBJECTS: [&str; 10] = [
     "rows/pipeline?",
     "rows/pipeline?detail=true&",
     "api/spec?",
@@ -16,6 +16,8 @@ const OBJECTS: [&str; 8] = [
     "api/explain?",
     "api/logs?",
     "api/download?",
+    "rows/results?",
+    "api/result?",
 ];
 const LISTS: [&str; 4] = ["rows/jobs?", "rows/history?", "rows/crons?", "rows/queues?"];
 const ACTIONS: [&str; 14] = [

@@ -14,6 +14,7 @@ use crate::model::context::RequestContext;
 use crate::model::resource::{Target, resource_of};
 use crate::registry::{Registry, WriteOptions};
 use crate::services::explain::Explainer;
+use crate::services::files::Files;
 use crate::services::history;
 use crate::services::log_archive::LogArchive;
 use crate::storage::cache::{CachedObject, Filter, KindCache};
@@ -25,6 +26,7 @@ const NAME_STEM: usize = 36;
 pub(super) struct Sources {
     pub registry: Arc<Registry>,
     pub archive: Arc<LogArchive>,
+    pub files: Arc<Files>,
     pub explainer: Explainer,
     pub version: String,
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::meta::{Object, key_of};
 use api::status::StatusError;
-use api::{dependency, indexes, job_record, retry, time, verdict};
+use api::{dependency, files, indexes, job_record, retry, time, verdict};
 use proto::batch_v1::Job;
 use proto::core_v1::{Event, Pod};
 use proto::raftsman_v1::{HistoryListRequest, LogRunFilter};
@@ -104,6 +104,7 @@ pub(super) async fn compute(
         "indexed": spec.is_some_and(indexes::is_indexed),
         "containers": containers(&job),
         "hasGraph": !dependency::of(&job).is_empty() || is_awaited(),
+        "collects": files::results_id(&job).is_some(),
         "mayReadLogs": may_read_logs,
         "cut": cut.unwrap_or_default(),
     });

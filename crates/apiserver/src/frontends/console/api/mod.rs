@@ -4,6 +4,7 @@
 //!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
 //!  history -> pipeline.rs -------/
 //!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
+//!  files -------> results.rs ---------------------------------------------------------> both of these
 //!  registry   <--  actions.rs, runs.rs <----------------------------------------------- POST /ui/api/actions/...
 //! ```
 //!
@@ -26,6 +27,7 @@ mod params;
 mod pipeline;
 mod pods;
 mod queues;
+mod results;
 mod runs;
 mod summaries;
 mod verdicts;
@@ -57,10 +59,11 @@ use live::View;
 use params::Params;
 
 /// The routes that return a stream of changes, each with its name in metrics.
-const WATCHES: [(&str, &str); 9] = [
+const WATCHES: [(&str, &str); 10] = [
     ("/ui/rows/jobs", "jobs"),
     ("/ui/rows/history", "history"),
     ("/ui/rows/job", "job"),
+    ("/ui/rows/results", "results"),
     ("/ui/rows/crons", "crons"),
     ("/ui/rows/pipeline", "pipeline"),
     ("/ui/rows/nodes", "nodes"),
@@ -68,14 +71,20 @@ const WATCHES: [(&str, &str); 9] = [
     ("/ui/rows/queue", "queue"),
     ("/ui/api/logs", "logs"),
 ];
-const GETS: [(&str, &str); 4] =
-    [("/ui/api/me", "me"), ("/ui/api/explain", "explain"), ("/ui/api/spec", "spec"), ("/ui/api/download", "download")];
+const GETS: [(&str, &str); 5] = [
+    ("/ui/api/me", "me"),
+    ("/ui/api/explain", "explain"),
+    ("/ui/api/spec", "spec"),
+    ("/ui/api/download", "download"),
+    ("/ui/api/result", "result"),
+];
 const ACTIONS: &str = "/ui/api/actions/";
 
 #[derive(Clone)]
 struct Server {
     sources: Arc<Sources>,
     summaries: Arc<Summaries>,
+    downloads: Arc<results::Downloads>,
     requests: Requests,
 }
 
@@ -92,9 +101,11 @@ struct Summaries {
 pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
     let (registry, archive) = (backends.registry.clone(), backends.log_archive.clone());
     let explainer = Explainer::new(registry.clone(), archive.clone());
+    let (files, version) = (backends.files.clone(), backends.version.clone());
     let server = Server {
-        sources: Arc::new(Sources { registry, archive, explainer, version: backends.version.clone() }),
+        sources: Arc::new(Sources { registry, archive, files, explainer, version }),
         summaries: Arc::default(),
+        downloads: Arc::default(),
         requests,
     };
     let paths = WATCHES.iter().chain(&GETS).map(|(path, _)| *path).chain(["/ui/api/actions/{action}"]);
@@ -147,12 +158,14 @@ async fn serve(
         "spec" => return manifest::get(&call).await.map(live::single),
         "logs" => return logs::serve(call).await,
         "download" => return download::serve(call).await,
+        "result" => return results::download(call, &server.downloads).await,
         "actions" => {
             return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await.map(live::single);
         }
         "jobs" => Page::Jobs,
         "history" => Page::History,
         "job" => Page::Job(job_page::JobPage::default()),
+        "results" => Page::Results,
         "crons" => Page::Crons,
         "pipeline" => Page::Pipeline,
         "queues" => Page::Queues,
@@ -167,6 +180,7 @@ enum Page {
     Jobs,
     History,
     Job(job_page::JobPage),
+    Results,
     Crons,
     Pipeline,
     Nodes,
@@ -181,6 +195,7 @@ impl View for (Arc<Summaries>, Page) {
             Page::Jobs => jobs::window(call, &tables.jobs),
             Page::History => jobs::history(call).await,
             Page::Job(page) => job_page::compute(call, &tables.jobs, &tables.pods, page).await,
+            Page::Results => results::window(call).await,
             Page::Crons => crons::window(call, &tables.crons, &tables.jobs),
             Page::Pipeline => pipeline::compute(call).await,
             Page::Nodes => nodes::window(call, &tables.nodes, &tables.pods),

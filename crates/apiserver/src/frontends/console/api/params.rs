@@ -27,6 +27,7 @@ pub(super) struct Params {
     pub cron: String,
     pub pod: String,
     pub container: String,
+    pub result: String,
     pub sort: String,
     pub states: Vec<String>,
     /// The words of `q`, in lower case.
@@ -70,6 +71,7 @@ impl Params {
             cron: text("cron"),
             pod: text("pod"),
             container: text("container"),
+            result: text("result"),
             sort: text("sort"),
             states: list("state"),
             words: text("q").split_whitespace().map(str::to_lowercase).collect(),

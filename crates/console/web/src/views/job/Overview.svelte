@@ -4,6 +4,7 @@
   import { explain } from '../../state/explanation.svelte.ts';
   import Facts from './Facts.svelte';
   import Pods from './Pods.svelte';
+  import Results from './Results.svelte';
   import Usage from './Usage.svelte';
   import Why from './Why.svelte';
 
@@ -16,4 +17,5 @@
 {#if page.job.deleted}<p class="muted">This Job was deleted. This page shows its record.</p>{/if}
 <Facts {page} />
 {#if explained.value}<Usage explanation={explained.value} />{/if}
+{#if page.collects}<Results {page} />{/if}
 <Pods {page} {filters} bind:range />
