@@ -35,6 +35,9 @@ pub use raftsman::v1 as raftsman_v1;
 /// The header in which an answer says the time, in microseconds since 1970. Members of the store and API servers have it.
 pub const TIME_HEADER: &str = "raftsman-time";
 
+/// The gRPC metadata in which a client states the [`CLUSTER_VERSION`] of its messages. Its updates leave newer fields unchanged.
+pub const SCHEMA_HEADER: &str = "raftsman-schema-version";
+
 /// The highest cluster version that this release supports. Release 0.1 supports version 1.
 ///
 /// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and

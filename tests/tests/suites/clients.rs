@@ -17,11 +17,14 @@ use tests::process::Ran;
 #[test]
 fn the_python_client_runs_a_job() {
     let client = Cluster::shared("python");
+    client.create_from(&tests::cluster::job("waiting", "true", r#""dependsOn": [{"name": "absent"}]"#));
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suites/clients/job.py");
     let mut command = Command::new(python());
     command.arg(script).arg(client.kubeconfig()).arg(&client.namespace);
     let told = Ran::run(&mut command).ok();
     assert_eq!(told.trim(), "ok SuccessCriteriaMet Complete");
+    let replaced = client.get("job", "waiting");
+    assert_eq!([&replaced["metadata"]["labels"]["team"], &replaced["spec"]["dependsOn"][0]["name"]], ["a", "absent"]);
 }
 
 #[test]

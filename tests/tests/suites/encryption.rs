@@ -274,6 +274,8 @@ fn a_secret_that_cannot_be_decrypted_affects_nothing_else() {
         assert!(listed.stderr.contains(message), "{listed}");
         assert_eq!(listed.ok(), "secret/good\n");
     }
+    let mut list = crate::grpcurl::grpcurl(&client, &["-v"], &["raftsman.v1.SecretService/List"]);
+    assert!(tests::process::Ran::run(&mut list).ok().contains(message));
     let status = client.raftsman(&["status"]);
     assert!(status.code == Some(1) && status.stdout.contains("decrypted: default/bad, doomed/bad"), "{status}");
     assert!(client.raftsman(&["encryption", "rotate"]).ok().contains("1 of 3 Secrets"));

@@ -6,7 +6,7 @@ use api::selector::{FieldSelector, LabelSelector};
 use proto::raftsman_v1::Disruption;
 
 use crate::model::object::AnyObject;
-use crate::model::resource::Propagation;
+use crate::model::resource::{Propagation, Resource};
 use crate::storage::cache::CachedObject;
 
 /// Options of create, update, update-status, bind and evict.
@@ -140,6 +140,15 @@ impl DeleteOptions {
     /// 422 Invalid as Kubernetes words it for an unknown policy or dry run, or both propagation fields.
     pub fn parse(options: &proto::meta_v1::DeleteOptions) -> Result<Self, super::StatusError> {
         super::delete::parse_options(options)
+    }
+
+    /// Jobs alone orphan their dependents by default, which surprises.
+    pub fn warnings(&self, resource: &Resource) -> Vec<String> {
+        const ORPHANS: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to \
+            remove them or set propagationPolicy=Orphan to suppress this warning";
+        let orphans =
+            self.propagation.is_none() && resource.strategy.default_propagation() == Some(Propagation::Orphan);
+        Vec::from_iter(orphans.then(|| ORPHANS.to_owned()))
     }
 }
 

@@ -24,6 +24,13 @@ const LIFE_MAX: i64 = 86_400;
 const GROUP: &str = "authentication.k8s.io";
 const KIND: &str = "TokenRequest";
 
+/// The warning for a token that expires earlier than requested.
+pub(crate) fn token_warning(request: &authn::TokenRequest, response: &authn::TokenRequest) -> Option<String> {
+    let life = |request: &authn::TokenRequest| request.spec.as_ref()?.expiration_seconds;
+    let (asked, given) = (life(request)?, life(response)?);
+    (given < asked).then(|| format!("requested expiration of {asked} seconds shortened to {given} seconds"))
+}
+
 impl Registry {
     /// `serviceaccounts/token`: a token for the account.
     ///

@@ -23,6 +23,12 @@ impl Registry {
         self.cached(target).map_or(Ok(()), |secret| secret.require_readable())
     }
 
+    /// One warning for each Secret that a list omits.
+    pub(crate) fn list_warnings(&self, target: Target<'_>, options: &ListOptions) -> Vec<String> {
+        let omitted = self.omitted(target, options);
+        omitted.iter().filter_map(|secret| Some(secret.require_readable().err()?.message().to_owned())).collect()
+    }
+
     /// The placeholders that a list omits. Their labels are unknown, so only the field selector applies.
     pub(crate) fn omitted(&self, target: Target<'_>, options: &ListOptions) -> Vec<Arc<CachedObject>> {
         let cache = self.caches.kind(target.resource);

@@ -9,6 +9,12 @@ kubeconfig, namespace = sys.argv[1:]
 config.load_kube_config(kubeconfig)
 batch, core = client.BatchV1Api(), client.CoreV1Api()
 
+# The client's model of this Job lacks its dependsOn.
+waiting = batch.read_namespaced_job("waiting", namespace)
+waiting.metadata.labels["team"] = "a"
+waiting.metadata.resource_version = None
+batch.replace_namespaced_job("waiting", namespace, waiting)
+
 container = client.V1Container(name="hello", image="any", command=["sh", "-c", "sleep 1; echo hello from python"])
 template = client.V1PodTemplateSpec(spec=client.V1PodSpec(restart_policy="Never", containers=[container]))
 body = client.V1Job(metadata=client.V1ObjectMeta(name="python"), spec=client.V1JobSpec(template=template))
@@ -45,7 +51,7 @@ except client.ApiException as refused:
 
 batch.delete_namespaced_job("python", namespace, propagation_policy="Foreground")
 for _ in range(300):
-    if not batch.list_namespaced_job(namespace).items and not core.list_namespaced_pod(namespace).items:
+    if len(batch.list_namespaced_job(namespace).items) == 1 and not core.list_namespaced_pod(namespace).items:
         break
     time.sleep(0.1)
 else:

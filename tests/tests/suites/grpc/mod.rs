@@ -4,6 +4,7 @@
 
 mod apply;
 mod follow;
+mod omissions;
 mod requests;
 mod sizes;
 mod stopping;

@@ -89,3 +89,34 @@ fn a_watch_from_a_future_revision_fails() {
     let error = super::Stream::open(&client, "raftsman.v1.JobService/Watch", &future).end().fails(OUT_OF_RANGE);
     assert!(error.contains("is newer than the current one"), "{error}");
 }
+
+#[test]
+fn deletes_and_tokens_warn_as_over_rest() {
+    let client = Cluster::shared("grpc-warnings");
+    let (namespace, orphans) = (&client.namespace, "child pods are preserved by default");
+    rpc(&client, "JobService/Create", &job(&client, "a", "", "metadata", json!({}))).ok();
+    for options in [json!({"dryRun": ["All"]}), json!({"dryRun": ["All"], "propagationPolicy": "Orphan"})] {
+        let deleted =
+            verbose(&client, "JobService/Delete", &json!({"namespace": namespace, "name": "a", "options": options}))
+                .ok();
+        assert_eq!(deleted.contains(orphans), options["propagationPolicy"].is_null(), "{deleted}");
+    }
+    let delete = json!({"delete": {"resource": "jobs.batch", "namespace": namespace, "name": "a"}});
+    assert!(
+        verbose(&client, "CommitService/Commit", &json!({"groups": [{"writes": [delete]}]})).ok().contains(orphans)
+    );
+    let token =
+        json!({"namespace": namespace, "name": "default", "token_request": {"spec": {"expirationSeconds": 999_999}}});
+    assert!(
+        verbose(&client, "ServiceAccountService/CreateToken", &token).ok().contains("warning: requested expiration")
+    );
+}
+
+#[test]
+fn the_cli_prints_the_warnings_of_an_update() {
+    let client = Cluster::shared("grpc-cli-warnings");
+    let mut waiting = job(&client, "a", "/spec", "hostUsers", json!(false));
+    waiting["job"]["spec"]["dependsOn"] = json!([{"name": "absent"}]);
+    rpc(&client, "JobService/Create", &waiting).ok();
+    tests::process::assert_has(&client.raftsman(&["job", "resume", "a"]).stderr, &["Warning: ", "hostUsers"]);
+}

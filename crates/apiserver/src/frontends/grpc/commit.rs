@@ -13,12 +13,13 @@ use proto::raftsman_v1::object::Object as AnyKind;
 use proto::raftsman_v1::write::Op;
 use tonic::{Request, Response, Status};
 
-use super::incoming::checked;
+use super::incoming::{checked, schema_version};
 use super::{context, namespace, warnings};
 use crate::auth::is_component;
 use crate::frontends::grpc_status::grpc;
 use crate::model::context::RequestContext;
 use crate::model::object::AnyObject;
+use crate::model::omissions::{Evidence, Omissions};
 use crate::model::resource::{Part, Resource, Target};
 use crate::registry::{
     Ask, Check, DeleteOptions, Fence, GroupAnswer, GroupAsk, Modify, Refused, Registry, binding_ask,
@@ -33,6 +34,7 @@ pub(super) struct Service(pub Arc<Registry>);
 impl CommitService for Service {
     async fn commit(&self, request: Request<pb::CommitRequest>) -> Result<Response<pb::CommitResponse>, Status> {
         let mut ctx = context(request.extensions());
+        let version = schema_version(&ctx.identity, request.metadata())?;
         let asked = request.into_inner();
         let dry_run = super::dry_run(&asked.dry_run)?;
         let hold = hold(&ctx, asked.not_before.as_ref()).map_err(grpc)?;
@@ -41,7 +43,7 @@ impl CommitService for Service {
         // Before authorization, so that denied groups count too.
         let operations = asked.groups.iter().map(|group| group.writes.len() + group.preconditions.len());
         crate::registry::require_commit_size(operations).map_err(grpc)?;
-        let mut groups: Vec<Group> = asked.groups.into_iter().map(Group::from).collect();
+        let mut groups: Vec<Group> = asked.groups.into_iter().map(|group| Group::new(group, version)).collect();
         let is_routine = is_component(&ctx.identity) && ctx.identity.impersonation.is_none();
         for (_, verb, target, subresource) in groups.iter().filter(|_| !is_routine).flat_map(Group::described) {
             crate::auth::audit::pending_item(verb, target, subresource);
@@ -60,17 +62,20 @@ impl CommitService for Service {
         drop(asks);
         groups.iter().zip(&answers).for_each(|(group, answer)| group.audit(is_routine, answer));
         // Controllers would get the same warnings for every Pod.
-        let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&answers) };
+        let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&groups, &answers) };
         warnings::attach(Ok(response(answers)), &warnings)
     }
 }
 
 /// The warnings of all writes, each after the name of its object.
-fn warnings_of(answers: &[GroupAnswer]) -> Vec<String> {
+fn warnings_of(groups: &[Group], answers: &[GroupAnswer]) -> Vec<String> {
     let mut warnings = Vec::new();
-    for done in answers.iter().flatten().flat_map(|(_, done)| done) {
+    let committed = groups.iter().zip(answers).filter_map(|(group, answer)| Some((group, &answer.as_ref().ok()?.1)));
+    for (omissions, done) in committed.flat_map(|(group, done)| group.omissions.iter().zip(done)) {
         let (kind, name) = (done.object.kind().kind, &done.object.metadata().name);
-        warnings.extend(done.warnings.iter().map(|warning| format!("{kind} {name}: {warning}")));
+        warnings.extend(
+            omissions.warnings().iter().chain(&done.warnings).map(|warning| format!("{kind} {name}: {warning}")),
+        );
     }
     warnings
 }
@@ -93,6 +98,8 @@ struct Group {
     writes: Vec<(Address, Option<Op>)>,
     /// The verb and subresource of each write, for the audit log.
     verbs: Vec<(&'static str, &'static str)>,
+    /// One for each write.
+    omissions: Vec<Omissions>,
     checks: Vec<(Address, pb::Precondition)>,
     fence: Option<pb::Fence>,
 }
@@ -120,8 +127,8 @@ impl Address {
     }
 }
 
-impl From<pb::Group> for Group {
-    fn from(group: pb::Group) -> Self {
+impl Group {
+    fn new(group: pb::Group, schema_version: Option<u32>) -> Self {
         let write = |write: pb::Write| {
             let address = match &write.op {
                 Some(Op::Create(object) | Op::Update(object) | Op::UpdateStatus(object) | Op::UpdateAll(object)) => {
@@ -144,14 +151,13 @@ impl From<pb::Group> for Group {
         };
         Group {
             verbs: group.writes.iter().map(verb).collect(),
+            omissions: group.writes.iter().map(|_| Omissions::new(Evidence::Schema(schema_version))).collect(),
             writes: group.writes.into_iter().map(write).collect(),
             checks: group.preconditions.into_iter().map(check).collect(),
             fence: group.fence,
         }
     }
-}
 
-impl Group {
     /// The index, verb, object and subresource of each write to a known resource.
     fn described(&self) -> impl Iterator<Item = (usize, &'static str, Target<'_>, &'static str)> {
         let writes = self.writes.iter().zip(&self.verbs).enumerate();
@@ -181,7 +187,7 @@ impl Group {
         let at = |index: usize| i32::try_from(index).unwrap_or(i32::MAX);
         let mut writes = Vec::with_capacity(self.writes.len());
         for (index, (address, op)) in self.writes.iter_mut().enumerate() {
-            let write = write(registry, ctx, address, op.take());
+            let write = write(registry, ctx, address, op.take(), &self.omissions[index]);
             writes.push(write.map_err(|error| Refused { error, index: at(index) })?);
         }
         let mut checks = Vec::with_capacity(self.checks.len());
@@ -201,6 +207,7 @@ fn write<'a>(
     ctx: &RequestContext,
     address: &'a Address,
     op: Option<Op>,
+    omissions: &'a Omissions,
 ) -> Result<Ask<'a>, StatusError> {
     let op = op.ok_or_else(|| status::bad_request("each write must specify an operation"))?;
     let target = address.target()?;
@@ -218,7 +225,7 @@ fn write<'a>(
         let modify = move |current: &AnyObject| {
             let mut new = object.clone_box();
             new.metadata_mut().managed_fields = current.metadata().managed_fields.clone();
-            Ok(new)
+            omissions.restore(target.resource, part, current, new)
         };
         Ok(Ask::Update { permit, part, modify: Box::new(modify), whole: part == Part::Main })
     };

@@ -1,7 +1,10 @@
 //! Checks of the objects that callers send as protobuf.
 
 use api::status::StatusError;
+use tonic::Status;
+use tonic::metadata::MetadataMap;
 
+use crate::frontends::grpc_status::invalid_argument;
 use crate::model::context::Identity;
 use crate::model::object::AnyObject;
 use crate::model::resource::normalized;
@@ -19,4 +22,15 @@ pub(super) fn checked(sender: &Identity, mut object: AnyObject) -> Result<AnyObj
     }
     crate::storage::cache::repair(&mut *object);
     Ok(object)
+}
+
+/// The schema version that a call states. Controllers and agents mean every omission, whatever their release.
+pub(super) fn schema_version(sender: &Identity, metadata: &MetadataMap) -> Result<Option<u32>, Status> {
+    if crate::auth::is_component(sender) {
+        return Ok(Some(proto::CLUSTER_VERSION));
+    }
+    let Some(stated) = metadata.get(proto::SCHEMA_HEADER) else { return Ok(None) };
+    let invalid =
+        || invalid_argument(format!("{}: must be a number, such as {}", proto::SCHEMA_HEADER, proto::CLUSTER_VERSION));
+    stated.to_str().ok().and_then(|text| text.parse().ok()).map(Some).ok_or_else(invalid)
 }

@@ -16,14 +16,17 @@ use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 use transport::BytesCodec;
 
-use super::incoming::checked;
+use super::incoming::{checked, schema_version};
 use super::messages::{self, WriteRequest};
 use super::{MESSAGE_MAX, OBJECTS_MAX, context, follow, namespace, runs, unknown, warnings, watch};
 use crate::frontends::grpc_status::{grpc, invalid_argument};
 use crate::model::context::RequestContext;
 use crate::model::object::AnyObject;
+use crate::model::omissions::{Evidence, Omissions};
 use crate::model::resource::{Part, Resource};
-use crate::registry::{DeleteOptions, Deleted, Freshness, ListOptions, Registry, StatusError, WriteOptions, Written};
+use crate::registry::{
+    DeleteOptions, Deleted, Freshness, ListOptions, Registry, StatusError, WriteOptions, Written, token_warning,
+};
 
 /// Bytes of a request's object, as of a REST body.
 const OBJECT_MAX: usize = 3 << 20;
@@ -87,12 +90,12 @@ async fn unary(
         "UpdateEphemeralContainers" if kind == "Pod" => update(registry, resource, method, request).await,
         "Get" => get(registry, resource, request).await.map(Response::new),
         "List" => list(registry, resource, request).await,
-        "Delete" => delete(registry, resource, request).await.map(Response::new),
+        "Delete" => delete(registry, resource, request).await,
         "Retry" | "RetryWith" if kind == "Job" => runs::retry(registry, resource, method, request).await,
         "Run" if kind == "CronJob" => runs::run(registry, resource, request).await,
         "Backfill" if kind == "CronJob" => runs::backfill(registry, resource, request).await,
-        "Cancel" if kind == "Job" => cancel(registry, resource, request).await.map(Response::new),
-        "CreateToken" if kind == "ServiceAccount" => create_token(registry, resource, request).await.map(Response::new),
+        "Cancel" if kind == "Job" => cancel(registry, resource, request).await,
+        "CreateToken" if kind == "ServiceAccount" => create_token(registry, resource, request).await,
         _ => Err(Status::unimplemented(format!("{kind}Service has no method {}", api::meta::cut(method, 100)))),
     }
 }
@@ -118,6 +121,7 @@ async fn update(
     request: Request<Bytes>,
 ) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
+    let omissions = Omissions::new(Evidence::Schema(schema_version(&ctx.identity, request.metadata())?));
     let Sent { object, options, warnings } = sent(&ctx, resource, request.into_inner())?;
     let target = namespace::target(resource, &object.metadata().namespace, &object.metadata().name);
     let part = match method {
@@ -126,8 +130,9 @@ async fn update(
         _ => Part::EphemeralContainers,
     };
     let permit = registry.permit(&ctx, "update", target, part.authorized_as(resource)).map_err(grpc)?;
-    let modify = |_: &AnyObject| -> Result<AnyObject, StatusError> { Ok(object.clone_box()) };
-    respond(registry.update(&ctx, permit, part, Box::new(modify), &options).await, warnings)
+    let modify = |old: &AnyObject| omissions.restore(resource, part, old, object.clone_box());
+    let written = registry.update(&ctx, permit, part, Box::new(modify), &options).await;
+    respond(written, [warnings, omissions.warnings()].concat())
 }
 
 /// The response to a write. As over REST, the decoder's warnings also accompany an error.
@@ -170,45 +175,57 @@ async fn list(
     let warning = (message.len() > MESSAGE_MAX).then(|| {
         format!("this list is {} bytes, more than most clients accept; set `limit` to paginate", message.len())
     });
-    warnings::attach(Ok(message), warning.as_slice())
+    let mut warnings = Vec::from_iter(warning);
+    warnings.extend(registry.list_warnings(target, &options));
+    warnings::attach(Ok(message), &warnings)
 }
 
-async fn delete(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
+async fn delete(
+    registry: &Registry,
+    resource: &'static Resource,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
     let asked: pb::DeleteRequest = decoded(request.into_inner())?;
     let target = namespace::target(resource, &asked.namespace, &asked.name);
     let options = DeleteOptions::parse(&asked.options.unwrap_or_default()).map_err(grpc)?;
     let permit = registry.permit(&ctx, "delete", target, "").map_err(grpc)?;
-    Ok(match registry.delete(&ctx, permit, &options).await.map_err(grpc)? {
+    let message = registry.delete(&ctx, permit, &options).await.map_err(grpc).map(|deleted| match deleted {
         Deleted::Pending(object) => messages::delete_response(1, &object.encode()),
         Deleted::Gone(object) => {
             let meta = object.metadata();
             let status = api::status::success(resource.info, &meta.name, &meta.uid);
             messages::delete_response(2, &status.encode_to_vec())
         }
-    })
+    });
+    warnings::attach(message, &options.warnings(resource))
 }
 
 async fn create_token(
     registry: &Registry,
     resource: &'static Resource,
     request: Request<Bytes>,
-) -> Result<Bytes, Status> {
+) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
     let asked: pb::TokenCreateRequest = decoded(request.into_inner())?;
     let target = namespace::target(resource, &asked.namespace, &asked.name);
     let permit = registry.permit(&ctx, "create", target, "token").map_err(grpc)?;
     let request = asked.token_request.unwrap_or_default();
-    Ok(registry.create_token(&ctx, permit, &request).await.map_err(grpc)?.encode_to_vec().into())
+    let response = registry.create_token(&ctx, permit, &request).await.map_err(grpc)?;
+    warnings::attach(Ok(response.encode_to_vec().into()), token_warning(&request, &response).as_slice())
 }
 
-async fn cancel(registry: &Registry, resource: &'static Resource, request: Request<Bytes>) -> Result<Bytes, Status> {
+async fn cancel(
+    registry: &Registry,
+    resource: &'static Resource,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
     let ctx = context(request.extensions());
     let asked: pb::JobCancelRequest = decoded(request.into_inner())?;
     let target = namespace::target(resource, &asked.namespace, &asked.name);
     let options = WriteOptions { dry_run: super::dry_run(&asked.dry_run)?, ..WriteOptions::default() };
     let permit = registry.permit(&ctx, "create", target, "cancel").map_err(grpc)?;
-    Ok(registry.cancel(&ctx, permit, &asked.uid, &options).await.map_err(grpc)?.object.encode().into())
+    respond(registry.cancel(&ctx, permit, &asked.uid, &options).await, Vec::new())
 }
 
 pub(super) fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {

@@ -58,5 +58,5 @@ pub(super) async fn backfill(
     asked.namespace = namespace::of_object(resource, &asked.namespace).to_owned();
     dry_run(&asked.dry_run)?;
     let response = cron_runs::backfill(registry, &ctx, &asked).await.map_err(grpc)?;
-    Ok(Response::new(response.encode_to_vec().into()))
+    warnings::attach(Ok(response.encode_to_vec().into()), &response.warnings)
 }

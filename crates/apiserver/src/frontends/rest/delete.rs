@@ -33,7 +33,7 @@ pub async fn one(call: Call, served: Served, permit: Permit<'_>) -> Result<Respo
             answer::object(&wanted, served, code, &object)
         }
     };
-    Ok(answer::with_warnings(response, &warnings(served, &message)))
+    Ok(answer::with_warnings(response, &options.warnings(served.resource)))
 }
 
 /// The response for an object that was removed at once. Typed clients fail on any other than the one of its kind.
@@ -55,18 +55,6 @@ fn removed(wanted: &Wanted, served: Served, mut object: AnyObject) -> Response {
     answer::object(wanted, served, 200, &object)
 }
 
-/// Jobs alone leave their dependents by default, which surprises.
-fn warnings(served: Served, options: &meta_v1::DeleteOptions) -> Vec<String> {
-    let info = served.info;
-    let silent = options.propagation_policy.is_none() && options.orphan_dependents.is_none();
-    match silent && (info.group, info.kind) == ("batch", "Job") {
-        true => vec![
-            "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning".to_string(),
-        ],
-        false => Vec::new(),
-    }
-}
-
 pub async fn collection(call: Call, served: Served, permit: Permit<'_>) -> Result<Response, StatusError> {
     let wanted = call.wanted()?;
     let Call { face, ctx, headers, query, body: sent, .. } = call;
@@ -78,7 +66,7 @@ pub async fn collection(call: Call, served: Served, permit: Permit<'_>) -> Resul
         Err(error) => error_response(&error),
         Ok(deleted) => answer::list(&wanted, served, &deleted),
     };
-    Ok(answer::with_warnings(response, &warnings(served, &message)))
+    Ok(answer::with_warnings(response, &options.warnings(served.resource)))
 }
 
 async fn options(

@@ -19,8 +19,6 @@ pub async fn list(call: Call, served: Served, permit: Permit<'_>) -> Result<Resp
     let wanted = call.wanted()?;
     let options = query::list_options(&call.query, served.info)?;
     let listed = call.registry().list(&call.ctx, permit, &options).await?;
-    let omitted = call.registry().omitted(permit.target(), &options);
-    let warnings: Vec<String> =
-        omitted.iter().filter_map(|secret| Some(secret.require_readable().err()?.message().to_owned())).collect();
+    let warnings = call.registry().list_warnings(permit.target(), &options);
     Ok(answer::with_warnings(answer::list(&wanted, served, &listed), &warnings))
 }

@@ -15,6 +15,7 @@ use super::{Call, answer, body, log, read, review, runs, session, write};
 use crate::auth::Permit;
 use crate::model::resource::{Part, Target, pods};
 use crate::registry::served::Served;
+use crate::registry::token_warning;
 
 pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: &str) -> Result<Response, StatusError> {
     if !served.info.subresources.iter().any(|known| known.name == subresource) {
@@ -41,7 +42,7 @@ pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: 
         ("token", &Method::POST) => {
             let (call, request) = sent::<TokenRequest>(call).await?;
             let answer = call.registry().create_token(&call.ctx, permit, &request).await?;
-            Ok(answer::with_warnings(review::created(&answer), shortened(&request, &answer).as_slice()))
+            Ok(answer::with_warnings(review::created(&answer), token_warning(&request, &answer).as_slice()))
         }
         ("cancel", &Method::POST) => {
             let (wanted, (options, _)) = (call.wanted()?, call.write_options("CreateOptions")?);
@@ -54,13 +55,6 @@ pub async fn serve(call: Call, served: Served, target: Target<'_>, subresource: 
         ("finalize", &Method::GET) => read::get(call, served, permit).await,
         _ => Err(status::method_not_allowed()),
     }
-}
-
-/// What the user should hear where a token ends earlier than he asked for.
-fn shortened(request: &TokenRequest, answer: &TokenRequest) -> Option<String> {
-    let life = |request: &TokenRequest| request.spec.as_ref()?.expiration_seconds;
-    let (asked, given) = (life(request)?, life(answer)?);
-    (given < asked).then(|| format!("requested expiration of {asked} seconds shortened to {given} seconds"))
 }
 
 fn success(code: i32) -> Response {

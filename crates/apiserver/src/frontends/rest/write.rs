@@ -10,12 +10,14 @@ use proto::json::Document;
 use serde_json::Value;
 
 use super::answer::{self, Wanted};
+use super::negotiate::Encoding;
 use super::patch::{MAX_DEPTH, PatchError, PatchType};
 use super::{Call, apply, body};
 use crate::auth::Permit;
 use crate::frontends::rest_status::error_response;
 use crate::model::managed;
 use crate::model::object::AnyObject;
+use crate::model::omissions::{Evidence, Omissions};
 use crate::model::resource::{Part, Target};
 use crate::registry::served::Served;
 use crate::registry::{FieldValidation, Written};
@@ -58,10 +60,15 @@ pub async fn update(call: Call, served: Served, permit: Permit<'_>, part: Part) 
     let decoded = body::work_on(sent.len(), || body::decode(served, encoding, &sent, validation))?;
     let object = decoded.object;
     check_names(&object, permit.target())?;
+    let document =
+        if encoding == Encoding::Protobuf { None } else { body::work_on(sent.len(), || document(encoding, &sent)) };
+    let omissions = Omissions::new(Evidence::Document(document.unwrap_or_default()));
     // An object with a UID is one that has been deleted since it was read.
     let may_create = served.info.create_on_update && part == Part::Main && object.metadata().uid.is_empty();
     let (code, written) = loop {
-        let modify = |_: &AnyObject| Ok(object.clone_box());
+        let modify = |old: &AnyObject| {
+            body::work_on(sent.len(), || omissions.restore(served.resource, part, old, object.clone_box()))
+        };
         match face.registry.update(&ctx, permit, part, Box::new(modify), &options).await {
             Err(error) if may_create && error.is_not_found() && face.registry.cached(permit.target()).is_none() => {}
             updated => break (200, updated),
@@ -75,7 +82,12 @@ pub async fn update(call: Call, served: Served, permit: Permit<'_>, part: Part) 
             created => break (201, created),
         }
     };
-    Ok(told(&wanted, served, code, written, decoded.warnings))
+    Ok(told(&wanted, served, code, written, [decoded.warnings, omissions.warnings()].concat()))
+}
+
+/// The body as it was written, with the nulls and empty lists that decoding drops.
+fn document(encoding: Encoding, sent: &Bytes) -> Option<Value> {
+    serde_json::from_slice(&body::to_json(encoding, sent).ok()?).ok().map(|Document(value)| value)
 }
 
 /// Name and namespace in the body must be those of the path.
@@ -127,21 +139,26 @@ pub async fn patch(call: Call, served: Served, permit: Permit<'_>, part: Part) -
     let sent = body::read(sent).await?;
     let patch = body::work_on(sent.len(), || parse(&sent))?;
     let warnings = Mutex::new(Vec::new());
+    let omissions = Omissions::new(match patch_type {
+        PatchType::Json => Evidence::JsonPatch(patch.clone()),
+        PatchType::Merge => Evidence::Document(patch.clone()),
+        PatchType::Strategic => Evidence::Complete,
+    });
     let modify = |current: &AnyObject| {
         let patched = || patched(served, patch_type, current, &patch, validation);
         let (object, minded) = body::work_on(sent.len(), patched)?;
         *warnings.lock() = minded;
         check_names(&object, permit.target())?;
         check_uid(&object, current, served)?;
-        Ok(object)
+        body::work_on(sent.len(), || omissions.restore(served.resource, part, current, object))
     };
     let written = face.registry.update(&ctx, permit, part, Box::new(modify), &options).await;
-    Ok(told(&wanted, served, 200, written, warnings.into_inner()))
+    Ok(told(&wanted, served, 200, written, [warnings.into_inner(), omissions.warnings()].concat()))
 }
 
 pub fn parse(sent: &Bytes) -> Result<Value, StatusError> {
     let refused = |problem: String| status::bad_request(format!("error decoding patch: {problem}"));
-    let json = body::to_json(super::negotiate::Encoding::Json, sent).map_err(refused)?;
+    let json = body::to_json(Encoding::Json, sent).map_err(refused)?;
     if body::depth(&json) > MAX_DEPTH {
         return Err(refused("exceeded max depth".to_string()));
     }
