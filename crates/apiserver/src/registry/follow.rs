@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use api::job_state::JobState;
+use api::job_state::{self, JobState};
+use api::meta::Object;
 use api::selector::FieldSelector;
 use api::{retry, status};
 use futures::StreamExt;
@@ -24,7 +25,8 @@ pub(crate) enum Followed {
 }
 
 impl Registry {
-    /// The states of the permit's Job, or of its latest retry. The stream ends when the server stops.
+    /// The states of the permit's Job, or of its latest retry. The stream ends when the server stops. A deleted Job has
+    /// one state, from the history.
     ///
     /// # Errors
     /// 403, 404, and the store's errors.
@@ -39,7 +41,11 @@ impl Registry {
         self.authorizer.require_all(&ctx.identity, &permit, &all)?;
         // The watch starts before the Job is read, so it sees a Job finish that is deleted right after.
         let position = self.caches.consistent().await?;
-        let job = self.latest_attempt(permit.target()).ok_or_else(|| status::not_found(resource.info, name))?;
+        let Some(job) = self.latest_attempt(permit.target()) else {
+            let end =
+                self.recorded_end(ctx, permit.target()).await?.ok_or_else(|| status::not_found(resource.info, name))?;
+            return Ok(futures::stream::iter([end]).boxed());
+        };
         let meta = job.metadata.clone().unwrap_or_default();
         let filter = Filter { fields: Some(FieldSelector::equal("metadata.name", &meta.name)), ..all };
         let follower = Follower {
@@ -56,6 +62,25 @@ impl Registry {
             Some((next, follower))
         });
         Ok(futures::stream::iter([Followed::State(Box::new(job))]).chain(later).boxed())
+    }
+
+    /// How the latest attempt of a deleted Job ended, if the caller may read its record.
+    async fn recorded_end(&self, ctx: &RequestContext, target: Target<'_>) -> Result<Option<Followed>, StatusError> {
+        self.history.reached(self.caches.revision()).await?;
+        let Some(namespace) = self.namespace_uid(target.namespace) else { return Ok(None) };
+        let may_get = |name: &str| self.authorizer.permit(&ctx.identity, "get", Target { name, ..target }, "").is_ok();
+        let entry = self.latest_entry(&namespace, target.name, "", ctx.now).filter(|entry| may_get(&entry.name));
+        let Some(entry) = entry else { return Ok(None) };
+        let job = self.history.read_whole(&namespace, &entry).await?.and_then(|record| record.job);
+        Ok(job.map(|job| {
+            let failed = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
+            let deletion = job_state::end_by_deletion(&job, ctx.now);
+            if failed.is_some_and(|failed| failed.reason == job_state::REPLACED || failed.message == deletion.message) {
+                Followed::Deleted(job.name().to_owned())
+            } else {
+                Followed::State(Box::new(job))
+            }
+        }))
     }
 
     fn latest_attempt(&self, target: Target<'_>) -> Option<Job> {

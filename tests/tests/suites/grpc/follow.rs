@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tests::cluster::{Cluster, job};
+use tests::patience::seconds;
 
 use super::{ABORTED, FAILED_PRECONDITION, NOT_FOUND, Stream, messages, rpc};
 
@@ -21,7 +22,10 @@ fn the_status_tells_completed_from_deleted_and_missing() {
     let last = messages(&good.end().ok()).pop().unwrap();
     assert_eq!([&last["state"], &last["completions"]], ["Complete", "2/2"]);
     assert!(gone.end().fails(ABORTED).contains("deleted"));
-    rpc(&client, "JobService/Follow", &named("gone")).fails(NOT_FOUND);
+    client.wait_until_gone("job", "good", seconds(60));
+    assert_eq!(messages(&rpc(&client, "JobService/Follow", &named("good")).ok()), [last]);
+    rpc(&client, "JobService/Follow", &named("gone")).fails(ABORTED);
+    rpc(&client, "JobService/Follow", &named("never")).fails(NOT_FOUND);
 }
 
 #[test]
@@ -42,4 +46,26 @@ fn a_failed_job_is_an_error_until_its_retry_completes() {
     assert_eq!([&last["name"], &last["state"]], ["flaky-r1", "Complete"]);
     let last = messages(&Stream::open(&client, FOLLOW, &sweep).end().ok()).pop().unwrap();
     assert_eq!(last["name"], "sweep-r1", "a completed handler is retried too");
+    client.delete("job", "flaky");
+    client.delete("job", "flaky-r1");
+    assert_eq!(messages(&rpc(&client, "JobService/Follow", &named).ok())[0]["name"], "flaky-r1");
+}
+
+#[test]
+fn a_failure_has_its_exit_code_or_root_cause_also_after_the_deletion() {
+    let client = Cluster::shared("grpc-follow-cause");
+    client.create_from(&job("extract", "exit 3", r#""backoffLimit": 0"#));
+    client.create_from(&job("load", "true", r#""dependsOn": [{"name": "extract"}]"#));
+    let follow = |name: &str| {
+        let ended = Stream::open(&client, FOLLOW, &json!({"namespace": client.namespace, "name": name})).end();
+        let last = messages(&ended.stdout).pop();
+        tests::process::assert_has(&ended.fails(FAILED_PRECONDITION), &["exit 3"]);
+        last.unwrap()
+    };
+    let [extract, load] = ["extract", "load"].map(follow);
+    assert_eq!(extract["exitCode"], 3, "{extract}");
+    assert_eq!([&load["verdict"]["verdict"], &load["rootCause"]["job"]], ["Blocked", "extract"]);
+    client.delete("job", "load");
+    client.delete("job", "extract");
+    assert_eq!(["extract", "load"].map(follow), [extract, load]);
 }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use api::field::quote;
 use api::job_state::{self, JobState};
 use api::meta::Object;
+use api::verdict::{self, Verdict};
+use api::why::failure;
 use bytes::Bytes;
 use futures::StreamExt;
 use prost::Message;
@@ -59,7 +61,12 @@ fn respond(step: Option<Followed>, sent: &mut JobProgress) -> (Vec<Result<Bytes,
         messages.push(Ok(progress.encode_to_vec().into()));
     }
     if state == JobState::Failed {
-        let why = elide(&format!("{}: {}", progress.reason, progress.message), REASON_MAX);
+        let cause = progress.verdict.as_ref().map_or("", |verdict| &verdict.message);
+        let mut why = format!("{}: {}", progress.reason, progress.message);
+        if !why.contains(cause) {
+            why = format!("{why}; {cause}");
+        }
+        let why = elide(&why, REASON_MAX);
         messages.push(Err(Status::failed_precondition(format!("Job {} failed: {why}", quote(job.name())))));
     }
     *sent = progress;
@@ -70,6 +77,7 @@ fn progress(job: &Job) -> JobProgress {
     let (state, status) = (JobState::of(job), job.status.clone().unwrap_or_default());
     let condition = state.condition(&status).cloned().unwrap_or_default();
     let message = if state == JobState::Waiting { job_state::waits_for(job, &status) } else { condition.message };
+    let cause = failure::causes(job).next().filter(|_| Verdict::ended(job) == Some(Verdict::Failed));
     JobProgress {
         name: job.name().to_owned(),
         uid: job.uid().to_owned(),
@@ -80,5 +88,8 @@ fn progress(job: &Job) -> JobProgress {
         completions: job_state::completions(job),
         reason: condition.reason,
         message,
+        verdict: state.is_finished().then(|| verdict::of(job, job_state::ended_at(job).unwrap_or_default())),
+        exit_code: cause.and_then(|cause| cause.exit_code),
+        root_cause: status.root_cause,
     }
 }

@@ -69,7 +69,13 @@ impl Registry {
         Ok(self.without_gone_owners(job))
     }
 
-    fn latest_entry(&self, namespace_uid: &str, name: &str, uid: &str, now: Instant) -> Option<Arc<Entry>> {
+    pub(in crate::registry) fn latest_entry(
+        &self,
+        namespace_uid: &str,
+        name: &str,
+        uid: &str,
+        now: Instant,
+    ) -> Option<Arc<Entry>> {
         let named = self.history.entry(namespace_uid, name, uid, now)?;
         self.history.index().namespace(namespace_uid).map(|all| all.latest_attempt(&named).clone())
     }
