@@ -1,7 +1,10 @@
 //! Which cluster a command talks to, and how its errors become exit codes.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
+use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use api::meta::Object;
 use chrono::Utc;
@@ -138,7 +141,15 @@ impl Connection {
 
 /// A client that also uses the servers that the CLI has learned of.
 pub fn connect(config: Config) -> Result<Client, Failure> {
-    Ok(Client::connect(&Config { server_cache: server_cache(&config), ..config })?)
+    Ok(Client::connect(&Config { server_cache: server_cache(&config), ..config })?.with_warning_handler(print_warning))
+}
+
+/// Prints a warning of the server. As in kubectl, a command that writes many objects prints each text once.
+pub(crate) fn print_warning(warning: &str) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if PRINTED.lock().is_ok_and(|mut printed| printed.insert(warning.to_owned())) {
+        writeln!(std::io::stderr(), "Warning: {}", api::text::printable(warning)).ok();
+    }
 }
 
 /// Where the CLI remembers the servers that it has learned of, for this cluster and these configured servers.

@@ -28,6 +28,7 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::resource::Resource;
 use crate::servers::{Server, Servers};
+use crate::warnings::warnings;
 use crate::{discovery, foreign, reload, wire};
 
 /// A list of 10,000 Pods is one message; the server bounds what it sends.
@@ -45,6 +46,7 @@ pub struct Client {
     pub(crate) servers: Arc<Servers>,
     /// Set when discovery has started. `None`: the client keeps to the configured servers.
     discovery: Option<Arc<OnceLock<()>>>,
+    warning_handler: fn(&str),
 }
 
 /// Which objects to list. An empty field excludes none.
@@ -76,7 +78,13 @@ impl Client {
         if let Some(source) = &config.source {
             tokio::spawn(reload::run(Arc::downgrade(&servers), source.clone()));
         }
-        Ok(Client { servers, discovery: config.server_cache.is_some().then(Arc::default) })
+        Ok(Client { servers, discovery: config.server_cache.is_some().then(Arc::default), warning_handler: |_| {} })
+    }
+
+    /// Passes the server's warnings about single writes to `handler`, except those that a method returns.
+    #[must_use]
+    pub fn with_warning_handler(self, handler: fn(&str)) -> Client {
+        Client { warning_handler: handler, ..self }
     }
 
     /// The CA certificates that the client trusts now, in PEM.
@@ -141,17 +149,17 @@ impl Client {
     }
 
     pub async fn create<K: Resource>(&self, object: K) -> Result<K, Error> {
-        self.call(K::path("Create"), wire::WriteRequest { object: Some(object) }).await
+        self.write(K::path("Create"), wire::WriteRequest { object: Some(object) }).await
     }
 
     /// Replaces the object. Its `metadata.resourceVersion`, where given, is the precondition.
     pub async fn update<K: Resource>(&self, object: K) -> Result<K, Error> {
-        self.call(K::path("Update"), wire::WriteRequest { object: Some(object) }).await
+        self.write(K::path("Update"), wire::WriteRequest { object: Some(object) }).await
     }
 
     /// Replaces the object's status alone.
     pub async fn update_status<K: Resource>(&self, object: K) -> Result<K, Error> {
-        self.call(K::path("UpdateStatus"), wire::WriteRequest { object: Some(object) }).await
+        self.write(K::path("UpdateStatus"), wire::WriteRequest { object: Some(object) }).await
     }
 
     /// Deletes; the object is answered where it still exists (a grace period, finalizers), None where it is gone.
@@ -162,7 +170,7 @@ impl Client {
         options: DeleteOptions,
     ) -> Result<Option<K>, Error> {
         let request = DeleteRequest { namespace: namespace.to_owned(), name: name.to_owned(), options: Some(options) };
-        let answer: wire::DeleteResponse<K> = self.call(K::path("Delete"), request).await?;
+        let answer: wire::DeleteResponse<K> = self.write(K::path("Delete"), request).await?;
         Ok(answer.object)
     }
 
@@ -188,6 +196,18 @@ impl Client {
         Ok(response)
     }
 
+    /// Like [`Client::call`], and reports the response's warnings.
+    pub(crate) async fn write<Q: Message, A: Message + Default>(
+        &self,
+        path: PathAndQuery,
+        request: Q,
+    ) -> Result<A, Error> {
+        let mut response = A::default();
+        let metadata = self.call_while(path, encode(request), &mut response, Error::is_unsent).await?;
+        warnings(&metadata).iter().for_each(|warning| (self.warning_handler)(warning));
+        Ok(response)
+    }
+
     /// Tries server after server, each once, while the failure is one that `again` says yes to.
     pub(crate) fn call_while<'a>(
         &'a self,
@@ -197,17 +217,32 @@ impl Client {
         again: fn(&Error) -> bool,
     ) -> BoxFuture<'a, Result<MetadataMap, Error>> {
         Box::pin(async move {
-            let mut cause = None;
+            let mut earlier = Vec::new();
             for _ in 1..self.servers.count() {
                 match self.exchange(&self.servers.current(), path.clone(), request.clone(), response).await {
-                    Err(error) if again(&error) => cause = cause.or((!error.is_absence()).then_some(error)),
+                    Err(error) if again(&error) => earlier.push(error),
                     answer => return answer,
                 }
             }
-            // That the last server is down says less than why an earlier one did not serve.
             let last = self.exchange(&self.servers.current(), path, request, response).await;
-            last.map_err(|error| cause.filter(|_| error.is_absence()).unwrap_or(error))
+            last.map_err(|error| error.after(earlier))
         })
+    }
+
+    /// Runs `attempt` on the first server that accepts a connection, starting with the one in use.
+    pub(crate) async fn on_reachable<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        attempt: impl Fn(Server) -> F,
+    ) -> Result<T, Error> {
+        let mut earlier = Vec::new();
+        loop {
+            let server = self.servers.current();
+            match attempt(server.clone()).await {
+                Err(error) if error.is_unsent() && earlier.len() + 1 < self.servers.count() => earlier.push(error),
+                result => return result.map_err(|error| error.after(earlier)),
+            }
+            self.servers.move_on(&server);
+        }
     }
 
     /// A call to one server, sent once.
@@ -235,6 +270,7 @@ impl Client {
             let (asked, answer) = loop {
                 let mut request = tonic::Request::new(message.clone());
                 request.set_timeout(server.call_timeout);
+                request.metadata_mut().insert(proto::SCHEMA_HEADER, proto::CLUSTER_VERSION.into());
                 request.extensions_mut().insert(transport::line::ResponseTimeout(server.call_timeout));
                 server.authorize(&mut request);
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
@@ -260,11 +296,14 @@ impl Client {
         self.failed(server, tonic::Status::internal(format!("cannot decode the response: {error}")))
     }
 
-    /// Opens a stream of answers, on the server in use.
+    /// Opens a stream of responses, on the first server that can be reached.
     pub(crate) async fn stream<Q: Message, A>(&self, path: PathAndQuery, request: Q) -> Result<Stream<A>, Error> {
-        let server = self.servers.current();
-        let answers = self.open_stream(&server, path, encode(request)).await?;
-        Ok(Stream { client: self.clone(), server, answers, read_as: PhantomData })
+        let (path, message) = (&path, &encode(request));
+        self.on_reachable(|server| async move {
+            let answers = self.open_stream(&server, path.clone(), message.clone()).await?;
+            Ok(Stream { client: self.clone(), server, answers, read_as: PhantomData })
+        })
+        .await
     }
 
     fn open_stream<'a>(

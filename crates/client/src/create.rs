@@ -1,11 +1,9 @@
 //! `Create` with a dry run and with the server's warnings.
 
-use percent_encoding::percent_decode;
-use tonic::metadata::MetadataMap;
-
 use crate::client::{Client, encode};
 use crate::error::Error;
 use crate::resource::Resource;
+use crate::warnings::warnings;
 
 /// The fields that the create requests of all kinds share.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -35,25 +33,5 @@ impl Error {
             Error::Api { status } => status.code >= 500,
             _ => self.is_unreachable() && !self.is_unsent(),
         }
-    }
-}
-
-/// Each `warning` entry is one warning, percent-encoded like `grpc-message`.
-pub(crate) fn warnings(metadata: &MetadataMap) -> Vec<String> {
-    let entries = metadata.get_all("warning").into_iter();
-    entries.map(|entry| percent_decode(entry.as_encoded_bytes()).decode_utf8_lossy().into_owned()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn warnings_are_decoded_in_order() {
-        let mut metadata = MetadataMap::new();
-        assert!(warnings(&metadata).is_empty());
-        metadata.append("warning", "caf%C3%A9, 100%25".parse().unwrap());
-        metadata.append("warning", "second".parse().unwrap());
-        assert_eq!(warnings(&metadata), ["café, 100%", "second"]);
     }
 }

@@ -3,11 +3,14 @@
 use prost::Message;
 use proto::meta_v1::Status;
 use tonic::Code;
+use tonic::metadata::MetadataValue;
 
 use crate::certificate::ClientCertificate;
 
 /// In the message for a plain HTTP response.
 pub(crate) const PLAIN_HTTP: &str = "to a gRPC request";
+/// The metadata in which a transport error carries the failures of the other servers that its call tried.
+const ALSO_TRIED: &str = "raftsman-also-tried-bin";
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -95,6 +98,21 @@ impl Error {
         self.is_unsent() && !self.to_string().contains("certificate")
     }
 
+    /// The error of a call whose last attempt failed with this one. A transport error names every server that was tried.
+    pub(crate) fn after(self, mut attempts: Vec<Error>) -> Error {
+        // That the last server is down says less than why an earlier one did not serve.
+        let earlier = attempts.iter().position(|error| !error.is_absence()).unwrap_or(0);
+        let leading = if self.is_absence() { earlier } else { attempts.len() };
+        attempts.push(self);
+        let mut error = attempts.remove(leading);
+        if let Error::Transport { status, .. } = &mut error {
+            for other in attempts {
+                status.metadata_mut().append_bin(ALSO_TRIED, MetadataValue::from_bytes(other.to_string().as_bytes()));
+            }
+        }
+        error
+    }
+
     /// Adds what is wrong with the client certificate, if anything, to the error of a connection that broke.
     pub(crate) fn explained_by(self, certificate: &ClientCertificate) -> Error {
         let problem = self.is_broken().then(|| certificate.problem()).flatten();
@@ -160,7 +178,11 @@ fn describe(status: &tonic::Status) -> String {
         }
         source = error.source();
     }
-    if text.is_empty() { status.code().to_string() } else { text }
+    if text.is_empty() {
+        text = status.code().to_string();
+    }
+    let others = status.metadata().get_all_bin(ALSO_TRIED).into_iter().filter_map(|other| other.to_bytes().ok());
+    others.fold(text, |text, other| format!("{text}; {}", String::from_utf8_lossy(&other)))
 }
 
 /// google.rpc.Status, the envelope of gRPC's error details.

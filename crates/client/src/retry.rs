@@ -7,8 +7,8 @@ use proto::raftsman_v1::{
 };
 
 use crate::client::{Client, encode};
-use crate::create::warnings;
 use crate::error::Error;
+use crate::warnings::warnings;
 
 impl Client {
     /// Runs again what had not succeeded of a failed Job, and the Jobs that failed because of it. Answers the new Jobs.
@@ -28,7 +28,7 @@ impl Client {
         let dry_run = dry_run.then(|| "All".to_owned()).into_iter().collect();
         let (namespace, name, uid) = (namespace.to_owned(), name.to_owned(), uid.to_owned());
         let asked = JobRetryRequest { namespace, name, uid, dry_run };
-        let answer: JobList = self.call(path, asked).await?;
+        let answer: JobList = self.write(path, asked).await?;
         Ok(answer.items)
     }
 
@@ -61,6 +61,6 @@ impl Client {
         let path = PathAndQuery::from_static("/raftsman.v1.JobService/Cancel");
         let meta = job.metadata.clone().unwrap_or_default();
         let asked = JobCancelRequest { namespace: meta.namespace, name: meta.name, uid: meta.uid, dry_run: Vec::new() };
-        self.call(path, asked).await
+        self.write(path, asked).await
     }
 }

@@ -9,6 +9,7 @@ use tonic::client::GrpcService;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::servers::Server;
 
 /// The part of `/version` that tells one build from another.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -28,7 +29,10 @@ impl Client {
 
     /// The version of the server in use, and that server's URL.
     pub async fn version(&self) -> Result<(ServerVersion, String), Error> {
-        let server = self.server();
+        self.on_reachable(Client::version_of).await
+    }
+
+    async fn version_of(server: Server) -> Result<(ServerVersion, String), Error> {
         let failed = |status: tonic::Status| Error::from_grpc(&server.url, status);
         let mut request = Request::new(Body::empty());
         *request.method_mut() = Method::GET;

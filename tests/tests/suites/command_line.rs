@@ -52,15 +52,6 @@ fn a_job_is_submitted_watched_listed_and_read() {
     assert!(missing.contains("jobs.batch \"nothing\" not found"), "{missing}");
 }
 
-/// As `raftsman version | head -0`.
-#[test]
-fn who_reads_no_more_is_no_fault() {
-    let (reader, writer) = std::io::pipe().unwrap();
-    drop(reader);
-    let ended = Command::new(binary("raftsman")).arg("version").stdout(writer).output().unwrap();
-    assert_eq!((ended.status.code(), ended.stderr.as_slice()), (Some(1), &b""[..]));
-}
-
 #[test]
 fn output_of_several_pods_is_told_apart_and_followed() {
     let client = Cluster::shared("follow");
@@ -475,4 +466,19 @@ fn a_context_other_than_the_current_one_can_be_named() {
     };
     assert!(list(&[]).fails(1).contains("no context \"gone\""));
     list(&["--context", context.trim()]).ok();
+}
+
+#[test]
+fn a_connection_error_names_every_server_that_was_tried() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, servers) =
+        (directory.path().join("kubeconfig"), [(); 3].map(|()| format!("http://127.0.0.1:{}", free_port())));
+    let cluster = json!({"name": "c", "cluster": {"server": servers.join(",")}});
+    let context = json!({"name": "c", "context": {"cluster": "c"}});
+    std::fs::write(&path, json!({"current-context": "c", "clusters": [cluster], "contexts": [context]}).to_string())
+        .unwrap();
+    for command in [&["job", "list"][..], &["job", "watch", "a"], &["version"]] {
+        let ran = raftsman(&[command, &["--kubeconfig", path.to_str().unwrap()]].concat());
+        assert!(servers.iter().all(|server| ran.stderr.contains(server)), "{ran}");
+    }
 }

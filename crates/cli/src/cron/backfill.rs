@@ -81,7 +81,9 @@ async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -
     for run in steps.iter().filter_map(|step| step.runs.iter().find(|run| run.action == Action::Create)) {
         match client.create_with_warnings(run.job.clone(), true).await {
             Err(error) if !error.is_already_exists() => return Err(error.into()),
-            _ => {}
+            checked => {
+                checked.iter().flat_map(|(_, warnings)| warnings).for_each(|it| crate::connection::print_warning(it))
+            }
         }
     }
     Ok(steps)
