@@ -3,7 +3,7 @@
 #   make images && docker-compose -f deploy/docker-compose.yml up -d
 #   docker-compose -f deploy/docker-compose.yml exec server-a raftsman status
 #
-# The servers' APIs are at 127.0.0.1:6443, 6444 and 6445. docs/operations/install.md shows how to get a kubeconfig for them.
+# The servers' APIs are at 127.0.0.1:6443, 6444 and 6445. `deploy/compose-host.sh credentials` writes a kubeconfig for them.
 # Each token has its own volume, because the server token gives access to the cluster's keys and agents must not see it.
 
 x-server: &server

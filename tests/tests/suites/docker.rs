@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::docker::Docker;
 use tests::exposition::scrape;
-use tests::patience::eventually;
+use tests::patience::{eventually, until_ok};
 use tests::peers::peer;
 use tests::process::{Ran, binary, free_port, top};
 
@@ -62,9 +62,7 @@ impl Composed {
         };
         composed.say("the image is made");
         composed.compose(&["up", "--detach"]).ok();
-        for (name, file) in [("ca.crt", "pki/ca.crt"), ("kubeconfig", "admin.kubeconfig")] {
-            std::fs::write(composed.folder.path().join(name), composed.admin(file)).unwrap();
-        }
+        eventually(SOON, || composed.host("credentials"));
         composed
     }
 
@@ -75,24 +73,26 @@ impl Composed {
     }
 
     fn compose(&self, args: &[&str]) -> Ran {
-        let mut command = self.docker.compose();
-        command.arg("--project-name").arg(&self.project);
-        command.arg("--file").arg(top().join("deploy/docker-compose.yml")).args(args);
+        self.in_project(self.docker.compose().arg("--file").arg(top().join("deploy/docker-compose.yml")).args(args))
+    }
+
+    fn in_project(&self, command: &mut Command) -> Ran {
+        command.env("COMPOSE_PROJECT_NAME", &self.project);
         command.env("RAFTSMAN_IMAGE", &self.project);
         // Debug builds on a loaded machine need longer than the default for a round trip.
         command.env("RAFTSMAN_HEARTBEAT_INTERVAL", "500ms");
         for (name, port) in ["RAFTSMAN_PORT_A", "RAFTSMAN_PORT_B", "RAFTSMAN_PORT_C"].iter().zip(self.ports) {
             command.env(name, port.to_string());
         }
-        Ran::run(&mut command)
+        Ran::run(command)
     }
 
-    /// A file in the first server's data directory.
-    fn admin(&self, name: &str) -> String {
-        eventually(SOON, || {
-            let ran = self.compose(&["exec", "-T", SERVERS[0], "cat", &format!("/var/lib/raftsman/{name}")]);
-            if ran.code == Some(0) { Ok(ran.stdout) } else { Err(format!("{ran}")) }
-        })
+    /// The output of `deploy/compose-host.sh`.
+    fn host(&self, verb: &str) -> Result<String, String> {
+        let mut command = Command::new(top().join("deploy/compose-host.sh"));
+        self.docker.point(&mut command);
+        let ran = self.in_project(command.arg(verb).arg(self.folder.path()));
+        if ran.code == Some(0) { Ok(ran.stdout.trim().to_owned()) } else { Err(format!("{ran}")) }
     }
 
     /// The id of a service's container, running or not.
@@ -137,7 +137,7 @@ impl Composed {
     fn kubectl_at(&self, port: u16, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new(peer("kubectl"));
         command.arg(format!("--server=https://127.0.0.1:{port}")).arg("--request-timeout=20s").args(args);
-        command.env("KUBECONFIG", self.folder.path().join("kubeconfig")).env("HOME", self.folder.path());
+        command.env("KUBECONFIG", self.folder.path().join("admin.kubeconfig")).env("HOME", self.folder.path());
         let ran = Ran::run(&mut command);
         if ran.code == Some(0) { Ok(ran.stdout) } else { Err(format!("{ran}")) }
     }
@@ -145,8 +145,8 @@ impl Composed {
     /// kubectl, at the first server that answers.
     fn kubectl(&self, args: &[&str]) -> String {
         eventually(SOON, || {
-            let answers = self.ports.map(|port| self.kubectl_at(port, args));
-            answers.into_iter().reduce(Result::or).expect("there are three")
+            let at = |server: usize| self.kubectl_at(self.ports[server], args);
+            at(0).or_else(|_| at(1)).or_else(|_| at(2))
         })
     }
 
@@ -280,6 +280,19 @@ fn the_leader_is_killed(cluster: &Composed) {
     cluster.serves(leader);
 }
 
+fn clients_on_the_host_fail_over(cluster: &Composed) {
+    let run = |program: PathBuf, line: &str| {
+        let mut command = Command::new(program);
+        command.args(line.split(' ')).current_dir(cluster.folder.path()).env("XDG_CACHE_HOME", cluster.folder.path());
+        until_ok(|| Ran::run(&mut command))
+    };
+    run(binary("raftsman"), "user add alice -n default --role view --kubeconfig admin.kubeconfig");
+    assert!(run(binary("raftsman"), "job list --kubeconfig alice.kubeconfig").contains("rolled0"));
+    let address = eventually(SOON, || cluster.host("address"));
+    let list = format!("-cacert ca.crt -cert admin.crt -key admin.key {address} raftsman.v1.JobService/List");
+    assert!(run(peer("grpcurl"), &list).contains("rolled0"));
+}
+
 fn every_server_is_stopped_and_started(cluster: &Composed) {
     let mut jobs: Vec<String> = Vec::new();
     for server in SERVERS {
@@ -292,6 +305,9 @@ fn every_server_is_stopped_and_started(cluster: &Composed) {
             jobs.push(name);
         }
         cluster.docker("stop", server);
+        if server == SERVERS[0] {
+            clients_on_the_host_fail_over(cluster);
+        }
         cluster.docker("start", server);
         cluster.serves(server);
     }

@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 use super::ClusterArgs;
 use super::bindings::{Binding, find_role};
 use super::kubeconfig::{Destination, Existing, Kubeconfig};
+use crate::connection::print_warning;
 use crate::workload::delivery::warn;
 
 pub const AFTER_HELP: &str = "\
@@ -110,7 +111,7 @@ impl AddArgs {
 pub async fn run(args: AddArgs) -> Result<(), Failure> {
     let grant = args.grant().map_err(Failure::Usage)?;
     let config = args.cluster.connection().config()?;
-    let client = &Client::connect(&config)?;
+    let client = &Client::connect(&config)?.with_warning_handler(print_warning);
     let mut request = CreateUserTokenRequest {
         user: args.name.clone(),
         groups: args.groups().into_iter().map(str::to_owned).collect(),
@@ -223,10 +224,28 @@ async fn create_namespace(client: &Client, name: &str) -> Result<bool, client::E
 }
 
 async fn servers(fixed: Option<&str>, config: &Config, client: &Client) -> Result<Vec<Server>, client::Error> {
-    match fixed {
-        Some(url) => Ok(Server::alone(url).into()),
-        None => Ok(ordered(client.servers().await?, &config.servers, &client.server().url)),
+    if let Some(url) = fixed {
+        return Ok(Server::alone(url).into());
     }
+    let (mut advertised, answering) = (client.servers().await?, client.server().url);
+    if is_loopback(&answering) && !advertised.is_empty() && !any_resolves(&advertised).await {
+        warn(&[
+            "the servers' advertised names do not resolve here, so the kubeconfig has your own addresses and works \
+                only on this machine; for another machine, use --server"
+                .to_owned(),
+        ]);
+        advertised.clear();
+    }
+    Ok(ordered(advertised, &config.servers, &answering))
+}
+
+/// False for servers in containers or behind a tunnel, which this machine reaches only through forwarded ports.
+async fn any_resolves(servers: &[ApiServer]) -> bool {
+    let lookups = servers.iter().map(|server| async {
+        let uri = server.url.parse::<http::Uri>().ok()?;
+        tokio::net::lookup_host(format!("{}:0", uri.host()?)).await.ok()?.next()
+    });
+    futures::future::join_all(lookups).await.iter().any(Option::is_some)
 }
 
 /// The advertised servers, then the other addresses of the caller's kubeconfig. kubectl uses the first, so that is the one that
