@@ -121,8 +121,6 @@ class Report:
                 summary.update(event)
             elif event["type"] == "test" and event["event"] == "started":
                 running.add(event["name"])
-            elif event["type"] == "test" and event["event"] == "ignored":
-                running.discard(event["name"])
             elif event["type"] == "test" and event["event"] == "timeout" and binary.name != SUITES:
                 echo(f"still running: {binary.name} {event['name']}\n")
             elif event["type"] == "test" and event["event"] in ("ok", "failed"):

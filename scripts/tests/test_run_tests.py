@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import os
 import sys
 import tempfile
 import unittest
@@ -9,7 +10,7 @@ from pathlib import Path
 from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
-from run_tests import Binary, Build, Report, check_demo_build, run_units  # noqa: E402
+from run_tests import Binary, Build, Report, check_demo_build, run_simulations, run_units  # noqa: E402
 
 
 def event(name, outcome, more=""):
@@ -52,6 +53,18 @@ class Runner(unittest.TestCase):
         turns = 'printf "%s a\\n" "21 24" "20 22" "22 23" "28 29" >>"$RAFTSMAN_TURN_LOG"\n'
         report = run(waits=turns + "printf noise\n" + event("a", "ok") + summary(1, 0))
         self.assertEqual((report.tests, report.failures), ({("waits", "a"): 5}, []))
+
+    def test_simulations_run_at_a_lower_priority_and_their_failures_count(self):
+        report = Report()
+        with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()) as printed:
+            scenarios = Path(directory, "deps/scenarios")
+            scenarios.parent.mkdir()
+            for path in [scenarios, Path(directory, "sim-seeds")]:
+                path.write_text("#!/bin/sh\nnice\nexit 1")
+                path.chmod(0o755)
+            run_simulations(report, Binary("scenarios", scenarios, Path(directory)))
+        self.assertEqual(printed.getvalue().split(), [str(min(os.nice(0) + 10, 19))] * 2)
+        self.assertEqual(len(report.failures), 2)
 
     def test_a_crate_that_the_demo_compiles_differently_fails(self):
         report = Report()

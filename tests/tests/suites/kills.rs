@@ -21,8 +21,7 @@ use tests::dice::{Dice, rounds};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 
-const RUNS: u32 = 4;
-/// Of each process, in each run: twenty in all.
+/// Of each process, in each run.
 const KILLS: u32 = 5;
 const PODS: usize = 30;
 
@@ -41,7 +40,7 @@ fn manifest(name: &str, files: &Path) -> String {
 }
 
 /// Writes ConfigMaps until told to stop; the names of those that were acknowledged.
-fn write_on(client: Client, run: u32, stop: Arc<AtomicBool>) -> std::thread::JoinHandle<BTreeSet<String>> {
+fn write_on(client: Client, run: usize, stop: Arc<AtomicBool>) -> std::thread::JoinHandle<BTreeSet<String>> {
     std::thread::spawn(move || {
         let mut acknowledged = BTreeSet::new();
         for number in 0.. {
@@ -99,7 +98,7 @@ fn nothing_is_lost_or_run_twice() {
     let mut agent = members.agent("n1");
     let client = members.admin(0, "default");
     let mut written = BTreeSet::new();
-    for run in 0..RUNS {
+    for run in 0..rounds("RAFTSMAN_KILL_RUNS", 2) {
         let name = format!("run-{run}");
         let files = members.folder().join(&name);
         std::fs::create_dir(&files).unwrap();

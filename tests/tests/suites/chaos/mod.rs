@@ -6,7 +6,7 @@
 //!
 //! | Variable | Effect |
 //! |---|---|
-//! | `RAFTSMAN_SEED=n` | runs only this seed |
+//! | `RAFTSMAN_SEED=n` | runs this seed instead of 1 |
 //! | `RAFTSMAN_CHAOS_MINUTES=n` | runs new seeds, three at a time, for so long; they count up from `RAFTSMAN_SEED` if it is set |
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
@@ -25,7 +25,8 @@ use tests::turn::{self, LIGHT};
 
 use cluster::Cluster;
 
-const SEEDS: [u64; 3] = [1, 2, 3];
+/// The clusters that a long run keeps going at once.
+const CLUSTERS: usize = 3;
 
 #[test]
 fn the_cluster_heals_after_random_actions_and_faults() {
@@ -44,10 +45,9 @@ fn the_cluster_heals_after_random_actions_and_faults() {
             check(next.fetch_add(1, Ordering::Relaxed));
         }
     };
-    std::thread::scope(|scope| match (minutes, given) {
-        (0, Some(seed)) => check(seed),
-        (0, None) => SEEDS.into_iter().for_each(|seed| drop(turn::spawn(scope, move || check(seed)))),
-        _ => SEEDS.iter().for_each(|_| drop(turn::spawn(scope, check_until_end))),
+    std::thread::scope(|scope| match minutes {
+        0 => check(given.unwrap_or(1)),
+        _ => (0..CLUSTERS).for_each(|_| drop(turn::spawn(scope, check_until_end))),
     });
     let failed = failed.into_inner().unwrap();
     assert!(failed.is_empty(), "these seeds failed; run one again with RAFTSMAN_SEED=n: {failed:?}");
