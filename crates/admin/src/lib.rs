@@ -1,5 +1,9 @@
 //! The commands for operators that need server code: they read a server's files, talk to the store, or examine a node.
 
+// Printing macros that do not panic.
+#[macro_use]
+extern crate exit_code;
+
 mod certificate;
 mod doctor;
 mod image;

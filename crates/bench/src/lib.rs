@@ -1,5 +1,9 @@
 //! `raftsman bench`: measures a cluster, or compares the store with etcd.
 
+// Printing macros that do not panic.
+#[macro_use]
+extern crate exit_code;
+
 mod authorization;
 mod cron;
 mod fairness;

@@ -34,8 +34,5 @@ pub fn run(args: &CompletionArgs, mut root: Command) -> Result<(), Failure> {
     // clap_complete panics if a write fails.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut root, "raftsman", &mut script);
-    match std::io::stdout().write_all(&script) {
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Err(Failure::Failed(String::new())),
-        written => written.map_err(|error| Failure::Failed(format!("cannot write to stdout: {error}"))),
-    }
+    std::io::stdout().write_all(&script).map_err(Failure::stdout)
 }

@@ -103,7 +103,7 @@ fn export(args: &ExportArgs) -> Result<(), Failure> {
     if args.file == Path::new("-") {
         let mut stdout = std::io::stdout();
         let written = stdout.write_all(key.file_contents().as_bytes()).and_then(|()| stdout.flush());
-        written.map_err(|error| Failure::Failed(format!("cannot write the key: {error}")))?;
+        written.map_err(Failure::stdout)?;
     } else {
         key.write(&args.file).map_err(Failure::failed)?;
         println!("wrote recovery key {} to {}", key.fingerprint(), args.file.display());

@@ -1,7 +1,5 @@
 //! The output of a command that changes objects: a line for each, or what `-o` asks for.
 
-use std::io::Write;
-
 use api::meta::Object;
 use clap::{Args, ValueEnum};
 use client::Resource;
@@ -91,8 +89,6 @@ pub struct Report<K> {
     is_single: bool,
     shows_namespace: bool,
     objects: Vec<K>,
-    /// A closed stdout must not leave half of the objects unchanged, so this is returned at the end.
-    stdout_error: Option<std::io::Error>,
 }
 
 impl<K: Resource> Report<K> {
@@ -104,7 +100,6 @@ impl<K: Resource> Report<K> {
             is_single: selection.is_single_name(),
             shows_namespace: selection.filter.spans_namespaces(),
             objects: Vec::new(),
-            stdout_error: None,
         }
     }
 
@@ -165,7 +160,7 @@ impl<K: Resource> Report<K> {
     /// Prints a line unless `-o` was given.
     pub fn message(&mut self, line: &str) {
         if self.format.is_none() {
-            self.write(line);
+            println!("{line}");
         }
     }
 
@@ -173,15 +168,9 @@ impl<K: Resource> Report<K> {
     pub fn add(&mut self, mut object: K) {
         print::hide_managed_fields(&mut object);
         match self.format {
-            Some(ObjectFormat::Name) => self.write(&name::reference::<K>(object.name())),
+            Some(ObjectFormat::Name) => println!("{}", name::reference::<K>(object.name())),
             Some(ObjectFormat::Json | ObjectFormat::Yaml) => self.objects.push(object),
             None => {}
-        }
-    }
-
-    fn write(&mut self, line: &str) {
-        if self.stdout_error.is_none() {
-            self.stdout_error = writeln!(std::io::stdout(), "{line}").err();
         }
     }
 
@@ -199,14 +188,7 @@ impl<K: Resource> Report<K> {
             (Some(format), objects) => print::list(objects, format)?,
         }
         end?;
-        self.failures.finish()?;
-        match self.stdout_error {
-            Some(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Err(Failure::Failed(String::new())),
-            Some(error) => {
-                Err(Failure::Failed(format!("the command succeeded, but writing to stdout failed: {error}")))
-            }
-            None => Ok(()),
-        }
+        self.failures.finish()
     }
 }
 

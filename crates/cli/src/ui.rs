@@ -63,6 +63,7 @@ async fn run(args: UiArgs, on_signals: OnSignals) -> Result<(), Failure> {
     let (url, code) = (proxy.url(), upstream.code().await?);
     let stop = on_signals().map_err(Failure::failed)?;
     println!("{}", console_proxy::link(&url, &path, code.as_deref()));
+    exit_code::output::check()?;
     let is_open = !args.no_browser && proxy.open_browser(&path);
     eprintln!("{}", if is_open { "Opening the console in your browser." } else { "Open this link in a browser." });
     if code.is_some() {

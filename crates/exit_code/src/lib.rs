@@ -1,8 +1,13 @@
 //! How a command ends when it does not end well: one line on stderr and an exit code.
 
+pub mod output;
+
 use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
+
+/// What a shell reports for a program that SIGPIPE has killed.
+pub const CLOSED_PIPE: u8 = 141;
 
 /// A failed command. Each variant is an exit code that scripts may rely on.
 #[derive(Debug)]
@@ -27,6 +32,18 @@ impl Failure {
         Failure::Failed(error.to_string())
     }
 
+    /// A write to stdout failed. A closed pipe gets no message, because it is the normal end of `raftsman job list | head`.
+    pub fn stdout(error: std::io::Error) -> Failure {
+        match error.kind() {
+            std::io::ErrorKind::BrokenPipe => Failure::Exit(CLOSED_PIPE, String::new()),
+            _ => Failure::Failed(format!("writing to stdout failed: {error}")),
+        }
+    }
+
+    pub fn is_closed_pipe(&self) -> bool {
+        matches!(self, Failure::Exit(CLOSED_PIPE, message) if message.is_empty())
+    }
+
     /// A connection to `server` ("API server", "store") failed with this error.
     pub fn unreachable(error: &str, server: &str) -> Failure {
         Failure::Unreachable(match certificate_problem(error) {
@@ -47,7 +64,7 @@ impl Failure {
             | Failure::Usage(message)
             | Failure::Unreachable(message)
             | Failure::Denied(message)
-            | Failure::Exit(_, message) => *message += &format!("; {more}"),
+            | Failure::Exit(_, message) => *message += &format!("{}{more}", if message.is_empty() { "" } else { "; " }),
         }
         self
     }
@@ -56,9 +73,10 @@ impl Failure {
     pub fn exit(self) -> ExitCode {
         let (code, message) = match self {
             Failure::Clap(error) => {
-                // Nothing is left to do when the terminal is gone.
-                let _printed = error.print();
-                return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
+                return match error.print() {
+                    Err(lost) if !error.use_stderr() => Failure::stdout(lost).exit(),
+                    _ => ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2)),
+                };
             }
             Failure::Failed(message) => (1, message),
             Failure::Usage(message) => (2, message),

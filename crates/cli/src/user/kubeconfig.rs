@@ -119,7 +119,7 @@ impl Destination {
             Destination::Stdout => {
                 let mut stdout = io::stdout();
                 let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
-                written.map_err(|error| cannot_write(Path::new("to stdout"), &error))
+                written.map_err(Failure::stdout)
             }
             Destination::File(path) => TempFile::unique(&path, 0o600)
                 .and_then(|draft| draft.replace(&path, text.as_bytes(), Durability::Synced))

@@ -7,6 +7,7 @@ mod flags;
 mod jobs;
 mod logs;
 mod nodes;
+mod output;
 mod watch;
 
 use std::process::Command;
