@@ -166,6 +166,13 @@ async fn run(command: ImageCommand, runtime: RuntimeBinary) -> Result<(), Failur
         }
         ImageCommand::Remove(args) => {
             let images = args.node.open_existing(runtime)?;
+            if let Some(images) = images.as_ref().filter(|_| args.names.len() > 1) {
+                let known: Vec<_> =
+                    images.list().map_err(Failure::failed)?.into_iter().flat_map(|it| it.names).collect();
+                if let Some(name) = args.names.iter().find(|name| !known.contains(&name.to_string())) {
+                    return Err(Failure::Failed(format!("image {name} not found; nothing was removed")));
+                }
+            }
             let remove = |name| images.as_ref().ok_or_else(|| format!("image {name} not found"))?.remove(name);
             args.names.iter().try_for_each(remove).map_err(Failure::Failed)
         }

@@ -10,7 +10,7 @@ impl Failures {
     /// Prints an error that concerns one object, and returns `None` for it.
     ///
     /// # Errors
-    /// Only those that concern all other objects too: no server, or no stdout (an empty message).
+    /// Only those that concern all other objects too: no server, or no stdout.
     pub fn check<T>(&mut self, result: Result<T, impl Into<Failure>>) -> Result<Option<T>, Failure> {
         let failure: Failure = match result {
             Ok(value) => return Ok(Some(value)),
@@ -31,6 +31,15 @@ impl Failures {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
+    }
+
+    /// For a command that starts or interrupts work. A name that does not exist may be a misplaced argument, so such a
+    /// command looks up all names first, and stops here if one has failed. `found`: the objects that do exist.
+    pub fn all_or_nothing<T>(self, found: Vec<T>, effect: &str) -> Result<Vec<T>, Failure> {
+        if !self.is_empty() && !found.is_empty() {
+            eprintln!("{effect}");
+        }
+        self.finish().map(|()| found)
     }
 
     pub fn finish(self) -> Result<(), Failure> {

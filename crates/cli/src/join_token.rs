@@ -14,6 +14,7 @@ use proto::raftsman_v1::{CreateJoinTokenRequest, JoinToken};
 use serde_json::{Value, json};
 
 use super::connection::Connection;
+use super::failures::Failures;
 use super::print::{self, Format, Output, Table};
 
 const AGENT_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -112,16 +113,26 @@ pub async fn run(command: JoinTokenCommand) -> Result<(), Failure> {
     match command {
         JoinTokenCommand::Create(args) => create(args).await,
         JoinTokenCommand::List(args) => list(args).await,
-        JoinTokenCommand::Revoke(args) => {
-            let client = args.target.open()?;
-            for text in args.tokens {
-                let id = text.parse::<Token>().map_or(text, |token| token.id);
-                client.revoke_join_token(&id).await?;
-                eprintln!("join token {id} was revoked");
-            }
-            Ok(())
+        JoinTokenCommand::Revoke(args) => revoke(args).await,
+    }
+}
+
+async fn revoke(args: RevokeArgs) -> Result<(), Failure> {
+    let ids: Vec<_> =
+        args.tokens.into_iter().map(|text| text.parse::<Token>().map_or(text, |token| token.id)).collect();
+    // The word may be a secret, so it is not repeated.
+    if let Some((number, _)) = (1..).zip(&ids).find(|(_, id)| Kind::of_id(id).is_none()) {
+        return Err(Failure::Failed(format!(
+            "invalid join token ID in argument {number}: expected one such as agent-3f9c01ab; nothing was revoked"
+        )));
+    }
+    let (client, mut failures) = (args.target.open()?, Failures::default());
+    for id in ids {
+        if failures.check(client.revoke_join_token(&id).await)?.is_some() {
+            eprintln!("join token {id} was revoked");
         }
     }
+    failures.finish()
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {

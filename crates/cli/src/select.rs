@@ -175,7 +175,12 @@ impl<K: Resource> Selection<K> {
             (false, None) if filter.spans_namespaces() => {
                 "names cannot be combined with --all-namespaces; use --namespace, or select with -l or --all".to_owned()
             }
-            (false, None) => return Ok(()),
+            (false, None) => match filter.names.iter().find(|name| !api::names::dns_subdomain(name).is_empty()) {
+                Some(word) if filter.names.len() > 1 => {
+                    format!("{word:?} is not a valid {kind} name, so nothing was done; is a flag missing or misplaced?")
+                }
+                _ => return Ok(()),
+            },
             (true, None) if !self.all => format!("no {kind} specified; pass one or more names, -l SELECTOR or --all"),
             (true, None) => return Ok(()),
             (true, Some(text)) => match LabelSelector::parse(text) {

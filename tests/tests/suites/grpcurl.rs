@@ -80,7 +80,7 @@ fn services_are_listed_and_described() {
 #[test]
 fn the_example_is_created_and_runs() {
     let client = Cluster::shared("example");
-    let mut manifest = parse(&std::fs::read_to_string(example("pi.grpc.json")).unwrap());
+    let mut manifest = parse(&std::fs::read_to_string(example("../grpc/pi.json")).unwrap());
     manifest["job"]["metadata"]["namespace"] = json!(client.namespace);
     let created = parse(&call(&client, "raftsman.v1.JobService/Create", &manifest).ok());
     assert!(created["metadata"]["uid"].is_string(), "{created}");

@@ -89,6 +89,7 @@ fn an_image_is_pulled_once_listed_and_removed() {
     assert_eq!(registry.asked("/blobs/") - before, 1, "it is all there");
     assert_eq!(registry.asked("small/manifests/"), 1, "some registries count how often a manifest is read");
     assert_eq!(node.image(&["list", "-o", "name"]).ok().lines().filter(|name| !name.contains('@')).count(), 2);
+    assert!(node.image(&["remove", &deep, "missing"]).fails(1).contains("nothing was removed"));
     node.image(&["remove", &deep]).ok();
     assert_eq!(node.entries("layers").len(), 1, "the layer that the other image has stays");
     node.image(&["remove", &small]).ok();

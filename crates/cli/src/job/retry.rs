@@ -13,6 +13,7 @@ use proto::raftsman_v1::JobRetryWithRequest;
 
 use super::{history, tries};
 use crate::connection::Session;
+use crate::failures::Failures;
 use crate::report::{ActionArgs, Report};
 use crate::select::{self, Target};
 use crate::workload::changes::{self, ChangesArgs};
@@ -66,12 +67,7 @@ async fn retry_all(
     report: &mut Report<Job>,
 ) -> Result<(), Failure> {
     let (mut retried, mut rejected, mut included) = (HashSet::new(), Vec::new(), Vec::new());
-    for Target { session, name, listed } in targets {
-        let found = match listed {
-            Some(job) => Ok(job.clone()),
-            None => find(session, name, &request.uid).await,
-        };
-        let Some(failed) = report.failures.check(found)? else { continue };
+    for (session, failed) in find_all(targets, &request.uid).await? {
         let identity = tries::identity(&failed);
         if retried.contains(&identity) {
             included.push(identity.1);
@@ -106,6 +102,18 @@ async fn retry_all(
         eprintln!("Warning: {name} was retried as a dependent, without the changes");
     }
     Ok(())
+}
+
+async fn find_all<'a>(targets: &'a [Target<Job>], uid: &str) -> Result<Vec<(&'a Session, Job)>, Failure> {
+    let (mut jobs, mut failures) = (Vec::new(), Failures::default());
+    for Target { session, name, listed } in targets {
+        let found = match listed {
+            Some(job) => Ok(job.clone()),
+            None => find(session, name, uid).await,
+        };
+        jobs.extend(failures.check(found)?.map(|job| (session, job)));
+    }
+    failures.all_or_nothing(jobs, "No Job was retried.")
 }
 
 /// A live or recorded attempt of the named Job. The server finds the latest from any of them.

@@ -1,6 +1,5 @@
 //! `raftsman job submit`: read and check all objects, then create them in order.
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use api::warnings::Defined;
@@ -41,8 +40,9 @@ pub struct SubmitArgs {
 }
 
 pub async fn run(args: SubmitArgs) -> Result<(), Failure> {
-    let manifests = manifest::read(&[args.files, args.filename].concat(), args.recursive).map_err(Failure::failed)?;
-    let mut plan = Plan::decode(manifests, args.validate).map_err(Failure::failed)?;
+    let paths = [args.files, args.filename].concat();
+    let manifests = manifest::read(&paths, args.recursive).map_err(|error| unreadable(error, &paths))?;
+    let mut plan = Plan::decode(manifests, args.validate).map_err(|error| unreadable(error, &paths))?;
     let session = (args.delivery.dry_run != DryRun::Client).then(|| args.connection.open()).transpose()?;
     let flag = args.connection.namespace_flag();
     let namespace = session.as_ref().map_or(flag.unwrap_or("default"), |session| &session.namespace);
@@ -57,7 +57,7 @@ pub async fn run(args: SubmitArgs) -> Result<(), Failure> {
             checked.push(check(client, step).await.map_err(|failure| locate(failure, step, "; nothing was created"))?);
         }
     }
-    let mut report = Report { args: args.delivery, defined: plan.defined(), objects: Vec::new(), printed: Ok(()) };
+    let mut report = Report { args: args.delivery, defined: plan.defined(), objects: Vec::new() };
     if let Some(client) = client.filter(|_| !is_dry_run) {
         let created = create(client, &plan.steps, &mut report).await;
         return created.and(report.finish());
@@ -70,6 +70,17 @@ pub async fn run(args: SubmitArgs) -> Result<(), Failure> {
         report.add(step, created);
     }
     report.finish()
+}
+
+/// Users of sbatch submit scripts.
+fn unreadable(error: impl std::fmt::Display, paths: &[PathBuf]) -> Failure {
+    let is_script = |path: &PathBuf| {
+        path.extension().is_some_and(|extension| ["sh", "py", "sbatch", "slurm"].iter().any(|it| extension == *it))
+            || (path.is_file() && manifest::content(path, 2).is_ok_and(|start| start.starts_with(b"#!")))
+    };
+    let hint =
+        "this command takes manifests; for a script, use `raftsman job run --upload . --image IMAGE -- ./SCRIPT`";
+    if paths.iter().any(is_script) { Failure::failed(error).and(hint) } else { Failure::failed(error) }
 }
 
 /// A dry run on the server, or in this process if there is no server or it would lack an earlier object.
@@ -100,8 +111,6 @@ struct Report {
     args: DeliveryArgs,
     defined: Defined,
     objects: Vec<serde_json::Value>,
-    /// A closed stdout must not leave half of the objects uncreated.
-    printed: std::io::Result<()>,
 }
 
 impl Report {
@@ -115,17 +124,14 @@ impl Report {
             Some(Format::Name) => reference,
             Some(_) => return self.objects.push(created.object),
         };
-        if self.printed.is_ok() {
-            self.printed = writeln!(std::io::stdout(), "{line}");
-        }
+        println!("{line}");
     }
 
     fn finish(self) -> Result<(), Failure> {
         if let Some(format) = self.args.output.filter(|_| !self.objects.is_empty()) {
             delivery::print(&self.objects, format)?;
         }
-        let outcome = self.args.dry_run.outcome();
-        self.printed.map_err(|error| Failure::Failed(format!("all objects were {outcome}, but stdout failed: {error}")))
+        Ok(())
     }
 }
 

@@ -15,6 +15,7 @@ use proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use tokio::time::Instant;
 
 use super::cordon;
+use crate::failures::Failures;
 use crate::report::{ActionArgs, Report};
 use crate::select::Target;
 
@@ -37,6 +38,11 @@ pub struct DrainArgs {
 
 pub async fn run(args: DrainArgs) -> Result<(), Failure> {
     let (targets, mut report) = args.action.start::<Node>().await?;
+    let (mut found, mut failures) = (Vec::new(), Failures::default());
+    for target in targets {
+        found.extend(failures.check(target.get().await)?.map(|_| target));
+    }
+    let targets = failures.all_or_nothing(found, "No node was drained.")?;
     // All first, so that no replacement Pod lands on a node that is drained next.
     let mut cordoned = Vec::new();
     for target in targets {

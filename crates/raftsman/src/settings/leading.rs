@@ -82,7 +82,8 @@ fn reject_verb(root: &Command, word: &OsStr) -> Result<(), Error> {
     let verb = word.display().to_string();
     let nouns = root.get_subcommands().filter(|noun| !noun.is_hide_set() && noun.find_subcommand(word).is_some());
     let commands: Vec<String> = nouns.map(|noun| format!("`raftsman {} {verb}`", noun.get_name())).collect();
-    if commands.is_empty() { Ok(()) } else { Err(Error::VerbFirst { verb, commands: commands.join(", ") }) }
+    let tip = crate::hints::for_command(&verb).map(|tip| format!("; for a Job, {tip}")).unwrap_or_default();
+    if commands.is_empty() { Ok(()) } else { Err(Error::VerbFirst { verb, commands: commands.join(", ") + &tip }) }
 }
 
 fn check(flag: &Flag, verb: &Command, command: String) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! Global flags, and usage errors that need no cluster.
 
 use tests::cluster::Cluster;
-use tests::process::Ran;
+use tests::process::{Ran, example};
 
 use super::{IDLE, assert_has, bash, create_job, sh};
 
@@ -32,6 +32,15 @@ fn usage_errors_say_what_is_wrong_before_anything_is_contacted() {
         ("-n a job lisst", "unrecognized subcommand 'lisst'"),
         ("get jobs", "`raftsman job get`"),
         ("cron next", "--schedule"),
+        ("cron next --schedule '61 * * * *'", "--schedule: end of range"),
+        ("cron next --schedule @daily --time-zone Mars", "--time-zone"),
+        ("cron run a b --follow", "exactly one CronJob"),
+        ("-n a job run --mem=4G", "use `--memory 4Gi`"),
+        ("job cancel a -- --dry-run", "nothing was done"),
+        ("cron delete -- a --dry-run", "nothing was done"),
+        ("job retry a EPOCHS=5", "nothing was done"),
+        ("rm a", "use `raftsman job cancel NAME`"),
+        ("job run -o jsn", "a similar value exists"),
         ("job -n", "a value is required"),
         ("job watch a --timeout soon", "expected a duration"),
         ("job logs a --since-time today", "expected an RFC 3339 time"),
@@ -62,4 +71,17 @@ fn an_unset_variable_never_selects_everything() {
             assert_has(&Ran::run(&mut bash(&format!("raftsman {verb} {args}"))).fails(2), problem);
         }
     }
+}
+
+#[test]
+fn submit_takes_the_examples_and_explains_a_script() {
+    let submit = |path: &str| Ran::run(&mut bash(&format!("raftsman job submit --dry-run {}", example(path))));
+    assert_has(&submit("").ok(), "job.batch/pi created");
+    assert_has(&submit("../../scripts/demo.sh").fails(1), "for a script, use `raftsman job run");
+}
+
+#[test]
+fn no_join_token_is_revoked_if_a_word_is_not_an_id() {
+    let error = Ran::run(&mut bash("raftsman join-token revoke agent-00000000 -- --dry-run")).fails(1);
+    assert_has(&error, "argument 2");
 }

@@ -94,6 +94,7 @@ fn a_selector_retries_a_failed_chain_once_and_then_means_the_retries() {
     assert!(failed.contains("Job leaf failed") && failed.contains("Job root failed"), "{failed}");
     assert_eq!(sh(&client, "r job graph leaf -o name").ok(), jobs(&["leaf", "root"], ""));
     assert_eq!(sh(&client, "r job retry leaf root --dry-run -o name").ok(), jobs(&["root-r1", "leaf-r1"], ""));
+    assert_has(&sh(&client, "r job retry root 3").fails(1), "No Job was retried");
     assert_eq!(sh(&client, "r job retry -l team=x").ok(), jobs(&["root-r1", "leaf-r1"], " created"));
     let finished = sh(&client, "r job wait -l team=x --timeout 2m -o name").ok();
     assert_eq!(finished, jobs(&["fine", "leaf-r1", "root-r1"], ""));

@@ -30,6 +30,7 @@ fn nodes_are_cordoned_drained_and_uncordoned() {
     let first = running();
     assert_ne!(first, "n-2");
     assert_has(&sh(&client, "r node drain -l rack=a --dry-run").ok(), "evicted (dry run)");
+    assert_has(&sh(&client, "r node drain n-0 30").fails(1), "No node was drained");
     assert_eq!(running(), first);
     assert_ne!(json_of(&client, "r node get n-0 -o json")["spec"]["unschedulable"], true);
 
