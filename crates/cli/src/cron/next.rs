@@ -10,6 +10,7 @@ use exit_code::Failure;
 use proto::batch_v1::CronJob;
 use serde_json::{Value, json};
 
+use super::import::schedule;
 use crate::failures::Failures;
 use crate::print::{self, Format, Table};
 use crate::select::Selection;
@@ -47,7 +48,9 @@ struct Row {
     local: String,
 }
 
-pub async fn run(args: NextArgs) -> Result<(), Failure> {
+pub async fn run(mut args: NextArgs) -> Result<(), Failure> {
+    args.schedule = args.schedule.as_deref().map(schedule::of_flag);
+    api::schedule::zone(args.time_zone.as_deref()).map_err(|error| Failure::Usage(format!("--time-zone: {error}")))?;
     let (now, mut failures, mut rows) = (Utc::now(), Failures::default(), Vec::new());
     let is_preview = args.selection.is_absent();
     if is_preview && args.schedule.is_none() {
@@ -89,7 +92,10 @@ fn times(mut cron_job: CronJob, args: &NextArgs, now: Instant) -> Result<Vec<Row
     if spec.schedule.contains("TZ") {
         return Err(Failure::Usage("cannot use TZ or CRON_TZ in a schedule; use --time-zone instead".to_owned()));
     }
-    let schedule = Schedule::of(&cron_job).map_err(Failure::failed)?;
+    let schedule = Schedule::of(&cron_job).map_err(|error| match args.schedule {
+        Some(_) => Failure::Usage(format!("--schedule: {error}")),
+        None => Failure::failed(error),
+    })?;
     let (namespace, name) = (cron_job.namespace(), cron_job.name());
     schedule.day_warning().iter().for_each(|warning| eprintln!("Warning: {warning}"));
     if schedule.next_after(now).is_none() {

@@ -134,3 +134,61 @@ fn importing_again_is_safe() {
     let paused: Vec<&Value> = left.iter().map(|cron_job| &cron_job["spec"]["suspend"]).collect();
     assert_eq!(paused, [false, false, true, true]);
 }
+
+#[test]
+fn an_entry_runs_as_its_user_and_its_background_work_finishes() {
+    let client = Cluster::shared("crontab-user");
+    let entry = "@yearly ( (sleep 1; echo $(id -u):$(id -g):$LOGNAME:$HOME:$PWD >&2) >/dev/null & ); exit 3";
+    let mut import = raftsman(&client, "cron import - --image busybox --user daemon --apply -o name");
+    let name = Ran::with_input(&mut import, entry.as_bytes()).ok();
+    let ran = client.raftsman(&["cron", "run", name.trim(), "--follow"]);
+    let nix::unistd::User { uid, gid, dir, .. } = nix::unistd::User::from_name("daemon").unwrap().unwrap();
+    let expected = format!("{uid}:{gid}:daemon:{0}:{0}\n", dir.display());
+    assert!(ran.code == Some(3) && format!("{}{}", ran.stdout, ran.stderr).contains(&expected), "{ran}");
+}
+
+#[test]
+fn each_difference_from_cron_gets_a_warning() {
+    let cases = [
+        ("CRON_TZ=Asia/Tokyo", "CRON_TZ does not change the times"),
+        ("RANDOM_DELAY=30", "RANDOM_DELAY does not change the times"),
+        ("0 0 9 * * 1-5 report", "1-5 is read as the command"),
+        ("@daily no-such-user report", "no-such-user is read as the command"),
+        ("0 0 * * fri-sun date", "the range that ends with Sunday"),
+        ("@daily echo a%20b", "% ends the command"),
+        ("@daily echo 100%", "% ends the command"),
+        ("@daily date &", "& (in"),
+        ("@daily tmux new -d date", "tmux detaches"),
+    ];
+    let ran = import("- --dialect debian", &cases.map(|(line, _)| line).join("\n"));
+    for (number, (_, warning)) in (1..).zip(cases) {
+        assert!(ran.stderr.contains(&format!("line {number}: {warning}")), "{warning}: {ran}");
+    }
+    assert!(ran.stderr.contains("run as the image's user"), "{ran}");
+    let spec = &cron_jobs(&ran)[0]["spec"];
+    assert_eq!(json!([spec["timeZone"], spec["jitterSeconds"]]), json!(["America/Lima", null]));
+
+    let plain = "@daily cd data && ~/bin/report +\\%F >> out 2>&1\n";
+    assert!(import("- --user root", plain).stderr.contains("pass --volume /root"));
+    let ran = import("- --user root -v /root", plain);
+    assert!(!ran.stderr.contains("line 1") && !ran.stderr.contains("--user"), "{ran}");
+}
+
+#[test]
+fn busybox_keeps_percent_signs_and_does_not_overlap_runs() {
+    let cron_job = &cron_jobs(&import("- --dialect busybox", "0 3 */2 * mon wget http://host/a%20b#c\n"))[0];
+    assert_eq!(container(cron_job)["command"], json!(["/bin/sh", "-c", "wget http://host/a%20b"]));
+    assert_eq!([&cron_job["spec"]["schedule"], &cron_job["spec"]["concurrencyPolicy"]], ["0 3 2-31/2 * mon", "Forbid"]);
+}
+
+#[test]
+fn an_entry_keeps_the_name_that_an_earlier_release_gave_it() {
+    let client = Cluster::shared("crontab-name");
+    let entry = "@yearly if test -d /; then date; fi";
+    let mut earlier = cron_jobs(&import("- --prefix a", entry)).remove(0);
+    let name = format!("a-if-{}", earlier["metadata"]["name"].as_str().unwrap().strip_prefix("a-date-").unwrap());
+    earlier["metadata"]["name"] = json!(name);
+    client.create(&earlier);
+    let mut apply = raftsman(&client, "cron import - --prefix a --image busybox --apply --prune");
+    assert_eq!(Ran::with_input(&mut apply, entry.as_bytes()).ok(), format!("cronjob.batch/{name} configured\n"));
+}

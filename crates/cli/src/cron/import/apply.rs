@@ -1,16 +1,15 @@
 //! `cron import --apply`: creates new CronJobs, updates changed ones, and finds those whose line is gone.
 
-use std::io::Write;
-
 use api::meta::Object;
 use client::ListOptions;
 use exit_code::Failure;
 use proto::Root;
 use proto::batch_v1::CronJob;
+use proto::core_v1::Node;
 use serde_json::Value;
 
 use super::convert::SOURCE;
-use super::naming::digest;
+use super::naming::{digest, identity};
 use crate::connection::Session;
 use crate::workload::delivery::{self, Draft, Format};
 
@@ -46,13 +45,23 @@ pub struct Options<'a> {
 /// Checks all CronJobs against the cluster before it writes the first.
 pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Options<'_>) -> Result<(), Failure> {
     let existing = session.client.list::<CronJob>(ListOptions::namespace(&session.namespace)).await?.items;
+    let earlier: Vec<&CronJob> = existing.iter().filter(|it| it.label(SOURCE) == Some(options.source)).collect();
+    let mut renamed = earlier.clone();
+    renamed.retain(|it| drafts.iter().all(|draft| draft.object.name() != it.name()));
     let mut steps = Vec::new();
     for draft in drafts {
-        let wanted = stamped(draft, &session.namespace);
+        let mut wanted = stamped(draft, &session.namespace);
+        // Another release or dialect may have chosen other words for this entry. It must not run twice.
+        if earlier.iter().all(|it| it.name() != wanted.name())
+            && let Some(at) = renamed.iter().position(|it| identity(it.name()) == identity(wanted.name()))
+        {
+            wanted.metadata_mut().name = renamed.swap_remove(at).name().to_owned();
+        }
         let planned = plan(session, &wanted, existing.iter().find(|it| it.name() == wanted.name())).await;
         steps.push((planned.map_err(|failure| failure.and("nothing was changed"))?, wanted));
     }
-    let earlier: Vec<&CronJob> = existing.iter().filter(|it| it.label(SOURCE) == Some(options.source)).collect();
+    warn_of_unpinned_paths(session, drafts).await;
+    let names: Vec<String> = steps.iter().map(|(_, wanted)| wanted.name().to_owned()).collect();
     let has_paused = earlier.iter().any(|it| is_suspended(it));
     let mut applied = Vec::new();
     for (action, wanted) in steps {
@@ -65,7 +74,7 @@ pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Optio
             delivery::warn(&[format!("cronjob.batch/{name} is active, although others of this crontab are paused")]);
         }
     }
-    let is_imported = |cron_job: &CronJob| drafts.iter().any(|draft| draft.object.name() == cron_job.name());
+    let is_imported = |cron_job: &CronJob| names.iter().any(|name| name == cron_job.name());
     for stale in earlier.into_iter().filter(|it| !is_imported(it)) {
         if options.prune {
             if !options.dry_run {
@@ -87,15 +96,24 @@ pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Optio
     options.output.map_or(Ok(()), |format| delivery::print(&applied, format))
 }
 
-/// A closed stdout must not leave the import half done.
+/// Cron ran on one machine. A caller who may not list nodes gets no warning.
+async fn warn_of_unpinned_paths(session: &Session, drafts: &[Draft<CronJob>]) {
+    let is_unpinned = |draft: &Draft<CronJob>| {
+        let pod = &draft.manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+        let mut volumes = pod["volumes"].as_array().into_iter().flatten();
+        pod["nodeSelector"].is_null() && volumes.any(|volume| volume["hostPath"].is_object())
+    };
+    if drafts.iter().any(is_unpinned)
+        && session.client.list::<Node>(ListOptions::default()).await.is_ok_and(|nodes| nodes.items.len() > 1)
+    {
+        let advice = "unless all nodes share it, pass --node-selector kubernetes.io/hostname=NODE";
+        delivery::warn(&[format!("--volume mounts a path of whichever node gets the run; {advice}")]);
+    }
+}
+
 fn announce(options: &Options<'_>, name: &str, verb: &str) {
     let line = format!("cronjob.batch/{name} {verb}{}", if options.dry_run { " (dry run)" } else { "" });
-    if options.output.is_some() {
-        writeln!(std::io::stderr(), "{line}")
-    } else {
-        writeln!(std::io::stdout(), "{line}")
-    }
-    .ok();
+    if options.output.is_some() { eprintln!("{line}") } else { println!("{line}") }
 }
 
 fn stamped(draft: &Draft<CronJob>, namespace: &str) -> CronJob {
@@ -140,7 +158,8 @@ async fn write(session: &Session, action: Action, wanted: &CronJob) -> Result<Cr
         true
     };
     match action {
-        Action::Create => client.create(wanted.clone()).await,
+        // `plan` has printed the warnings.
+        Action::Create => Ok(client.create_with_warnings(wanted.clone(), false).await?.0),
         Action::Update => Ok(session.change(wanted.name(), false, update).await?.0),
         Action::Keep => client.get(namespace, wanted.name()).await,
     }

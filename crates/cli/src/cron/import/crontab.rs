@@ -1,4 +1,4 @@
-//! Reads a crontab as Debian's cron and cronie do.
+//! Reads a crontab as Debian's cron, cronie and BusyBox do.
 //!
 //! ```text
 //! NAME = "value"                                       applies to the entries below it, without expansion
@@ -16,13 +16,15 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 const ENTRIES_MAX: usize = 1_000;
 const BLANKS: [char; 2] = [' ', '\t'];
 
-/// The implementations differ in one rule for commands.
+/// An implementation of cron.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Dialect {
-    /// Debian, Ubuntu: two backslashes in a command become one
+    /// Debian, Ubuntu: two backslashes in a command become one; no CRON_TZ or RANDOM_DELAY
     Debian,
-    /// Fedora, RHEL, SUSE, Arch: they stay two
+    /// Fedora, RHEL, SUSE, Arch: two backslashes stay two
     Cronie,
+    /// Alpine: % is an ordinary character, and runs do not overlap; no CRON_TZ or RANDOM_DELAY
+    Busybox,
 }
 
 /// A line that is neither blank nor a comment.
@@ -35,6 +37,8 @@ pub enum Line {
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Entry {
+    /// The time fields or the macro as written, with single spaces.
+    pub times: String,
     /// In the syntax of a CronJob.
     pub schedule: String,
     pub user: Option<String>,
@@ -155,16 +159,16 @@ fn unquoted(text: &str) -> Option<&str> {
 
 fn entry(mut rest: &str, has_users: bool) -> Result<Line, LineError> {
     let first = next_word(&mut rest);
-    let schedule = match first {
+    let (times, schedule) = match first {
         "@reboot" => return Ok(Line::Reboot),
-        _ if first.starts_with('@') => schedule::of_macro(first)?,
+        _ if first.starts_with('@') => (first.to_owned(), schedule::of_macro(first)?),
         _ => {
             let fields =
                 [first, next_word(&mut rest), next_word(&mut rest), next_word(&mut rest), next_word(&mut rest)];
             if fields.contains(&"") {
                 return Err(LineError::Fields);
             }
-            schedule::of_fields(fields)?
+            (fields.join(" "), schedule::of_fields(fields)?)
         }
     };
     if let Some(first @ ('*' | '?')) = rest.chars().next() {
@@ -186,7 +190,7 @@ fn entry(mut rest: &str, has_users: bool) -> Result<Line, LineError> {
     if rest.is_empty() {
         return Err(LineError::NoCommand);
     }
-    Ok(Line::Entry(Entry { schedule, user, text: rest.to_owned() }))
+    Ok(Line::Entry(Entry { times, schedule, user, text: rest.to_owned() }))
 }
 
 /// Takes a word and the blanks after it.
@@ -199,6 +203,9 @@ fn next_word<'a>(rest: &mut &'a str) -> &'a str {
 impl Entry {
     /// What cron passes to `SHELL -c`, and what it writes to the shell's stdin. The first unescaped `%` separates them.
     pub fn command_and_input(&self, dialect: Dialect) -> (String, String) {
+        if dialect == Dialect::Busybox {
+            return (self.text.split('#').next().unwrap_or_default().trim_end().to_owned(), String::new());
+        }
         let (mut command, mut characters) = (String::new(), self.text.chars());
         while let Some(character) = characters.next() {
             match character {

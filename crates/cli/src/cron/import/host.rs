@@ -1,6 +1,9 @@
 //! What the import takes from the machine that it runs on.
 
+use std::ffi::CString;
 use std::path::Path;
+
+use nix::unistd::{self, User};
 
 use super::crontab::Dialect;
 
@@ -47,25 +50,95 @@ pub fn is_zone(name: &str) -> bool {
     api::schedule::zone(Some(name)).is_ok()
 }
 
-pub fn dialect() -> Dialect {
-    if Path::new("/etc/debian_version").exists() { Dialect::Debian } else { Dialect::Cronie }
+pub fn dialect(file: &Path) -> Dialect {
+    if is_in_directory(file, "etc/crontabs") || Path::new("/etc/alpine-release").exists() {
+        Dialect::Busybox
+    } else if Path::new("/etc/debian_version").exists() {
+        Dialect::Debian
+    } else {
+        Dialect::Cronie
+    }
 }
 
-/// The UID and GID of a user.
-pub fn account(name: &str) -> Option<(u32, u32)> {
-    nix::unistd::User::from_name(name).ok()?.map(|user| (user.uid.as_raw(), user.gid.as_raw()))
+fn is_in_directory(file: &Path, directory: &str) -> bool {
+    std::path::absolute(file).is_ok_and(|file| file.parent().is_some_and(|parent| parent.ends_with(directory)))
+}
+
+pub fn account(name: &str) -> Option<User> {
+    User::from_name(name).ok()?
+}
+
+pub fn account_of(uid: u32) -> Option<User> {
+    User::from_uid(uid.into()).ok()?
+}
+
+/// Empty for root, which needs no groups, and cannot have any on a rootless node.
+pub fn supplementary_groups(user: &User) -> Vec<u32> {
+    let groups = CString::new(user.name.as_str()).ok().and_then(|name| unistd::getgrouplist(&name, user.gid).ok());
+    groups.into_iter().flatten().filter(|gid| *gid != user.gid && !user.uid.is_root()).map(u32::from).collect()
+}
+
+/// The probable owner of a personal crontab: the user after whom a spool file is named, or else the caller.
+pub fn owner(file: &Path) -> String {
+    let is_spooled = ["crontabs", "spool/cron", "cron/tabs"].iter().any(|directory| is_in_directory(file, directory));
+    let uid = unistd::getuid().as_raw();
+    let named = file.file_name().filter(|_| is_spooled).map(|name| name.display().to_string());
+    named.or_else(|| account_of(uid).map(|user| user.name)).unwrap_or_else(|| uid.to_string())
+}
+
+pub fn has_program(name: &str) -> bool {
+    let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/usr/bin:/sbin:/bin";
+    path.split(':').any(|directory| Path::new(directory).join(name).is_file())
+}
+
+/// The variables other than `PATH` that PAM sets for cron's commands.
+pub fn pam_variables() -> Vec<String> {
+    let text = std::fs::read_to_string("/etc/environment").unwrap_or_default();
+    let names = text.lines().filter_map(|line| Some(line.trim().trim_start_matches("export ").split_once('=')?.0));
+    names.filter(|name| *name != "PATH" && !name.starts_with('#')).map(str::to_owned).collect()
+}
+
+/// Why cron runs nothing from this file. Renaming a file in `cron.d` is a common way to disable it.
+pub fn why_ignored(file: &Path, content: &[u8], dialect: Dialect) -> Option<&'static str> {
+    let name = file.file_name()?.to_string_lossy();
+    let is_skipped = match dialect {
+        Dialect::Debian => !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)),
+        _ => {
+            name.starts_with(['.', '#']) || ["~", ".rpmsave", ".rpmorig", ".rpmnew"].iter().any(|it| name.ends_with(it))
+        }
+    };
+    if is_skipped && is_in_directory(file, "cron.d") {
+        return Some("because of its name");
+    }
+    let last_line = content.rsplit(|byte| *byte == b'\n').next()?.trim_ascii();
+    let is_unterminated = !last_line.is_empty() && !last_line.starts_with(b"#");
+    (dialect == Dialect::Debian && is_system_crontab(file) && is_unterminated)
+        .then_some("because it has no final newline")
 }
 
 /// Whether cron would read this file with a user column. This also holds for a copy of `/etc` elsewhere.
 pub fn is_system_crontab(path: &Path) -> bool {
-    let is_system =
-        |path: &Path| path.ends_with("etc/crontab") || path.parent().is_some_and(|it| it.ends_with("cron.d"));
-    std::path::absolute(path).is_ok_and(|path| is_system(&path))
+    is_in_directory(path, "cron.d") || (is_in_directory(path, "etc") && path.ends_with("crontab"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_location_of_a_file_says_how_cron_treats_it() {
+        for (file, content, dialect, is_ignored) in [
+            ("/etc/cron.d/a.disabled", "x\n", Dialect::Debian, true),
+            ("/etc/cron.d/a.disabled", "x\n", Dialect::Cronie, false),
+            ("/etc/cron.d/a.rpmsave", "x\n", Dialect::Cronie, true),
+            ("/etc/crontab", "x", Dialect::Debian, true),
+            ("/home/a.txt", "x", Dialect::Debian, false),
+        ] {
+            assert_eq!(why_ignored(file.as_ref(), content.as_bytes(), dialect).is_some(), is_ignored, "{file}");
+        }
+        assert_eq!(owner("/var/spool/cron/crontabs/alice".as_ref()), "alice");
+        assert_eq!(dialect("/mnt/etc/crontabs/root".as_ref()), Dialect::Busybox);
+    }
 
     #[test]
     fn each_source_of_the_zone_overrides_the_next() {

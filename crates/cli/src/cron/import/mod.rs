@@ -1,7 +1,7 @@
 //! `raftsman cron import`: converts a crontab into CronJobs.
 //!
 //! ```text
-//! bytes --crontab, schedule--> lines --convert, naming, host--> CronJobs --> YAML, or apply
+//! bytes --crontab, schedule--> lines --convert, naming, shell, host--> CronJobs --> YAML, or apply
 //! ```
 
 mod apply;
@@ -9,7 +9,8 @@ mod convert;
 mod crontab;
 mod host;
 mod naming;
-mod schedule;
+pub mod schedule;
+mod shell;
 #[cfg(test)]
 mod tests;
 
@@ -21,16 +22,18 @@ use crate::connection::Connection;
 use crate::job::manifest;
 use crate::workload::cron_job::{CatchUp, PolicyArgs};
 use crate::workload::delivery::{self, Format};
-use crate::workload::slug;
 use crate::workload::template::TemplateArgs;
+use crate::workload::{mistakes, slug};
 use convert::{Conversion, Settings};
 use crontab::{Dialect, Line, Numbered};
 
 const AFTER_HELP: &str = "\
 Lines that cannot be converted are reported, and the exit code is 1. --apply then changes nothing.
 
+With --user or a user column, entries get that user's groups, HOME and LOGNAME, and start in the home directory.
+
 Examples:
-  crontab -l | raftsman cron import - --image debian:12 > cronjobs.yaml
+  crontab -l | raftsman cron import - --image debian:12 --user $USER --volume $HOME > cronjobs.yaml
   raftsman cron import /etc/cron.d/backup --image debian:12 --volume /srv --apply";
 
 #[derive(Debug, clap::Args)]
@@ -58,7 +61,7 @@ pub struct ImportArgs {
     /// Start all names with this, to keep several crontabs apart
     #[arg(long, value_name = "NAME")]
     prefix: Option<String>,
-    /// Which cron ran the file [default: debian if this machine has /etc/debian_version, else cronie]
+    /// Which cron ran the file [default: that of this machine's distribution]
     #[arg(long, value_enum)]
     dialect: Option<Dialect>,
     #[command(flatten)]
@@ -89,10 +92,9 @@ pub async fn run(args: ImportArgs) -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("cannot read {file}: {error}")))?;
     let has_users = args.system.unwrap_or_else(|| host::is_system_crontab(&args.file));
     let lines = crontab::read(&bytes, has_users).map_err(|error| Failure::Failed(format!("{file}: {error}")))?;
-    if args.system.is_none() && !has_users && seems_to_have_users(&lines) {
-        delivery::warn(&[format!(
-            "{file}: commands start with a user name; if this is a system crontab, pass --system"
-        )]);
+    let dialect = args.dialect.unwrap_or_else(|| host::dialect(&args.file));
+    for warning in args.file_warnings(&bytes, &lines, dialect) {
+        delivery::report("Warning", &format!("{file}: {warning}"));
     }
     let mut policy = args.policy;
     // Cron does not make up for missed times.
@@ -101,7 +103,9 @@ pub async fn run(args: ImportArgs) -> Result<(), Failure> {
         template: &args.template,
         policy,
         connection: &args.connection,
-        dialect: args.dialect.unwrap_or_else(host::dialect),
+        dialect,
+        is_dialect_given: args.dialect.is_some(),
+        may_have_users: args.system.is_none() && !has_users,
         time_zone: &time_zone,
         prefix: args.prefix.as_deref(),
         source: &source,
@@ -132,12 +136,41 @@ pub async fn run(args: ImportArgs) -> Result<(), Failure> {
             dry_run: args.dry_run,
             output: args.output,
         };
-        apply::apply(&args.connection.open()?, &cron_jobs, &options).await?;
+        let session = args.connection.open()?;
+        apply::apply(&session, &cron_jobs, &options).await?;
+        delivery::warn(&mistakes::missing_objects(&args.template, &session).await);
     }
     Ok(())
 }
 
 impl ImportArgs {
+    /// The warnings that concern all entries.
+    fn file_warnings(&self, bytes: &[u8], lines: &[Numbered], dialect: Dialect) -> Vec<String> {
+        let ignored = host::why_ignored(&self.file, bytes, dialect);
+        let mut warnings =
+            Vec::from_iter(ignored.map(|why| format!("cron ignores this file {why}, but its CronJobs will run")));
+        let is_personal = lines.iter().any(|(_, line)| matches!(line, Ok(Line::Entry(entry)) if entry.user.is_none()));
+        if is_personal && self.system.is_none() && seems_to_have_users(lines) {
+            warnings.push("commands start with a user name; if this is a system crontab, pass --system".to_owned());
+        }
+        // The owner is not the default, because a rootless node can run containers only as root.
+        if is_personal && self.template.user.is_none() {
+            warnings.push(format!(
+                "entries run as the image's user, usually root, without the owner's HOME, LOGNAME and working directory; \
+                 to run them as cron does, pass --user {} (not on a rootless node, whose root is its own user)",
+                host::owner(&self.file)
+            ));
+        }
+        let variables = host::pam_variables().join(", ");
+        if !variables.is_empty() && dialect != Dialect::Busybox {
+            warnings.push(format!(
+                "cron also sets {variables} from /etc/environment; pass those that are needed with --env"
+            ));
+        }
+        warnings.extend(mistakes::missing_host_paths(&self.template));
+        warnings
+    }
+
     /// What identifies this crontab from one import to the next.
     fn source(&self) -> Result<String, Failure> {
         let Some(prefix) = &self.prefix else {

@@ -6,6 +6,8 @@
 //! | `fri-sun` | `fri-7` | Sunday is 0, which is less than Friday |
 //! | `10~20` | `H(10-20)` | cronie picks a random value; `H` derives one from the CronJob's name |
 
+use api::schedule::Schedule;
+
 const MACROS: [&str; 7] = ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
 
 struct Field {
@@ -56,6 +58,41 @@ pub fn of_fields(texts: [&str; 5]) -> Result<String, Error> {
         parts.map(|parts| parts.join(",")).ok_or_else(invalid)
     };
     Ok(texts.into_iter().zip(&FIELDS).map(translate).collect::<Result<Vec<_>, _>>()?.join(" "))
+}
+
+fn split(text: &str) -> Option<[&str; 5]> {
+    text.split_whitespace().collect::<Vec<_>>().try_into().ok()
+}
+
+/// The value of `--schedule`, translated only if a crontab accepts it and the API does not.
+pub fn of_flag(text: &str) -> String {
+    let fields = split(text).filter(|_| Schedule::parse(text, None).is_err());
+    let Some(Ok(translated)) = fields.map(of_fields) else { return text.to_owned() };
+    eprintln!("In a CronJob, this schedule is written as {translated:?}.");
+    translated
+}
+
+/// The schedule of valid time fields under BusyBox. It counts the days of the month from 0, and either day field may match
+/// unless one of them has all values. `None` for a macro.
+pub fn of_busybox(times: &str) -> Option<String> {
+    let [minute, hour, day, month, weekday] = split(times)?;
+    let from_zero = |part: &str| match part.strip_prefix("*/").and_then(number) {
+        Some(step) => format!("{step}-31/{step}"),
+        None => part.to_owned(),
+    };
+    let every_day = day.split(',').any(|part| ["*", "*/1"].contains(&part));
+    let day = if every_day { "*".to_owned() } else { day.split(',').map(from_zero).collect::<Vec<_>>().join(",") };
+    let weekday = weekday.replace('*', "0-6");
+    let weekly = Schedule::parse(&of_fields(["0", "0", "*", "*", &weekday]).ok()?, None).ok()?;
+    let start = api::time::Instant::UNIX_EPOCH;
+    let every_weekday = (weekly.times_after(start).nth(6)? - start).num_days() == 7;
+    of_fields([minute, hour, &day, month, if every_weekday { "*" } else { &weekday }]).ok()
+}
+
+/// Whether the first word of a command looks like a day of the week or a year.
+pub fn is_sixth_field(word: &str) -> bool {
+    let is_value = |part: &str| number(part.trim_end_matches('L')).is_some() || FIELDS[4].value(part).is_some();
+    word.split([',', '-', '/', '#']).all(is_value)
 }
 
 impl Field {

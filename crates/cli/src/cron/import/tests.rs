@@ -5,7 +5,7 @@ use chrono::{Datelike, TimeZone, Utc};
 use proptest::prelude::*;
 
 use super::crontab::{self, Dialect, Entry, FileError, Line};
-use super::naming::Names;
+use super::naming::{Names, identity};
 use super::schedule;
 
 fn line(text: &[u8], has_users: bool) -> Result<Line, String> {
@@ -13,7 +13,7 @@ fn line(text: &[u8], has_users: bool) -> Result<Line, String> {
 }
 
 fn entry(text: &str) -> Entry {
-    Entry { schedule: "@daily".to_owned(), user: None, text: text.to_owned() }
+    Entry { times: "@daily".to_owned(), schedule: "@daily".to_owned(), user: None, text: text.to_owned() }
 }
 
 #[test]
@@ -101,11 +101,46 @@ fn schedules_are_rewritten_only_where_a_cron_job_would_read_them_differently() {
 }
 
 #[test]
+fn busybox_counts_days_from_zero_and_accepts_either_day_field() {
+    for (times, expected) in [
+        ("*/5 0 * */2 *", "*/5 0 * */2 *"),
+        ("0 0 */2 * mon", "0 0 2-31/2 * mon"),
+        ("0 0 1 * */2", "0 0 1 * 0-6/2"),
+        ("0 0 1 * mon-sun", "0 0 1 * *"),
+        ("0 0 1,* * 1-6", "0 0 * * 1-6"),
+    ] {
+        assert_eq!(schedule::of_busybox(times).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_flag_is_translated_only_if_the_api_would_reject_it() {
+    assert_eq!(schedule::of_flag("0 9 * * fri-sun"), "0 9 * * fri-7");
+    for text in ["0 0 2,*/10 * 1", "0 9 L * *", "61 * * * *", "@daily"] {
+        assert_eq!(schedule::of_flag(text), text);
+    }
+}
+
+#[test]
+fn weekdays_and_years_are_not_programs() {
+    assert!(["1-5", "MON,wed", "2027", "5L", "fri#2"].into_iter().all(schedule::is_sixth_field));
+    assert!(!["7z", "monitor", "/1", "sun-report"].into_iter().any(schedule::is_sixth_field));
+}
+
+#[test]
+fn the_end_of_a_name_identifies_its_entry() {
+    assert_eq!(["if-826121", "web-backup-826121-2"].map(identity), ["826121", "826121-2"]);
+}
+
+#[test]
 fn names_say_what_runs() {
     for (command, words) in [
         ("cd /srv && nice -n 5 ./Backup_DB.sh --full >/dev/null 2>&1", "backup-db"),
         ("test -x /usr/sbin/anacron || { cd / && run-parts --report /etc/cron.daily; }", "run-parts-cron-daily"),
         ("A=1 flock /run/x.lock /usr/bin/python3 $HOME/manage.py clearsessions", "manage-clearsessions"),
+        ("if [ -x /usr/bin/a ] && ! test -d /run/b; then /usr/bin/rotate -q; fi", "rotate"),
+        ("for db in a b; do dump $db; done", "dump-db"),
+        ("bash -c 'sleep $((RANDOM % 60))'; /bin/sleep 5; (cd /; ./test.sh)", "test-sh"),
         ("日本語", "cron"),
     ] {
         let name = Names::default().next(None, &entry(command), command);
@@ -167,7 +202,8 @@ proptest! {
             1 => format!("\u{feff}{text}").into_bytes(),
             _ => format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
         };
-        let expected = Entry { schedule: "5 4 * * 0".to_owned(), user: Some("root".to_owned()), text: command };
+        let times = "5 4 * * 0".to_owned();
+        let expected = Entry { schedule: times.clone(), times, user: Some("root".to_owned()), text: command };
         prop_assert_eq!(crontab::read(&bytes, true).unwrap(), [(3, Ok(Line::Entry(expected)))]);
     }
 
