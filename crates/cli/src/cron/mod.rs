@@ -15,6 +15,7 @@ mod delete;
 mod history;
 mod import;
 pub mod list;
+mod logs;
 pub mod next;
 pub mod pause;
 pub mod run;
@@ -48,9 +49,16 @@ pub enum CronCommand {
         would ignore them, as `sh -c SCRIPT` does.\n\n\
         Examples:\n  raftsman cron run hello --name hello-again\n  \
         raftsman cron run purge -e DAYS=7 -- --dry-run\n  \
-        raftsman cron run hello -o name | xargs raftsman job watch"
+        raftsman cron run hello --follow"
     )]
     Run(Box<run::RunArgs>),
+    /// Print the logs of a CronJob's latest run
+    #[command(
+        after_help = "The run may have been deleted. For an earlier one, pass a name from `job history --cron NAME` \
+        to `job logs`.\n\n\
+        Examples:\n  raftsman cron logs hello\n  raftsman cron logs hello --failed --tail 20"
+    )]
+    Logs(logs::LogsArgs),
     /// Create the Jobs for past scheduled times
     #[command(
         after_help = "Times whose Job exists are skipped, but a Job that was blocked by one of the new runs is retried. \
@@ -81,6 +89,7 @@ pub async fn run(command: CronCommand) -> Result<(), Failure> {
         CronCommand::History(args) => history::run(args).await,
         CronCommand::Next(args) => next::run(args).await,
         CronCommand::Run(args) => run::run(*args).await,
+        CronCommand::Logs(args) => logs::run(args).await,
         CronCommand::Backfill(args) => backfill::run(args).await,
         CronCommand::Pause(args) => pause::pause(args).await,
         CronCommand::Resume(args) => pause::resume(args).await,

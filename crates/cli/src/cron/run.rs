@@ -8,6 +8,7 @@ use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{CronJobRunRequest, JobChanges};
 
 use super::chain;
+use crate::job::{Attachment, attach};
 use crate::name;
 use crate::report::{ActionArgs, Report};
 use crate::select::Target;
@@ -21,6 +22,9 @@ pub struct RunArgs {
     /// Name of the Job; requires a single CronJob [default: the CronJob's name with a random suffix]
     #[arg(long = "name", value_name = "JOB", value_parser = name::job)]
     job: Option<String>,
+    /// Stream the logs and exit with the command's exit code, as `job run` does; requires a single CronJob
+    #[arg(short, long, conflicts_with_all = ["output", "dry_run"])]
+    follow: bool,
     /// Arguments to append to the command; requires a single CronJob
     #[arg(last = true, value_name = "ARGS")]
     arguments: Vec<String>,
@@ -34,16 +38,24 @@ pub async fn run(mut args: RunArgs) -> Result<(), Failure> {
         let names: Result<_, _> = args.arguments.drain(..).map(|word| name::parse::<CronJob>(&word)).collect();
         args.action.selection.filter.names = names.map_err(|error| Failure::Usage(error.to_string()))?;
     }
-    for (is_given, what) in [(args.job.is_some(), "--name"), (!args.arguments.is_empty(), "`-- ARGS`")] {
+    let has_arguments = !args.arguments.is_empty();
+    for (is_given, what) in [(args.job.is_some(), "--name"), (args.follow, "--follow"), (has_arguments, "`-- ARGS`")] {
         if is_given && !args.action.selection.is_single_name() {
             return Err(Failure::Usage(format!("{what} requires exactly one CronJob, given by name")));
         }
     }
     let changes = JobChanges { args: std::mem::take(&mut args.arguments), ..args.changes.changes() };
-    let (targets, report) = args.action.start().await?;
+    let (targets, report) = args.action.start::<Job>().await?;
     // A run looks for its dependency's run as soon as it is created.
     let ordered = order::upstream_first(chain::read_all(&targets).await?);
     let targets: Vec<_> = ordered.into_iter().map(|cron_job| Target::listed(&targets[0].session, cron_job)).collect();
+    if args.follow {
+        let (job, warnings) = create(&targets[0], args.job.as_deref(), &changes, false).await?;
+        eprintln!("{}", report.describe(&job, "created"));
+        delivery::warn(&warnings);
+        return attach(&targets[0].session, &args.action.selection.filter.connection, &job, Attachment::default())
+            .await;
+    }
     if targets.len() > 1 && !job_changes::is_empty(&changes) {
         for target in &targets {
             create(target, None, &changes, true).await?;
@@ -62,7 +74,7 @@ async fn create(
     let (client, cron_job) = (&target.session.client, target.get().await?);
     if job_changes::is_empty(changes) {
         let job = name.map_or_else(|| cron_run::unnamed(&cron_job), |name| cron_run::by_hand(&cron_job, name.into()));
-        return Ok((client.create_with_warnings(job, dry_run).await?.0, Vec::new()));
+        return Ok(client.create_with_warnings(job, dry_run).await?);
     }
     let request = CronJobRunRequest {
         namespace: cron_job.namespace().to_owned(),

@@ -1,6 +1,6 @@
 //! `raftsman job history`
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use api::meta::Object;
 use api::time::{self, Instant};
@@ -9,14 +9,20 @@ use api::{job_record, job_state};
 use chrono::TimeDelta;
 use clap::Args;
 use exit_code::Failure;
+use futures::{StreamExt, TryStreamExt};
 use proto::batch_v1::{Job, JobUsage};
 use proto::raftsman_v1::{HistoryListRequest, JobRecord};
 use serde_json::{Value, json};
 
+use super::command;
 use super::history_filter::Filter;
 use crate::connection::{Connection, Session};
 use crate::name;
 use crate::print::{self, Format, Output, Table};
+
+/// The width of the column, except with `-o wide`.
+const COMMAND_BYTES_MAX: usize = 60;
+const CONCURRENT_READS: usize = 8;
 
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
@@ -39,7 +45,10 @@ pub struct HistoryArgs {
 
 pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
-    let (records, remaining) = fetch(&session, &args).await?;
+    let (mut records, remaining) = fetch(&session, &args).await?;
+    if args.output.output != Format::Name {
+        add_pod_specs(&session, &mut records).await?;
+    }
     let now = session.client.now();
     let rows = records.iter().filter_map(|record| Some(Row { record, job: record.job.as_ref()? }));
     let rows: Vec<Row<'_>> = rows.collect();
@@ -90,6 +99,27 @@ async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>,
             return Ok((records, page.remaining));
         }
     }
+}
+
+/// A list has no templates. The runs of a CronJob share theirs, so each is read only once, from its newest record.
+async fn add_pod_specs(session: &Session, records: &mut [JobRecord]) -> Result<(), client::Error> {
+    let kept = records.iter().rev().filter(|record| !record.template_hash.is_empty());
+    let samples: HashMap<_, _> = kept.filter_map(|it| Some((it.template_hash.clone(), it.job.as_ref()?))).collect();
+    let reads = futures::stream::iter(samples).map(|(hash, job)| async move {
+        match session.client.job_record(job.namespace(), job.name(), job.uid()).await {
+            // It has just expired, or it is a retry that a role for one name does not cover.
+            Err(error) if error.is_not_found() || error.is_unauthorized() => Ok((hash, None)),
+            record => record.map(|record| (hash, record.job)),
+        }
+    });
+    let whole: HashMap<String, Option<Job>> = reads.buffer_unordered(CONCURRENT_READS).try_collect().await?;
+    for JobRecord { job, template_hash, .. } in records {
+        let spec = whole.get(template_hash).and_then(|job| command::pod_spec(job.as_ref()?));
+        if let Some((job, spec)) = job.as_mut().zip(spec) {
+            job.spec.get_or_insert_default().template.get_or_insert_default().spec = Some(spec.clone());
+        }
+    }
+    Ok(())
 }
 
 /// A server of release 0.2 sets no verdicts, and ignores the filters that it does not know. Returns whether the request has
@@ -160,7 +190,10 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
     }
     if args.output.output == Format::Wide {
         table.append_column("MESSAGE", rows.iter().map(|row| api::why::of(row.job, now).line));
+        table.append_column("IMAGE", rows.iter().map(|row| or_dash(command::images(row.job))));
     }
+    let width = if args.output.output == Format::Wide { command::LINE_BYTES_MAX } else { COMMAND_BYTES_MAX };
+    table.append_column("COMMAND", rows.iter().map(|row| or_dash(command::line(row.job, width))));
     if args.all_namespaces {
         table.prepend_column("NAMESPACE", rows.iter().map(|row| row.job.namespace().to_owned()));
     }
@@ -216,9 +249,11 @@ impl Row<'_> {
     fn json(&self, now: Instant) -> Value {
         let (record, why) = (self.record, api::why::of(self.job, now));
         let mut job = print::to_value(self.job);
-        // A list has no templates, and the encoder would print an empty one.
-        job["spec"].as_object_mut().map(|spec| spec.remove("template"));
-        json!({
+        if command::pod_spec(self.job).is_none() {
+            // The encoder prints an empty one.
+            job["spec"].as_object_mut().map(|spec| spec.remove("template"));
+        }
+        let mut row = json!({
             "namespace": self.job.namespace(),
             "name": self.job.name(),
             "uid": self.job.uid(),
@@ -241,7 +276,9 @@ impl Row<'_> {
             "templateHash": record.template_hash,
             "cut": record.cut,
             "job": job,
-        })
+        });
+        command::add_to_json(&mut row, self.job);
+        row
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::job_record::VERDICTS;
+use api::job_record::{COMPLETE, VERDICTS};
 use api::schedule::{self, Zone};
 use api::time::{self, Instant};
 use api::verdict::Verdict;
@@ -31,9 +31,9 @@ pub struct Filter {
     /// Show only failures: the verdicts Failed, Blocked and Replaced
     #[arg(long, conflicts_with = "verdict")]
     pub failed: bool,
-    /// Show only these verdicts, separated by commas
+    /// Show only these verdicts, separated by commas; Complete is the same as Succeeded
     #[arg(long, value_name = "VERDICTS", value_delimiter = ',', ignore_case = true)]
-    #[arg(value_parser = PossibleValuesParser::new(VERDICTS.map(Verdict::word)))]
+    #[arg(value_parser = PossibleValuesParser::new(VERDICTS.map(Verdict::word).into_iter().chain([COMPLETE])))]
     verdict: Vec<String>,
     /// Show only the Jobs with one of these causes, such as OOMKilled, separated by commas
     #[arg(long, value_name = "CAUSES", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
@@ -163,11 +163,15 @@ impl Filter {
         // The server's clock decides what is recent.
         let since_seconds = if let Some(When::Ago(ago)) = self.since { Some(seconds(ago)) } else { None };
         let failures = VERDICTS.into_iter().filter(|verdict| self.failed && verdict.is_failure());
+        let verdict = |word: &String| match word.eq_ignore_ascii_case(COMPLETE) {
+            true => Verdict::Succeeded.to_string(),
+            false => word.clone(),
+        };
         Ok(HistoryListRequest {
             name: self.name.clone().unwrap_or_default(),
             cron_job: self.cron.clone().unwrap_or_default(),
             label_selector: self.selector.clone().unwrap_or_default(),
-            verdicts: failures.map(|verdict| verdict.to_string()).chain(self.verdict.clone()).collect(),
+            verdicts: failures.map(|verdict| verdict.to_string()).chain(self.verdict.iter().map(verdict)).collect(),
             causes: self.cause.iter().map(|cause| cause.trim().to_owned()).collect(),
             since_time: since_time.filter(|_| since_seconds.is_none()),
             since_seconds,

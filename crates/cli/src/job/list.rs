@@ -9,6 +9,7 @@ use proto::batch_v1::Job;
 
 use super::progress::Progress;
 use super::tries;
+use crate::connection::Session;
 use crate::failures::Failures;
 use crate::listing::ListArgs;
 use crate::print::Table;
@@ -20,7 +21,20 @@ pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
     } else {
         args.filter.find(&session, &mut failures).await?
     };
+    if !failures.is_empty() && args.filter.selector.is_none() {
+        let is_found = |name: &str| jobs.iter().any(|job| job.name() == name || api::retry::known_as(job) == name);
+        for name in args.filter.names.iter().filter(|name| !is_found(name)) {
+            point_to_history(&session, name).await;
+        }
+    }
     args.print(jobs, failures, table)
+}
+
+async fn point_to_history(Session { client, namespace, .. }: &Session, name: &str) {
+    if let Ok(record) = client.job_record(namespace, name, "").await {
+        let (result, job) = (record.result, format!("{name} -n {namespace}"));
+        eprintln!("Job {name} was deleted ({result}). See `raftsman job history {job}` or `raftsman job why {job}`.");
+    }
 }
 
 fn table(jobs: &[Job], wide: bool) -> Table {

@@ -14,7 +14,7 @@ use proto::raftsman_v1::{
     FailureGroup, HistoryListRequest, JobExplanation, LiveContainer, LiveUsage, QueueEntry, QueuePlace,
 };
 
-use super::tries;
+use super::{command, tries};
 use crate::connection::{Connection, Session};
 use crate::print::{self, Format};
 
@@ -67,13 +67,25 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
             _ => format!("See its retry: {}.", commands::for_job("why", &session.namespace, (name, retry.uid()), "")),
         };
     }
+    let job = with_template(&session, &explained).await.unwrap_or_default();
+    let mut json = explanation::to_json(&explained);
+    command::add_to_json(&mut json, &job);
     match args.output {
-        Some(WhyFormat::Json) => print::value(&explanation::to_json(&explained), Format::Json),
-        Some(WhyFormat::Yaml) => print::value(&explanation::to_json(&explained), Format::Yaml),
+        Some(WhyFormat::Json) => print::value(&json, Format::Json),
+        Some(WhyFormat::Yaml) => print::value(&json, Format::Yaml),
         None => {
-            print!("{}", text(&explained, retry.as_ref()));
+            print!("{}", text(&explained, &job, retry.as_ref()));
             Ok(())
         }
+    }
+}
+
+/// The Job, or else its record. The explanation is useful without it, so errors are ignored.
+async fn with_template(session: &Session, explained: &JobExplanation) -> Option<Job> {
+    let JobExplanation { namespace, name, uid, .. } = explained;
+    match session.client.get::<Job>(namespace, name).await {
+        Ok(job) if job.uid() == uid => Some(job),
+        _ => session.client.job_record(namespace, name, uid).await.ok()?.job,
     }
 }
 
@@ -119,7 +131,7 @@ async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Jo
     retries.into_iter().filter(follows).max_by_key(retry::order)
 }
 
-fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
+fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
     let JobExplanation { namespace, name, state, condition_reason, .. } = explained;
     let deleted = if explained.deleted { format!(" (deleted; UID {})", explained.uid) } else { String::new() };
     let has_detail = !condition_reason.is_empty() && condition_reason != state;
@@ -133,6 +145,8 @@ fn text(explained: &JobExplanation, retry: Option<&Job>) -> String {
     let is_obvious = ["", "Succeeded", "Failed", "Waiting", "Running"].contains(&verdict.verdict.as_str());
     let mut fields = vec![
         ("Job:", format!("{namespace}/{name}{deleted}")),
+        ("Image:", command::images(job)),
+        ("Command:", command::line(job, command::LINE_BYTES_MAX)),
         ("Scheduled:", scheduled.map(|at| format!("{at} (CronJob {})", verdict.cron_job)).unwrap_or_default()),
         ("Changes:", explained.changes.join(", ")),
         ("State:", state),

@@ -79,3 +79,46 @@ fn a_chain_starts_upstream_first_and_shows_which_day_failed() {
     assert_eq!(sh(&client, &format!("r cron backfill z {range} --skip-succeeded")).ok(), "");
     assert_has(&sh(&client, "r cron backfill z --from 2025-03-05 --to 2025-03-03").fails(2), "is before --from");
 }
+
+#[test]
+fn a_run_is_followed_and_its_logs_and_command_outlive_it() {
+    let client = Cluster::shared("cron-follow");
+    let flags = "--schedule '0 9 * * fri-sun' --suspend --image busybox -e CODE=0";
+    sh(&client, &format!("r cron create a {flags} -- sh -c 'echo code $CODE; exit $CODE'")).ok();
+    assert_has(&sh(&client, "r cron logs a").fails(1), "has no runs");
+    assert_has(&sh(&client, "r cron logs b").fails(1), "not found");
+    let failed = sh(&client, "r cron run a --follow --name old -e CODE=7");
+    assert_eq!((failed.code, failed.stdout.as_str()), (Some(7), "code 7\n"), "{failed}");
+    assert_eq!(sh(&client, "r cron run a -f --name new").ok(), "code 0\n");
+    assert_eq!(sh(&client, "r cron logs a --failed").ok(), "code 7\n");
+    assert_eq!(sh(&client, "r cron logs a -f").ok(), "code 0\n");
+
+    client.delete("job", "new");
+    client.wait_until_gone("job", "new", seconds(60));
+    eventually(seconds(60), || match sh(&client, "r cron logs a") {
+        ran if ran.stdout == "code 0\n" => Ok(()),
+        ran => Err(ran.to_string()),
+    });
+    assert_has(&sh(&client, "r job get new").fails(1), "raftsman job history new");
+    for command in ["r job history new", "r job why new", "r job why old"] {
+        assert_has(&sh(&client, command).ok(), "sh -c 'echo code $CODE; exit $CODE'\n");
+    }
+    let records = json_of(&client, "r job history --verdict complete -o json");
+    let [record] = records["items"].as_array().unwrap().as_slice() else { panic!("{records}") };
+    assert_eq!(record["command"], json!(["sh", "-c", "echo code $CODE; exit $CODE"]));
+    assert_eq!(record["job"]["spec"]["template"]["spec"]["containers"][0]["image"], "busybox");
+}
+
+#[test]
+fn a_followed_run_from_a_manifest_exits_with_the_code_of_the_container_that_failed() {
+    let client = Cluster::shared("cron-follow-manifest");
+    let container =
+        |name: &str, script: &str| json!({"name": name, "image": "busybox", "command": ["sh", "-c", script]});
+    for (name, policy) in [("never", "Never"), ("restart", "OnFailure")] {
+        let pod = json!({"restartPolicy": policy, "containers": [container("a", "true"), container("b", "exit 5")]});
+        let job = json!({"backoffLimit": 0, "completionMode": "Indexed", "completions": 1, "template": {"spec": pod}});
+        let spec = json!({"schedule": "@yearly", "suspend": true, "jobTemplate": {"spec": job}});
+        client.create(&json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}));
+        sh(&client, &format!("r cron run {name} --follow")).fails(5);
+    }
+}
