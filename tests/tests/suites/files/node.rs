@@ -198,11 +198,25 @@ fn a_pod_without_all_its_results_fails_and_leaves_partial_ones() {
         assert_eq!(ended(&client, name, "Failed")["reason"] == "CollectFailed", name != "crashed");
         wait_for_why(&client, name, &[why]);
     }
-    for name in ["missing", "outside", "crashed"] {
+    for (name, ..) in cases {
         assert_eq!(partial(&client, name, "out/log").trim(), name);
     }
     assert_eq!(read(&download(&client, "warned"), "model"), "best\n");
     assert_has(&ended(&client, "warned", "Complete").to_string(), &["has no files", "out/pipe"]);
+
+    let files = json!({"uploads": [upload(&client, "old")], "collect": ["src/"]});
+    client.create(&job(
+        "linked",
+        &files,
+        "echo best > epoch-9; ln -s ../epoch-9 src/best; ln -s /mnt/epoch-9 src/absolute",
+        json!({}),
+    ));
+    let results = download(&client, "linked");
+    assert_eq!((read(&results, "src/best"), results.path().join("src/link").is_symlink()), ("best\n".to_owned(), true));
+    assert_has(
+        &ended(&client, "linked", "Complete").to_string(),
+        &["src/absolute", "without its target", "may have old files"],
+    );
 }
 
 /// Waits until the Job's Pod has exited and cannot store its results. Returns its name, and its volume's directory.
