@@ -13,6 +13,7 @@ use proto::raftsman_v1::{BundleIndex, BundleRef, ListResultsRequest, ListResults
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::chunk_cache::ChunkCache;
 use crate::error::Error;
 use crate::session::{PARALLEL, Session, Transfer, blocking, unwind};
 
@@ -26,7 +27,12 @@ impl Transfer {
                 return Err(Error::Corrupt(bundle.id));
             }
             session.set_remaining(chunk::bytes(&index));
-            Ok(Download { remote: Arc::new(Remote { session, bundle, index }), position: 0, ahead: VecDeque::new() })
+            Ok(Download {
+                remote: Arc::new(Remote { session, bundle, index }),
+                cache: None,
+                position: 0,
+                ahead: VecDeque::new(),
+            })
         })
     }
 
@@ -55,8 +61,22 @@ struct Remote {
 }
 
 impl Remote {
+    async fn load(self: Arc<Self>, position: usize, cache: Option<Arc<ChunkCache>>) -> Result<Vec<u8>, Error> {
+        let Some(cache) = cache else { return self.fetch(position).await };
+        let (reader, chunk) = (cache.clone(), self.index.chunks[position].clone());
+        if let Some(data) = blocking(move || reader.get(&chunk)).await {
+            return Ok(data);
+        }
+        let data = self.fetch(position).await?;
+        blocking(move || {
+            cache.put(&self.index.chunks[position], &data);
+            Ok(data)
+        })
+        .await
+    }
+
     /// A damaged chunk is requested from the other servers.
-    async fn fetch(self: Arc<Self>, position: usize) -> Result<Vec<u8>, Error> {
+    async fn fetch(&self, position: usize) -> Result<Vec<u8>, Error> {
         let Transfer { client, files, in_flight, .. } = &self.session.transfer;
         let read = || async {
             let _permit = in_flight.acquire().await;
@@ -76,12 +96,17 @@ impl Remote {
 
 pub struct Download {
     remote: Arc<Remote>,
+    cache: Option<Arc<ChunkCache>>,
     /// The chunk that `next` returns.
     position: usize,
     ahead: VecDeque<AbortOnDropHandle<Result<Vec<u8>, Error>>>,
 }
 
 impl Download {
+    pub fn with_cache(self, cache: Option<Arc<ChunkCache>>) -> Download {
+        Download { cache, ..self }
+    }
+
     /// The size of the tar archive.
     pub fn bytes(&self) -> u64 {
         chunk::bytes(&self.remote.index)
@@ -106,7 +131,7 @@ impl Download {
     }
 
     fn spawn(&self, position: usize) -> AbortOnDropHandle<Result<Vec<u8>, Error>> {
-        AbortOnDropHandle::new(tokio::spawn(self.remote.clone().fetch(position)))
+        AbortOnDropHandle::new(tokio::spawn(self.remote.clone().load(position, self.cache.clone())))
     }
 
     /// Extracts the archive as it arrives.

@@ -2,6 +2,7 @@
 //!
 //! A transfer holds only a few chunks in memory. Dropping its future cancels it, and repeating an upload resumes it.
 
+mod chunk_cache;
 mod chunking;
 mod download;
 mod error;
@@ -9,6 +10,7 @@ mod session;
 mod source;
 mod upload;
 
+pub use chunk_cache::ChunkCache;
 pub use download::Download;
 pub use error::Error;
 pub use session::{OnProgress, Progress, Transfer};

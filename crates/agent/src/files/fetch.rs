@@ -15,17 +15,19 @@ use proto::core_v1::{FilesVolumeSource, Pod};
 use proto::raftsman_v1::{BundleRef, ListResultsRequest, TaskResult};
 use ring::digest::{Context, SHA256};
 use tokio::sync::Semaphore;
-use transfer::{Progress, Transfer};
+use transfer::{ChunkCache, Progress, Transfer};
 
 use super::cache::{Bound, Cache, TREE};
 use super::confined;
 use super::error::Error;
-use super::scratch::{Draft, Scratch, unblock};
+use super::scratch::{Draft, Scratch, children, unblock};
 use super::status::Status;
 use super::volume::Owner;
 
 /// Entries that are fetched at once, and results within one entry.
 const CONCURRENCY: usize = 4;
+/// Uploads of this size also keep their chunks, for the run after an edit. That doubles their space.
+const CHUNKED_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=1 << 30;
 
 /// One bundle of a volume.
 #[derive(Clone, Debug)]
@@ -109,7 +111,10 @@ impl Fetcher {
     async fn unpack(&self, pod: &Pod, parts: Vec<Part>, owner: Owner, status: &Status) -> Result<Draft, Error> {
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
         let (draft, total) = (self.scratch.draft()?, parts.iter().map(|part| part.bytes).sum());
-        self.check_room(&draft.path, total)?;
+        let spare = self.check_room(&draft.path, total)?;
+        let is_upload = parts.iter().all(|part| part.id == part.digest);
+        let keeps_chunks = is_upload && CHUNKED_BYTES.contains(&total) && spare / 4 > total;
+        let chunks = &keeps_chunks.then(|| self.chunk_cache(&draft.path, pod.namespace())).transpose()?;
         let (tree, transfer, done) = (&draft.path.join(TREE), &self.observed(status), &AtomicU64::new(0));
         owner.create_directory(tree)?;
         let advance = move |bytes| {
@@ -124,21 +129,31 @@ impl Fetcher {
         let extract = |part: Part| async move {
             let subdirectory = part.index.map(|index| tree.join(index.to_string()));
             subdirectory.iter().try_for_each(|directory| owner.create_directory(directory))?;
-            let download = transfer.download(reference(pod, &part.id), &part.digest).await?;
+            let download = transfer.download(reference(pod, &part.id), &part.digest).await?.with_cache(chunks.clone());
             confined::extract(&self.program, download, subdirectory.as_ref().unwrap_or(tree), owner, advance).await
         };
         futures::stream::iter(parts).map(extract).buffer_unordered(at_once).try_collect::<()>().await?;
         unblock(move || Cache::complete(&draft.path).map(|()| draft)).await.map_err(Error::from)
     }
 
+    /// Chunks are in their entry, so they are counted and evicted with it.
+    fn chunk_cache(&self, draft: &Path, namespace: &str) -> io::Result<Arc<ChunkCache>> {
+        let name = format!("chunks-{namespace}");
+        let earlier = children(&self.cache.directory).into_iter().map(|entry| entry.join(&name));
+        let cache =
+            ChunkCache { directory: draft.join(&name), earlier: earlier.filter(|path| path.exists()).collect() };
+        std::fs::create_dir(&cache.directory).map(|()| Arc::new(cache))
+    }
+
     /// A fetch that cannot finish would fill the disk at every attempt, and get other Pods evicted.
-    fn check_room(&self, directory: &Path, bytes: u64) -> io::Result<()> {
+    /// Returns the bytes that will be left.
+    fn check_room(&self, directory: &Path, bytes: u64) -> io::Result<u64> {
         let disk = nix::sys::statvfs::statvfs(directory)?;
         let [free, all] = [disk.blocks_available(), disk.blocks()].map(|it| it.saturating_mul(disk.fragment_size()));
         // The runtime leaves this much free.
         let reserve = (all / 20).min(1 << 30);
         if bytes.saturating_add(reserve) < free {
-            return Ok(());
+            return Ok(free - reserve - bytes);
         }
         self.cache.trim(Bound::NOTHING)?;
         Err(io::Error::other(format!("the node's disk has no room for {} MiB", bytes.div_ceil(1 << 20))))
@@ -164,9 +179,12 @@ async fn parts(transfer: &Transfer, pod: &Pod, source: &FilesVolumeSource) -> Re
     Ok(parts)
 }
 
-/// The complete results of `indexes`, all of which must have one. Without indexes: all complete results, and at least one.
+/// The complete results of `indexes`, all of which must have one. Without indexes: that of a Job that has none.
 fn required(mut results: Vec<TaskResult>, indexes: &str) -> Result<Vec<Part>, Error> {
     let wanted = Indexes::parse(indexes, i32::MAX).map_err(Error::Rejected)?;
+    if wanted.is_empty() && results.iter().any(|result| result.index.is_some()) {
+        return Err(Error::Rejected("the results of an Indexed Job need `indexes`".to_owned()));
+    }
     let index_of = |result: &TaskResult| i32::try_from(result.index?).ok();
     results.retain(|it| !it.partial && (wanted.is_empty() || index_of(it).is_some_and(|index| wanted.contains(index))));
     let present: HashSet<i32> = results.iter().filter_map(index_of).collect();
@@ -201,7 +219,8 @@ mod tests {
     fn every_required_index_needs_a_complete_result() {
         let listed = || vec![result(0, "a", false), result(1, "b", true), result(2, "c", false)];
         let indexes = |text| required(listed(), text).unwrap().iter().filter_map(|it| it.index).collect::<Vec<_>>();
-        assert_eq!((indexes("2"), indexes("0,2"), indexes("")), (vec![2], vec![0, 2], vec![0, 2]));
+        assert_eq!((indexes("2"), indexes("0,2")), (vec![2], vec![0, 2]));
+        assert!(required(listed(), "").unwrap_err().is_final());
         for (listed, text, missing) in
             [(listed(), "0-2", "index 1"), (listed(), "2-3", "index 3"), (vec![], "", "the task")]
         {
@@ -212,11 +231,11 @@ mod tests {
 
     #[test]
     fn another_result_index_owner_or_namespace_is_another_entry() {
-        let of = |namespace, uid, index, digest| {
+        let of = |namespace, uid, index: u32, digest| {
             key(
                 namespace,
                 Owner { uid, ..Owner::default() },
-                &required(vec![result(index, digest, false)], "").unwrap(),
+                &required(vec![result(index, digest, false)], &index.to_string()).unwrap(),
             )
         };
         let keys = [of("n", 0, 0, "a"), of("m", 0, 0, "a"), of("n", 1, 0, "a"), of("n", 0, 1, "a"), of("n", 0, 0, "b")];

@@ -94,6 +94,18 @@ fn only_changes_are_sent_and_the_server_is_always_asked() {
 }
 
 #[test]
+fn after_an_edit_the_node_reuses_its_chunks_and_runs_the_new_code() {
+    let project = Project::new("cli-edit");
+    let ran = project.sh("head -c 5M /dev/urandom > data; cksum data > sum
+        for n in 1 2; do echo $n > code; run 'cksum data | cmp - sum; cat code' --upload .; done");
+    assert_eq!(ran.ok(), "1\n2\n");
+    let data = project.client.data().display();
+    let shared =
+        project.sh(&format!("find '{data}/agent/files/cache' -path \"*/chunks-$NS/*\" -links 2 -size +1000k | wc -l"));
+    assert_eq!(shared.ok(), "6\n");
+}
+
+#[test]
 fn a_failed_task_is_partial_until_its_retry_and_another_run_is_not_mixed_in() {
     let project = Project::new("cli-partial");
     let task = "echo half > out/a; [ $JOB_COMPLETION_INDEX$FIXED != 1 ]; echo $JOB_COMPLETION_INDEX > out/a";
