@@ -21,6 +21,8 @@ const STAGING: &str = ".raftsman-download/staging";
 pub enum Error {
     #[error(transparent)]
     Io(#[from] Io),
+    #[error("{0:?} is not a directory; name one after the Job's name")]
+    NotDirectory(PathBuf),
     #[error("another download is writing to {0:?}")]
     Locked(PathBuf),
     #[error("{0:?} holds {1}; name another directory, or replace them with --force")]
@@ -50,6 +52,9 @@ fn task(result: &TaskResult) -> String {
 impl Destination {
     pub fn open(path: &Path, results_id: &str, merge: bool, force: bool) -> Result<Destination, Error> {
         let create = |path: &Path| fs::create_dir_all(path).map_err(Io::writing(path));
+        if path.exists() && !path.is_dir() {
+            return Err(Error::NotDirectory(path.to_owned()));
+        }
         create(path)?;
         let is_empty = file_tree::children(path)?.is_empty();
         create(&path.join(if is_empty { receipt::DEDICATED } else { receipt::DIRECTORY }))?;

@@ -21,7 +21,8 @@ use crate::workload::delivery::report;
 const RESUMABLE_BYTES: u64 = 16 << 20;
 /// Up to this size, round trips matter more than memory.
 const SMALL_BYTES: u64 = 2 << 20;
-const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite::Files, limits: Limits::BUNDLE };
+/// On a file system that ignores case, two files of a result may have one name.
+const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite::Never, limits: Limits::BUNDLE };
 
 const AFTER_HELP: &str = "\
 Each index of an array gets a subdirectory. The results of a Job's retries are combined. Run the command again to resume, or \
@@ -41,6 +42,9 @@ pub struct DownloadArgs {
     /// The directory for the files [default: NAME]
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
+    /// An earlier Job of this name, or its results before a rerun: its UID, or the ID in `files list`
+    #[arg(long)]
+    uid: Option<String>,
     /// Only these indexes, such as 3 or 0-9,20
     #[arg(long, value_name = "INDEXES", value_delimiter = ',', value_parser = indexes)]
     index: Vec<Indexes>,
@@ -69,9 +73,12 @@ pub async fn run(args: DownloadArgs) -> Result<(), Failure> {
     let transfer = remote::connect(&session).await?;
     let selected = args.index.iter().fold(Indexes::default(), |all, more| all.union(more));
     let (namespace, job, indexes) = (session.namespace.clone(), args.name.clone(), selected.to_string());
-    let request = ListResultsRequest { namespace, job, indexes, ..Default::default() };
+    let request =
+        ListResultsRequest { namespace, job, indexes, uid: args.uid.clone().unwrap_or_default(), ..Default::default() };
     let mut listed = transfer.results(request).await.map_err(remote::failure)?;
     check_selection(&listed, &selected)?;
+    // The Job may have been scaled down.
+    listed.results.retain(|result| result.index.is_none() || result.index < listed.completions);
     let directory = args.directory.clone().unwrap_or_else(|| PathBuf::from(&args.name));
     let mut wanted: Vec<&TaskResult> = listed.results.iter().filter(|result| args.partial || !result.partial).collect();
     if !wanted.is_empty() {
@@ -181,6 +188,7 @@ fn shortfall(listed: &ListResultsResponse, selected: &Indexes, has_partial: bool
     let missing = if selected.is_empty() { missing } else { missing.common(selected) };
     let (job, is_any_gone) = (&listed.job, selected.is_empty() && complete.len() < i64::from(listed.succeeded));
     let cause = match listed.job_result.as_str() {
+        "Unknown" => return Some(format!("the history no longer has Job {job}, so the download may be incomplete")),
         _ if missing.is_empty() => return None,
         // A success policy completes a Job without its other indexes.
         "Complete" if selected.is_empty() && !is_any_gone && !complete.is_empty() => return None,

@@ -35,6 +35,7 @@ pub struct DeleteArgs {
 }
 
 async fn all(session: &Session) -> Result<ListFilesResponse, Failure> {
+    remote::connect(session).await?;
     let (mut items, mut page) = (Vec::new(), String::new());
     loop {
         let request = ListFilesRequest { namespace: session.namespace.clone(), page };

@@ -121,7 +121,7 @@ impl Hashed {
         };
         let saved = match sent {
             0 => ", already stored".to_owned(),
-            _ if sent < self.source.bytes() => format!(", {} sent", size(sent)),
+            _ if sent < self.source.bytes() / 10 * 9 => format!(", {} sent", size(sent)),
             _ => String::new(),
         };
         report("raftsman", &format!("uploaded {}{saved}", self.describe(upload)));
