@@ -146,12 +146,13 @@ test-queues: rocksdb peers
 test-chaos: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
+	for seed in 2 3; do RAFTSMAN_SEED=$$seed RAFTSMAN_CHAOS_MINUTES=0 cargo test --locked --workspace --test suites -- chaos::; done
 	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
 	RAFTSMAN_KILL_RUNS=4 cargo test --locked --workspace --test suites -- --nocapture kills::nothing_is_lost
 
 test-files: build rocksdb
 	RAFTSMAN_BIN="$(abspath $(TARGET))/release" RAFTSMAN_FILES_FULL=1 \
-	  cargo test --locked --workspace --test suites -- --nocapture --include-ignored --test-threads=1 files::servers
+	  cargo test --locked --workspace --test suites -- --nocapture files::servers
 
 test-network: rocksdb peers
 	@scripts/needs.sh test

@@ -45,11 +45,16 @@ pub fn is_host_root(image: &ContainerImage) -> bool {
     image.names.iter().any(|name| name.ends_with("=/"))
 }
 
+/// The features that the Pod names itself.
+pub fn required(spec: &PodSpec) -> &[String] {
+    &spec.required_node_features
+}
+
 /// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
-pub fn required(spec: &PodSpec) -> Vec<String> {
+pub fn needed(spec: &PodSpec) -> Vec<String> {
     let files = crate::files::is_used(spec).then(|| FILES.to_owned());
     let run_deadline = spec.run_deadline_seconds.map(|_| RUN_DEADLINE.to_owned());
-    spec.required_node_features.iter().cloned().chain(files).chain(run_deadline).collect()
+    required(spec).iter().cloned().chain(files).chain(run_deadline).collect()
 }
 
 /// The first of the `required` features that a node has not `declared`.

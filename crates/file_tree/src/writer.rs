@@ -18,7 +18,7 @@ pub struct Writer<W> {
     out: W,
     attributes: Attributes,
     limits: Limits,
-    tolerates_changes: bool,
+    omits_excess: bool,
     appended: Vec<PathBuf>,
     archived_bytes: u64,
     summary: Summary,
@@ -28,21 +28,12 @@ pub struct Writer<W> {
 impl<W: Write> Writer<W> {
     pub fn new(out: W, attributes: Attributes, limits: Limits) -> Self {
         let (appended, summary, buffer) = (Vec::new(), Summary::default(), vec![0; BUFFER_BYTES]);
-        Writer {
-            out,
-            attributes,
-            limits,
-            tolerates_changes: false,
-            appended,
-            archived_bytes: END_BYTES,
-            summary,
-            buffer,
-        }
+        Writer { out, attributes, limits, omits_excess: false, appended, archived_bytes: END_BYTES, summary, buffer }
     }
 
-    /// Accepts a file that is modified while it is read, unless it shrinks. It is cut at its first size.
-    pub fn tolerate_changes(self) -> Self {
-        Writer { tolerates_changes: true, ..self }
+    /// Whether entries that exceed the limits are left out, instead of being an error.
+    pub fn omitting_excess(self, omits_excess: bool) -> Self {
+        Writer { omits_excess, ..self }
     }
 
     /// What has been written so far.
@@ -53,6 +44,16 @@ impl<W: Write> Writer<W> {
     /// Adds a file, a symlink or a whole directory, without the names that earlier calls have covered. An empty `name` adds
     /// a directory's content. Only the parents of `source` may be symlinks that are followed.
     pub fn append(&mut self, source: &Path, name: &Path) -> Result<(), Error> {
+        self.append_following(source, name, |_| None)
+    }
+
+    /// The same, but `follow` gets the path of each symlink, and may name a regular file to store in its place.
+    pub fn append_following(
+        &mut self,
+        source: &Path,
+        name: &Path,
+        mut follow: impl FnMut(&Path) -> Option<PathBuf>,
+    ) -> Result<(), Error> {
         // A trailing slash would make the kernel follow a symlink.
         let root = Arc::new(Root { source: source.components().collect(), name: relative_name(name)? });
         let mut pending = vec![root.name.clone()];
@@ -60,6 +61,13 @@ impl<W: Write> Writer<W> {
             let path = root.source_of(&name);
             let metadata = fs::symlink_metadata(&path).map_err(Error::reading(&path))?;
             if self.appended.iter().any(|earlier| name.starts_with(earlier)) {
+                continue;
+            }
+            if metadata.is_symlink()
+                && let Some(source) = follow(&path)
+            {
+                let metadata = fs::symlink_metadata(&source).map_err(Error::reading(&source))?;
+                self.write(&Entry::new(&Arc::new(Root { source, name: name.clone() }), &name, &metadata)?)?;
                 continue;
             }
             if metadata.is_dir() {
@@ -83,14 +91,16 @@ impl<W: Write> Writer<W> {
 
     fn write(&mut self, entry: &Entry) -> Result<(), Error> {
         let archived_bytes = self.archived_bytes.saturating_add(entry.archived_bytes());
-        self.limits.check(self.summary.entries + 1, archived_bytes)?;
+        if let Err(excess) = self.limits.check(self.summary.entries + 1, archived_bytes) {
+            return if self.omits_excess { Ok(()) } else { Err(excess) };
+        }
         let file = (entry.kind == Kind::File).then(|| entry.open()).transpose()?;
         self.out.write_all(&entry.headers(self.attributes)).map_err(Error::Archive)?;
         if let Some(file) = file {
             let path = entry.source();
             let copied = copy(&mut (&file).take(entry.size), &mut self.buffer, Error::reading(&path), |data| {
                 // Checked before writing, so that a reader never gets all bytes of a torn file.
-                if !self.tolerates_changes && entry.has_changed(&file) {
+                if entry.has_changed(&file) {
                     return Err(Error::Changed(path.clone()));
                 }
                 self.out.write_all(data).map_err(Error::Archive)

@@ -58,21 +58,35 @@ pub fn extract(directory: &Path, uid: u32, gid: u32) -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes an archive of `paths` to stdout, and one line for each warning to stderr. Partial results omit missing paths, and if
-/// they have no file at all, stdout is truncated to nothing.
+/// Writes an archive of `paths` to stdout, and one line for each warning to stderr. Partial results omit what is missing or
+/// too large, and if they have no file at all, stdout is truncated to nothing.
 pub fn pack(directory: &Path, paths: &[&str], is_partial: bool) -> Result<(), Error> {
     enter(directory)?;
     let out = raw_stdout()?;
     let buffered = BufWriter::with_capacity(BUFFER_BYTES, DiskGuard(&out));
-    let mut writer = Writer::new(buffered, Attributes::Normalized, Limits::BUNDLE);
-    for path in outermost(paths, is_partial)? {
+    let mut writer = Writer::new(buffered, Attributes::Normalized, Limits::BUNDLE).omitting_excess(is_partial);
+    let (paths, mut dangling) = (outermost(paths, is_partial)?, None);
+    // A link to a file that is not collected would arrive without its data.
+    let mut follow = |link: &Path| {
+        let link = link.strip_prefix("/").unwrap_or(link);
+        match resolve(link) {
+            Ok(target) if paths.iter().any(|path| target.starts_with(Path::new("/").join(path))) => {}
+            Ok(target) if target.is_file() => return Some(target),
+            _ => dangling = Some(link.to_owned()),
+        }
+        None
+    };
+    for path in &paths {
         let before = writer.summary().files;
-        writer.append(&resolve(&path)?, &path)?;
+        writer.append_following(&resolve(path)?, path, &mut follow)?;
         if writer.summary().files == before {
             eprintln!("the collected path {path:?} has no files");
         }
     }
     let summary = writer.finish()?;
+    if let Some(link) = dangling {
+        eprintln!("the symlink {link:?} is stored without its target; make it relative, and collect the target too");
+    }
     if let Some(first) = summary.skipped.first() {
         eprintln!("skipped FIFOs, sockets or devices ({}), such as {first:?}", summary.skipped.len());
     }

@@ -16,12 +16,13 @@ pub fn hold() -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes an archive to stdout, whose top entry is named like the last component of `path`.
+/// Writes an archive to stdout, whose top entry is named like the last component of `path`. `DIR/.` has no top entry.
 pub fn create(path: &Path) -> Result<(), Error> {
     let source = fs::canonicalize(path).map_err(|source| file_tree::Error::Read { path: path.to_owned(), source })?;
     let mut writer =
         Writer::new(BufWriter::with_capacity(64 << 10, raw_stdout()?), Attributes::Preserved, Limits::NONE);
-    writer.append(&source, Path::new(path.file_name().unwrap_or_default()))?;
+    let name = path.file_name().filter(|_| !path.as_os_str().as_encoded_bytes().ends_with(b"/."));
+    writer.append(&source, Path::new(name.unwrap_or_default()))?;
     for skipped in writer.finish()?.skipped {
         eprintln!("warning: skipped {skipped:?}: it is a FIFO, socket or device");
     }

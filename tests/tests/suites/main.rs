@@ -34,6 +34,7 @@ mod etcdctl;
 mod exec;
 mod fairness;
 mod fence;
+mod files;
 mod firewall;
 mod foreign_store;
 mod grpc;

@@ -130,10 +130,20 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
         let expected = "spec.template.spec.requiredNodeFeatures: Forbidden: requires cluster version 2";
         assert!(rejected.contains(expected), "{rejected}");
     }
+    let collecting =
+        crate::files::job_with_files("collect", &json!({"collect": ["out"]}), "touch /mnt/out").to_string();
+    let collect = || client.kubectl_with(&["create", "-f", "-"], &collecting);
+    if old_version < 3 {
+        assert!(collect().fails(1).contains("requires cluster version 3"));
+    }
 
     upgrade(&mut members, 2);
     members.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
     until_ok(|| create_new_job(&client));
+    until_ok(collect);
+    if released().is_some() {
+        client.wait_for("job", "collect", seconds(60), |job| job["status"].to_string().contains("required features"));
+    }
     if old == "0.1.0" {
         let pod = eventually(seconds(60), || client.list("pods", "job-name=new").pop().ok_or("no Pod".to_owned()));
         client.wait_for_event(pod["metadata"]["name"].as_str().unwrap(), "didn't match Pod's required features");
@@ -143,7 +153,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     client.wait_for_job("new", "Complete", seconds(60));
 
     fs::write(shared.join("end"), "").unwrap();
-    for name in ["long", "steps"] {
+    for name in ["long", "steps", "collect"] {
         client.wait_for_job(name, "Complete", seconds(120));
     }
     let mut ran: Vec<String> = fs::read_to_string(shared.join("ran")).unwrap().lines().map(str::to_owned).collect();

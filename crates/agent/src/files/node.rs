@@ -185,7 +185,8 @@ impl Files {
         let (draft, volume) = (self.scratch.draft()?, directory.join(&collection.volume));
         let tar = draft.path.join(ARCHIVE);
         let warnings = confined::pack(&self.program, &volume, &collection.paths, false, &tar).await?;
-        Ok((Source::from_tar(&tar).await?, warnings))
+        let warnings = [warnings, fs::read_to_string(volume.join(volume::WARNING)).unwrap_or_default()].join("; ");
+        Ok((Source::from_tar(&tar).await?, warnings.trim_matches([';', ' ']).to_owned()))
     }
 
     /// Gives up the files of a Pod whose containers have exited. Results that are not sealed go to the spool.

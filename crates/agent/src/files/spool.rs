@@ -45,7 +45,13 @@ impl Spool {
     pub async fn keep_packing(&self, program: &Path) {
         loop {
             for entry in children(&self.directory) {
-                if let Err(error) = self.pack(program, &entry).await {
+                let mut packed = self.pack(program, &entry).await;
+                // Once only, because the volume may hold the space that a full disk needs.
+                if packed.as_ref().is_err_and(|error| !error.is_final()) {
+                    tokio::time::sleep(RETRY.delay(2)).await;
+                    packed = self.pack(program, &entry).await;
+                }
+                if let Err(error) = packed {
                     self.abandon(&entry, &error);
                 }
             }

@@ -28,6 +28,8 @@ use crate::volumes::sub_path;
 
 const UPPER: &str = "upper";
 const WORK: &str = "work";
+/// A warning for the Pod's results.
+pub const WARNING: &str = "warning";
 
 /// Whom uploaded files belong to. Everybody can write them, but only the owner can change their modes and times.
 #[derive(Clone, Copy, Debug, Default)]
@@ -68,6 +70,12 @@ pub fn create(volume: &Path, tree: Option<&Path>, source: &FilesVolumeSource, ow
             [ENTRY, PIN].iter().try_for_each(|link| fs::remove_file(volume.join(link)))?;
         }
     }
+    if let Some(path) = source.collect.iter().find(|path| has_files(&root, Path::new(path))) {
+        fs::write(
+            volume.join(WARNING),
+            format!("the collected path {path:?} was uploaded, so the results may have old files"),
+        )?;
+    }
     for path in source.collect.iter().filter(|path| path.ends_with('/')) {
         match sub_path::prepare(&root, path, true) {
             // No container has run yet, so the path still stays inside the volume.
@@ -79,6 +87,15 @@ pub fn create(volume: &Path, tree: Option<&Path>, source: &FilesVolumeSource, ow
         }
     }
     Ok(marker::write(volume)?)
+}
+
+/// Whether a path other than the root is a file or a directory with entries. It follows no symlink.
+fn has_files(root: &Path, path: &Path) -> bool {
+    let is_direct = path.components().as_path().ancestors().all(|part| !root.join(part).is_symlink());
+    let path = root.join(path);
+    is_direct
+        && path != root
+        && (path.is_file() || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()))
 }
 
 /// Checks an existing volume, and mounts it again after a reboot.

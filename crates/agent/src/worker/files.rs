@@ -1,11 +1,10 @@
 //! Holds back a Pod's containers until its files are fetched, and its success until its results are sealed.
 
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::condition;
 use api::files::{COLLECT_FAILED, FETCHING, STORED_CONDITION, STORING, UNAVAILABLE};
-use api::why::files::RETRYING;
 use chrono::{DateTime, Utc};
 use images::Image;
 use proto::core_v1::{PodCondition, PodStatus};
@@ -13,43 +12,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::decide::{Plan, overdue};
 use super::life::Blocked;
+use super::transfers::{Fetch, MESSAGE_MAX, Throttled};
 use super::{Worker, status};
-use crate::files::{Error, Owner, Status};
+use crate::files::{Error, Owner};
 use crate::launch::user_of;
 use crate::types::spec;
 
 /// A shorter transfer costs no status update.
 const TICK: Duration = Duration::from_secs(1);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-const MESSAGE_MAX: usize = 1024;
-
-#[derive(Default)]
-pub(super) enum Fetch {
-    #[default]
-    NotStarted,
-    Running(Box<(AbortOnDropHandle<Result<(), Error>>, Throttled)>),
-    Done,
-}
-
-/// Limits the status updates of a transfer.
-#[derive(Default)]
-pub(super) struct Throttled {
-    status: Status,
-    shown: String,
-    shown_at: Option<Instant>,
-}
-
-impl Throttled {
-    /// The message to report now. The start and the end of a problem are not delayed.
-    fn message(&mut self) -> String {
-        let latest = self.status.message();
-        let is_due = self.shown_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL);
-        if is_due || latest.starts_with(RETRYING) != self.shown.starts_with(RETRYING) {
-            (self.shown, self.shown_at) = (api::text::line(&latest, MESSAGE_MAX), Some(Instant::now()));
-        }
-        self.shown.clone()
-    }
-}
 
 impl Worker {
     /// Starts the fetch, once. It follows the first image pull, because the image may name the user who owns the files.

@@ -24,6 +24,7 @@ mod start;
 pub mod status;
 mod stop;
 mod sync;
+mod transfers;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -79,7 +80,7 @@ struct Worker {
     pod: Pod,
     lives: Vec<Life>,
     sandbox: Sandbox,
-    fetch: files::Fetch,
+    fetch: transfers::Fetch,
     checks: Checks,
     metrics: PodMetrics,
     ends: FuturesUnordered<End>,
@@ -133,7 +134,7 @@ pub async fn run(
         pod,
         lives,
         checks: Checks::default(),
-        fetch: files::Fetch::NotStarted,
+        fetch: transfers::Fetch::NotStarted,
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
         stopping_since: None,

@@ -62,6 +62,11 @@ pub(super) fn pod_spec(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
         };
         errors.push(Error::forbidden(&volumes.index(i).child("files.collect"), problem));
     }
+    if let Some(path) = hiding_mount(spec) {
+        let detail =
+            format!("what is written to the volume at {path} would not be collected; mount it elsewhere, or read-only");
+        errors.push(Error::forbidden(&volumes, &detail));
+    }
     for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         let list = at.child(list);
         for (i, container) in containers.iter().enumerate().filter(|(_, it)| !it.stdin_upload.is_empty()) {
@@ -73,6 +78,23 @@ pub(super) fn pod_spec(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
             }
         }
     }
+}
+
+/// A writable mount of another volume over a collected path, or inside one.
+fn hiding_mount(spec: &PodSpec) -> Option<&str> {
+    let volume = files::collected(spec)?;
+    let paths = &files::source(volume)?.collect;
+    spec.init_containers.iter().chain(&spec.containers).find_map(|container| {
+        let own =
+            container.volume_mounts.iter().find(|mount| mount.name == volume.name && mount.sub_path.is_empty())?;
+        let root = std::path::Path::new(&own.mount_path);
+        let hides = |at: &std::path::Path| {
+            at.starts_with(root)
+                && paths.iter().map(|path| root.join(path)).any(|path| path.starts_with(at) || at.starts_with(path))
+        };
+        let others = container.volume_mounts.iter().filter(|mount| mount.name != volume.name && !mount.read_only);
+        others.map(|mount| mount.mount_path.as_str()).find(|at| hides(std::path::Path::new(at)))
+    })
 }
 
 /// Results are filed by index, so the Pods of other Jobs could not be told apart.
@@ -106,6 +128,28 @@ mod tests {
         let mut errors = Errors::new();
         source(&files, &Path::new("files"), &mut errors);
         errors.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn no_other_volume_may_take_what_is_collected() {
+        use proto::core_v1::{Container, Volume, VolumeMount, VolumeSource};
+        for (path, hides) in
+            [("/w/a", true), ("/w/a/out", true), ("/w/a/out/b", true), ("/w/a/outer", false), ("/", false)]
+        {
+            let files = Some(FilesVolumeSource { collect: vec!["a/out/".into()], ..Default::default() });
+            let volumes =
+                vec![Volume { name: "work".into(), volume_source: Some(VolumeSource { files, ..Default::default() }) }];
+            let mount = |name: &str, path: &str| VolumeMount {
+                name: name.into(),
+                mount_path: path.into(),
+                ..Default::default()
+            };
+            let containers = vec![Container {
+                volume_mounts: vec![mount("work", "/w"), mount("other", path)],
+                ..Default::default()
+            }];
+            assert_eq!(hiding_mount(&PodSpec { volumes, containers, ..Default::default() }).is_some(), hides, "{path}");
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl Registry {
     /// The scheduler checks the same, but `spec.nodeName` and other schedulers bypass it.
     fn require_node_features(&self, pod: &Pod) -> Result<(), StatusError> {
         let Some(spec) = pod.spec.as_ref().filter(|spec| !spec.node_name.is_empty()) else { return Ok(()) };
-        let required = node_features::required(spec);
+        let required = node_features::needed(spec);
         if required.is_empty() {
             return Ok(());
         }

@@ -134,13 +134,15 @@ impl Registry {
     }
 }
 
-/// No update changes `status.createdBy` or `status.changes`.
+/// No update changes `status.createdBy`, `status.changes` or `status.resultsId`.
 pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
     let (Some(new), Some(old)) = (new.downcast_mut::<Job>(), old.downcast_ref::<Job>()) else { return };
     let (creator, changes) = old.status.as_ref().map_or(("", &[][..]), |it| (it.created_by.as_str(), &it.changes[..]));
-    if new.status.is_some() || !creator.is_empty() || !changes.is_empty() {
+    let results_id = api::files::results_id(old).unwrap_or_default();
+    if new.status.is_some() || !creator.is_empty() || !changes.is_empty() || !results_id.is_empty() {
         let status = new.status.get_or_insert_default();
         creator.clone_into(&mut status.created_by);
         changes.clone_into(&mut status.changes);
+        results_id.clone_into(&mut status.results_id);
     }
 }

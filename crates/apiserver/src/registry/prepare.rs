@@ -222,7 +222,6 @@ impl Registry {
             Part::Binding | Part::Metadata => {}
         }
         history::keep_origin(&mut new, old);
-        results::keep_id(&mut new, old);
         if changed == Part::Main {
             self.note_schedule_change(&mut new, old, ctx.now);
         }

@@ -1,13 +1,15 @@
 //! Ties the results that nodes store to their Jobs.
 
 use api::files::{self, RESULT_ANNOTATION};
+use api::kind::Kind;
 use api::meta::Object as _;
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 
-use super::Registry;
+use super::{Registry, StatusError};
 use crate::model::bundle::{self, Bundle, Id, State};
 use crate::model::object::AnyObject;
+use crate::model::resource::{Target, resource_of};
 use crate::storage::commit::{Change, Condition};
 use crate::storage::records::{self, Record};
 
@@ -19,15 +21,42 @@ pub(super) fn set_id(new: &mut AnyObject) {
     }
 }
 
-/// No update changes `status.resultsId`.
-pub(super) fn keep_id(new: &mut AnyObject, old: &AnyObject) {
-    let (Some(new), Some(old)) = (new.downcast_mut::<Job>(), old.downcast_ref::<Job>()) else { return };
-    if files::results_id(new) != files::results_id(old) {
-        new.status.get_or_insert_default().results_id = files::results_id(old).unwrap_or_default().to_owned();
-    }
-}
-
 impl Registry {
+    /// Checks that a retry can rely on the successes that it inherits.
+    pub(super) fn require_results(&self, retry: &Job) -> Result<(), StatusError> {
+        let (Some(id), Some(status)) = (files::results_id(retry), &retry.status) else { return Ok(()) };
+        let prefix = bundle::key(&self.namespace_uid(retry.namespace()).unwrap_or_default(), &format!("{id}/"));
+        let mut kept = threads::in_place(|| records::list::<Bundle>(&self.caches, &prefix));
+        kept.retain(|record| record.value.state == State::Counted && !record.value.lost);
+        kept.dedup_by_key(|record| Id::of_key(&record.key).index);
+        if usize::try_from(status.succeeded).is_ok_and(|succeeded| kept.len() < succeeded) {
+            let cause =
+                "the results of tasks that had succeeded were deleted or are lost; use --rerun to repeat all tasks";
+            return Err(api::status::conflict(Job::INFO, &status.retry_of, cause));
+        }
+        Ok(())
+    }
+
+    /// Whether the results of a Pod have no sealed record, although its Job expects some.
+    pub(super) fn lacks_results(&self, pod: &Pod) -> bool {
+        let lacks = || {
+            let (owner, namespace) = (pod.controller()?, pod.namespace());
+            let job = self.cached(Target { resource: resource_of::<Job>(), namespace, name: &owner.name })?;
+            let job = job.decode().downcast::<Job>().filter(|job| job.uid() == owner.uid)?;
+            let index = pod.annotation(api::indexes::INDEX).and_then(|index| index.parse().ok());
+            let key = bundle::key(
+                &self.namespace_uid(namespace)?,
+                &files::result_bundle(files::results_id(&job)?, index, pod.uid()),
+            );
+            Some(
+                records::get::<Bundle>(&self.caches, &key)
+                    .ok()?
+                    .is_none_or(|it| it.value.state == State::Open || it.value.partial),
+            )
+        };
+        lacks().unwrap_or_default()
+    }
+
     /// If this write counts a Pod as a success: the change that makes its bundle a result, in the same transaction.
     ///
     /// The cache has the bundle's record, because the node sealed it before it reported the success.

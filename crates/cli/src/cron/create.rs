@@ -6,8 +6,9 @@ use chrono::{SecondsFormat, Utc};
 use exit_code::Failure;
 use proto::batch_v1::CronJob;
 
+use super::replace::{is_suspended, replace};
 use crate::connection::Connection;
-use crate::files::flags::FileArgs;
+use crate::files::flags::{Extra, FileArgs};
 use crate::name;
 use crate::workload::cron_job::{PolicyArgs, Scheduled};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun};
@@ -43,6 +44,9 @@ pub struct CreateArgs {
     workload: WorkloadArgs,
     #[command(flatten)]
     files: FileArgs,
+    /// If the CronJob exists, replace all of its settings and uploads. It keeps its history, and stays paused if it is
+    #[arg(long, conflicts_with = "dry_run")]
+    replace: bool,
     /// Accepted as in `job run`. This command never waits.
     #[arg(short = 'd', long = "detach", hide = true)]
     _detach: bool,
@@ -61,21 +65,29 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
         job_spec: workload.job_spec(BareName::CronJob),
     };
     let draft = Draft::<CronJob>::new(scheduled.manifest(&workload.template, args.policy), connection)?;
-    let draft = args.files.attach(draft, false, delivery.dry_run, connection).await?;
+    let draft = args
+        .files
+        .attach(draft, Extra { with_stdin: false, may_exist: args.replace }, delivery.dry_run, connection)
+        .await?;
+    delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
     if delivery.dry_run != DryRun::None {
         return draft.dry_run(*delivery, connection).await;
     }
     let session = connection.open()?;
-    let created = draft.create(&session, false).await?;
+    let replaced = if args.replace { Some(replace(&session, &draft.object).await) } else { None };
+    let (created, verb) = match replaced.filter(|outcome| !outcome.as_ref().is_err_and(client::Error::is_not_found)) {
+        Some(replaced) => (replaced?, "replaced"),
+        None => (draft.create(&session, false).await?, "created"),
+    };
     workload.warn_of_mistakes(&session, false).await;
     workload.warn_of_missing_dependencies(&session, BareName::CronJob).await;
     if let Some(format) = delivery.output {
         return delivery::print(&[delivery::to_value(&created)], format);
     }
-    println!("cronjob.batch/{} created", created.name());
+    println!("cronjob.batch/{} {verb}", created.name());
     // This shows a forgotten --time-zone now instead of at night.
     if let Ok(schedule) = Schedule::of(&created)
-        && let Some(next) = schedule.next_after(Utc::now()).filter(|_| !args.policy.suspend)
+        && let Some(next) = schedule.next_after(Utc::now()).filter(|_| !is_suspended(&created))
     {
         let zone = schedule.zone();
         eprintln!("Next run: {} ({zone})", zone.local(next).to_rfc3339_opts(SecondsFormat::Secs, true));

@@ -18,7 +18,8 @@ pub mod list;
 mod logs;
 pub mod next;
 pub mod pause;
-pub mod run;
+pub mod replace;
+mod run;
 
 #[derive(Debug, Subcommand)]
 pub enum CronCommand {

@@ -34,12 +34,19 @@ pub struct FileArgs {
     no_inputs: bool,
 }
 
+/// What only one of the two commands has.
+#[derive(Clone, Copy)]
+pub struct Extra {
+    pub with_stdin: bool,
+    pub may_exist: bool,
+}
+
 impl FileArgs {
     /// Adds the files to a Job or CronJob that has passed all other checks, and uploads them unless this is a dry run.
     pub async fn attach<K: Kind>(
         &self,
         draft: Draft<K>,
-        with_stdin: bool,
+        Extra { with_stdin, may_exist }: Extra,
         dry_run: DryRun,
         connection: &Connection,
     ) -> Result<Draft<K>, Failure> {
@@ -54,7 +61,7 @@ impl FileArgs {
         if dry_run != DryRun::Client {
             let session = connection.open()?;
             let transfer = remote::connect(&session).await?;
-            self.check(&draft, &session).await?;
+            self.check(&draft, may_exist, &session).await?;
             remote = (dry_run == DryRun::None).then_some((transfer, session.namespace));
         }
         let target = remote.as_ref().map(|(transfer, namespace)| Target { transfer, namespace });
@@ -120,9 +127,10 @@ impl FileArgs {
     }
 
     /// A name that is taken, or a missing permission, should not be found after a long upload.
-    async fn check<K: Kind>(&self, draft: &Draft<K>, session: &Session) -> Result<(), Failure> {
+    async fn check<K: Kind>(&self, draft: &Draft<K>, may_exist: bool, session: &Session) -> Result<(), Failure> {
         let accepted = match session.client.create_with_warnings(draft.in_namespace(&session.namespace), true).await {
             Ok((accepted, _)) => accepted,
+            Err(error) if may_exist && error.is_already_exists() => return Ok(()),
             // This words the error. On success it would print the warnings, which the real request prints too.
             Err(_) => draft.create(session, true).await?,
         };

@@ -121,14 +121,15 @@ async fn is_directory(mounted: &Mounted, remote: &Remote<'_>) -> Result<bool, po
 }
 
 async fn download(args: &CopyArgs, source: &Remote<'_>, dest: &Path) -> Result<Summary, Failure> {
-    let is_into = names_directory(&args.dest) || dest.is_dir();
+    let is_content = matches!(args.source.as_encoded_bytes(), [.., b'/' | b':', b'.']);
+    let is_into = is_content || names_directory(&args.dest) || dest.is_dir();
     if !is_into && !args.force && dest.symlink_metadata().is_ok() {
         return Err(Failure::Failed(format!("{} already exists; add --force to overwrite it", dest.display())));
     }
     let overwrite = if args.force { Overwrite::Files } else { Overwrite::Never };
     let options = Options { modes: Modes::Preserved, overwrite, limits: Limits::NONE };
     let work = async |mounted: &Mounted| {
-        let (path, dest) = (source.in_pod(mounted), dest.to_owned());
+        let (path, dest) = (source.in_pod(mounted) + if is_content { "/." } else { "" }, dest.to_owned());
         let streams = mounted.exec(&["tar-create", &path], false).await?;
         let read = move |archive| match is_into {
             true => extract_into(archive, &dest, options),

@@ -70,7 +70,8 @@ impl<K: Kind> Draft<K> {
                 Ok(created)
             }
             Err(error) if error.is_already_exists() => {
-                Err(Failure::Failed(format!("{error}; choose another name, or delete it first")))
+                let other = if K::INFO.kind == "CronJob" { "add --replace" } else { "delete it first" };
+                Err(Failure::Failed(format!("{error}; choose another name, or {other}")))
             }
             Err(error) if !dry_run && error.may_have_been_stored() => {
                 Err(Failure::from(error).and(&format!("{} may have been created", reference(&self.manifest))))

@@ -2,10 +2,16 @@
 
 use std::path::Path;
 
+use api::job_changes::EXPANDED;
 use proto::core_v1::PersistentVolumeClaim;
 
-use super::template::{EXPANDED, TemplateArgs};
+use super::template::TemplateArgs;
 use crate::connection::Session;
+
+/// Such as `-c` or `-lc`.
+pub fn is_script_flag(word: &str) -> bool {
+    word.starts_with('-') && !word.starts_with("--") && word.ends_with('c')
+}
 
 /// Variables that will not have the expected value.
 pub fn in_command(command: &[String]) -> Vec<String> {
@@ -16,7 +22,6 @@ pub fn in_command(command: &[String]) -> Vec<String> {
         warnings.push("the command uses $SLURM_ARRAY_TASK_ID; here, the index is in $JOB_COMPLETION_INDEX".to_owned());
     }
     // What follows `-c`, or has spaces, may be a script.
-    let is_script_flag = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
     let plain =
         command.iter().take_while(|word| !is_script_flag(word)).filter(|word| !word.contains(char::is_whitespace));
     for name in EXPANDED.iter().filter(|name| plain.clone().any(|word| uses(word, name))) {

@@ -81,7 +81,6 @@ impl WorkloadArgs {
 
     /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.
     pub async fn warn_of_mistakes(&self, session: &Session, is_attached: bool) {
-        delivery::warn(&mistakes::in_command(&self.command));
         delivery::warn(&mistakes::missing_claims(&self.template, session).await);
         if !is_attached {
             delivery::warn(&mistakes::missing_host_paths(&self.template));

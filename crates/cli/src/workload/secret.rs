@@ -29,6 +29,8 @@ pub struct Invalid;
 
 pub fn parse(text: &str) -> Result<SecretUse, Invalid> {
     let (name, target) = if let Some((name, path)) = text.split_once(":/") {
+        // As in --volume. A Secret is always read-only.
+        let path = Some(path.strip_suffix(":ro").unwrap_or(path)).filter(|path| !path.contains(':')).ok_or(Invalid)?;
         (name, Target::Directory(format!("/{path}")))
     } else if let Some((variable, source)) = text.split_once('=') {
         let (name, key) = source.split_once('/').ok_or(Invalid)?;

@@ -10,9 +10,6 @@ use super::secret::{self, SecretUse, Target};
 use super::user::{self, User};
 use super::values::{self, Volume};
 
-/// The only references that the node expands. They let a program get these values without a shell.
-pub(super) const EXPANDED: [&str; 2] = ["JOB_COMPLETION_INDEX", "CRONJOB_SCHEDULED_TIME"];
-
 /// The flags that describe the container and how it is retried.
 #[derive(Debug, clap::Args)]
 pub struct TemplateArgs {
@@ -150,7 +147,7 @@ impl TemplateArgs {
         let files = self.env_file.iter().flat_map(|file| &file.variables);
         let plain = process.env.iter().chain(files).chain(&self.env);
         let mut all: BTreeMap<_, _> =
-            plain.map(|(name, value)| (name, json!({"name": name, "value": literal(value, &EXPANDED)}))).collect();
+            plain.map(|(name, value)| (name, json!({"name": name, "value": escape(value)}))).collect();
         for secret in &self.secret {
             if let Target::Variable { name, key } = &secret.target {
                 all.insert(
@@ -188,16 +185,9 @@ impl TemplateArgs {
             "volumeMounts": self.volume.iter().enumerate().map(mount).chain(secrets).collect::<Value>(),
         });
         let field = if process.keep_entrypoint { "args" } else { "command" };
-        container[field] = process.argv.iter().map(|word| literal(word, &EXPANDED)).collect();
+        container[field] = process.argv.iter().map(|word| escape(word)).collect();
         container
     }
-}
-
-/// Escapes `text`, except for `$(NAME)` with one of these names.
-fn literal(text: &str, except: &[&str]) -> String {
-    let [name, others @ ..] = except else { return escape(text) };
-    let reference = format!("$({name})");
-    text.split(&reference).map(|part| literal(part, others)).collect::<Vec<_>>().join(&reference)
 }
 
 fn volume_name(index: usize) -> String {

@@ -28,6 +28,11 @@ pub(super) fn record(known: &mut JobDependencyStatus, on: &JobDependency, parent
     };
 }
 
+/// Whether the Job that the dependency now means has other results than those that are recorded.
+pub(super) fn are_replaced(known: &JobDependencyStatus, on: &JobDependency, parent: &Job) -> bool {
+    on.files != Some(false) && !known.results_id.is_empty() && files::results_id(parent) != Some(&known.results_id)
+}
+
 /// Mounts the recorded results in a new Pod, except where the user has mounted something at that path.
 pub(super) fn mount(
     pod: &mut PodSpec,

@@ -140,7 +140,7 @@ fn claims(pod: &Pod, spec: &PodSpec) -> Vec<ClaimUse> {
 }
 
 fn node_features(spec: &PodSpec) -> Vec<String> {
-    let mut features = api::node_features::required(spec);
+    let mut features = api::node_features::needed(spec);
     if spec.volumes.iter().any(volumes::is_persistent) {
         features.push(api::node_features::PERSISTENT_VOLUMES.to_owned());
     }

@@ -62,12 +62,13 @@ impl Member {
     /// Starts the member's components, each when the one that it needs is ready. Answers the way to its API server.
     pub async fn start(self, components: &mut Components) -> Result<Inside, Failure> {
         let Member { name, files, metrics, .. } = self;
+        let api_url = self.advertise_api.clone().unwrap_or_else(|| self.api.url.clone());
         // First, because it replaces certificates that have expired.
         let renewal = renewal::server::Config {
             name: name.clone(),
             files: files.clone(),
             data_dir: Some(self.data_dir.clone()),
-            api_url: self.advertise_api.clone().unwrap_or_else(|| self.api.url.clone()),
+            api_url: api_url.clone(),
             flags: self.certificates,
             kubeconfigs: self.local_kubeconfigs,
             metrics: metrics.plane.clone(),
@@ -80,12 +81,9 @@ impl Member {
         if let (Some(home), Some(_)) = (&home, &self.advertise_api) {
             super::known_members::start(components, self.data_dir, home.clone()).await?;
         }
-        let located = |config| apiserver::blobs::Config {
-            name: name.clone(),
-            url: self.advertise_api.clone().unwrap_or_else(|| url.clone()),
-            is_member: home.is_some(),
-            ..config
-        };
+        let is_member = home.is_some();
+        let located =
+            |config| apiserver::blobs::Config { name: name.clone(), url: api_url.clone(), is_member, ..config };
         let server = Apiserver {
             store,
             files: files.clone(),
@@ -97,7 +95,7 @@ impl Member {
             advertise: self.advertise_api.filter(|_| files.is_some()).map(|url| Advertisement {
                 name: name.clone(),
                 url,
-                is_member: home.is_some(),
+                is_member,
             }),
             encrypt_new_cluster: self.encrypt_new_cluster,
             allow_simulated_nodes: self.allow_simulated_nodes,

@@ -1,7 +1,7 @@
 //! Separate streams, and `job run` on a terminal.
 
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
 
 use tests::cluster::{Client, Cluster};
 use tests::patience::{eventually, seconds};
@@ -35,14 +35,19 @@ fn ignored_input_and_merged_binary_output_cause_warnings() {
     assert_eq!(client.list("jobs", "").len(), 1);
 }
 
-/// The exit code and the screen of `job run ARGUMENTS` under script(1).
-fn on_terminal(client: &Client, arguments: &str, typed: &str) -> (Option<i32>, String) {
+/// `job run ARGUMENTS` under script(1).
+fn start_on_terminal(client: &Client, arguments: &str) -> Child {
     let (program, namespace) = (binary("raftsman"), &client.namespace);
     let line =
-        format!("stty cols 150 rows 33; {} job run -n {namespace} --image busybox {arguments}", program.display());
+        format!("stty cols 150 rows 33; exec {} job run -n {namespace} --image busybox {arguments}", program.display());
     let mut command = Command::new("script");
     command.args(["--quiet", "--return", "--command", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.env("RAFTSMAN_KUBECONFIG", client.kubeconfig()).env("TERM", "xterm").spawn().unwrap();
+    command.env("RAFTSMAN_KUBECONFIG", client.kubeconfig()).env("TERM", "xterm").spawn().unwrap()
+}
+
+/// The exit code and the screen.
+fn on_terminal(client: &Client, arguments: &str, typed: &str) -> (Option<i32>, String) {
+    let mut child = start_on_terminal(client, arguments);
     let mut keyboard = child.stdin.take().unwrap();
     keyboard.write_all(typed.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
@@ -67,4 +72,16 @@ fn an_attached_array_has_a_progress_bar() {
         on_terminal(&Cluster::shared("run-bar"), "--array 3 -- printf 'task-$(JOB_COMPLETION_INDEX)'", "");
     assert_has(&screen, &["0/3", "3/3", "task-2\r\n"]);
     assert!(code == Some(0) && !screen.contains(" 0/1 "), "{screen}");
+}
+
+#[test]
+fn closing_the_terminal_cancels_an_interactive_job() {
+    let client = Cluster::shared("run-hangup");
+    let mut terminal = start_on_terminal(&client, "-it -- sh -c 'echo ready; exec sleep 600'");
+    let is_ready =
+        BufReader::new(terminal.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap().starts_with("ready"));
+    terminal.kill().unwrap();
+    terminal.wait().unwrap();
+    assert!(is_ready);
+    eventually(seconds(60), || client.list("jobs", "").is_empty().then_some(()).ok_or("the Job exists".to_owned()));
 }

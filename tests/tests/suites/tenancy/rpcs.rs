@@ -33,6 +33,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
     let named = json!({"namespace": namespace, "name": name});
     let action =
         json!({"resourceAttributes": {"namespace": namespace, "verb": "get", "resource": "pods", "name": name}});
+    let bundles = ["sha256:00", "results/x/pod"].map(|id| json!({"namespace": namespace, "id": id}));
     match (service.name(), method.name()) {
         (_, "Create" | "Update" | "UpdateStatus" | "UpdateEphemeralContainers") if is_kind => {
             Denied(vec![json!({method.input().get_field(1).unwrap().name(): {"metadata": named}})])
@@ -57,6 +58,14 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("LogArchiveService", "ListRuns") => Denied(vec![json!({"namespace": namespace, "job": name})]),
         ("LogArchiveService", "ReadRun") => Denied(vec![json!({"run": {"namespace": namespace, "pod": name}})]),
         ("LogArchiveService", "Upload") | ("LogPeerService", "List" | "Fetch") => Denied(vec![json!({})]),
+        ("FileService", "Begin") => {
+            Denied(vec![json!({"namespace": namespace}), json!({"namespace": namespace, "result": {"node": name}})])
+        }
+        ("FileService", "List") => Denied(vec![json!({"namespace": namespace})]),
+        ("FileService", "ListResults") => Denied(vec![json!({"namespace": namespace, "job": name, "pod": name})]),
+        ("FileService", "Seal" | "GetIndex" | "Delete") => Denied(bundles.into()),
+        ("FileService", "Put" | "Read") => Denied(bundles.map(|bundle| json!({"bundle": bundle})).into()),
+        ("FilePeerService", "Fetch" | "Replicate") => Denied(vec![json!({})]),
         ("OutputService", "Read") => Denied(vec![json!({"namespace": namespace, "pod": name})]),
         ("CommitService", "Commit") => Denied(commits(method, namespace, name)),
         ("ManifestService", "Apply") => Denied(manifests(method, namespace, name)),

@@ -35,6 +35,11 @@ pub(in crate::kinds) fn job_spec(spec: &JobSpec, path: &Path<'_>, warnings: &mut
             "{path}.template.spec.restartPolicy: a Job with \"Always\" restarts its containers also after success; it ends only by activeDeadlineSeconds, backoffLimit, suspension or deletion"
         ));
     }
+    if crate::files::collects(spec) && pod.is_some_and(|pod| pod.restart_policy == "OnFailure") {
+        warnings.push(format!(
+            "{path}.template.spec.restartPolicy: with \"OnFailure\", the files of a failed attempt stay, and are collected too; use \"Never\""
+        ));
+    }
     let indexed = spec.completion_mode.as_deref() == Some("Indexed");
     if indexed && spec.completions > Some(100_000) && spec.parallelism > Some(10_000) {
         warnings.push(format!("{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"));

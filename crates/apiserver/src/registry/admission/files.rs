@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use api::meta::controller_of;
-use api::{files, status};
+use api::{condition, files, status};
+use proto::core_v1::Pod;
 
 use super::{Effects, Plugin, Request};
 use crate::auth::is_component;
@@ -22,6 +23,26 @@ use crate::storage::{records, version};
 pub(super) struct Files;
 
 impl Plugin for Files {
+    /// A restore between a node's Seal and its report has undone the Seal. The Pod must not succeed then.
+    fn mutate(&self, request: &Request<'_>, object: &mut dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        let claims_results = |pod: &Pod| {
+            pod.status.as_ref().is_some_and(|it| {
+                it.phase == "Succeeded" && condition::is_true(&it.conditions, files::STORED_CONDITION)
+            })
+        };
+        if let Some(pod) = object.downcast_mut::<Pod>().filter(|pod| claims_results(pod))
+            && request.old.and_then(|old| old.downcast_ref()).is_some_and(|old| !claims_results(old))
+            && request.registry.lacks_results(pod)
+        {
+            effects.needs_fresh = true;
+            let status = pod.status.get_or_insert_default();
+            status.conditions.retain(|known| known.r#type != files::STORED_CONDITION);
+            (status.phase, status.reason) = ("Failed".to_owned(), files::COLLECT_FAILED.to_owned());
+            "the servers have no record of the results that the node has stored".clone_into(&mut status.message);
+        }
+        Ok(())
+    }
+
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
         let Request { registry, target, .. } = request;
         if request.part != Part::Main || is_component(&request.ctx.identity) {

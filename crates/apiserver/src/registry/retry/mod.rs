@@ -78,6 +78,7 @@ impl Registry {
                 self.require_changes_supported(target)?;
             }
             let (mut plan, jobs) = self.plan_retry(ctx, permit, uid, rerun).await?;
+            plan.retries.iter().try_for_each(|retry| self.require_results(retry))?;
             let ctx = &RequestContext { now: creation_time(&plan.retries, &jobs, ctx.now), ..ctx.clone() };
             plan.warnings.extend(self.change_job(ctx, &mut plan.retries[0], changes, &plan.failures)?);
             let waiting = retry::unstarted_followers(&plan.retries, &jobs, rerun);

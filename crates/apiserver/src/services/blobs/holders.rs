@@ -1,14 +1,14 @@
 //! Which servers store blobs. A server's record stays while it is down, so that readers know what they may be missing.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::status::{self, StatusError};
 use futures::future;
 use serde::{Deserialize, Serialize};
 
 use super::config::{Config, PeerError, Peers};
-use super::store::Store;
+use super::store::{FAILURE_LOG_INTERVAL, Store};
 use crate::registry::Registry;
 use crate::services::reconciler::Reconciler;
 use crate::storage::cache::Caches;
@@ -127,9 +127,20 @@ pub async fn ask<'a, T>(
         };
         match outcome {
             Ok(response) => return Ok(response),
-            Err(error) => tracing::warn!(server = name, url, %error, "cannot use {what} of a server"),
+            Err(error) if is_warning_due(url) => {
+                tracing::warn!(server = name, url, %error, "cannot use {what} of a server")
+            }
+            Err(_) => {}
         }
     }
     let names = holders.iter().map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ");
     Err(status::service_unavailable(format!("{what} of server {names} cannot be reached")))
+}
+
+/// While a server is down, every upload fails to reach it.
+fn is_warning_due(url: &str) -> bool {
+    static WARNED: parking_lot::Mutex<BTreeMap<String, Instant>> = parking_lot::Mutex::new(BTreeMap::new());
+    let mut warned = WARNED.lock();
+    warned.retain(|_, at| at.elapsed() < FAILURE_LOG_INTERVAL);
+    !warned.contains_key(url) && warned.insert(url.to_owned(), Instant::now()).is_none()
 }

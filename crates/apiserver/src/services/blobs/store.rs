@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A bucket's credentials are read again after this.
 const REOPEN_AFTER: Duration = Duration::from_secs(60);
 /// Every node retries while the store is down.
-const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Inodes that a directory leaves free.
 const INODES_MIN: u64 = 1000;
 /// Tells directories apart, also one that was emptied from its earlier self.

@@ -10,7 +10,7 @@ use proto::raftsman_v1::{
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles, TaskResult,
 };
 
-use super::retention::{best, groups, tasks};
+use super::retention::{best, groups};
 use super::service::{Files, namespaces};
 use super::uses::Uses;
 use crate::model::bundle::{self, Bundle, Id, State, split_key};
@@ -53,7 +53,13 @@ fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
     StoredFiles {
         id: id.group.to_owned(),
         r#type: kind.to_owned(),
-        name: value.name.clone(),
+        // A retry's name is longer than that of its Job.
+        name: group
+            .iter()
+            .map(|record| &record.value.name)
+            .min_by_key(|name| name.len())
+            .unwrap_or(&value.name)
+            .clone(),
         bytes: group.iter().map(|record| record.value.bytes).sum(),
         created_by: if id.is_upload() { value.creator.clone() } else { String::new() },
         time: time_of(value),
@@ -107,7 +113,10 @@ impl Files {
         self.require_reader(ctx, namespace, results_id, &request.pod)?;
         // The Job is read before the records, so each success that it has counted has its result by then.
         let response = match results_id.as_str() {
-            "" => describe(&self.meant(ctx, request).await?)?,
+            "" => match self.meant(ctx, request).await {
+                Err(error) if error.is_not_found() => self.without_record(request).ok_or(error)?,
+                job => describe(&job?)?,
+            },
             id => ListResultsResponse { results_id: id.to_owned(), ..Default::default() },
         };
         let wanted =
@@ -120,14 +129,34 @@ impl Files {
             Some(one) => files::result_bundle(&response.results_id, one.iter().next().map(i32::cast_unsigned), ""),
             None => format!("{}/", response.results_id),
         };
-        let is_wanted = |result: &TaskResult| {
-            let is_in = |wanted: &Indexes| result.index.is_some_and(|index| wanted.contains(index.cast_signed()));
-            result.index >= first && wanted.as_ref().is_none_or(is_in)
+        let is_wanted = |index: Option<u32>| {
+            let is_in = |wanted: &Indexes| index.is_some_and(|index| wanted.contains(index.cast_signed()));
+            index >= first && wanted.as_ref().is_none_or(is_in)
         };
-        let records = self.records(&self.namespace(namespace)?.uid, &prefix);
-        let results = tasks(&records).filter_map(best).map(task_result).filter(is_wanted);
+        // Only the records of this page are decoded.
+        let entries = self.registry.caches.side.entries(&bundle::key(&self.namespace(namespace)?.uid, &prefix));
+        let tasks = entries.chunk_by(|a, b| Id::of_key(&a.0).index == Id::of_key(&b.0).index);
+        let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
+            let records = task.iter().filter_map(|(key, _)| records::get(&self.registry.caches, key).ok()?);
+            best(&Vec::from_iter(records)).map(task_result)
+        });
         let (results, next_page) = page(results, |next| next.index.unwrap_or_default().to_string());
         Ok(ListResultsResponse { results, next_page, ..response })
+    }
+
+    /// The latest results that a Job of this name has stored. They can outlive its record.
+    fn without_record(&self, request: &ListResultsRequest) -> Option<ListResultsResponse> {
+        let records = self.records(&self.namespace(&request.namespace).ok()?.uid, &request.uid);
+        let named = records.iter().filter(|it| it.value.name == request.job && !Id::of_key(&it.key).is_upload());
+        let results_id = Id::of_key(&named.max_by_key(|record| record.value.time)?.key).group;
+        let ids = records.iter().map(|record| Id::of_key(&record.key)).filter(|id| id.group == results_id);
+        Some(ListResultsResponse {
+            results_id: results_id.to_owned(),
+            job: request.job.clone(),
+            job_result: "Unknown".to_owned(),
+            completions: ids.filter_map(|id| id.index).max().map(|last| last.saturating_add(1)),
+            ..Default::default()
+        })
     }
 
     /// The named Job, or its latest retry. Either may have been deleted.

@@ -30,6 +30,8 @@ struct Mirror<'a> {
     checked: BTreeMap<String, i64>,
     /// Directories that were found without a record, and when.
     orphans: BTreeMap<String, Instant>,
+    /// When a directory last could not be copied. The others go first.
+    failed: BTreeMap<String, Instant>,
     next_scan: Instant,
 }
 
@@ -37,8 +39,14 @@ pub(super) async fn run(files: &Files, objects: &Objects) {
     let changes = files.registry.caches.side.files.subscribe();
     let mut reconciler =
         Reconciler::new("copy the files of Jobs", RETRY_AFTER).on_change(changes).resync(SCAN_INTERVAL / 6);
-    let mut mirror =
-        Mirror { files, objects, checked: BTreeMap::new(), orphans: BTreeMap::new(), next_scan: Instant::now() };
+    let mut mirror = Mirror {
+        files,
+        objects,
+        checked: BTreeMap::new(),
+        orphans: BTreeMap::new(),
+        failed: BTreeMap::new(),
+        next_scan: Instant::now(),
+    };
     files.started().await;
     loop {
         if reconciler.attempt(mirror.pass()).await == Some(true) {
@@ -59,6 +67,7 @@ impl Mirror<'_> {
                 self.orphans.entry(directory).or_insert(now);
             }
             self.checked.clear();
+            self.failed.clear();
             self.next_scan = now + SCAN_INTERVAL;
         }
         // Before the records are read, because a directory is written only after its record.
@@ -71,7 +80,8 @@ impl Mirror<'_> {
         let removed = self.remove_deleted(&records, &recorded).await;
         records
             .retain(|it| it.value.state != State::Open && self.checked.get(&it.value.directory) != Some(&it.revision));
-        records.sort_by_key(|record| std::cmp::Reverse(record.revision));
+        records
+            .sort_by_cached_key(|it| (self.failed.get(&it.value.directory).copied(), std::cmp::Reverse(it.revision)));
         let is_done = self.copy(&records, now + PASS_TIME).await?;
         removed.map(|()| is_done)
     }
@@ -106,13 +116,10 @@ impl Mirror<'_> {
         let (uncopied, mut failure) = (&self.files.metrics.uncopied, Ok(()));
         uncopied.set(due.len() as i64);
         for record in due {
-            match self.check(record).await {
-                Ok(()) => uncopied.dec(),
-                Err(error) => {
-                    failure = Err(error);
-                    continue;
-                }
-            };
+            let checked = self.check(record).await;
+            uncopied.dec_by(checked.is_ok().into());
+            self.failed.extend(checked.is_err().then(|| (record.value.directory.clone(), Instant::now())));
+            failure = checked.and(failure);
             if Instant::now() > until {
                 return failure.map(|()| false);
             }

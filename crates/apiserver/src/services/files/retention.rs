@@ -30,7 +30,7 @@ pub(super) fn groups(records: &[Stored]) -> impl Iterator<Item = &[Stored]> {
 }
 
 /// The bundles of each index of one Job.
-pub(super) fn tasks(group: &[Stored]) -> impl Iterator<Item = &[Stored]> {
+fn tasks(group: &[Stored]) -> impl Iterator<Item = &[Stored]> {
     group.chunk_by(|a, b| Id::of_key(&a.key).index == Id::of_key(&b.key).index)
 }
 

@@ -49,7 +49,10 @@ fn choose(mut expendable: Vec<Record<Bundle>>, needed: Amount) -> Vec<Record<Bun
 }
 
 fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount) -> StatusError {
-    let size = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
+    let size = |bytes: u64| match bytes >> 20 {
+        0 => format!("{bytes} bytes"),
+        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+    };
     let (owner, setting) = match scope {
         Scope::Namespace => (format!("namespace {namespace}"), format!("{} in a ResourceQuota", files::QUOTA)),
         Scope::Cluster => ("the cluster".to_owned(), "--files-max-size on the servers".to_owned()),

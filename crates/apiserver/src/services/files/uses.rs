@@ -7,7 +7,7 @@ use api::job_record::COMPLETE;
 use api::job_state::JOB_TRACKING;
 use api::job_state::JobState;
 use api::status::StatusError;
-use api::{files, meta};
+use api::{cron_records, files, meta};
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodTemplate};
 
@@ -60,6 +60,15 @@ impl Uses {
         self.add_spec(object, &user);
         if let Some(job) = job.filter(|job| JobState::of(job) != JobState::Complete) {
             self.add_results(job, &user);
+        }
+        // A more frequent CronJob reads the latest run of a rare one.
+        let runs =
+            object.downcast_ref::<CronJob>().and_then(|it| it.status.as_ref()).into_iter().flat_map(|it| &it.runs);
+        let latest = runs
+            .filter(|run| run.result == COMPLETE && run.manual_time.is_none())
+            .max_by_key(|run| cron_records::time_of(run));
+        if let Some(summary) = latest.and_then(|run| run.summary.as_ref()) {
+            self.add(&summary.results_id, &User { is_finished: true, ..user });
         }
         if phase.is_some_and(|phase| phase != "Failed") && meta::has_finalizer(metadata, JOB_TRACKING) {
             self.uncounted.insert(metadata.uid.clone());

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::convert::SOURCE;
 use super::naming::{digest, identity};
 use crate::connection::Session;
+use crate::cron::replace::{is_suspended, replace};
 use crate::workload::delivery::{self, Draft, Format};
 
 /// The annotation with a hash of what was imported. While that stays the same, later edits of the CronJob are kept.
@@ -124,10 +125,6 @@ fn stamped(draft: &Draft<CronJob>, namespace: &str) -> CronJob {
     cron_job
 }
 
-fn is_suspended(cron_job: &CronJob) -> bool {
-    cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true))
-}
-
 async fn plan(session: &Session, wanted: &CronJob, existing: Option<&CronJob>) -> Result<Action, Failure> {
     let Some(existing) = existing else {
         let (_, warnings) = session.client.create_with_warnings(wanted.clone(), true).await?;
@@ -148,19 +145,10 @@ async fn plan(session: &Session, wanted: &CronJob, existing: Option<&CronJob>) -
 
 async fn write(session: &Session, action: Action, wanted: &CronJob) -> Result<CronJob, client::Error> {
     let Session { client, namespace, .. } = session;
-    let update = |current: &mut CronJob| {
-        // A CronJob that somebody has paused stays paused.
-        let suspend = is_suspended(current) || is_suspended(wanted);
-        current.spec.clone_from(&wanted.spec);
-        current.spec.get_or_insert_default().suspend = Some(suspend);
-        current.metadata_mut().labels.extend(wanted.meta().labels.clone());
-        current.metadata_mut().annotations.extend(wanted.meta().annotations.clone());
-        true
-    };
     match action {
         // `plan` has printed the warnings.
         Action::Create => Ok(client.create_with_warnings(wanted.clone(), false).await?.0),
-        Action::Update => Ok(session.change(wanted.name(), false, update).await?.0),
+        Action::Update => replace(session, wanted).await,
         Action::Keep => client.get(namespace, wanted.name()).await,
     }
 }

@@ -138,7 +138,7 @@ pub async fn run(args: ImportArgs) -> Result<(), Failure> {
         };
         let session = args.connection.open()?;
         apply::apply(&session, &cron_jobs, &options).await?;
-        delivery::warn(&mistakes::missing_objects(&args.template, &session).await);
+        delivery::warn(&mistakes::missing_claims(&args.template, &session).await);
     }
     Ok(())
 }

@@ -41,10 +41,13 @@ pub fn host_dependencies(command: &str) -> Vec<String> {
     for step in command.split([';', '&', '|', '(', '`']) {
         let words = step.split_whitespace().map(|word| word.trim_matches(['"', '\'', ')']));
         let is_option = |word: &str| word.starts_with(|c: char| c == '-' || c.is_ascii_digit()) || word.contains('=');
+        // A wrapper may have operands, such as a lock file or a user, before its command.
+        let mut is_wrapped = false;
         for program in words.filter(|word| !is_option(word)).filter_map(|word| word.rsplit('/').next()) {
             let known = PROGRAMS.iter().find(|(programs, _)| is_in(programs, program));
             warnings.extend(known.map(|(_, effect)| format!("{program} {effect}")));
-            if !KEYWORDS.contains(&program) && !is_in(WRAPPERS, program) {
+            let may_be_operand = std::mem::replace(&mut is_wrapped, is_in("flock sudo", program));
+            if !KEYWORDS.contains(&program) && !is_in(WRAPPERS, program) && !may_be_operand {
                 break;
             }
         }
@@ -63,7 +66,8 @@ pub fn loopback(text: &str) -> Option<String> {
 pub fn has_background(command: &str, shell: &str) -> bool {
     // A POSIX shell reads `a &> b` as `a & > b`.
     let redirects_both = shell.ends_with("bash") || shell.ends_with("zsh");
-    let runs_quoted_text = command.split_whitespace().any(|word| ["-c", "-lc", "-ec", "eval"].contains(&word));
+    let runs_quoted_text =
+        command.split_whitespace().any(|word| word == "eval" || crate::workload::mistakes::is_script_flag(word));
     let (mut characters, mut quote, mut previous) = (command.chars().peekable(), None, ' ');
     while let Some(character) = characters.next() {
         match (character, quote) {
@@ -104,7 +108,17 @@ mod tests {
 
     #[test]
     fn only_the_control_operator_starts_a_background_process() {
-        for command in ["a &", "a >f 2>&1& # x", "(a &)", "a & b", "a &>f", "sh -c 'a &'", "curl h?a&b", "a '#' &"] {
+        for command in [
+            "a &",
+            "a >f 2>&1& # x",
+            "(a &)",
+            "a & b",
+            "a &>f",
+            "sh -c 'a &'",
+            "bash -xc 'a &'",
+            "curl h?a&b",
+            "a '#' &",
+        ] {
             assert!(has_background(command, "/bin/sh"), "{command}");
         }
         for command in ["a && b", "a 2>&1 <&-", "a |& b", "a &>f", r"a \&", "a 'b & c'", "wget -c 'h?a&b'", "a # &"] {
@@ -121,6 +135,7 @@ mod tests {
             found("if ! pgrep a; then A=1 nice -n 5 /bin/screen -dm a|logger; fi"),
             ["pgrep", "screen", "logger"]
         );
+        assert_eq!(found("flock -n /l sudo -u app tmux new -d at"), ["flock", "sudo", "tmux"]);
         assert_eq!(found("echo mail at http://localhost/service"), ["localhost"]);
     }
 }

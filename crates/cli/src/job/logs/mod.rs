@@ -3,7 +3,7 @@
 mod archive;
 mod console;
 mod follow;
-mod read;
+pub(super) mod read;
 mod schedule;
 mod select;
 

@@ -123,7 +123,11 @@ async fn conclude(
     let current = match session.client.get::<Job>(&session.namespace, name).await {
         Ok(current) if current.uid() == job.uid() && JobState::of(&current) != JobState::Terminating => current,
         Err(error) if !error.is_not_found() => return Err(unknown(error)),
-        _ => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
+        // A TTL may have deleted it as soon as it had finished.
+        _ => match session.client.job_record(&session.namespace, name, job.uid()).await {
+            Ok(record) if record.result != api::job_record::CANCELLED => record.job.unwrap_or_default(),
+            _ => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
+        },
     };
     let progress = Progress::of(&current);
     if let Some(shown) = status_line::current() {

@@ -13,7 +13,7 @@ use proto::batch_v1::Job;
 use serde_json::json;
 
 use crate::connection::Connection;
-use crate::files::flags::FileArgs;
+use crate::files::flags::{Extra, FileArgs};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun, Format};
 use crate::workload::template::without_unset;
 use crate::workload::{BareName, WorkloadArgs, slug};
@@ -75,7 +75,9 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         "spec": args.streams.apply(workload.job_spec(BareName::Job)),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
-    let with_files = args.files.attach(draft, args.streams.uploads_stdin(), delivery.dry_run, connection);
+    let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: false };
+    let with_files = args.files.attach(draft, extra, delivery.dry_run, connection);
+    delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
     if delivery.dry_run != DryRun::None {
         return with_files.await?.dry_run(*delivery, connection).await;
     }

@@ -26,9 +26,13 @@ type Shown = Result<(), Failure>;
 
 /// After an error, the caller must cancel the Job, whose command may wait for input forever.
 pub async fn interact(session: &Session, connection: &Connection, job: &Job) -> Result<Shown, Failure> {
-    Ok(match interrupt::guard(connect(session, connection, job)).await? {
-        Some((input, output)) => interrupt::guard(relay(session, job, input, output)).await,
-        None => interrupt::guard(logs::follow_job(session, job, true)).await,
+    let Some((input, output)) = interrupt::guard(connect(session, connection, job)).await? else {
+        return Ok(interrupt::guard(logs::follow_job(session, job, true)).await);
+    };
+    // A closed terminal cancels the Job. A lost connection does not.
+    Ok(match interrupt::guard(relay(input, output)).await? {
+        Ok(()) => interrupt::guard(wait_for_end(session, job)).await,
+        lost => lost,
     })
 }
 
@@ -52,24 +56,28 @@ async fn connect(session: &Session, connection: &Connection, job: &Job) -> Resul
     }
 }
 
-async fn relay(session: &Session, job: &Job, input: Input, output: Output) -> Shown {
-    let raw = RawMode::enter().map_err(|error| Failure::Failed(format!("cannot set up the terminal: {error}")))?;
+async fn relay(input: Input, output: Output) -> Result<Shown, Failure> {
+    let _raw = RawMode::enter().map_err(|error| Failure::Failed(format!("cannot set up the terminal: {error}")))?;
     tokio::select! {
-        shown = show(output) => shown?,
-        Err(error) = send(input) => return Err(Failure::failed(error)),
+        shown = show(output) => shown,
+        Err(error) = send(input) => Err(Failure::failed(error)),
     }
-    drop(raw);
+}
+
+async fn wait_for_end(session: &Session, job: &Job) -> Result<(), Failure> {
     while !JobState::of(&session.client.get::<Job>(job.namespace(), job.name()).await?).is_finished() {
         tokio::time::sleep(POLL_EVERY).await;
     }
     Ok(())
 }
 
-async fn show(mut output: Output) -> Result<(), Failure> {
-    while let Some(bytes) = output.next().await? {
-        stdout().write_all(&bytes).and_then(|()| stdout().flush()).map_err(Failure::stdout)?;
+async fn show(mut output: Output) -> Result<Shown, Failure> {
+    loop {
+        match output.next().await {
+            Ok(Some(bytes)) => stdout().write_all(&bytes).and_then(|()| stdout().flush()).map_err(Failure::stdout)?,
+            ended => return Ok(ended.map(drop).map_err(Failure::from)),
+        }
     }
-    Ok(())
 }
 
 /// Sends keys and window sizes until stdin ends.

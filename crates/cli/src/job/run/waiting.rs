@@ -13,6 +13,7 @@ use proto::core_v1::{Event, Pod};
 use super::outcome::container_state;
 use crate::connection::Session;
 use crate::job::bar;
+use crate::job::logs::read::Outage;
 use crate::job::progress::Progress;
 use crate::job::refusal::Stalled;
 use crate::workload::delivery::report;
@@ -52,6 +53,16 @@ pub fn pods_of(job: &Job, phase: &str) -> ListOptions {
 
 /// Waits until a Pod of the Job runs. `None`: the Job has ended or is gone.
 pub async fn running_pod(session: &Session, job: &Job) -> Result<Option<Pod>, client::Error> {
+    let mut outage = Outage::default();
+    loop {
+        match poll_for_pod(session, job, &mut outage).await {
+            Err(error) if outage.tolerates(&error) => tokio::time::sleep(POLL_EVERY).await,
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn poll_for_pod(session: &Session, job: &Job, outage: &mut Outage) -> Result<Option<Pod>, client::Error> {
     let mut pause = POLL_EVERY / 20;
     loop {
         let running = session.client.list::<Pod>(pods_of(job, "Running")).await?.items;
@@ -63,6 +74,7 @@ pub async fn running_pod(session: &Session, job: &Job) -> Result<Option<Pod>, cl
             Err(error) if !error.is_not_found() => return Err(error),
             _ => return Ok(None),
         }
+        outage.end();
         tokio::time::sleep(pause).await;
         pause = POLL_EVERY.min(pause * 5 / 4);
     }

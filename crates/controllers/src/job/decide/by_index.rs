@@ -3,9 +3,9 @@
 //! An index that has opened stays open, and indexes that the other Job lacks wait for its completion. The dependency is judged
 //! again in every reconcile, also when it is Met, because this Job can be scaled up.
 
-use api::dependency::{self, STATE_MET, STATE_PARTIAL, STATE_WAITING, Verdict};
+use api::dependency::{self, STATE_FAILED, STATE_MET, STATE_PARTIAL, STATE_WAITING, Verdict};
 use api::indexes::{Indexes, is_indexed};
-use api::job_state::JobState;
+use api::job_state::{JobState, has_started};
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
 use api::{job_summary, retry};
@@ -29,6 +29,16 @@ pub(super) fn judge(
     let completions = turn.spec.completions.unwrap_or_default();
     let mut status = JobDependencyStatus { name: on.name.clone(), ..before.cloned().unwrap_or_default() };
     let live = turn.parent(&on.name).filter(|live| is_same(&status, live));
+    if live.is_some_and(|live| inputs::are_replaced(&status, on, live)) {
+        if has_started(&turn.status) {
+            let name = &on.name;
+            gate.failed.get_or_insert(format!(
+                "The Job {name} has started over after this one read some of its files; rerun this one"
+            ));
+            return (JobDependencyStatus { state: STATE_FAILED.to_owned(), ..status }, Ok(()));
+        }
+        status = JobDependencyStatus { name: on.name.clone(), ..Default::default() };
+    }
     let recorded = status.summary.clone().filter(|_| live.is_none());
     let recorded = recorded.map(|summary| job_summary::stand_in(&on.name, &status.result, "Deleted", summary));
     let parent = live.or(recorded.as_ref());

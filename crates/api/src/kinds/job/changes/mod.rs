@@ -253,11 +253,19 @@ fn duration(seconds: i64) -> String {
     if parts.is_empty() { "none".to_owned() } else { parts.concat() }
 }
 
-/// Protects `text` from Kubernetes' expansion of `$(NAME)` and `$$`. Other dollar signs stay as they are, for readability.
+/// The variables that a command can get as `$(NAME)`, without a shell.
+pub const EXPANDED: [&str; 2] = ["JOB_COMPLETION_INDEX", "CRONJOB_SCHEDULED_TIME"];
+
+/// Protects `text` from Kubernetes' expansion of `$(NAME)` and `$$`, except for the [`EXPANDED`] names. Other dollar signs stay
+/// as they are, for readability.
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, character) in text.char_indices() {
-        if character == '$' && (text[at + 1..].starts_with(['$', '(']) || text[..at].ends_with('$')) {
+        let is_reference = |name: &&str| text[at..].starts_with(&format!("$({name})"));
+        if character == '$'
+            && !EXPANDED.iter().any(is_reference)
+            && (text[at + 1..].starts_with(['$', '(']) || text[..at].ends_with('$'))
+        {
             escaped.push('$');
         }
         escaped.push(character);

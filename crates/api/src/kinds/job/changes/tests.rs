@@ -125,5 +125,9 @@ fn arguments_that_would_be_ignored_are_rejected() {
 
 #[test]
 fn only_what_kubernetes_would_expand_is_escaped() {
+    assert_eq!(
+        escape("a$(JOB_COMPLETION_INDEX) $$(JOB_COMPLETION_INDEX)"),
+        "a$(JOB_COMPLETION_INDEX) $$$(JOB_COMPLETION_INDEX)"
+    );
     assert_eq!(escape("$HOME ${A} $(date) $$ $$$(A) é$"), "$HOME ${A} $$(date) $$$$ $$$$$$(A) é$");
 }

@@ -115,7 +115,8 @@ pub(super) fn affected<'a>(
     while let Some(cause) = next.pop_front() {
         for link in followers.get(known_as(cause)).into_iter().flatten().filter(|link| link.is_on(cause)) {
             let job = link.job;
-            let is_outdated = (start_over.contains(cause.uid()) || link.is_handler()) && !is_backfill_chain(job, cause);
+            let is_outdated = (start_over.contains(cause.uid()) || replaces_results(cause) || link.is_handler())
+                && !is_backfill_chain(job, cause);
             if !is_outdated && !link.has_blocked() {
                 continue;
             }
@@ -127,6 +128,19 @@ pub(super) fn affected<'a>(
         }
     }
     (chosen, start_over)
+}
+
+/// Whether all Pods of the Job form one gang. Those that failed cannot run again without their peers.
+pub(super) fn runs_as_one(job: &Job) -> bool {
+    job.spec.as_ref().is_some_and(|spec| {
+        crate::job_gang::min_count(spec).is_some_and(|count| spec.completions.is_some_and(|all| all <= count))
+    })
+}
+
+/// Whether even a plain retry replaces the files that the Job has collected, so that what was computed from them is outdated.
+fn replaces_results(job: &Job) -> bool {
+    job.spec.as_ref().is_some_and(crate::files::collects)
+        && (runs_as_one(job) || crate::files::results_id(job).is_none())
 }
 
 fn is_unstarted(job: &Job) -> bool {

@@ -19,7 +19,7 @@ use std::ops::Deref;
 use proto::batch_v1::{Job, JobFailure, JobStatus};
 use proto::meta_v1::ObjectMeta;
 
-use followers::{affected, links};
+use followers::{affected, links, runs_as_one};
 pub use followers::{blockers, unstarted_followers};
 
 use super::generated;
@@ -205,13 +205,6 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
     }
     jobs.push(deleted.clone());
     Ok(())
-}
-
-/// Whether all Pods of the Job form one gang. Those that failed cannot run again without their peers.
-fn runs_as_one(job: &Job) -> bool {
-    job.spec.as_ref().is_some_and(|spec| {
-        crate::job_gang::min_count(spec).is_some_and(|count| spec.completions.is_some_and(|all| all <= count))
-    })
 }
 
 /// The Job that goes on where `job` has ended: with its successes, and with what it need not wait for any more. `repeated`:

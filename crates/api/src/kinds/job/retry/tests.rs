@@ -173,6 +173,26 @@ fn a_gang_of_all_completions_starts_over() {
     }
 }
 
+#[test]
+fn followers_keep_their_results_only_if_their_inputs_stay() {
+    use proto::core_v1::{FilesVolumeSource, Volume, VolumeSource};
+    for (min_count, expected) in [(5, ["", ""]), (2, ["uid-extract", "uid-transform"])] {
+        let mut jobs = night()[..2].to_vec();
+        jobs.iter_mut().for_each(|job| job.status.get_or_insert_default().results_id = job.uid().to_owned());
+        let spec = jobs[0].spec.get_or_insert_default();
+        let files = Some(FilesVolumeSource { collect: vec!["out".into()], ..Default::default() });
+        let volume = Volume { volume_source: Some(VolumeSource { files, ..Default::default() }), ..Default::default() };
+        spec.template.get_or_insert_default().spec.get_or_insert_default().volumes.push(volume);
+        let policy = spec.scheduling.get_or_insert_default().scheduling_policy.get_or_insert_default();
+        policy.gang.get_or_insert_default().min_count = Some(min_count);
+        let retries = again(&jobs[0], &jobs).expect("it has failed");
+        assert_eq!(
+            Vec::from_iter(retries.iter().map(|job| crate::files::results_id(job).unwrap_or_default())),
+            expected
+        );
+    }
+}
+
 fn with_dependency(mut job: Job, change: impl Fn(&mut JobDependency)) -> Job {
     change(&mut job.spec.get_or_insert_default().depends_on[0]);
     job

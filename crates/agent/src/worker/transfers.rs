@@ -1,0 +1,39 @@
+//! The state of a Pod's file transfers.
+
+use std::time::{Duration, Instant};
+
+use api::why::files::RETRYING;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::files::{Error, Status};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const MESSAGE_MAX: usize = 1024;
+
+#[derive(Default)]
+pub(super) enum Fetch {
+    #[default]
+    NotStarted,
+    Running(Box<(AbortOnDropHandle<Result<(), Error>>, Throttled)>),
+    Done,
+}
+
+/// Limits the status updates of a transfer.
+#[derive(Default)]
+pub(super) struct Throttled {
+    pub status: Status,
+    shown: String,
+    shown_at: Option<Instant>,
+}
+
+impl Throttled {
+    /// The message to report now. The start and the end of a problem are not delayed.
+    pub fn message(&mut self) -> String {
+        let latest = self.status.message();
+        let is_due = self.shown_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL);
+        if is_due || latest.starts_with(RETRYING) != self.shown.starts_with(RETRYING) {
+            (self.shown, self.shown_at) = (api::text::line(&latest, MESSAGE_MAX), Some(Instant::now()));
+        }
+        self.shown.clone()
+    }
+}

@@ -1,0 +1,27 @@
+//! Files for Jobs: uploads, results and inputs.
+
+mod cli;
+mod node;
+mod servers;
+mod store;
+mod user;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+/// A Job with this `files` volume at /mnt.
+pub fn job_with_files(name: &str, files: &Value, script: &str) -> Value {
+    let mut job: Value = serde_json::from_str(&tests::cluster::job(name, script, r#""backoffLimit": 0"#)).unwrap();
+    let pod = &mut job["spec"]["template"]["spec"];
+    pod["volumes"] = json!([{"name": "work", "files": files}]);
+    pod["containers"][0]["volumeMounts"] = json!([{"name": "work", "mountPath": "/mnt"}]);
+    job
+}
+
+/// The indexes and chunks that a server stores, relative to its data directory.
+fn objects(data_dir: &Path) -> BTreeSet<PathBuf> {
+    let files = walkdir::WalkDir::new(data_dir.join("files")).min_depth(3).into_iter().flatten();
+    files.map(|file| file.path().strip_prefix(data_dir).unwrap().to_owned()).collect()
+}
