@@ -85,7 +85,9 @@ pub fn pack(directory: &Path, paths: &[&str], is_partial: bool) -> Result<(), Er
     }
     let summary = writer.finish()?;
     if let Some(link) = dangling {
-        eprintln!("the symlink {link:?} is stored without its target; make it relative, and collect the target too");
+        eprintln!(
+            "a symlink such as {link:?} is stored without its target if that is missing, absolute, or a directory that is not collected"
+        );
     }
     if let Some(first) = summary.skipped.first() {
         eprintln!("skipped FIFOs, sockets or devices ({}), such as {first:?}", summary.skipped.len());

@@ -12,6 +12,9 @@ pub enum Error {
     Tree(#[from] file_tree::Error),
     #[error(transparent)]
     Bundle(#[from] bundle::chunk::Error),
+    /// Writes to a mapped file need not change its times, so only the server notices them.
+    #[error("a file changed while it was uploaded; stop the program that writes it, or exclude the file")]
+    Modified,
     /// Holds the bundle's ID.
     #[error("the server's data for {0} does not match its digest")]
     Corrupt(String),

@@ -74,7 +74,15 @@ async fn put_all(session: &Session, source: &Source, bundle: &BundleRef, missing
         // A chunk that waits for its retry holds neither memory nor a permit.
         let _permit = session.transfer.in_flight.acquire().await;
         let data = source.compressed(chunk as usize).await?;
-        session.transfer.files.put(PutChunkRequest { bundle: Some(bundle.clone()), chunk, data, raw: false }).await?;
+        match session
+            .transfer
+            .files
+            .put(PutChunkRequest { bundle: Some(bundle.clone()), chunk, data, raw: false })
+            .await
+        {
+            Err(error) if error.reason() == "BadRequest" => return Err(Error::Modified),
+            put => put?,
+        };
         session.advance(size(chunk).unwrap_or_default());
         Ok::<(), Error>(())
     };

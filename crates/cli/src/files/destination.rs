@@ -3,7 +3,7 @@
 //! Bundles are extracted under `.raftsman-download/staging/`, where they survive an interruption. When all have arrived and
 //! none conflicts, their files are renamed into place.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub enum Error {
     NotDirectory(PathBuf),
     #[error("another download is writing to {0:?}")]
     Locked(PathBuf),
-    #[error("{0:?} holds {1}; name another directory, or replace them with --force")]
+    #[error("{0:?} holds {1}; name another directory, or delete them with --force")]
     OtherResults(PathBuf, &'static str),
     #[error("{0:?} exists and differs from the result; name another directory, or overwrite it with --force")]
     Differs(PathBuf),
@@ -128,17 +128,19 @@ impl Destination {
         Ok(())
     }
 
-    /// Moves staged results into place, and removes the earlier downloads that they supersede.
-    pub fn commit(&self, results: &[&TaskResult]) -> Result<(), Error> {
+    /// Moves staged results into place, and removes the earlier downloads that they supersede. Returns how many
+    /// files of other runs were deleted.
+    pub fn commit(&self, results: &[&TaskResult]) -> Result<usize, Error> {
         if self.merge {
             self.check_merge(results)?;
         }
+        let mut removed = 0;
         for (task, receipt) in Receipt::all(&self.directory).filter(|(_, it)| it.generation != self.generation) {
-            receipt.remove(&self.directory, &task, self.force)?;
+            removed += receipt.remove(&self.directory, &task)?;
         }
         let remove_partial = |result: &TaskResult| {
             let task = task(&TaskResult { partial: true, ..result.clone() });
-            Receipt::read(&self.directory, &task).map_or(Ok(()), |it| it.remove(&self.directory, &task, self.force))
+            Receipt::read(&self.directory, &task).map_or(Ok(()), |it| it.remove(&self.directory, &task).map(drop))
         };
         let (partial, complete): (Vec<&TaskResult>, Vec<&TaskResult>) =
             results.iter().partition(|result| result.partial);
@@ -146,7 +148,7 @@ impl Destination {
         results.iter().try_for_each(|result| remove_partial(result))?;
         partial.iter().try_for_each(|result| self.check_existing(result))?;
         results.iter().try_for_each(|result| self.place(result))?;
-        Ok(clear(&self.directory.join(STAGING))?)
+        Ok(clear(&self.directory.join(STAGING)).map(|()| removed)?)
     }
 
     /// Indexes may share directories and identical files. `--force` does not choose between two results.
@@ -156,8 +158,10 @@ impl Destination {
         let mut owners: HashMap<PathBuf, String> = HashMap::new();
         for (task, receipt) in Receipt::all(&self.directory) {
             if receipt.generation == self.generation && !staged.contains_key(&task) {
-                let present =
-                    receipt.entries.into_iter().filter(|(written, name)| stamp(&self.directory.join(name)) == *written);
+                let present = receipt
+                    .entries
+                    .into_iter()
+                    .filter(|(written, name)| receipt::is_unchanged(written, &self.directory.join(name)));
                 owners.extend(present.map(|(_, name)| (name, task.clone())));
             }
         }
@@ -183,10 +187,14 @@ impl Destination {
 
     fn place(&self, result: &TaskResult) -> Result<(), Error> {
         let mut entries = Vec::new();
+        let earlier = Receipt::read(&self.directory, &task(result)).into_iter().flat_map(|receipt| receipt.entries);
+        let created: HashSet<PathBuf> =
+            earlier.filter(|(written, _)| !written.starts_with(receipt::FOREIGN)).map(|it| it.1).collect();
         self.walk(result, |path, name| {
             let target = self.directory.join(name);
             let stays = !stamp(&target).is_empty() && is_same(path, &target)?;
-            entries.push((stamp(if stays { &target } else { path }), name.to_owned()));
+            let owner = if target.is_file() && !created.contains(name) { receipt::FOREIGN } else { "" };
+            entries.push((owner.to_owned() + &stamp(if stays { &target } else { path }), name.to_owned()));
             Ok(true)
         })?;
         // After an interruption, the receipt is not intact and nothing counts as staged, so the result is fetched again.
@@ -270,7 +278,7 @@ mod tests {
                 needed.push(result);
             }
         }
-        destination.commit(&needed.iter().collect::<Vec<_>>())
+        destination.commit(&needed.iter().collect::<Vec<_>>()).map(drop)
     }
 
     fn tree(path: &Path) -> String {
@@ -306,6 +314,17 @@ mod tests {
         }
         download(dir.path(), "B force", "0:new=0").unwrap();
         assert_eq!(tree(dir.path()), "(0(new=0 notes=mine))");
+    }
+
+    #[test]
+    fn what_the_user_had_or_has_edited_is_never_deleted_or_left_out_of_uploads() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("code"), "x").unwrap();
+        download(dir.path(), "A merge", "0:code=x 1:edited=1 2:old=2").unwrap();
+        fs::write(dir.path().join("edited"), "mine").unwrap();
+        assert_eq!(receipt::downloaded_files(dir.path()).collect::<Vec<_>>(), [dir.path().join("old")]);
+        download(dir.path(), "B merge force", "0:new=0").unwrap();
+        assert_eq!(tree(dir.path()), "(code=x edited=mine new=0)");
     }
 
     #[test]

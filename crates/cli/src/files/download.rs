@@ -8,13 +8,14 @@ use api::text::printable;
 use exit_code::Failure;
 use file_tree::{Limits, Modes, Options, Overwrite};
 use futures::{StreamExt, stream};
-use proto::raftsman_v1::{BundleRef, ListResultsRequest, ListResultsResponse, TaskResult};
+use proto::raftsman_v1::{BundleRef, HistoryListRequest, ListResultsRequest, ListResultsResponse, TaskResult};
 use transfer::Transfer;
 
 use super::destination::{self, Destination, PARTIAL};
 use super::progress::{Meter, count};
 use super::remote;
-use crate::connection::Connection;
+use crate::connection::{Connection, Session};
+use crate::name;
 use crate::workload::delivery::report;
 
 /// A larger result resumes in its middle, at the price of being written twice.
@@ -36,10 +37,10 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct DownloadArgs {
-    /// The Job, which may have been deleted
-    #[arg(value_parser = crate::name::job)]
-    name: String,
-    /// The directory for the files [default: NAME]
+    /// The Job, which may have been deleted, or cronjob/NAME for the run that finished last
+    #[arg(value_parser = source)]
+    name: Source,
+    /// The directory for the files [default: the Job's name]
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
     /// An earlier Job of this name, or its results before a rerun: its UID, or the ID in `files list`
@@ -54,11 +55,36 @@ pub struct DownloadArgs {
     /// Put the files of all indexes into one tree. Fails if two differ at the same path
     #[arg(long)]
     merge: bool,
-    /// Overwrite local files that differ, and delete the files that were downloaded to DIR from another run
+    /// Overwrite local files that differ, and delete the unedited files that were downloaded to DIR from another run
     #[arg(long)]
     force: bool,
     #[command(flatten)]
     connection: Connection,
+}
+
+#[derive(Clone, Debug)]
+enum Source {
+    Job(String),
+    CronJob(String),
+}
+
+fn source(text: &str) -> Result<Source, name::InvalidName> {
+    name::job(text).map(Source::Job).or_else(|error| name::cron_job(text).map(Source::CronJob).map_err(|_| error))
+}
+
+async fn job_name(session: &Session, source: &Source) -> Result<String, Failure> {
+    let cron_job = match source {
+        Source::Job(name) => return Ok(name.clone()),
+        Source::CronJob(name) => name,
+    };
+    let request = HistoryListRequest {
+        namespace: session.namespace.clone(),
+        cron_job: cron_job.clone(),
+        limit: 1,
+        ..Default::default()
+    };
+    let run = session.client.job_history(request).await?.records.pop().and_then(|record| record.job?.metadata);
+    run.map(|run| run.name).ok_or_else(|| Failure::Failed(format!("the history has no run of a CronJob {cron_job}")))
 }
 
 fn indexes(text: &str) -> Result<Indexes, &'static str> {
@@ -72,14 +98,15 @@ pub async fn run(args: DownloadArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let transfer = remote::connect(&session).await?;
     let selected = args.index.iter().fold(Indexes::default(), |all, more| all.union(more));
-    let (namespace, job, indexes) = (session.namespace.clone(), args.name.clone(), selected.to_string());
+    let (namespace, job, indexes) =
+        (session.namespace.clone(), job_name(&session, &args.name).await?, selected.to_string());
+    let directory = args.directory.clone().unwrap_or_else(|| PathBuf::from(&job));
     let request =
         ListResultsRequest { namespace, job, indexes, uid: args.uid.clone().unwrap_or_default(), ..Default::default() };
     let mut listed = transfer.results(request).await.map_err(remote::failure)?;
     check_selection(&listed, &selected)?;
     // The Job may have been scaled down.
     listed.results.retain(|result| result.index.is_none() || result.index < listed.completions);
-    let directory = args.directory.clone().unwrap_or_else(|| PathBuf::from(&args.name));
     let mut wanted: Vec<&TaskResult> = listed.results.iter().filter(|result| args.partial || !result.partial).collect();
     if !wanted.is_empty() {
         let merge = args.merge && listed.completions.is_some();
@@ -90,8 +117,10 @@ pub async fn run(args: DownloadArgs) -> Result<(), Failure> {
         for results in [&mut wanted, &mut needed] {
             results.retain(|result| !lost.contains(&result.id));
         }
-        if !wanted.is_empty() {
-            destination.commit(&needed).map_err(Failure::failed)?;
+        if !wanted.is_empty()
+            && let removed @ 1.. = destination.commit(&needed).map_err(Failure::failed)?
+        {
+            report("raftsman", &format!("deleted {} of an earlier download", count(removed, "file")));
         }
         summarize(&listed.job, &directory, &wanted, wanted.len() - needed.len());
         listed.results.retain(|result| !lost.contains(&result.id));

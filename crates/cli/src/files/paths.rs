@@ -16,7 +16,7 @@ pub enum Error {
     Empty,
     #[error("{0:?} is not inside {WORK}; use a relative path without `..`")]
     Outside(PathBuf),
-    #[error("patterns are not expanded; have the command write to a directory, and collect that")]
+    #[error("patterns and variables are not expanded; have the command write to a directory, and collect that")]
     Pattern,
     #[error(transparent)]
     Tree(#[from] file_tree::Error),
@@ -76,7 +76,7 @@ fn in_volume(path: &Path) -> Result<PathBuf, Error> {
 
 /// An entry of `collect`.
 pub fn collected(text: &str) -> Result<String, Error> {
-    if text.contains(['*', '?']) {
+    if text.contains(['*', '?', '$']) {
         return Err(Error::Pattern);
     }
     let name = in_volume(Path::new(text))?.display().to_string();

@@ -16,6 +16,8 @@ pub const TASKS: &str = ".raftsman-download/tasks";
 /// Exists if the directory was empty before its first download.
 pub const DEDICATED: &str = ".raftsman-download/dedicated";
 const DIRECTORY_STAMP: &str = "directory";
+/// Precedes the stamp of a path that the user had before the download. It is never deleted, nor left out of an upload.
+pub const FOREIGN: &str = "user ";
 
 pub struct Receipt {
     /// The `resultsId`, and the layout.
@@ -32,6 +34,11 @@ pub fn stamp(path: &Path) -> String {
         Ok(metadata) => format!("{} {}.{}", metadata.len(), metadata.mtime(), metadata.mtime_nsec()),
         Err(_) => String::new(),
     }
+}
+
+/// Whether the path is still as the download left it.
+pub fn is_unchanged(written: &str, path: &Path) -> bool {
+    stamp(path) == written.trim_start_matches(FOREIGN)
 }
 
 impl Receipt {
@@ -63,23 +70,24 @@ impl Receipt {
     }
 
     pub fn is_intact(&self, directory: &Path) -> bool {
-        self.entries.iter().all(|(written, path)| stamp(&directory.join(path)) == *written)
+        self.entries.iter().all(|(written, path)| is_unchanged(written, &directory.join(path)))
     }
 
-    /// Deletes its files, then itself. `directory` must be canonical. Directories stay if they hold anything else.
-    pub fn remove(self, directory: &Path, task: &str, also_edited: bool) -> Result<(), Error> {
+    /// Deletes the files that it has created and that are not edited, then itself, and returns their number. `directory` must be
+    /// canonical. Directories stay if they hold anything else.
+    pub fn remove(self, directory: &Path, task: &str) -> Result<usize, Error> {
+        let mut removed = 0;
         for (written, path) in self.entries.iter().rev() {
             let path = directory.join(path);
             let is_direct = path.parent().is_some_and(|parent| parent.canonicalize().is_ok_and(|real| real == parent));
             match stamp(&path).as_str() {
-                now if now.is_empty() || !is_direct => {}
+                now if now != written || !is_direct => {}
                 DIRECTORY_STAMP => drop(fs::remove_dir(&path)),
-                now if now == written || also_edited => fs::remove_file(&path).map_err(Error::writing(&path))?,
-                _ => {}
+                _ => removed += fs::remove_file(&path).map(|()| 1).map_err(Error::writing(&path))?,
             }
         }
         let path = directory.join(TASKS).join(task);
-        fs::remove_file(&path).map_err(Error::writing(&path))
+        fs::remove_file(&path).map(|()| removed).map_err(Error::writing(&path))
     }
 }
 

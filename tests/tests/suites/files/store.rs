@@ -132,7 +132,9 @@ fn what_is_named_outlives_the_retention_and_lost_data_is_reported() {
     ["code", "unused"].iter().for_each(|name| user.write(name, name));
     until_ok(|| user.run("cron create nightly --schedule @yearly --upload unused --replace -- false"));
     assert_has(
-        &until_ok(|| user.run("cron create nightly --schedule @yearly --upload code --replace -- cat code")),
+        &until_ok(|| {
+            user.run("cron create nightly --schedule @yearly --upload code --collect out --replace -- tee out < code")
+        }),
         &["replaced"],
     );
     let (code, unused) = (user.upload("code"), user.upload("unused"));
@@ -152,6 +154,8 @@ fn what_is_named_outlives_the_retention_and_lost_data_is_reported() {
     client.raftsman(&["files", "upload", &format!("{}:code", user.path("code").display())]).ok();
     assert!(!status().contains(&code));
     assert_has(&client.raftsman(&["cron", "run", "nightly", "--follow"]).ok(), &["code"]);
+    client.raftsman(&["job", "download", "cronjob/nightly", tests::process::text(&user.path("night"))]).ok();
+    assert_eq!(user.read("night/out"), "code");
 
     client.delete("namespace", "team");
     wait_until("only the orphan is left", || objects(&cluster.data()).len() == 2);
