@@ -238,6 +238,7 @@ bench: build peers bench-queues
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
 	scripts/bench_dns.sh "$(TARGET)/release/raftsman"
+	scripts/bench_files.sh "$(TARGET)/release/raftsman"
 	"$(TARGET)/release/raftsman" bench authorization
 	$(RELEASE) cargo bench --locked --workspace --bench store --bench containers --bench cron
 

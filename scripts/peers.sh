@@ -26,7 +26,7 @@ build() { # name package
   local stamp="$RAFTSMAN_PEERS/.$1.pins"
   [ -x "$RAFTSMAN_PEERS/$1" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$pins" ] && return 0
   echo "building $1 ($2)" >&2
-  CGO_ENABLED=0 go build -trimpath -ldflags "$ldflags" -o "$RAFTSMAN_PEERS/$1.new" "$2"
+  CGO_ENABLED=0 go build -trimpath -gcflags all=-dwarf=false -ldflags "$ldflags" -o "$RAFTSMAN_PEERS/$1.new" "$2"
   mv "$RAFTSMAN_PEERS/$1.new" "$RAFTSMAN_PEERS/$1"
   echo "$pins" >"$stamp"
 }

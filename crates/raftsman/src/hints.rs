@@ -37,7 +37,10 @@ const COMMANDS: Tips = &[
 /// After `raftsman cron`.
 const CRON_COMMANDS: Tips = &[
     ("-l ps status show describe why", "use `raftsman cron list`, or `raftsman cron history NAME` for the runs"),
-    ("-e edit update", "use `kubectl edit cronjob NAME`, or `raftsman cron import FILE --image IMAGE --apply --prune`"),
+    (
+        "-e edit update",
+        "use `raftsman cron create NAME --replace ...`, `kubectl edit cronjob NAME`, or `raftsman cron import FILE --image IMAGE --apply --prune`",
+    ),
     ("-r rm remove cancel", "use `raftsman cron delete NAME`"),
     ("add new", "use `raftsman cron create NAME --schedule '0 2 * * *' --image IMAGE -- COMMAND`"),
     ("disable stop", "use `raftsman cron pause NAME`"),

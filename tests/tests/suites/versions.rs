@@ -46,7 +46,9 @@ fn launch_old_with(members: &mut Members, index: usize, state: &str, flags: &[&s
 fn upgrade(members: &mut Members, index: usize) {
     assert_eq!(members.stop(index), Some(0), "{}", members.log(index));
     members.set_binary(index, None);
-    members.restart(index);
+    // Some members have a small disk.
+    members.launch_as(index, "new", &["--files-min-free=0"], &[]);
+    members.wait_ready(index);
 }
 
 /// Waits until a member has refused to start; its last log line.

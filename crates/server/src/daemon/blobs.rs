@@ -37,9 +37,9 @@ pub fn max_size(text: &str) -> Result<u64, &'static str> {
     size(text).ok().filter(|bytes| *bytes >= 64 << 10).ok_or("expected a size of at least 64Ki, such as 10Gi")
 }
 
-/// The settings that follow from the value of `--FLAG`. The default is the directory FLAG in `data_dir`.
+/// The settings that follow from the value of `--FLAG`. The default is the directory FLAG in `data_dir`. `content` is for messages.
 pub fn config(
-    flag: &str,
+    (flag, content): (&str, &str),
     value: Option<&Path>,
     data_dir: Option<&Path>,
     s3: &S3Flags,
@@ -57,7 +57,7 @@ pub fn config(
                 // A broken archive must not keep the server from starting.
                 if let Some(point) = crate::backup::mounts::missing(&dir, data_dir.unwrap_or(Path::new("/"))) {
                     tracing::warn!(
-                        "--{flag}: {} is in /etc/fstab but is not mounted, so the data goes to the local disk; \
+                        "--{flag}: {} is in /etc/fstab but is not mounted, so {content} go to the local disk; \
                              mount it and restart the server",
                         point.display()
                     );

@@ -42,7 +42,7 @@ impl JobFilesFlags {
             max_age: self.files_retention,
             max_bytes: self.files_max_size,
             min_free_bytes: self.files_min_free,
-            ..blobs::config("files", self.files.as_deref(), data_dir, s3, credentials)?
+            ..blobs::config(("files", "files"), self.files.as_deref(), data_dir, s3, credentials)?
         })
     }
 }

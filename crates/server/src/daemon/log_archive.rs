@@ -42,7 +42,7 @@ impl LogArchiveFlags {
             max_age: self.log_archive_retention,
             max_bytes: self.log_archive_max_size,
             min_free_bytes: self.log_archive_min_free,
-            ..blobs::config("log-archive", self.log_archive.as_deref(), data_dir, s3, files)?
+            ..blobs::config(("log-archive", "logs"), self.log_archive.as_deref(), data_dir, s3, files)?
         })
     }
 }
