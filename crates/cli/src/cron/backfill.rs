@@ -15,7 +15,7 @@ use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{BackfillRequest, HistoryListRequest, JobRetryWithRequest};
 
 use super::chain;
-use crate::connection::Session;
+use crate::connection::{Session, print_warning};
 use crate::report::{ActionArgs, Report};
 use crate::workload::delivery;
 
@@ -80,10 +80,9 @@ async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -
     }
     for run in steps.iter().filter_map(|step| step.runs.iter().find(|run| run.action == Action::Create)) {
         match client.create_with_warnings(run.job.clone(), true).await {
-            Err(error) if !error.is_already_exists() => return Err(error.into()),
-            checked => {
-                checked.iter().flat_map(|(_, warnings)| warnings).for_each(|it| crate::connection::print_warning(it))
-            }
+            Ok((_, warnings)) => warnings.iter().for_each(|warning| print_warning(warning)),
+            Err(error) if error.is_already_exists() => {}
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(steps)

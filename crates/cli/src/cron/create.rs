@@ -75,9 +75,10 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     }
     let session = connection.open()?;
     let replaced = if args.replace { Some(replace(&session, &draft.object).await) } else { None };
-    let (created, verb) = match replaced.filter(|outcome| !outcome.as_ref().is_err_and(client::Error::is_not_found)) {
-        Some(replaced) => (replaced?, "replaced"),
-        None => (draft.create(&session, false).await?, "created"),
+    let (created, verb) = match replaced {
+        Some(Ok(replaced)) => (replaced, "replaced"),
+        Some(Err(error)) if !error.is_not_found() => return Err(error.into()),
+        _ => (draft.create(&session, false).await?, "created"),
     };
     workload.warn_of_mistakes(&session, false).await;
     workload.warn_of_missing_dependencies(&session, BareName::CronJob).await;

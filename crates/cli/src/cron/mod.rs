@@ -18,7 +18,7 @@ pub mod list;
 mod logs;
 pub mod next;
 pub mod pause;
-pub mod replace;
+mod replace;
 mod run;
 
 #[derive(Debug, Subcommand)]

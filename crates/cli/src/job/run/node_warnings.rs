@@ -10,7 +10,7 @@ use client::{Client, ListOptions};
 use proto::batch_v1::Job;
 use proto::core_v1::{Event, Pod};
 
-use super::outcome::pod_spec;
+use crate::job::command::pod_spec;
 use crate::workload::delivery::report;
 
 const REASONS: [&str; 3] = ["HostPathCreated", "HostPathMissing", "LimitsNotEnforced"];

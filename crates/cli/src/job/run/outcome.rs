@@ -9,7 +9,7 @@ use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::core_v1::{ContainerState, Pod, PodSpec};
 
-pub use crate::job::command::pod_spec;
+use crate::job::command::pod_spec;
 use crate::job::progress::Progress;
 use crate::workload::delivery::warn;
 
