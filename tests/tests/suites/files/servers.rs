@@ -16,16 +16,23 @@ use tests::turn::HEAVY;
 
 use super::user::User;
 use super::{job_with_files, objects};
-use crate::fairness::metric;
 
 const SERVERS: [&str; 3] = ["a", "b", "c"];
 const NODES: [&str; 2] = ["n1", "n2"];
 
+fn metrics_address(team: &Team, name: &str) -> String {
+    format!("{}:9100", team.host(name))
+}
+
 fn start() -> Team {
-    let mut team = Team::start_with(Setup::default());
-    SERVERS[1..].iter().for_each(|name| team.join_server(name, &[]));
-    for name in NODES {
-        team.join_agent(name, &[&format!("--listen-metrics={}:9100", team.host(name))]);
+    let mut team = Team::prepare(Setup::default());
+    for name in SERVERS.into_iter().chain(NODES) {
+        let flags = ["--listen-metrics", &metrics_address(&team, name)];
+        match name {
+            "a" => team.init(name, &flags),
+            "b" | "c" => team.join_server(name, &flags),
+            _ => team.join_agent(name, &flags),
+        }
     }
     team
 }
@@ -153,8 +160,9 @@ fn others_get_nothing(team: &Team, admin: &Client, ann: &User) {
 fn bulk_results_cause_no_election_and_cost_no_lease() {
     let team = start();
     let ann = User::add(&Client::at(&team.data_dir("a"), "ann"));
-    let of_servers = |name: &str| SERVERS.map(|server| metric(&team.admin_at(server), name, ""));
-    let elections = of_servers("etcd_server_leader_changes_seen_total");
+    let metrics_of = |name| scrape(&metrics_address(&team, name)).unwrap();
+    let terms = || SERVERS.map(|server| metrics_of(server).value("raftsman_store_raft_term", "").unwrap());
+    let before = terms();
     let started = std::time::Instant::now();
     ann.run("job run --name bulk --array 200 --collect out -- head -c 5000000 /dev/urandom > out").ok();
     println!("200 tasks stored 5 MB each in {:.1?}", started.elapsed());
@@ -162,9 +170,9 @@ fn bulk_results_cause_no_election_and_cost_no_lease() {
         SERVERS.iter().all(|it| objects(&team.data_dir(it)).len() == 200 * 4)
     });
 
-    assert_eq!(of_servers("etcd_server_leader_changes_seen_total"), elections);
+    assert_eq!(terms(), before);
     for node in NODES {
-        let metrics = scrape(&format!("{}:9100", team.host(node))).unwrap();
+        let metrics = metrics_of(node);
         let value = |name: &str, label| metrics.value(&format!("raftsman_agent_lease_{name}"), label).unwrap();
         assert_eq!(value("renewals_total", "error"), 0.0);
         println!(
