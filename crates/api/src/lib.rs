@@ -32,6 +32,7 @@ pub mod ports;
 pub mod priority;
 pub mod quantity;
 pub mod queue;
+pub mod queue_policy;
 pub mod quota;
 pub mod release;
 pub mod resources;

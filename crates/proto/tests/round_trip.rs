@@ -113,6 +113,8 @@ const NEWER: &[&str] = &[
     "JobSpec.startDeadlineSeconds",
     "JobSpec.keepFailedPods",
     "JobSpec.scheduling",
+    "JobSpec.deadlineSignal",
+    "PodSpec.deadlineSignal",
     "JobStatus.dependencies",
     "JobStatus.backOff",
     "JobStatus.retryOf",

@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
+use api::proto::batch_v1::JobHold;
+
 /// A condition's reason and message. The message names nothing that changes while Jobs come and go.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
     pub reason: &'static str,
     pub message: String,
+    /// What is kept for a waiting workload.
+    pub hold: Option<JobHold>,
 }
 
 impl Notice {
     pub(crate) fn new(reason: &'static str, message: String) -> Arc<Notice> {
-        Arc::new(Notice { reason, message })
+        Arc::new(Notice { reason, message, hold: None })
     }
 }
 

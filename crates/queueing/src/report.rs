@@ -122,7 +122,7 @@ impl Engine {
         };
         Some(QueueReport {
             cohort: queue.spec.cohort.as_ref().map(Name::to_string),
-            inactive: inactive.map(|(reason, message)| Notice { reason, message }),
+            inactive: inactive.map(|(reason, message)| Notice { reason, message, hold: None }),
             pending: local.pending,
             inadmissible: inadmissible(local),
             admitted: local.holders.len(),

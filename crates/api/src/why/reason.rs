@@ -24,6 +24,8 @@ pub const BACK_OFF: &str = "BackOff";
 // Of the condition `QuotaReserved`, and of evictions. These are Kueue's.
 /// The quota is in use, or is reserved for another workload.
 pub const WAITING_FOR_QUOTA: &str = "WaitingForQuota";
+/// The quota is free, but the nodes have no room. This reason is not Kueue's.
+pub const WAITING_FOR_NODES: &str = "WaitingForNodes";
 /// The workload gets the quota of others once their Pods have ended.
 pub const WAITING_FOR_PREEMPTED: &str = "WaitingForPreemptedWorkloads";
 /// The workload would not fit even if nothing else were admitted.

@@ -106,8 +106,23 @@ pub fn of(job: &Job) -> Option<Demand> {
     let known = |text: &str| Indexes::known(text, spec.completions.unwrap_or_default());
     let settled = known(&status.completed_indexes).union(&known(status.failed_indexes.as_deref().unwrap_or_default()));
     let work = Work::of(spec, &dependencies, status, status.succeeded, &settled);
-    let least = queue::min_parallelism(job.meta()).unwrap_or(work.runnable);
+    let least = queue::min_parallelism(job.meta()).or(array_minimum(job)).unwrap_or(work.runnable);
     work.can_start().then(|| Demand { count: work.runnable, min_count: least.clamp(work.together, work.runnable) })
+}
+
+/// The fewest Pods with which the Job runs, if it is an array: a Job that takes and returns quota Pod by Pod.
+///
+/// The Pods of a Job with as many completions as its parallelism may be peers, and so may the workers of a work queue.
+pub fn array_minimum(job: &Job) -> Option<i32> {
+    let spec = job.spec.as_ref().filter(|spec| gang::min_count(spec).is_none())?;
+    let never_together = spec.completions? > spec.parallelism.unwrap_or(1);
+    queue::min_parallelism(job.meta()).or(never_together.then_some(1))
+}
+
+/// Whether the Job or its Pods have a time limit, so that its queue's default does not apply.
+pub fn has_own_limit(job: &Job) -> bool {
+    let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
+    max_run_seconds(job).or(pod.and_then(|pod| pod.active_deadline_seconds.or(pod.run_deadline_seconds))).is_some()
 }
 
 /// What each Pod of the Job will request, with the defaults of its namespace's LimitRanges.

@@ -115,7 +115,7 @@ impl<'a> Outlook<'a> {
         let promised = stored_refusal(object).filter(|(reason, _)| *reason == reason::WAITING_FOR_PREEMPTED);
         if let Some((_, message)) = promised.filter(|_| explanation.notice.reason == reason::WAITING_FOR_QUOTA) {
             explanation.notice =
-                Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message: message.to_owned() });
+                Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message: message.to_owned(), hold: None });
         }
         Some((waiting, explanation))
     }

@@ -22,7 +22,7 @@ fn queued(spec: &Value) -> World {
 }
 
 fn notice(reason: &'static str) -> Arc<Notice> {
-    Arc::new(Notice { reason, message: "a test".to_owned() })
+    Arc::new(Notice { reason, message: "a test".to_owned(), hold: None })
 }
 
 impl World {
