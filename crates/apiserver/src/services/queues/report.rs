@@ -90,6 +90,7 @@ pub(crate) fn details(
         admitted_hidden: queue.admitted - count(holders.len()),
         waiting_hidden: queue.waiting - count(waiting.len()),
         queue: Some(queue),
+        ..QueueDetails::default()
     })
 }
 
