@@ -5,25 +5,16 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-use api::proto::batch_v1::JobAdmission;
 use client::{Fence, WorkQueue};
 use parking_lot::RwLock;
-use queueing::{Id, Notice};
+pub use queueing::Directive;
+use queueing::{Id, Issued};
 use tokio::sync::watch;
 
-#[derive(Clone, Debug, PartialEq)]
-pub enum Directive {
-    /// Store this admission. For a Job that is already admitted, only a larger count matters.
-    Grant(Arc<JobAdmission>),
-    /// Stop the Pods, and then return the quota.
-    Evict(Arc<Notice>),
-    /// Report why the Job waits.
-    Wait(Arc<Notice>),
-}
-
-/// A directive, and for a grant the resourceVersion for which it is valid.
-pub(crate) type Issued = (Directive, Option<i64>);
+/// How long a Job waits for its grant to be renewed, if the engine does not run.
+const RENEWAL_MAX: Duration = Duration::from_millis(200);
 
 /// The current directives, by the UID of a Job or bare Pod. Clones share them.
 #[derive(Clone)]
@@ -38,6 +29,8 @@ pub struct Directives {
 struct Term {
     epoch: i64,
     issued: HashMap<Id, Issued>,
+    /// Since when each Job has waited for its grant to be renewed.
+    outdated: HashMap<Id, Instant>,
 }
 
 impl Directives {
@@ -53,6 +46,18 @@ impl Directives {
         version.is_none_or(|version| resource_version.parse::<i64>() == Ok(version)).then(|| directive.clone())
     }
 
+    /// How long a Job whose grant is for another version should wait before it is written again. A busy array would
+    /// otherwise outdate every grant.
+    pub fn renewal(&self, uid: &str, resource_version: &str) -> Option<Duration> {
+        let mut term = self.term.write();
+        term.issued.get(uid)?.1.filter(|version| resource_version.parse::<i64>() != Ok(*version))?;
+        RENEWAL_MAX.checked_sub(term.outdated.entry(uid.into()).or_insert_with(Instant::now).elapsed())
+    }
+
+    pub(crate) fn is_current(&self, epoch: i64) -> bool {
+        self.fence.borrow().as_ref().is_some_and(|fence| fence.epoch == epoch)
+    }
+
     /// Makes `queue` get the key of each Job whose directive changes.
     pub fn notify_jobs(&self, queue: WorkQueue) {
         self.jobs.get_or_init(|| queue);
@@ -60,19 +65,21 @@ impl Directives {
 
     /// Forgets all directives. Those that follow are valid in `epoch`.
     pub(crate) fn reset(&self, epoch: i64) {
-        *self.term.write() = Term { epoch, issued: HashMap::new() };
+        *self.term.write() = Term { epoch, ..Term::default() };
     }
 
     /// Returns whether there is something new to do.
-    pub(crate) fn set(&self, id: &Id, issued: Option<Issued>) -> bool {
+    pub(crate) fn set(&self, epoch: i64, id: &Id, issued: Option<Issued>) -> bool {
         let mut term = self.term.write();
-        match issued {
-            Some(issued) => term.issued.insert(id.clone(), issued.clone()) != Some(issued),
-            None => {
-                term.issued.remove(id);
-                false
-            }
+        if term.epoch != epoch || term.issued.get(id) == issued.as_ref() {
+            return false;
         }
+        let is_due = term.outdated.remove(id).is_some() || issued.is_some();
+        match issued {
+            Some(issued) => term.issued.insert(id.clone(), issued),
+            None => term.issued.remove(id),
+        };
+        is_due
     }
 
     pub(crate) fn wake_job(&self, key: &str) {
@@ -91,10 +98,14 @@ mod tests {
         let fence = watch::Sender::new(Some(Fence { epoch: 7, ..Default::default() }));
         let (directives, grant) = (Directives::new(fence.subscribe()), Directive::Grant(Arc::default()));
         directives.reset(7);
-        assert!(directives.set(&"a".into(), Some((grant.clone(), Some(10)))));
-        assert!(!directives.set(&"a".into(), Some((grant.clone(), Some(10)))));
+        assert!(directives.set(7, &"a".into(), Some((grant.clone(), Some(10)))));
+        assert!(!directives.set(7, &"a".into(), Some((grant.clone(), Some(10)))));
         assert_eq!(directives.get("a", "10"), Some(grant));
         assert_eq!(directives.get("a", "11"), None);
+        assert!(directives.renewal("a", "10").is_none() && !directives.set(6, &"a".into(), None));
+        directives.renewal("a", "11");
+        assert!(directives.set(7, &"a".into(), None), "a Job that waits for a renewal is woken without one");
+        directives.set(7, &"a".into(), Some((Directive::Grant(Arc::default()), Some(10))));
         fence.send_replace(Some(Fence { epoch: 9, ..Default::default() }));
         assert_eq!(directives.get("a", "10"), None);
     }

@@ -57,6 +57,8 @@ pub struct Config {
     pub prefer: watch::Receiver<bool>,
     /// The API's certificate authority as PEM: what the ConfigMap `kube-root-ca.crt` of each namespace says.
     pub root_ca: String,
+    /// To the scheduler of this process, in whose passes queued workloads are admitted.
+    pub link: scheduler::Link,
     /// Where metrics are kept.
     pub metrics: SharedRegistry,
     /// How long a node may be silent before it counts as unreachable.
@@ -112,8 +114,9 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
         drivers.spawn(runtime::driver::run(driver, stop.clone()));
     };
     let directives = &Directives::new(fence.clone());
+    let (client, link, sample_pod) = (&config.client, &config.link, job::sample_pod);
     let queues =
-        queue::Config { client: &config.client, fence: &fence, directives, metrics: &config.metrics, stop: &stop };
+        queue::Config { client, fence: &fence, directives, link, sample_pod, metrics: &config.metrics, stop: &stop };
     drive("job-controller", &|informers, queue| {
         Arc::new(job::JobController::start(informers, queue, directives.clone()))
     });

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::condition;
 use api::proto::core_v1::Node;
 use api::proto::resource;
 use api::quantity::Quantity;
@@ -90,9 +89,7 @@ pub(crate) fn is_computed(resource: &str) -> bool {
     resource == PODS || resource == JOBS
 }
 
-/// What a node adds to the cluster's capacity: its allocatable resources, if it takes new Pods.
+/// What a node adds to the cluster's capacity. A cordoned or unready node counts, because its Pods are still charged.
 pub fn capacity_of(node: &Node) -> Amounts {
-    let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
-    let status = node.status.as_ref().filter(|status| !is_cordoned && condition::is_true(&status.conditions, "Ready"));
-    status.map(|status| amounts(&status.allocatable)).unwrap_or_default()
+    node.status.as_ref().map(|status| amounts(&status.allocatable)).unwrap_or_default()
 }

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::meta::key_of;
+use api::meta::{Object, key_of};
 use api::proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor};
 use api::queue::StopPolicy;
+use api::queue_policy::QueuePolicy;
 
-use crate::amount::{Amounts, Name, Totals};
+use crate::amount::{self, Amounts, Name, Totals};
+use crate::average::Average;
 use crate::layout::{self, Layout};
 use crate::notice::{Notice, reason};
 use crate::spec::{GroupSpec, LocalSpec, QueueSpec};
@@ -17,6 +19,17 @@ use crate::workload::Id;
 impl Engine {
     pub fn set_cluster_queue(&mut self, name: &str, queue: Option<&ClusterQueue>) {
         let spec = queue.map(QueueSpec::of);
+        let is_new = !self.queues.get(name).is_some_and(|known| known.exists);
+        if let Some(stored) =
+            queue.and_then(|queue| queue.status.as_ref()?.remembered_usage.as_ref()).filter(|_| is_new)
+        {
+            let ((queue, _), since) = (self.queue_mut(&name.into()), api::time::opt(&stored.time));
+            queue.average = Average::restored(stored.share, since);
+            for user in &stored.users {
+                queue.users.entry(user.name.as_str().into()).or_default().average =
+                    Average::restored(user.share, since);
+            }
+        }
         if self.queues.get(name).filter(|known| known.exists).map(|known| &known.spec) == spec.as_ref() {
             self.new_specs.remove(name);
         } else {
@@ -27,7 +40,10 @@ impl Engine {
     pub fn set_cohort(&mut self, name: &str, cohort: Option<&Cohort>) {
         let specs = cohort.and_then(|cohort| cohort.spec.as_ref()).into_iter();
         let groups: Vec<GroupSpec> = specs.flat_map(|spec| &spec.resource_groups).map(GroupSpec::of).collect();
-        if self.cohorts.remove(name).unwrap_or_default() != groups {
+        let half_life = cohort.and_then(|cohort| QueuePolicy::of(cohort.meta()).half_life);
+        let before = self.half_lives.remove(name);
+        self.half_lives.extend(half_life.map(|seconds| (name.into(), seconds)));
+        if self.cohorts.remove(name).unwrap_or_default() != groups || before != half_life {
             self.stale_pools.insert(PoolId::Cohort(name.into()));
         }
         if !groups.is_empty() {
@@ -36,7 +52,7 @@ impl Engine {
     }
 
     pub fn set_flavor(&mut self, name: &str, flavor: Option<&ResourceFlavor>) {
-        let spec = flavor.map(|flavor| flavor.spec.clone().unwrap_or_default());
+        let spec = flavor.map(|flavor| Arc::new(flavor.spec.clone().unwrap_or_default()));
         if self.flavors.remove(name) != spec {
             let uses = |layout: &Layout| layout.quotas.iter().any(|(slot, _)| &*slot.flavor == name);
             let users = self.queues.values().filter(|queue| uses(&queue.layout));
@@ -60,9 +76,7 @@ impl Engine {
         }
         self.namespaces.remove(name);
         self.namespaces.extend(labels.map(|labels| (name.into(), labels.clone())));
-        let prefix = Name::from(format!("{name}/"));
-        let keys = self.locals.range(prefix.clone()..).map(|(key, _)| key).take_while(|key| key.starts_with(&*prefix));
-        for key in keys.cloned().collect::<Vec<Name>>() {
+        for key in self.locals_in(name).map(|(key, _)| key.clone()).collect::<Vec<Name>>() {
             self.withdraw_classes(&key);
             self.offer_classes(&key);
         }
@@ -89,6 +103,12 @@ impl Engine {
         }
     }
 
+    /// Whether any ClusterQueue exists.
+    pub fn has_queues(&mut self) -> bool {
+        self.refresh();
+        self.queues.values().any(|queue| queue.exists)
+    }
+
     /// Applies the changes of the configuration. `set` and `decide` call it.
     pub fn refresh(&mut self) {
         if self.new_specs.is_empty() && self.stale_pools.is_empty() {
@@ -107,6 +127,9 @@ impl Engine {
             pool.members.remove(&name);
             (queue.exists, queue.spec) = (spec.is_some(), spec.unwrap_or_default());
             queue.pool = PoolId::of(&name, &queue.spec);
+            if !queue.spec.policy.fair_users {
+                queue.users.clear();
+            }
             self.queue_mut(&name).1.members.insert(name.clone());
             self.unused.cluster_queues.insert(name);
         }
@@ -123,7 +146,7 @@ impl Engine {
     fn unload(&mut self, name: &Name) -> Vec<(Id, Holder)> {
         self.queues[name].locals.clone().iter().for_each(|key| self.withdraw_classes(key));
         self.leave_line(name);
-        let ids: Vec<Id> = self.queues[name].holders.iter().map(|(_, _, id)| id.clone()).collect();
+        let ids: Vec<Id> = self.queues[name].holders.iter().map(|(_, id)| id.clone()).collect();
         ids.into_iter().filter_map(|id| self.unlink(&id).map(|holder| (id, holder))).collect()
     }
 
@@ -135,19 +158,30 @@ impl Engine {
             self.pools.remove(id);
             return;
         }
-        let listed = || members.iter().flat_map(|name| &self.queues[name].spec.groups);
+        // A member's limit on its number of Jobs or Pods is not quota that the others depend on.
+        let mut listed: Vec<GroupSpec> =
+            members.iter().flat_map(|name| &self.queues[name].spec.groups).cloned().collect();
+        listed.retain_mut(|group| {
+            group.resources.retain(|name| !amount::is_computed(name));
+            !group.resources.is_empty()
+        });
+        let own_half_life = if let PoolId::Cohort(name) = id { self.half_lives.get(name).copied() } else { None };
+        let half_life =
+            own_half_life.or(members.iter().filter_map(|name| self.queues[name].spec.policy.half_life).max());
         let own = match id {
             PoolId::Queue(_) => Vec::new(),
             PoolId::Cohort(name) => match self.cohorts.get(name) {
                 Some(groups) => groups.clone(),
-                None if listed().next().is_some() => Vec::new(),
+                None if !listed.is_empty() || members.iter().all(|name| !self.queues[name].spec.groups.is_empty()) => {
+                    Vec::new()
+                }
                 None => {
                     self.capacity_pools.insert(id.clone());
                     vec![layout::capacity_group(&self.capacity)]
                 }
             },
         };
-        let all = layout::merge(own.iter().chain(listed()));
+        let all = layout::merge(own.iter().chain(&listed));
         let (mut quota, mut has_guarantees) = (Totals::default(), false);
         let cohort = Layout::new(&QueueSpec { groups: own.clone(), ..Default::default() }, &[], true);
         cohort.quotas.iter().for_each(|(slot, it)| quota.add(slot, it.limits.nominal));
@@ -165,6 +199,7 @@ impl Engine {
         }
         let pool = self.pool_mut(id);
         pool.lendable.clear();
+        pool.half_life = half_life;
         quota.iter().for_each(|(slot, amount)| *pool.lendable.entry(slot.resource.clone()).or_default() += amount);
         (pool.quota, pool.has_guarantees, pool.is_freed) = (quota, has_guarantees, true);
     }
@@ -188,7 +223,8 @@ impl Engine {
     /// Takes the waiting workloads of a LocalQueue out of its ClusterQueue.
     fn withdraw_classes(&mut self, key: &Name) {
         if let Some(spec) = self.local_mut(key).spec.clone() {
-            let promised = self.queues[&spec.cluster_queue].promised.iter();
+            self.set_reserver(&spec.cluster_queue, None);
+            let promised = self.promised(&spec.cluster_queue);
             let own = promised.filter(|id| self.waiting[*id].shape.local_queue == *key);
             own.cloned().collect::<Vec<Id>>().iter().for_each(|id| self.requeue(id));
         }
@@ -205,12 +241,10 @@ impl Engine {
         let mut classes = std::mem::take(&mut self.local_mut(key).classes);
         for (shape, class) in &mut classes {
             let (fit, notice) = self.evaluate(shape);
-            if notice != class.notice {
-                self.unannounced.extend(class.members.iter().map(|(_, id)| id.clone()));
-                class.notice = notice;
+            self.offer(class, fit, notice);
+            if self.parked.contains_key(shape) {
+                self.seen.nodes = u64::MAX;
             }
-            class.fit = fit;
-            self.list(class, 1);
         }
         self.local_mut(key).classes = classes;
         self.touch_local(key);

@@ -15,7 +15,10 @@ use crate::notice::{Notice, reason};
 use crate::spec::QueueSpec;
 use crate::workload::Shape;
 
-pub(crate) type Flavors = HashMap<Name, ResourceFlavorSpec>;
+pub(crate) type Flavors = HashMap<Name, Arc<ResourceFlavorSpec>>;
+
+/// A workload is tried in at most this many combinations of flavors.
+const FLAVORINGS_MAX: usize = 256;
 
 /// What a shape requests of one resource group.
 #[derive(Clone, Debug)]
@@ -47,20 +50,20 @@ pub(crate) struct Fit {
     pub requests: Vec<Request>,
     /// What it needs at its smallest size, by resource.
     pub least: Vec<(Name, i128)>,
+    /// What one Pod needs of a node.
+    pub per_pod: Vec<(Name, i128)>,
+    /// It returns the quota of a grant after this many seconds at most.
+    pub time_limit: Option<i64>,
 }
 
-/// A flavor for each request of a [`Fit`], and a number of Pods.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Assignment {
-    pub flavors: Vec<usize>,
-    pub count: i32,
-}
+/// A flavor for each request of a [`Fit`].
+pub(crate) type Flavoring = Vec<usize>;
 
 impl Fit {
     /// Fails if the shape exceeds what the queue could get of `pool` with nothing else admitted.
     pub fn new(
         shape: &Arc<Shape>,
-        queue: &Name,
+        (queue, spec): (&Name, &QueueSpec),
         layout: &Layout,
         pool: &Totals,
         mut requests: Vec<Request>,
@@ -88,13 +91,48 @@ impl Fit {
             least.extend(amounts.map(|(index, amount)| (layout.quotas[index].0.resource.clone(), amount)));
             request.flavors = possible;
         }
-        Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least })
+        let amounts = shape.amounts().into_iter().chain([(api::queue::PODS.to_owned(), 1)]);
+        let amounts = amounts.filter(|(_, amount)| *amount > 0 && shape.needs_nodes);
+        let per_pod = amounts.map(|(name, amount)| (name.into(), amount)).collect();
+        let time_limit = [shape.time_limit, shape.pod_limit, spec.policy.run_seconds(shape.has_own_limit)]
+            .into_iter()
+            .flatten()
+            .min();
+        Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, time_limit })
     }
 
-    /// What an assignment needs, by index into [`Layout::quotas`].
-    pub fn amounts(&self, assignment: &Assignment) -> Vec<(usize, i128)> {
-        let chosen = self.requests.iter().zip(&assignment.flavors);
-        chosen.flat_map(|(request, flavor)| request.amounts(*flavor, assignment.count)).collect()
+    /// The combinations of flavors, in order of preference.
+    pub fn flavorings(&self) -> Vec<Flavoring> {
+        self.requests.iter().fold(vec![Flavoring::new()], |chosen, request| {
+            let longer =
+                chosen.iter().flat_map(|it| request.flavors.iter().map(move |flavor| [it, &[*flavor][..]].concat()));
+            longer.take(FLAVORINGS_MAX).collect()
+        })
+    }
+
+    /// What `count` Pods need, by index into [`Layout::quotas`].
+    pub fn amounts(&self, flavors: &[usize], count: i32) -> Vec<(usize, i128)> {
+        self.requests.iter().zip(flavors).flat_map(|(request, flavor)| request.amounts(*flavor, count)).collect()
+    }
+
+    /// The flavor's name, by resource.
+    pub fn flavor_names(&self, flavors: &[usize], layout: &Layout) -> BTreeMap<String, String> {
+        let slots = self.amounts(flavors, 1).into_iter().map(|(index, _)| &layout.quotas[index].0);
+        slots.map(|slot| (slot.resource.to_string(), slot.flavor.to_string())).collect()
+    }
+
+    /// The most Pods that need at most `room`.
+    pub fn most(&self, flavors: &[usize], room: impl Fn(usize) -> i128) -> i32 {
+        let needs = self
+            .requests
+            .iter()
+            .zip(flavors)
+            .flat_map(|(it, flavor)| it.needs.iter().map(move |it| (flavor + it.0, it.1)));
+        let counts = needs.filter_map(|(index, need)| match need {
+            Need::PerPod(amount) => Some(room(index) / amount),
+            Need::PerWorkload(amount) => (amount > room(index)).then_some(0),
+        });
+        counts.fold(i32::MAX.into(), i128::min).max(0) as i32
     }
 
     /// Whether it needs at most `room` at its smallest size.
@@ -112,6 +150,9 @@ pub(crate) fn requests(
 ) -> Result<Vec<Request>, Arc<Notice>> {
     let mut by_group: BTreeMap<usize, Vec<(usize, Need)>> = BTreeMap::new();
     for (resource, need) in amount::needs(&shape.amounts()) {
+        if shape.held.is_some() && matches!(need, Need::PerWorkload(_)) {
+            continue;
+        }
         if let Some((group, offset)) = layout.group_of(resource) {
             by_group.entry(group).or_default().push((offset, need));
         } else if !amount::is_computed(resource) && !spec.unlisted.allows(resource) {
@@ -122,12 +163,17 @@ pub(crate) fn requests(
             return Err(Notice::new(reason::NO_MATCHING_FLAVOR, message));
         }
     }
-    let pod = shape.placement();
+    let pod = shape.pod().spec.unwrap_or_default();
     let mut requests = Vec::new();
     for (group, needs) in by_group {
         let (mut suitable, mut mismatches) = (Vec::new(), Vec::new());
         for flavor in &layout.groups[group].flavors {
-            let name = &layout.quotas[*flavor].0.flavor;
+            let slot = &layout.quotas[*flavor + needs[0].0].0;
+            let is_charged = |flavors| layout.charged_slot(&slot.resource, flavors).as_ref() == Some(slot);
+            if shape.held.as_ref().is_some_and(|(held_in, flavors)| **held_in != *queue || !is_charged(flavors)) {
+                continue;
+            }
+            let name = &slot.flavor;
             let missing = || (&**name != api::queue::CAPACITY_FLAVOR).then(|| "does not exist".to_owned());
             match flavors.get(name).map_or_else(missing, |flavor| mismatch(flavor, &pod)) {
                 Some(mismatch) => mismatches.push(format!("flavor {name} {mismatch}")),

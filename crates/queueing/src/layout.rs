@@ -94,10 +94,17 @@ impl Layout {
         self.groups.iter().enumerate().find_map(|(index, group)| Some((index, position(group)?)))
     }
 
-    /// The slot of a resource in the first flavor that has it.
-    pub fn first_slot(&self, resource: &str) -> Option<&Slot> {
-        let (group, offset) = self.group_of(resource)?;
-        Some(&self.quotas[self.groups[group].flavors[0] + offset].0)
+    /// The slot that a workload with these flavors is charged for a resource. Since its admission, the queue may have begun to
+    /// list the resource, or its cohort may have gained or lost its quota.
+    pub fn charged_slot(&self, resource: &str, flavors: &BTreeMap<String, String>) -> Option<Slot> {
+        let first =
+            self.group_of(resource).map(|(group, offset)| &self.quotas[self.groups[group].flavors[0] + offset].0);
+        let applies =
+            |it: &&String| first.is_none_or(|slot| (&*slot.flavor == CAPACITY_FLAVOR) == (*it == CAPACITY_FLAVOR));
+        let granted = flavors.get(resource).filter(applies);
+        granted
+            .map(|flavor| Slot { flavor: flavor.as_str().into(), resource: resource.into() })
+            .or_else(|| first.cloned())
     }
 
     /// Zero for a slot that the queue does not have.

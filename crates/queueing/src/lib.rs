@@ -1,8 +1,8 @@
-//! Decides which queued workloads get quota and which must return it, with Kueue's semantics.
+//! Decides which queued workloads get quota and nodes, and which must return them, with Kueue's semantics.
 //!
 //! ```text
 //!  queues, flavors, cohorts --set_*--> +--------+
-//!  Jobs and bare Pods ---------set---> | Engine | --decide(now)--> Grant, Evict, Wait
+//!  Jobs and bare Pods ---------set---> | Engine | --decide(nodes, now)--> Grant, Evict, Wait
 //!                                      +--------+
 //! ```
 //!
@@ -11,28 +11,39 @@
 
 mod admit;
 mod amount;
+mod average;
+mod balance;
+mod candidates;
 mod charge;
 mod configure;
 mod fit;
+mod grant;
 mod layout;
+mod ledger;
 mod minima;
+pub mod nodes;
 mod notice;
-mod preempt;
+mod pass;
 mod rank;
 mod report;
 mod reservation;
+mod reserve;
+mod resource_quota;
 mod room;
 mod search;
 mod spec;
 mod state;
 mod track;
-mod trial;
+mod unplaced;
+mod victims;
 mod workload;
 
 pub use amount::{Amounts, Name, capacity_of, quantity};
 pub use charge::{ANNOTATION as CHARGE_ANNOTATION, Charge};
+pub use ledger::{Counted, Directive, Issued, Ledger, Subject, Update};
 pub use notice::{Notice, reason};
 pub use report::{Explanation, QueueReport, Shortage, Usage};
+pub use spec::Ground;
 pub use state::{Changed, Decision, Engine};
 pub use workload::{Admitted, Id, Order, REQUEUED, Shape, Waiting, Workload};
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::amount::Name;
 use crate::fit::Fit;
+use crate::nodes::Nodes;
 
 #[derive(Clone, Debug, Default)]
 struct Multiset {
@@ -30,6 +31,7 @@ impl Multiset {
 pub(crate) struct Minima {
     shapes: isize,
     requests: BTreeMap<Name, Multiset>,
+    per_pod: BTreeMap<Name, Multiset>,
     time_limits: Multiset,
 }
 
@@ -40,14 +42,26 @@ impl Minima {
         for (resource, amount) in &fit.least {
             self.requests.entry(resource.clone()).or_default().add(*amount, times);
         }
-        if let Some(seconds) = fit.shape.time_limit {
+        for (resource, amount) in &fit.per_pod {
+            self.per_pod.entry(resource.clone()).or_default().add(*amount, times);
+        }
+        if let Some(seconds) = fit.time_limit {
             self.time_limits.add(seconds.into(), times);
         }
     }
 
     /// Whether there is a resource that every shape needs, and that `is_short` even for the smallest request.
     pub fn excludes_all(&self, is_short: impl Fn(&Name, i128) -> bool) -> bool {
-        let mut needed_by_all = self.requests.iter().filter(|(_, amounts)| amounts.len == self.shapes);
+        self.lack(&self.requests, is_short)
+    }
+
+    /// True only if no node has room for a Pod of any shape.
+    pub fn fit_no_node(&self, nodes: &mut dyn Nodes) -> bool {
+        self.lack(&self.per_pod, |resource, least| nodes.headroom(resource) < least)
+    }
+
+    fn lack(&self, requests: &BTreeMap<Name, Multiset>, mut is_short: impl FnMut(&Name, i128) -> bool) -> bool {
+        let mut needed_by_all = requests.iter().filter(|(_, amounts)| amounts.len == self.shapes);
         needed_by_all.any(|(resource, amounts)| amounts.min().is_some_and(|least| is_short(resource, least)))
     }
 

@@ -1,10 +1,16 @@
 //! Why a workload waits or is evicted, or why a queue is inactive.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::proto::batch_v1::JobHold;
+use api::time::{self, Instant};
 
-/// A condition's reason and message. The message names nothing that changes while Jobs come and go.
+use crate::nodes::Placement;
+
+const HOLD_NODES_MAX: usize = 64;
+
+/// A condition's reason and message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
     pub reason: &'static str,
@@ -19,11 +25,16 @@ impl Notice {
     }
 }
 
+pub(crate) fn hold(flavors: BTreeMap<String, String>, placement: &Placement, start: Option<Instant>) -> JobHold {
+    let nodes = BTreeSet::from_iter(&placement.nodes).into_iter().take(HOLD_NODES_MAX).cloned().collect();
+    JobHold { flavors, count: placement.count, nodes, preempting: false, expected_start: start.map(time::to_time) }
+}
+
 /// Kueue's reasons.
 pub mod reason {
     pub use api::why::reason::{
-        EXCEEDS_MAX_QUOTA, MISCONFIGURED, NO_MATCHING_FLAVOR, PREEMPTED, QUEUE_STOPPED as SUSPENDED,
-        WAITING_FOR_PREEMPTED, WAITING_FOR_QUOTA,
+        EXCEEDS_MAX_QUOTA, MISCONFIGURED, NO_MATCHING_FLAVOR, PREEMPTED, QUEUE_STOPPED as SUSPENDED, UNSCHEDULABLE,
+        WAITING_FOR_NODES, WAITING_FOR_PREEMPTED, WAITING_FOR_QUOTA,
     };
 
     /// Evicted because the ClusterQueue is being drained.

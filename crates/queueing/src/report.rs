@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::meta::key_of;
+use api::proto::kueue_v1beta2::{RememberedUsage, RememberedUser};
 use api::queue::StopPolicy;
 
 use crate::amount::{Name, Slot, Totals};
@@ -12,6 +13,8 @@ use crate::notice::{Notice, reason};
 use crate::rank::borrowed_fraction;
 use crate::state::{Engine, Local, Queue};
 use crate::workload::Id;
+
+const REMEMBERED_USERS_MAX: usize = 1000;
 
 /// The state of a ClusterQueue or LocalQueue.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,6 +30,8 @@ pub struct QueueReport {
     /// The largest fraction that it borrows of any resource, in thousandths, divided by its weight.
     pub weighted_share: i64,
     pub usage: Vec<Usage>,
+    /// What a new leader needs for fair sharing.
+    pub remembered: Option<RememberedUsage>,
 }
 
 /// The usage and quota of one resource in one flavor. For a LocalQueue, the quota is its ClusterQueue's.
@@ -79,7 +84,20 @@ fn usage(layout: &Layout, used: &Totals) -> Vec<Usage> {
 }
 
 fn inadmissible(local: &Local) -> usize {
-    local.classes.values().filter(|class| class.fit.is_none()).map(|class| class.members.len()).sum()
+    let blocked = local.classes.iter().filter(|(shape, class)| class.fit.is_none() && shape.held.is_none());
+    blocked.map(|(_, class)| class.members.len()).sum()
+}
+
+fn remembered(queue: &Queue, half_life: f64) -> Option<RememberedUsage> {
+    let at = queue.users.values().map(|user| user.average.since).fold(queue.average.since, Option::max)?;
+    let users = queue
+        .users
+        .iter()
+        .map(|(name, it)| RememberedUser { name: name.to_string(), share: it.average.billionths(at, half_life) });
+    let mut users: Vec<RememberedUser> = users.collect();
+    users.sort_by_key(|user| std::cmp::Reverse(user.share));
+    users.truncate(REMEMBERED_USERS_MAX);
+    Some(RememberedUsage { time: Some(api::time::to_time(at)), share: queue.average.billionths(at, half_life), users })
 }
 
 impl Engine {
@@ -105,6 +123,7 @@ impl Engine {
                 0
             },
             usage,
+            remembered: remembered(queue, self.pools[&queue.pool].half_life()),
         })
     }
 
@@ -128,6 +147,7 @@ impl Engine {
             admitted: local.holders.len(),
             weighted_share: 0,
             usage: usage(&queue.layout, &local.used),
+            remembered: None,
         })
     }
 

@@ -3,7 +3,7 @@
 use api::time::{self, Instant};
 
 use crate::amount::Totals;
-use crate::fit::{Assignment, Fit, Request};
+use crate::fit::{Fit, Flavoring};
 use crate::layout::{Layout, UNLIMITED};
 use crate::minima::Minima;
 use crate::state::{Pool, Queue};
@@ -108,24 +108,14 @@ pub(crate) fn is_exhausted(pool: &Pool, hold: Option<&Hold>, now: Instant) -> bo
     })
 }
 
-/// The flavor in which a request fits now.
-pub(crate) fn choose(queue: &Queue, request: &Request, count: i32, rooms: &[Room]) -> Option<usize> {
-    let own = queue.spec.avoids_borrowing.then(|| request.first_within(count, |index| rooms[index].own));
-    own.flatten().or_else(|| request.first_within(count, |index| rooms[index].all))
-}
-
-/// What a blocked workload reserves: for each request a flavor that fits now, or else the one that lacks the least.
-pub(crate) fn target(fit: &Fit, free: &[Room], below_ceiling: &[Room]) -> Vec<(usize, i128)> {
-    let count = fit.shape.min_count;
-    let nearest = |request: &Request| {
-        let lack = |flavor: &usize| {
-            let amounts = || request.amounts(*flavor, count);
-            let is_capped = amounts().any(|(index, amount)| amount > below_ceiling[index].all);
-            let permille =
-                amounts().map(|(index, amount)| ((amount - free[index].all).max(0) * 1000 + amount - 1) / amount);
-            (is_capped, permille.max())
-        };
-        request.flavors.iter().copied().min_by_key(lack).unwrap_or_default()
+/// The flavors in which a blocked workload lacks the least quota.
+pub(crate) fn nearest(fit: &Fit, possible: &[Flavoring], free: &[Room], below_ceiling: &[Room]) -> Flavoring {
+    let lack = |flavors: &&Flavoring| {
+        let amounts = fit.amounts(flavors, fit.shape.min_count);
+        let is_capped = amounts.iter().any(|(index, amount)| *amount > below_ceiling[*index].all);
+        let permille =
+            amounts.iter().map(|(index, amount)| ((amount - free[*index].all).max(0) * 1000 + amount - 1) / amount);
+        (is_capped, permille.sum::<i128>())
     };
-    fit.amounts(&Assignment { flavors: fit.requests.iter().map(nearest).collect(), count })
+    possible.iter().min_by_key(lack).cloned().unwrap_or_default()
 }

@@ -1,21 +1,57 @@
-//! Finds how one workload can start: with which flavors, how many Pods, and which victims.
+//! Finds how one workload can start: with which flavors, how many Pods, which nodes and which victims.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
-use crate::fit::{Assignment, Fit, Request};
-use crate::room::{self, Hold, Rooms};
-use crate::state::{Engine, Place, Queue};
+use api::time::Instant;
+
+use crate::candidates::Occupants;
+use crate::fit::{Fit, Flavoring};
+use crate::nodes::{Ask, Nodes, Placement};
+use crate::rank::{self, Head};
+use crate::room::{Hold, Rooms};
+use crate::state::{Engine, Queue};
+use crate::victims::{Effort, Preemption, Preemptor};
 use crate::workload::Id;
 
-/// The classes behind a queue's first workload that may preempt in one search.
+/// The classes behind a queue's first workload that may preempt in one search, and are told why they wait.
 const PREEMPTORS_MAX: usize = 8;
+/// Behind those, a search tries this many classes on the nodes, and as many from where the last search has stopped.
+const TRIALS_MAX: usize = 64;
+/// The most Pods of an array that one step grants.
+const BATCH_MAX: i32 = 1024;
+/// While others wait, an array grows by at most this part of its size before they are ranked again.
+const BATCH_DIVISOR: i32 = 32;
 
 pub(crate) struct Start {
+    pub ask: Ask,
+    pub fit: Arc<Fit>,
+    pub flavors: Flavoring,
+    /// The nodes on which it fits now, or what must stop first.
+    pub way: Result<Placement, Preemption>,
+}
+
+/// A workload that cannot start.
+pub(crate) struct Blocked {
     pub id: Id,
     pub fit: Arc<Fit>,
-    pub assignment: Assignment,
-    /// `None` if it fits now. Otherwise it starts after these workloads, and those that are already stopping, have stopped.
-    pub victims: Option<Vec<Id>>,
+    /// The flavors whose nodes it would fit if they were empty.
+    pub possible: Vec<Flavoring>,
+    /// Those of them in which its quota is free.
+    pub with_quota: Vec<Flavoring>,
+}
+
+/// What a search has learned besides a start.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub blocked: Vec<Blocked>,
+    /// Some workload had quota, but no nodes.
+    pub lacks_nodes: bool,
+    /// Some workload may find victims once Pods have changed.
+    pub lacks_victims: bool,
+    /// How many classes the next search skips; 0 if this one has reached the end.
+    pub resume: Option<usize>,
+    pub effort: Effort,
 }
 
 /// A search in one queue.
@@ -24,86 +60,195 @@ pub(crate) struct Search<'a> {
     pub queue: &'a Queue,
     pub rooms: &'a Rooms,
     pub hold: Option<&'a Hold>,
+    pub nodes: &'a mut dyn Nodes,
+    pub findings: &'a mut Findings,
+    /// Other queues or users are waiting too.
+    pub is_contended: bool,
+    pub now: Instant,
 }
 
-type Head<'a> = (&'a Place, &'a Arc<Fit>);
-
 impl Search<'_> {
-    /// Tries the queue's first workload.
-    pub fn first(&self) -> Option<Start> {
-        let head = self.queue.heads.first_key_value()?;
-        self.try_preempting(head, self.hold.is_none())
+    /// Tries the queue's first workload. If that cannot start, it is the first of the findings.
+    pub fn first(&mut self, head: Head) -> Option<Start> {
+        self.attempt(head, true, self.hold.is_none()).map_err(|blocked| self.findings.blocked.push(blocked)).ok()
     }
 
     /// Finds the earliest workload that can pass the first.
-    pub fn later(&self) -> Option<Start> {
-        let preemptors = if self.queue.spec.preempts() { PREEMPTORS_MAX } else { 0 };
-        let mut heads = self.queue.heads.iter().skip(1);
-        let early = heads.by_ref().take(preemptors).find_map(|head| self.try_preempting(head, false));
-        if early.is_some() || self.rooms.excludes_all(&self.queue.layout, &self.queue.minima) {
-            return early;
+    pub fn later(&mut self) -> Option<Start> {
+        let (queue, rooms) = (self.queue, self.rooms);
+        let mut heads = rank::heads(queue, &self.engine.pools[&queue.pool], self.now).enumerate().skip(1);
+        let has_quota = |fit: &Fit| fit.is_within(|index| rooms.for_limit(fit.time_limit)[index].all);
+        for (_, head) in heads.by_ref().take(PREEMPTORS_MAX).filter(|(_, it)| queue.spec.preempts() || has_quota(it.1))
+        {
+            match self.attempt(head, true, false) {
+                Ok(start) => return Some(start),
+                Err(blocked) => self.findings.blocked.push(blocked),
+            }
         }
-        let fits = |(_, fit): &Head| {
-            let rooms = self.rooms.for_limit(fit.shape.time_limit);
-            fit.is_within(|index| rooms[index].all)
+        if queue.heads.len() <= 1 + PREEMPTORS_MAX || rooms.excludes_all(&queue.layout, &queue.minima) {
+            return None;
+        }
+        if queue.minima.fit_no_node(self.nodes) {
+            self.findings.lacks_nodes = true;
+            return None;
+        }
+        let mut trials = 0;
+        for (position, head) in heads.filter(|(_, head)| has_quota(head.1)) {
+            let is_too_large = head.1.per_pod.iter().any(|(resource, amount)| self.nodes.headroom(resource) < *amount);
+            if is_too_large || (trials >= TRIALS_MAX && position < queue.sweep.0) {
+                self.findings.lacks_nodes = true;
+                continue;
+            }
+            if trials == 2 * TRIALS_MAX {
+                self.findings.resume = Some(position);
+                return None;
+            }
+            trials += 1;
+            match self.attempt(head, false, false) {
+                Ok(start) => return Some(start),
+                Err(blocked) => self.findings.blocked.extend(blocked.possible.is_empty().then_some(blocked)),
+            }
+        }
+        self.findings.resume = Some(0);
+        None
+    }
+
+    /// Only the workload that `is_next` may claim what stopping workloads free without evicting any itself.
+    fn attempt(&mut self, ((_, id), fit): Head, may_preempt: bool, is_next: bool) -> Result<Start, Blocked> {
+        let (shape, rooms) = (&fit.shape, self.rooms.for_limit(fit.time_limit));
+        let ask = |flavors: Flavoring| (self.engine.ask(id, fit, &flavors, self.nodes, self.now), flavors);
+        let mut options: Vec<(Ask, Flavoring)> = fit.flavorings().into_iter().map(ask).collect();
+        options.retain(|(ask, _)| self.nodes.obstacle(ask).is_none());
+        if self.queue.spec.avoids_borrowing {
+            options.sort_by_key(|(_, flavors)| fit.most(flavors, |index| rooms[index].own) < shape.min_count);
+        }
+        let held = self.engine.holders.get(id).map(|holder| &holder.admitted);
+        let wanted = held.map_or(shape.count, |held| held.wanted - held.count);
+        let wanted = if shape.is_array { wanted.min(BATCH_MAX.max(shape.min_count)) } else { wanted };
+        let step = held.map_or(0, |held| held.count / BATCH_DIVISOR).max(shape.min_count);
+        let batch = if shape.is_array && self.is_contended { step.min(wanted) } else { wanted };
+        // An array stays in its first flavor, so that is chosen for all its Pods.
+        let (mut free, with_quota) = self.fit_now(fit, &options, if options.len() > 1 { wanted } else { batch });
+        let start = |(ask, flavors): &(Ask, Flavoring), way| Start {
+            ask: ask.clone(),
+            fit: fit.clone(),
+            flavors: flavors.clone(),
+            way,
         };
-        self.largest(heads.find(fits)?, false)
-    }
-
-    /// Only the workload that `is_next` may claim the quota of stopping workloads without evicting any itself.
-    fn try_preempting(&self, head: Head, is_next: bool) -> Option<Start> {
-        let start = self.largest(head, self.queue.spec.preempts() && !head.1.shape.never_preempts)?;
-        if is_next || start.victims.as_ref().is_none_or(|victims| !victims.is_empty()) {
-            Some(start)
-        } else {
-            self.largest(head, false)
+        if may_preempt && !shape.never_preempts {
+            for (position, option) in options.iter().enumerate() {
+                let least = match &free {
+                    None => shape.min_count,
+                    Some((chosen, placement)) if position < *chosen && self.queue.spec.prefers_preempting => {
+                        placement.count
+                    }
+                    Some((_, placement)) if !shape.is_array && placement.count < wanted => placement.count + 1,
+                    Some(_) => continue,
+                };
+                match self.preempt(fit, option, (least, wanted)) {
+                    Some(found) if is_next || !found.victims.is_empty() => return Ok(start(option, Err(found))),
+                    Some(_) => break,
+                    None => {}
+                }
+            }
         }
+        if let Some((chosen, mut placement)) = free.take() {
+            placement.count = placement.count.min(batch);
+            placement.nodes.truncate(usize::try_from(batch).unwrap_or_default());
+            return Ok(start(&options[chosen], Ok(placement)));
+        }
+        self.findings.lacks_nodes |= !with_quota.is_empty();
+        let possible = options.into_iter().map(|(_, flavors)| flavors).collect();
+        Err(Blocked { id: id.clone(), fit: fit.clone(), possible, with_quota })
     }
 
-    /// The start with the most Pods.
-    fn largest(&self, head: Head, may_preempt: bool) -> Option<Start> {
-        let shape = &head.1.shape;
-        let mut best = self.start(head, shape.min_count, may_preempt)?;
-        let mut too_many = i64::from(shape.count) + 1;
-        while i64::from(best.assignment.count) + 1 < too_many {
-            let middle = i64::from(best.assignment.count).midpoint(too_many);
-            match self.start(head, middle as i32, may_preempt) {
-                Some(start) => best = start,
+    /// The first of the options in which the most Pods start now, and those that have quota but no nodes.
+    fn fit_now(
+        &mut self,
+        fit: &Fit,
+        options: &[(Ask, Flavoring)],
+        wanted: i32,
+    ) -> (Option<(usize, Placement)>, Vec<Flavoring>) {
+        let (rooms, least) = (self.rooms.for_limit(fit.time_limit), fit.shape.min_count);
+        let (mut best, mut with_quota) = (None::<(usize, Placement)>, Vec::new());
+        for (position, (ask, flavors)) in options.iter().enumerate() {
+            let most = fit.most(flavors, |index| rooms[index].all).min(wanted);
+            let to_beat = best.as_ref().map_or(least - 1, |(_, placement)| placement.count);
+            if most <= to_beat {
+                continue;
+            }
+            if self.engine.crowds_preemptor(ask, most, self.nodes) {
+                self.findings.lacks_victims = true;
+                continue;
+            }
+            match self.nodes.fit(ask, (least, most), &[]) {
+                Some(placement) if placement.count > to_beat => best = Some((position, placement)),
+                _ => with_quota.push(flavors.clone()),
+            }
+        }
+        (best, with_quota)
+    }
+
+    /// The preemption for the most Pods from `least` to `most`.
+    fn preempt(
+        &mut self,
+        fit: &Fit,
+        (ask, flavors): &(Ask, Flavoring),
+        (least, most): (i32, i32),
+    ) -> Option<Preemption> {
+        let (engine, now, reserved) = (self.engine, self.now, self.hold.map(|hold| &hold.totals));
+        let free = fit.most(flavors, |index| self.rooms.free[index].all);
+        // Evicting does not help if the quota is free and only a reservation is in the way.
+        if free >= least && fit.most(flavors, |index| self.rooms.for_limit(fit.time_limit)[index].all) < least {
+            return None;
+        }
+        let not_before = fit.shape.preempts_from.max(engine.pools[&self.queue.pool].searches_from);
+        let occupants = OnceCell::new();
+        let mut search = |count: i32| {
+            let needs = &fit.amounts(flavors, count);
+            let preemptor = Preemptor { engine, name: &fit.queue, ask, count, needs, reserved, now };
+            preemptor.grounds(self.nodes).first()?;
+            self.findings.lacks_victims = true;
+            let effort = &mut self.findings.effort;
+            if not_before > Some(now) {
+                effort.retry_at = effort.retry_at.into_iter().chain(not_before).min();
+                return None;
+            }
+            preemptor.search(occupants.get_or_init(|| Occupants::of(engine, self.nodes)), self.nodes, effort)
+        };
+        let (mut best, mut too_many) = (search(least)?, i64::from(most) + 1);
+        while i64::from(best.placement.count) + 1 < too_many {
+            let middle = i64::from(best.placement.count).midpoint(too_many);
+            match search(middle as i32) {
+                Some(larger) => best = larger,
                 None => too_many = middle,
             }
         }
         Some(best)
     }
+}
 
-    fn start(&self, ((_, id), fit): Head, count: i32, may_preempt: bool) -> Option<Start> {
-        let rooms = self.rooms.for_limit(fit.shape.time_limit);
-        let choose = |request: &Request| room::choose(self.queue, request, count, rooms);
-        let start = |assignment, victims| Start { id: id.clone(), fit: fit.clone(), assignment, victims };
-        let fitting: Option<Vec<usize>> = fit.requests.iter().map(choose).collect();
-        let fitting = fitting.map(|flavors| Assignment { flavors, count });
-        if !may_preempt || (fitting.is_some() && !self.queue.spec.prefers_preempting) {
-            return fitting.map(|assignment| start(assignment, None));
-        }
-        let (preemptor, reserved) = (&self.engine.waiting[id], self.hold.map(|hold| &hold.totals));
-        let victims = |needs: &[(usize, i128)]| self.engine.victims(&fit.queue, preemptor, needs, reserved);
-        let flavor = |request: &Request| {
-            let fits = choose(request);
-            if fits.is_some() && !self.queue.spec.prefers_preempting {
-                return fits;
-            }
-            if let [only] = request.flavors[..] {
-                return Some(only);
-            }
-            let mut earlier = request.flavors.iter().copied().take_while(|flavor| Some(*flavor) != fits);
-            earlier.find(|flavor| victims(&Vec::from_iter(request.amounts(*flavor, count))).is_some()).or(fits)
+impl Engine {
+    /// Describes a waiting workload to the scheduler.
+    pub(crate) fn ask(&self, id: &Id, fit: &Fit, flavors: &[usize], nodes: &dyn Nodes, now: Instant) -> Ask {
+        let (queue, waiting) = (&self.queues[&fit.queue], &self.waiting[id]);
+        let rival = |other: Id| {
+            let (other_queue, reserver) = self.reserver(&other).filter(|(it, _)| it.pool == queue.pool)?;
+            let may_take = if std::ptr::eq(other_queue, queue) {
+                waiting.order < self.waiting[&other].order
+            } else {
+                queue.owns(fit, flavors) && !other_queue.owns(&reserver.fit, &reserver.flavors)
+            };
+            Some((other, may_take))
         };
-        let preempting = Assignment { flavors: fit.requests.iter().map(flavor).collect::<Option<_>>()?, count };
-        let needs = fit.amounts(&preempting);
-        let is_only_reserved = needs.iter().all(|(index, amount)| *amount <= self.rooms.free[*index].all);
-        // Evicting does not help if the quota is free and only a reservation is in the way.
-        match (!is_only_reserved).then(|| victims(&needs)).flatten() {
-            Some(victims) => Some(start(preempting, Some(victims))),
-            None => fitting.map(|assignment| start(assignment, None)),
+        let spec = |index: &usize| self.flavors.get(&queue.layout.quotas[*index].0.flavor).cloned();
+        Ask {
+            id: id.clone(),
+            waiting: waiting.clone(),
+            flavors: flavors.iter().filter_map(spec).collect(),
+            time_limit: fit.time_limit,
+            since: self.pools[&queue.pool].lacks_nodes_since.map_or(now, |since| since.max(waiting.since)),
+            rivals: nodes.reservers().into_iter().filter_map(rival).collect(),
         }
     }
 }

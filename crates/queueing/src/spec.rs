@@ -5,6 +5,7 @@ use api::proto::kueue_v1beta2::{ClusterQueue, LocalQueue, ResourceGroup};
 use api::proto::resource;
 use api::quantity::Quantity;
 use api::queue::{JOBS, QUOTA_CHECK, StopPolicy};
+use api::queue_policy::QueuePolicy;
 use api::selector::LabelSelector;
 
 use crate::amount::{self, Name};
@@ -101,6 +102,7 @@ pub(crate) struct QueueSpec {
     /// Preempting in an earlier flavor is preferred to fitting in a later one.
     pub prefers_preempting: bool,
     pub unlisted: Unlisted,
+    pub policy: QueuePolicy,
 }
 
 impl QueueSpec {
@@ -131,11 +133,13 @@ impl QueueSpec {
             avoids_borrowing: fungibility.when_can_borrow == "TryNextFlavor",
             prefers_preempting: matches!(fungibility.when_can_preempt.as_str(), "MayStopSearch" | "Preempt"),
             unlisted,
+            policy: QueuePolicy::of(queue.meta()),
         }
     }
 
     pub fn preempts(&self) -> bool {
-        self.within_queue != Policy::Never || (self.reclaim != Policy::Never && self.cohort.is_some())
+        self.within_queue != Policy::Never
+            || ((self.reclaim != Policy::Never || self.policy.fair_preemption) && self.cohort.is_some())
     }
 }
 
@@ -150,4 +154,17 @@ impl LocalSpec {
         let spec = queue.spec.clone().unwrap_or_default();
         LocalSpec { cluster_queue: spec.cluster_queue.into(), stop: StopPolicy::of(spec.stop_policy.as_deref()) }
     }
+}
+
+/// What allows a preemption. Victims are taken in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ground {
+    /// The victim's queue borrows what the preemptor's queue owns.
+    Reclaim,
+    /// The victim's queue borrows more than its share.
+    FairShare,
+    /// The preemptor ranks higher in the same queue.
+    InQueue,
+    /// The preemptor's PriorityClass is higher. That frees nodes, but no quota.
+    PodPriority,
 }

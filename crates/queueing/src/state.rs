@@ -9,29 +9,37 @@
 //!
 //! A Queue or Local also exists while workloads refer to one that is missing.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
-use api::proto::batch_v1::JobAdmission;
+use api::proto::batch_v1::{JobAdmission, JobHold};
+use api::proto::core_v1::ResourceQuota;
+use api::queue_policy::HALF_LIFE_SECONDS;
 use api::time::Instant;
 
 use crate::amount::{Amounts, Name, Slot, Totals};
-use crate::fit::{Assignment, Fit, Flavors};
+use crate::average::Average;
+use crate::fit::{Fit, Flavoring, Flavors};
 use crate::layout::Layout;
 use crate::minima::Minima;
-use crate::notice::Notice;
+use crate::nodes::{Placement, Versions};
+use crate::notice::{Notice, reason};
 use crate::reservation::{Reservation, Timeout};
-use crate::spec::{GroupSpec, LocalSpec, QueueSpec};
+use crate::spec::{Ground, GroupSpec, LocalSpec, QueueSpec};
 use crate::workload::{Admitted, Id, Order, Shape, Waiting};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
-    /// The workload has this quota from now on. For one that was already admitted, only the count is new.
-    Grant { id: Id, admission: JobAdmission },
+    /// The workload has this quota from now on.
+    Grant { id: Id, admission: Arc<JobAdmission> },
+    /// An admitted workload has quota for this many more Pods.
+    Grow { id: Id, pods: i32 },
+    /// The scheduler deletes some Pods of this array.
+    Shrink { id: Id, preemptor: (Name, Ground) },
     /// The workload must stop. It holds its quota until the caller reports otherwise.
     /// `preemptor` is the ClusterQueue that gets the quota, if any.
-    Evict { id: Id, notice: Arc<Notice>, preemptor: Option<Name> },
+    Evict { id: Id, notice: Arc<Notice>, preemptor: Option<(Name, Ground)> },
     /// The workload has begun to wait, or the reason has changed.
     Wait { id: Id, notice: Arc<Notice> },
 }
@@ -49,6 +57,9 @@ pub struct Changed {
 pub struct Engine {
     pub(crate) flavors: Flavors,
     pub(crate) cohorts: HashMap<Name, Vec<GroupSpec>>,
+    /// The half-lives that Cohort objects set.
+    pub(crate) half_lives: HashMap<Name, i64>,
+    pub(crate) resource_quotas: HashMap<Name, Vec<Arc<ResourceQuota>>>,
     pub(crate) namespaces: HashMap<Name, BTreeMap<String, String>>,
     pub(crate) capacity: Amounts,
     /// The cohorts that share `capacity`.
@@ -56,9 +67,22 @@ pub struct Engine {
     pub(crate) pools: HashMap<PoolId, Pool>,
     pub(crate) queues: HashMap<Name, Queue>,
     pub(crate) locals: BTreeMap<Name, Local>,
+    /// Includes the admitted workloads that want more Pods.
     pub(crate) waiting: HashMap<Id, Waiting>,
     pub(crate) holders: HashMap<Id, Holder>,
     pub(crate) next_serial: u64,
+    /// The waiting workloads that have preempted, and so are in no class.
+    pub(crate) promises: BTreeMap<Id, Promise>,
+    pub(crate) stored_holds: Vec<(Id, JobHold)>,
+    /// The classes that fit no usable node, with their queue and whether they have claims.
+    pub(crate) parked: BTreeMap<Arc<Shape>, (Name, bool)>,
+    pub(crate) review_pause: Range<Instant>,
+    /// The queues that a change of the nodes or their Pods may help.
+    pub(crate) awaiting_nodes: BTreeSet<Name>,
+    pub(crate) seen: Versions,
+    /// What the scheduler has not been told yet: the ended promises and reservations, and the changed holders.
+    pub(crate) withdrawn: Vec<Id>,
+    pub(crate) resized: BTreeSet<Id>,
     /// Changes that `refresh` has not applied yet.
     pub(crate) new_specs: BTreeMap<Name, Option<QueueSpec>>,
     pub(crate) stale_pools: BTreeSet<PoolId>,
@@ -98,13 +122,19 @@ pub(crate) struct Pool {
     /// The members whose waiting workloads could use more of the pool, in the order in which they are served.
     pub line: BTreeSet<Rank>,
     pub minima: Minima,
-    /// The service of the latest queue that borrowed.
-    pub clock: f64,
+    /// The service of the latest queue that borrowed, less what its average stands for.
+    pub forgotten: f64,
+    pub half_life: Option<i64>,
+    /// When all ranks were last renewed.
+    pub ranked: Instant,
+    /// Since when it has waited for nodes without getting any.
+    pub lacks_nodes_since: Option<Instant>,
+    /// The end of the pause after an expensive search for victims.
+    pub searches_from: Option<Instant>,
     pub borrowers: BTreeSet<Name>,
     pub ending: BTreeSet<(Instant, Id)>,
-    pub stopping: BTreeSet<Id>,
-    pub growing: BTreeSet<Place>,
-    pub promises: Vec<Promise>,
+    /// The holders whose Pods end one by one, and which are therefore not in `ending`.
+    pub arrays: BTreeSet<Id>,
     pub reservation: Reservation,
     /// The queue and workload that have the reservation.
     pub reserver: Option<(Name, Id)>,
@@ -113,18 +143,50 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
+    /// In seconds.
+    pub fn half_life(&self) -> f64 {
+        self.half_life.unwrap_or(HALF_LIFE_SECONDS) as f64
+    }
+
     /// Negative if the quota was reduced below its usage.
     pub fn free(&self, slot: &Slot) -> i128 {
         self.quota.get(slot) - self.drawn.get(slot)
     }
 }
 
-/// The quota that a preemptor gets once its victims have stopped.
+/// The quota and nodes that a preemptor gets once its victims have stopped.
 #[derive(Clone, Debug)]
 pub(crate) struct Promise {
+    pub fit: Arc<Fit>,
+    pub flavors: Flavoring,
+    pub placement: Placement,
+    pub notice: Arc<Notice>,
+    pub made: Instant,
+    pub reviewed: Instant,
+}
+
+impl Promise {
+    pub fn new(fit: Arc<Fit>, flavors: Flavoring, placement: Placement, hold: JobHold, now: Instant) -> Promise {
+        let (message, hold) =
+            ("waiting for preempted workloads to stop".to_owned(), Some(JobHold { preempting: true, ..hold }));
+        let notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message, hold });
+        Promise { fit, flavors, placement, notice, made: now, reviewed: now }
+    }
+}
+
+/// A workload that has asked the scheduler for a reservation.
+#[derive(Clone, Debug)]
+pub(crate) struct Reserver {
     pub id: Id,
     pub fit: Arc<Fit>,
-    pub assignment: Assignment,
+    pub flavors: Flavoring,
+}
+
+/// What a workload that waits for nodes has been told, and when that is renewed.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeWait {
+    pub due: Instant,
+    pub notice: Option<Arc<Notice>>,
 }
 
 /// What a queue's first workload needs of its cohort.
@@ -135,20 +197,16 @@ pub(crate) enum Tier {
     BorrowingWithoutWeight,
 }
 
-/// A queue's place in its pool. `share` and `service` are the bits of non-negative floats, which sort like their values.
+/// A queue's place in its pool. `share` is the bits of a non-negative float, which sort like its value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     pub tier: Tier,
     pub share: u64,
-    pub priority: Reverse<i32>,
-    pub service: u64,
     pub sequence: i64,
     pub queue: Name,
 }
 
 pub(crate) type Place = (Order, Id);
-/// Victims are taken in this order: the lowest priority, then the latest admission, then the latest in line.
-pub(crate) type VictimKey = (i32, Reverse<(Instant, i64)>, Id);
 
 /// A queue's weighted share of its pool, and the integral of that over time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -157,6 +215,20 @@ pub(crate) struct Service {
     pub total: f64,
     pub at: Instant,
     pub is_waiting: bool,
+}
+
+impl Service {
+    pub fn until(&self, now: Instant) -> f64 {
+        self.total + self.share * (now - self.at).as_seconds_f64().max(0.0)
+    }
+}
+
+/// The creator of some Jobs in a queue that is shared fairly between users.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct User {
+    pub used: Totals,
+    pub average: Average,
+    pub heads: BTreeSet<Place>,
 }
 
 #[derive(Clone, Debug)]
@@ -168,12 +240,20 @@ pub(crate) struct Queue {
     pub pool: PoolId,
     pub locals: BTreeSet<Name>,
     pub used: Totals,
-    pub holders: BTreeSet<VictimKey>,
+    /// By their priority as victims.
+    pub holders: BTreeSet<(i32, Id)>,
     /// The first workload of each class that can be admitted.
     pub heads: BTreeMap<Place, Arc<Fit>>,
     pub minima: Minima,
-    /// The waiting workloads that have a promise, and so are in no class.
-    pub promised: BTreeSet<Id>,
+    pub users: BTreeMap<Name, User>,
+    /// Of the largest fraction that it borrows.
+    pub average: Average,
+    pub reserver: Option<Reserver>,
+    /// The workload with a known start that has yielded, and until when others may use its quota.
+    pub extension: Option<(Id, Instant)>,
+    pub node_waits: BTreeMap<Id, NodeWait>,
+    /// Where the search through its classes continues, and the version of the nodes when that began.
+    pub sweep: (usize, u64),
     pub reservation: Reservation,
     /// The timeouts of its reservations in the queue and in the cohort.
     pub queue_timeout: Timeout,
@@ -197,13 +277,45 @@ impl Queue {
             holders: BTreeSet::new(),
             heads: BTreeMap::new(),
             minima: Minima::default(),
-            promised: BTreeSet::new(),
+            users: BTreeMap::new(),
+            average: Average::default(),
+            reserver: None,
+            extension: None,
+            node_waits: BTreeMap::new(),
+            sweep: (0, 0),
             reservation: Reservation::default(),
             queue_timeout: Timeout::default(),
             cohort_timeout: Timeout::default(),
             rank: None,
             service: Service::default(),
             timer: None,
+        }
+    }
+
+    /// What is left of the nominal quota, by index into the layout.
+    pub fn unused(&self, index: usize) -> i128 {
+        let (slot, quota) = &self.layout.quotas[index];
+        quota.limits.nominal - self.used.get(slot)
+    }
+
+    /// Whether a workload can start in these flavors without borrowing.
+    pub fn owns(&self, fit: &Fit, flavors: &[usize]) -> bool {
+        fit.most(flavors, |index| self.unused(index)) >= fit.shape.min_count
+    }
+
+    /// `None` unless the queue is shared fairly between users.
+    pub fn user(&mut self, name: &Name) -> Option<&mut User> {
+        self.spec.policy.fair_users.then(|| self.users.entry(name.clone()).or_default())
+    }
+
+    /// Adds or removes the first workload of a class.
+    pub fn set_head(&mut self, place: &Place, fit: &Arc<Fit>, is_head: bool) {
+        if is_head {
+            self.heads.insert(place.clone(), fit.clone());
+            self.user(&fit.shape.user).map(|user| user.heads.insert(place.clone()));
+        } else {
+            self.heads.remove(place);
+            self.user(&fit.shape.user).map(|user| user.heads.remove(place));
         }
     }
 
@@ -226,7 +338,7 @@ pub(crate) struct Local {
 #[derive(Clone, Debug)]
 pub(crate) struct Class {
     pub members: BTreeSet<Place>,
-    /// `None` while only a change of the configuration can admit them.
+    /// `None` while only a change of the configuration, the nodes or the volumes can admit them.
     pub fit: Option<Arc<Fit>>,
     pub notice: Arc<Notice>,
 }
@@ -245,9 +357,11 @@ impl Holder {
         self.is_evicted || self.admitted.stopping
     }
 
-    pub fn victim_key(&self, id: &Id) -> VictimKey {
-        let admitted = &self.admitted;
-        (admitted.preemption_priority(), Reverse((admitted.since, admitted.order.sequence)), id.clone())
+    /// What some of its Pods are charged, or all that it is charged.
+    pub fn part(&self, pods: Option<i32>) -> impl Iterator<Item = (&Slot, i128)> {
+        let count = i128::from(self.admitted.count.max(1));
+        let slots = self.totals.iter().filter(move |(slot, _)| pods.is_none() || &*slot.resource != api::queue::JOBS);
+        slots.map(move |(slot, amount)| (slot, pods.map_or(amount, |pods| amount / count * i128::from(pods))))
     }
 }
 
@@ -267,6 +381,33 @@ impl Engine {
         let queue = self.queues.entry(name.clone()).or_insert_with(|| Queue::missing(name));
         let pool = self.pools.entry(queue.pool.clone());
         (queue, pool.or_insert_with(|| Pool { members: [name.clone()].into(), ..Default::default() }))
+    }
+
+    pub(crate) fn locals_in(&self, namespace: &str) -> impl Iterator<Item = (&Name, &Local)> {
+        let prefix = Name::from(format!("{namespace}/"));
+        self.locals.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&*prefix))
+    }
+
+    /// The workloads of a queue that have a promise.
+    pub(crate) fn promised(&self, name: &Name) -> impl Iterator<Item = &Id> {
+        self.promises.iter().filter(move |(_, promise)| promise.fit.queue == *name).map(|(id, _)| id)
+    }
+
+    /// `None` unless this workload has asked the scheduler for a reservation.
+    pub(crate) fn reserver(&self, id: &Id) -> Option<(&Queue, &Reserver)> {
+        let queue = &self.queues[&self.locals[&self.waiting.get(id)?.shape.local_queue].spec.as_ref()?.cluster_queue];
+        queue.reserver.as_ref().filter(|reserver| reserver.id == *id).map(|reserver| (queue, reserver))
+    }
+
+    pub(crate) fn set_reserver(&mut self, name: &Name, reserver: Option<Reserver>) {
+        let before = std::mem::replace(&mut self.queue_mut(name).0.reserver, reserver);
+        self.withdrawn.extend(before.map(|before| before.id));
+    }
+
+    pub(crate) fn stop_reserving(&mut self, id: &Id) {
+        if let Some((_, reserver)) = self.reserver(id) {
+            self.set_reserver(&reserver.fit.queue.clone(), None);
+        }
     }
 
     pub(crate) fn pool_mut(&mut self, id: &PoolId) -> &mut Pool {
@@ -330,6 +471,7 @@ impl Engine {
             }
             self.queues.remove(&name);
             self.dirty.remove(&name);
+            self.awaiting_nodes.remove(&name);
             self.pools.remove(&PoolId::Queue(name));
         }
     }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use api::meta::split_key;
 use api::queue::StopPolicy;
 
-use crate::amount::{self, Name, Slot, Totals};
+use crate::amount::{self, Name, Totals};
 use crate::fit::{self, Fit};
 use crate::notice::{Notice, reason};
+use crate::spec::Ground;
 use crate::state::{Class, Decision, Engine, Holder, Place};
 use crate::workload::{Admitted, Id, Shape, Waiting, Workload};
 
@@ -33,7 +34,6 @@ impl Engine {
     }
 
     pub(crate) fn set_admitted(&mut self, id: Id, admitted: Admitted) {
-        self.remove_waiting(&id);
         let (serial, is_evicted) = match self.holders.get(&id) {
             Some(known) if known.admitted == admitted => return,
             Some(known) => {
@@ -49,7 +49,20 @@ impl Engine {
                 (self.next_serial - 1, false)
             }
         };
-        self.link(id, Holder { admitted, serial, totals: Totals::default(), is_evicted });
+        self.link(id.clone(), Holder { admitted, serial, totals: Totals::default(), is_evicted });
+        self.ask_for_more(id);
+    }
+
+    /// The further Pods that a holder wants wait at its place in line.
+    fn ask_for_more(&mut self, id: Id) {
+        let holder = &self.holders[&id];
+        let more = holder.admitted.more().filter(|_| !holder.is_stopping());
+        let is_promised =
+            more.is_some() && self.promises.get(&id).is_some_and(|promise| promise.fit.shape.held.is_some());
+        if !is_promised && self.waiting.get(&id) != more.as_ref() {
+            self.remove_waiting(&id);
+            more.into_iter().for_each(|more| self.add_waiting(id.clone(), more));
+        }
     }
 
     fn note_release(&mut self, name: &Name, serial: u64) {
@@ -69,23 +82,17 @@ impl Engine {
         let admitted = &holder.admitted;
         holder.totals = Totals::default();
         for (resource, need) in amount::needs(&admitted.requests) {
-            let granted = |flavor: &String| Slot { flavor: flavor.as_str().into(), resource: resource.into() };
-            // Since the admission, the queue may have begun to list the resource, or its cohort may have gained or lost its quota.
-            let first = queue.layout.first_slot(resource);
-            let is_capacity = |flavor: &str| flavor == api::queue::CAPACITY_FLAVOR;
-            let applies = |flavor: &&String| first.is_none_or(|slot| is_capacity(&slot.flavor) == is_capacity(flavor));
-            let slot = admitted.flavors.get(resource).filter(applies).map(granted).or_else(|| first.cloned());
-            if let Some(slot) = slot {
+            if let Some(slot) = queue.layout.charged_slot(resource, &admitted.flavors) {
                 holder.totals.add(&slot, need.for_pods(admitted.count));
             }
         }
-        queue.holders.insert(holder.victim_key(&id));
-        pool.ending.extend(admitted.ends.map(|at| (at, id.clone())));
-        if holder.is_stopping() {
-            pool.stopping.insert(id.clone());
-        } else if admitted.wanted > admitted.count {
-            pool.growing.insert((admitted.order, id.clone()));
+        queue.holders.insert((admitted.preemption_priority(), id.clone()));
+        if admitted.min_count == 1 {
+            pool.arrays.insert(id.clone());
+        } else {
+            pool.ending.extend(admitted.ends.map(|at| (at, id.clone())));
         }
+        self.resized.insert(id.clone());
         self.local_mut(&key).holders.insert(id.clone());
         self.account(&holder, 1);
         self.holders.insert(id.clone(), holder);
@@ -96,23 +103,26 @@ impl Engine {
         let holder = self.holders.remove(id)?;
         let admitted = &holder.admitted;
         let (queue, pool) = self.queue_mut(&admitted.cluster_queue);
-        queue.holders.remove(&holder.victim_key(id));
+        queue.holders.remove(&(admitted.preemption_priority(), id.clone()));
         if let Some(at) = admitted.ends {
             pool.ending.remove(&(at, id.clone()));
         }
-        pool.stopping.remove(id);
-        pool.growing.remove(&(admitted.order, id.clone()));
+        pool.arrays.remove(id);
         if !queue.exists {
             self.unused.cluster_queues.insert(admitted.cluster_queue.clone());
         }
         self.local_mut(&admitted.local_queue).holders.remove(id);
         self.account(&holder, -1);
+        self.resized.insert(id.clone());
         Some(holder)
     }
 
     fn account(&mut self, holder: &Holder, sign: i128) {
         let (name, key) = (&holder.admitted.cluster_queue, &holder.admitted.local_queue);
         self.charge(name, &holder.totals, sign);
+        if let Some(user) = self.queue_mut(name).0.user(&holder.admitted.user) {
+            holder.totals.iter().for_each(|(slot, amount)| user.used.add(slot, sign * amount));
+        }
         let local = self.local_mut(key);
         holder.totals.iter().for_each(|(slot, amount)| local.used.add(slot, sign * amount));
         self.touch_local(key);
@@ -135,31 +145,30 @@ impl Engine {
         self.evict(id, notice, None);
     }
 
-    pub(crate) fn evict(&mut self, id: &Id, notice: Arc<Notice>, preemptor: Option<Name>) {
+    pub(crate) fn evict(&mut self, id: &Id, notice: Arc<Notice>, preemptor: Option<(Name, Ground)>) {
         let Some(holder) = self.holders.get_mut(id).filter(|holder| !holder.is_stopping()) else { return };
         holder.is_evicted = true;
-        let (name, order) = (holder.admitted.cluster_queue.clone(), holder.admitted.order);
-        let (_, pool) = self.queue_mut(&name);
-        pool.stopping.insert(id.clone());
-        pool.growing.remove(&(order, id.clone()));
+        self.remove_waiting(id);
         self.decisions.push(Decision::Evict { id: id.clone(), notice, preemptor });
     }
 
     fn add_waiting(&mut self, id: Id, waiting: Waiting) {
         let (key, priority) = (waiting.shape.local_queue.clone(), waiting.preemption_priority());
-        self.local_mut(&key).pending += 1;
+        let is_new = waiting.shape.held.is_none();
+        self.local_mut(&key).pending += usize::from(is_new);
         self.touch_local(&key);
         self.waiting.insert(id.clone(), waiting);
         self.enlist(&id);
         // A preemptor of lower priority would be admitted only to be preempted by this one.
-        let Some(queue) = self.locals[&key].spec.as_ref().map(|spec| &self.queues[&spec.cluster_queue]) else { return };
-        let outranked = queue.promised.iter().filter(|other| self.waiting[*other].preemption_priority() < priority);
+        let Some(spec) = self.locals[&key].spec.as_ref().filter(|_| is_new) else { return };
+        let outranked =
+            self.promised(&spec.cluster_queue).filter(|other| self.waiting[*other].preemption_priority() < priority);
         for other in outranked.cloned().collect::<Vec<Id>>() {
             self.requeue(&other);
         }
     }
 
-    fn remove_waiting(&mut self, id: &Id) {
+    pub(crate) fn remove_waiting(&mut self, id: &Id) {
         if !self.waiting.contains_key(id) {
             return;
         }
@@ -167,7 +176,7 @@ impl Engine {
             self.delist(id);
         }
         if let Some(waiting) = self.waiting.remove(id) {
-            self.local_mut(&waiting.shape.local_queue).pending -= 1;
+            self.local_mut(&waiting.shape.local_queue).pending -= usize::from(waiting.shape.held.is_none());
             self.touch_local(&waiting.shape.local_queue);
         }
     }
@@ -181,18 +190,11 @@ impl Engine {
 
     /// Returns whether the waiting workload had a promise.
     fn drop_promise(&mut self, id: &Id) -> bool {
-        let Some(name) = self.promising_queue(id).cloned() else { return false };
-        let (queue, pool) = self.queue_mut(&name);
-        queue.promised.remove(id);
-        pool.promises.retain(|promise| promise.id != *id);
-        pool.is_freed = true;
-        self.dirty.insert(name);
+        let Some(promise) = self.promises.remove(id) else { return false };
+        self.queue_mut(&promise.fit.queue).1.is_freed = true;
+        self.dirty.insert(promise.fit.queue.clone());
+        self.withdrawn.push(id.clone());
         true
-    }
-
-    pub(crate) fn promising_queue(&self, id: &Id) -> Option<&Name> {
-        let name = &self.locals[&self.waiting.get(id)?.shape.local_queue].spec.as_ref()?.cluster_queue;
-        self.queues[name].promised.contains(id).then_some(name)
     }
 
     /// Adds a waiting workload to its class.
@@ -215,10 +217,12 @@ impl Engine {
 
     /// Removes a waiting workload from its class.
     pub(crate) fn delist(&mut self, id: &Id) {
+        self.stop_reserving(id);
         let Waiting { shape, order, .. } = self.waiting[id].clone();
         if self.locals[&shape.local_queue].classes[&shape].members.len() > 1 {
             self.change_members(&shape, |members| members.remove(&(order, id.clone())));
         } else if let Some(class) = self.local_mut(&shape.local_queue).classes.remove(&shape) {
+            self.parked.remove(&shape);
             self.list(&class, -1);
         }
     }
@@ -233,20 +237,26 @@ impl Engine {
         {
             self.dirty.insert(fit.queue.clone());
             let (queue, _) = self.queue_mut(&fit.queue);
-            queue.heads.remove(&before);
-            queue.heads.insert(after, fit);
+            queue.set_head(&before, &fit, false);
+            queue.set_head(&after, &fit, true);
         }
+    }
+
+    /// Puts a withdrawn class back with a new evaluation.
+    pub(crate) fn offer(&mut self, class: &mut Class, fit: Option<Arc<Fit>>, notice: Arc<Notice>) {
+        if notice != class.notice {
+            self.unannounced.extend(class.members.iter().map(|(_, id)| id.clone()));
+            class.notice = notice;
+        }
+        class.fit = fit;
+        self.list(class, 1);
     }
 
     /// Offers a class to its ClusterQueue if `times` is 1, and withdraws it if `times` is -1.
     pub(crate) fn list(&mut self, class: &Class, times: isize) {
         let (Some(fit), Some(head)) = (&class.fit, class.members.first()) else { return };
         let (queue, pool) = self.queue_mut(&fit.queue);
-        if times > 0 {
-            queue.heads.insert(head.clone(), fit.clone());
-        } else {
-            queue.heads.remove(head);
-        }
+        queue.set_head(head, fit, times > 0);
         queue.minima.add(fit, times);
         pool.minima.add(fit, times);
         self.dirty.insert(fit.queue.clone());
@@ -257,7 +267,7 @@ impl Engine {
         let fit = self.open_queue(&shape.local_queue).and_then(|name| {
             let queue = &self.queues[name];
             let requests = fit::requests(shape, (name, &queue.spec), &queue.layout, &self.flavors)?;
-            Fit::new(shape, name, &queue.layout, &self.pools[&queue.pool].quota, requests)
+            Fit::new(shape, (name, &queue.spec), &queue.layout, &self.pools[&queue.pool].quota, requests)
         });
         match fit {
             Ok(fit) => {

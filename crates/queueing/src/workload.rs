@@ -4,18 +4,24 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::job_state::JobState;
 use api::meta::{Object, key_of};
 use api::proto::batch_v1::{Job, JobAdmission, JobQueueStatus};
 use api::proto::core_v1::{Affinity, LimitRange, NodeAffinity, Pod, PodSpec};
 use api::quantity::Quantity;
 use api::time::{self, Instant};
-use api::{condition, job_demand, queue, resources};
+use api::why::reason::PREEMPTED;
+use api::{condition, job_demand, job_gang, queue, resources};
 use prost::Message;
 
 use crate::amount::{self, Amounts, Name};
 
 /// The condition of a Job that was parked and asks again only because its back-off has ended. It does not preempt.
 pub const REQUEUED: &str = "Requeued";
+
+/// An evicted Job preempts nobody for this long, doubled for each earlier eviction. Mixed policies could otherwise form a cycle.
+const BACK_OFF_SECONDS: i64 = 10;
+const BACK_OFF_DOUBLINGS_MAX: i32 = 9;
 
 /// The UID of a Job or bare Pod.
 pub type Id = Arc<str>;
@@ -58,15 +64,35 @@ pub struct Shape {
     /// The Pods that it wants, and the fewest with which it can start.
     pub count: i32,
     pub min_count: i32,
+    /// The Pods of a gang that need nodes together; 0 if it is no gang.
+    pub together: i32,
+    /// It takes and returns quota Pod by Pod.
+    pub is_array: bool,
+    /// For further Pods of an admitted workload: its ClusterQueue, and its flavors by resource.
+    pub held: Option<(Name, BTreeMap<String, String>)>,
+    /// Who created it.
+    pub user: Name,
     /// The quantities that each Pod requests, by resource.
     pub requests: Vec<(String, String)>,
-    /// An encoded PodSpec with only the node selector, required node affinity and tolerations.
-    pub placement: Vec<u8>,
+    /// An encoded Pod with only what decides its placement.
+    pub pod: Vec<u8>,
+    /// False if it gets only quota, because another scheduler or a gate decides when its Pods are placed.
+    pub needs_nodes: bool,
+    /// Orders it among other pools and unqueued Pods.
+    pub pod_priority: i32,
+    /// Its PriorityClass lets it take the nodes of Pods below this priority.
+    pub preempts_below: Option<i32>,
+    /// The end of its back-off after an eviction.
+    pub preempts_from: Option<Instant>,
     /// It is stopped this many seconds after its admission.
     pub time_limit: Option<i64>,
+    /// The same for each Pod of an array.
+    pub pod_limit: Option<i64>,
+    /// Its queue's default run time does not apply.
+    pub has_own_limit: bool,
     /// Such a workload may preempt, so it must not wait behind one of the same size that may not.
     pub priority_from_class: bool,
-    /// Its Pods will probably be rejected or fit no node, so it may use free quota but must not evict others.
+    /// Its policy forbids evicting others, or its Pods will probably not start.
     pub never_preempts: bool,
 }
 
@@ -88,10 +114,49 @@ impl Shape {
             count: 1,
             min_count: 1,
             requests: requests.iter().map(|(name, quantity)| (name.clone(), quantity.to_string())).collect(),
-            placement: PodSpec { node_selector, affinity, tolerations, ..Default::default() }.encode_to_vec(),
-            time_limit: None,
-            priority_from_class: false,
-            never_preempts: false,
+            pod: Pod {
+                spec: Some(PodSpec { node_selector, affinity, tolerations, ..Default::default() }),
+                ..Default::default()
+            }
+            .encode_to_vec(),
+            ..Shape::default()
+        }
+    }
+
+    /// The shape of a Job that waits, or of one more Pod of an admitted Job.
+    pub fn of_job(job: &Job, limit_ranges: &[Arc<LimitRange>]) -> Option<Shape> {
+        let (status, place, spec) = (job.status.as_ref()?, queue::of_job(job)?, job.spec.as_ref()?);
+        let (template, is_array) = (spec.template.as_ref()?.spec.as_ref()?, job_demand::array_minimum(job).is_some());
+        let back_off = BACK_OFF_SECONDS << (place.evictions - 1).clamp(0, BACK_OFF_DOUBLINGS_MAX);
+        let preempted = place.eviction.as_ref().filter(|it| it.reason == PREEMPTED).and_then(|it| time::opt(&it.time));
+        let shape = Shape {
+            is_array,
+            user: status.created_by.as_str().into(),
+            time_limit: job_demand::max_run_seconds(job),
+            pod_limit: template.active_deadline_seconds.filter(|_| is_array),
+            has_own_limit: job_demand::has_own_limit(job),
+            priority_from_class: place.priority_from_class,
+            preempts_from: preempted.map(|at| time::later(at, back_off)),
+            never_preempts: condition::is_true(&status.conditions, REQUEUED),
+            ..Shape::new(&key_of(job.namespace(), &place.name), template, &job_demand::pod_requests(job, limit_ranges))
+        };
+        if let Some(admission) = job_demand::held(job) {
+            return Some(shape.within(admission));
+        }
+        let job_demand::Demand { count, min_count } = job_demand::of(job)?;
+        Some(Shape { count, min_count, together: job_gang::min_count(spec).unwrap_or(0).min(min_count), ..shape })
+    }
+
+    /// The shape of one more Pod. Only an array preempts for it.
+    fn within(self, admission: &JobAdmission) -> Shape {
+        Shape {
+            count: 1,
+            min_count: 1,
+            together: 0,
+            held: Some((admission.cluster_queue.as_str().into(), admission.flavors.clone())),
+            requests: admission.requests.iter().map(|(name, amount)| (name.clone(), amount.string.clone())).collect(),
+            never_preempts: self.never_preempts || admission.min_count == 0,
+            ..self
         }
     }
 
@@ -99,14 +164,15 @@ impl Shape {
         self.requests.iter().map(|(name, text)| (name.clone(), amount::parse(name, text))).collect()
     }
 
-    pub(crate) fn placement(&self) -> PodSpec {
-        PodSpec::decode(&*self.placement).unwrap_or_default()
+    pub fn pod(&self) -> Pod {
+        Pod::decode(&*self.pod).unwrap_or_default()
     }
 }
 
 /// A workload that is ready to run and has no quota.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Waiting {
+    pub name: Name,
     pub order: Order,
     /// When it was created.
     pub since: Instant,
@@ -116,6 +182,8 @@ pub struct Waiting {
 /// A workload that holds quota.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Admitted {
+    pub name: Name,
+    pub user: Name,
     pub order: Order,
     pub priority_from_class: bool,
     /// When it was admitted.
@@ -129,8 +197,16 @@ pub struct Admitted {
     pub flavors: BTreeMap<String, String>,
     /// The Pods that it is charged for.
     pub count: i32,
-    /// If this is above `count`, it gets the difference when that is free.
+    /// If this is above `count`, it waits for the difference.
     pub wanted: i32,
+    /// The shape of one more Pod. It may be unset unless the workload wants more, or its namespace has a ResourceQuota.
+    pub shape: Option<Arc<Shape>>,
+    /// The fewest Pods with which an array runs; 0 for a workload that is evicted whole.
+    pub min_count: i32,
+    /// The Pods that have been granted in all, including those that have ended.
+    pub granted: i64,
+    /// The longest run that it has lost, in seconds.
+    pub longest_lost: i64,
     /// When it is stopped at the latest.
     pub ends: Option<Instant>,
     /// Its Pods are being stopped, so it will return its quota without being preempted.
@@ -149,6 +225,12 @@ impl Admitted {
             flavors: admission.flavors.clone(),
             count: admission.count,
             wanted: 0,
+            name: Name::default(),
+            user: Name::default(),
+            shape: None,
+            min_count: admission.min_count,
+            granted: admission.granted,
+            longest_lost: 0,
             ends: None,
             stopping: false,
         }
@@ -158,7 +240,19 @@ impl Admitted {
     pub fn of(namespace: &str, status: &JobQueueStatus) -> Option<Admitted> {
         let (admission, local_queue) = (status.admission.as_ref()?, key_of(namespace, &status.name).into());
         let admitted = Admitted::new(local_queue, Order::of(status), status.priority_from_class, admission);
-        Some(Admitted { stopping: status.eviction.is_some(), ..admitted })
+        let longest_lost = status.interruptions.iter().map(|it| it.run_seconds).max().unwrap_or_default();
+        Some(Admitted { stopping: status.eviction.is_some(), longest_lost, ..admitted })
+    }
+
+    /// The Pods for which an array stays charged between their runs.
+    pub(crate) fn kept(&self) -> i32 {
+        if self.min_count > 1 { self.min_count } else { 0 }
+    }
+
+    /// Its demand for further Pods.
+    pub(crate) fn more(&self) -> Option<Waiting> {
+        let shape = self.shape.clone().filter(|_| self.wanted > self.count)?;
+        Some(Waiting { name: self.name.clone(), order: self.order, since: self.since, shape })
     }
 
     pub(crate) fn preemption_priority(&self) -> i32 {
@@ -169,6 +263,7 @@ impl Admitted {
 impl Waiting {
     fn new(object: &impl Object, status: &JobQueueStatus, shape: Shape) -> Waiting {
         Waiting {
+            name: object.name().into(),
             order: Order::of(status),
             since: object.created_at().unwrap_or_default(),
             shape: Arc::new(Shape { priority_from_class: status.priority_from_class, ..shape }),
@@ -179,7 +274,15 @@ impl Waiting {
     pub fn admitted(&self, admission: &JobAdmission) -> Admitted {
         let shape = &self.shape;
         let admitted = Admitted::new(shape.local_queue.clone(), self.order, shape.priority_from_class, admission);
-        Admitted { ends: self.shape.time_limit.map(|seconds| time::later(admitted.since, seconds)), ..admitted }
+        let limit = shape.time_limit.into_iter().chain(admission.run_seconds.filter(|_| !shape.is_array)).min();
+        Admitted {
+            name: self.name.clone(),
+            user: shape.user.clone(),
+            ends: limit.map(|seconds| time::later(admitted.since, seconds)),
+            wanted: if shape.is_array { shape.count } else { 0 },
+            shape: Some(Arc::new(Shape::clone(shape).within(admission))),
+            ..admitted
+        }
     }
 
     pub(crate) fn preemption_priority(&self) -> i32 {
@@ -197,29 +300,31 @@ impl Workload {
     /// `None` if the Job neither waits for quota nor holds any. `limit_ranges` are those of its namespace.
     pub fn of_job(job: &Job, limit_ranges: &[Arc<LimitRange>]) -> Option<Workload> {
         let (status, spec) = (queue::of_job(job)?, job.spec.as_ref()?);
-        let demand = job_demand::of(job);
-        if job_demand::held(job).is_some() {
-            let admitted = Admitted::of(job.namespace(), status)?;
-            let stopping = admitted.stopping || spec.suspend == Some(true);
-            // A Job that was admitted with fewer Pods than it asked for keeps that size, as in Kueue.
-            let wanted = demand.filter(|it| !stopping && it.min_count == it.count).map_or(0, |it| it.count);
-            return Some(Workload::Admitted(Admitted {
-                wanted,
-                stopping,
-                ends: job_demand::deadline(job),
-                ..admitted
-            }));
-        }
-        let (demand, template) = (demand?, spec.template.as_ref()?.spec.as_ref()?);
-        let requests = job_demand::pod_requests(job, limit_ranges);
-        let shape = Shape {
-            count: demand.count,
-            min_count: demand.min_count,
-            time_limit: job_demand::max_run_seconds(job),
-            never_preempts: job.status.as_ref().is_some_and(|it| condition::is_true(&it.conditions, REQUEUED)),
-            ..Shape::new(&key_of(job.namespace(), &status.name), template, &requests)
+        let Some(admission) = job_demand::held(job) else {
+            return Some(Workload::Waiting(Waiting::new(job, status, Shape::of_job(job, limit_ranges)?)));
         };
-        Some(Workload::Waiting(Waiting::new(job, status, shape)))
+        let admitted = Admitted::of(job.namespace(), status)?;
+        let is_ending = matches!(JobState::of(job), JobState::Failing | JobState::Succeeding);
+        let stopping = admitted.stopping || spec.suspend == Some(true) || is_ending;
+        let wanted = match job_demand::of(job).filter(|_| !stopping) {
+            Some(_) if admission.min_count > 0 => admission.count.saturating_add(admission.pending),
+            // A gang or work queue that was admitted with fewer Pods than it asked for keeps that size, as in Kueue.
+            Some(demand) if demand.min_count == demand.count || job_demand::array_minimum(job).is_some() => {
+                demand.count
+            }
+            _ => 0,
+        };
+        let shape = (wanted > admission.count).then(|| Shape::of_job(job, limit_ranges)).flatten().map(Arc::new);
+        let (name, user) = (job.name().into(), job.status.as_ref()?.created_by.as_str().into());
+        Some(Workload::Admitted(Admitted {
+            name,
+            user,
+            wanted,
+            shape,
+            stopping,
+            ends: job_demand::deadline(job),
+            ..admitted
+        }))
     }
 
     /// `None` unless it is a queued bare Pod that has not ended.
@@ -239,6 +344,7 @@ impl Workload {
             return None;
         }
         let shape = Shape::new(&key_of(pod.namespace(), &status.name), spec, &resources::pod_requests(spec));
-        Some(Workload::Waiting(Waiting::new(pod, &status, Shape { time_limit, ..shape })))
+        let has_own_limit = time_limit.or(spec.run_deadline_seconds).is_some();
+        Some(Workload::Waiting(Waiting::new(pod, &status, Shape { time_limit, has_own_limit, ..shape })))
     }
 }

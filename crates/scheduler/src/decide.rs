@@ -3,16 +3,15 @@
 //! The pass takes turns between two sources in that order: the active queues, and a search for parked queues that fit on
 //! the nodes that have gained room. A full cluster ends the search at once.
 
-use crate::pass::PASS_LIMIT;
 use crate::pass::round::{Attempt, Round};
 use crate::placement::backfill::Applicant;
 use crate::state::cluster::NodeIndex;
 use crate::state::fit_index::Summary;
-use crate::state::pending::QueueId;
+use crate::state::pending::{QueueId, Rank};
 use crate::{gang, preempt};
 
-/// Places Pods until none fits. Returns false if it has stopped at [`PASS_LIMIT`] instead.
-pub fn place_all(round: &mut Round) -> bool {
+/// Places Pods, up to the rank `last`, until none fits. Returns false if it has stopped at [`crate::pass::PASS_LIMIT`] instead.
+pub fn place_all(round: &mut Round, last: Option<Rank>) -> bool {
     let changes = round.trial.cluster.take_changes();
     if changes.relations {
         round.pending.activate_blocked();
@@ -21,16 +20,17 @@ pub fn place_all(round: &mut Round) -> bool {
     let mut opened: Vec<NodeIndex> = changes.opened.into_iter().collect();
     opened.retain(|node| round.pending.index().root().is_some_and(|root| may_fit(round, root, *node)));
     let mut search = round.pending.index().search();
-    while round.pass.created.len() + round.pass.preemptions.len() < PASS_LIMIT {
-        let first = round.pending.first_active();
+    while !round.pass.is_full() {
+        let first = round.pending.first_active().filter(|(rank, _)| last.is_none_or(|last| *rank <= last));
         let test = |summary: &Summary| opened.iter().any(|node| may_fit(round, summary, *node));
-        if let Some(parked) = search.next(round.pending.index(), first.map(|(rank, _)| rank), test) {
+        if let Some(parked) = search.next(round.pending.index(), first.map(|(rank, _)| rank).or(last), test) {
             if opened.iter().any(|node| round.permission(parked, *node) == Some(true)) {
                 round.pending.activate(parked);
             }
         } else if let Some((_, queue)) = first {
             attempt(round, queue);
         } else {
+            round.trial.cluster.changes.opened.extend(opened.iter().filter(|_| last.is_some()));
             return true;
         }
     }
@@ -44,8 +44,11 @@ fn may_fit(round: &Round, summary: &Summary, node: NodeIndex) -> bool {
 }
 
 /// Places the head of the queue or its gang, or else parks it.
-fn attempt(round: &mut Round, queue: QueueId) {
+pub fn attempt(round: &mut Round, queue: QueueId) {
     let Some(head) = round.pending.head(queue).cloned() else { return };
+    if head.role().is_some() {
+        return round.pending.park(queue, false);
+    }
     round.pass.attempts += 1;
     if head.gang.is_some() {
         let placed_before = round.pass.created.len();

@@ -194,7 +194,7 @@ impl Reporter {
             return Some(self.step_pace.due(round.now));
         }
         let changed = (self.swept_version != round.trial.version()).then_some(round.now);
-        let wanted = earliest(changed, self.sweep_again_at).filter(|_| !round.pending.is_empty())?;
+        let wanted = earliest(changed, self.sweep_again_at).filter(|_| round.pending.len() > 0)?;
         Some(wanted.max(self.sweep_pace.due(round.now)))
     }
 
@@ -224,6 +224,7 @@ impl Batch<'_, '_> {
     /// Adds a refusal if the Pod's status is outdated and may be written now. Returns when to look at the Pod again.
     fn report(&mut self, uid: &str) -> Option<DateTime<Utc>> {
         let (now, queue) = (self.round.now, self.round.pending.queue_of(uid)?);
+        self.round.pending.get(uid)?.stored()?;
         let explanation = self.explanation(queue);
         let pod = self.round.pending.get(uid)?;
         let is_renominated = self.is_renominated(pod);
@@ -263,7 +264,7 @@ impl Batch<'_, '_> {
             return (format!("{} {}", explanation.text, disk.describe(pod.namespace())).into(), None);
         }
         let Some(never_fits) = &explanation.never_fits else { return (Arc::clone(&explanation.text), None) };
-        // The Job controller returns a Job's quota when it reads this. Other Pods start with Kubernetes' exact text.
+        // A Job reports this at once. Other Pods start with Kubernetes' exact text.
         let from = pod.created + self.never_fits_after;
         if from <= self.round.now || pod.stored().is_some_and(|stored| stored.is_of_job) {
             (Arc::clone(never_fits), None)

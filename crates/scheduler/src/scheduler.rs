@@ -12,6 +12,7 @@ use crate::pace::Pace;
 use crate::pass::Pass;
 use crate::pass::gang_state::State;
 use crate::pass::round::Round;
+use crate::queued::{Admission, Queued, View};
 use crate::report::Reporter;
 use crate::reservations::Reservations;
 use crate::settings::Settings;
@@ -57,6 +58,7 @@ pub struct Scheduler {
     pub state: State,
     pub reservations: Reservations,
     settings: Settings,
+    queued: Queued,
     reporter: Reporter,
     revisits: Revisits,
     retries: BTreeSet<(DateTime<Utc>, Retry, Uid)>,
@@ -68,14 +70,40 @@ impl Scheduler {
         let mut cluster = Cluster::default();
         cluster.strategy = settings.strategy;
         let (pending, state, reservations, reporter, revisits, retries, rejections) = Default::default();
-        Self { cluster, pending, state, reservations, settings, reporter, revisits, retries, rejections }
+        Self {
+            cluster,
+            pending,
+            state,
+            reservations,
+            settings,
+            queued: Queued::default(),
+            reporter,
+            revisits,
+            retries,
+            rejections,
+        }
+    }
+
+    pub fn configure(&mut self, settings: Settings) {
+        (self.settings, self.cluster.strategy) = (settings, settings.strategy);
+    }
+
+    /// Removes all stand-ins, because the engine that they were kept for is gone.
+    pub fn forget_queues(&mut self) {
+        let pending = self.pending.heads(None).flat_map(|(queue, _)| self.pending.pods(queue)).map(|pod| &pod.seen);
+        let all = pending.chain(self.cluster.all_placed().map(|placed| &placed.pod));
+        self.queued = Queued::default();
+        for pod in Vec::from_iter(all.filter(|pod| pod.role().is_some()).cloned()) {
+            self.reservations.end(pod.owner());
+            self.pod_gone(&pod.uid);
+        }
     }
 
     /// The watch shows a new or updated Pod.
     pub fn pod_changed(&mut self, pod: Arc<SeenPod>, now: DateTime<Utc>) {
         let known = self.cluster.placed(&pod.uid).cloned();
         match (&pod.stage, known) {
-            (Stage::Apart, _) => self.pod_gone(&pod.uid),
+            (Stage::Apart | Stage::StandIn(_), _) => self.pod_gone(&pod.uid),
             (Stage::Placed(node), known) => {
                 self.stop_waiting(&pod.uid);
                 self.cluster.place(&pod, node, now);
@@ -100,6 +128,7 @@ impl Scheduler {
         if let Some(placed) = self.cluster.placed(uid).cloned() {
             self.cluster.forget(uid);
             self.activate_gang(&placed.pod);
+            self.queued.admitted.pod_left(&placed, &mut self.cluster);
         }
     }
 
@@ -110,6 +139,8 @@ impl Scheduler {
         let unbound: Vec<_> = assumed.chain(self.rejections.drain().filter_map(|(_, it)| it.pod)).collect();
         unbound.into_iter().for_each(|pod| self.requeue(pod));
         (self.state, self.reservations, self.reporter, self.revisits, self.retries) = Default::default();
+        // Another scheduler may have bound the Pods for which stand-ins are kept.
+        self.state.bound_workloads.extend(self.cluster.all_placed().filter_map(|placed| placed.pod.workload.clone()));
         let queues: Vec<_> = self.pending.heads(None).map(|(queue, _)| queue).collect();
         let pods: Vec<WaitingPod> = queues.iter().flat_map(|queue| self.pending.pods(*queue)).cloned().collect();
         queues.into_iter().for_each(|queue| self.pending.activate(queue));
@@ -132,14 +163,30 @@ impl Scheduler {
         }
     }
 
-    /// Decides what to write next. Its placements count in the cluster at once.
+    #[cfg(test)]
     pub fn pass(&mut self, now: DateTime<Utc>) -> Pass {
+        self.pass_with(None, now)
+    }
+
+    /// Decides what to write next. Its placements count in the cluster at once.
+    pub fn pass_with(&mut self, admission: Option<&mut dyn Admission>, now: DateTime<Utc>) -> Pass {
         self.retry(now);
         let mut round = Round::new(&mut self.cluster, &mut self.pending, &mut self.state, now);
         gang::tick(&mut round);
         self.reservations.review(&mut round, &self.settings);
         self.revisits.activate(&mut round);
-        let is_complete = decide::place_all(&mut round);
+        if let Some(admission) = admission {
+            self.queued.admitted.place(&mut round);
+            self.queued.admitted.trim_all(&mut round);
+            let start = round.trial.savepoint();
+            let mut view = View::new(&mut round, &mut self.queued, &mut self.reservations, &self.settings);
+            admission.decide(&mut view, now).into_iter().for_each(|at| round.pass.wake_by(at));
+            // It may have panicked in the middle of a trial.
+            round.trial.rollback(start);
+            round.trial.cluster.holds.overrides.clear();
+        }
+        let is_complete = decide::place_all(&mut round, None);
+        self.queued.admitted.trim_all(&mut round);
         self.reporter.report(&mut round, &self.reservations, &self.settings, is_complete);
         let mut pass = std::mem::take(&mut round.pass);
         drop(round);
@@ -189,7 +236,11 @@ impl Scheduler {
     }
 
     fn requeue(&mut self, pod: Arc<SeenPod>) {
-        self.cluster.forget(&pod.uid);
+        if let Some(placed) = self.cluster.placed(&pod.uid).cloned() {
+            self.cluster.forget(&pod.uid);
+            self.queued.admitted.pod_left(&placed, &mut self.cluster);
+        }
+        self.queued.admitted.pod_waits(&pod);
         self.rejections.entry(Arc::clone(&pod.uid)).and_modify(|rejection| rejection.pod = None);
         self.cluster.learn(&pod.class);
         self.pending.insert(pod, self.cluster.census());

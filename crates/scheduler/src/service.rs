@@ -4,18 +4,21 @@ use std::time::Instant;
 
 use api::proto::core_v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::proto::storage_v1::StorageClass;
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use client::election::{self, Candidacy};
 use client::informer::{Builder, Delta, Informer};
 use client::{Client, Fence, Recorder, SharedRegistry};
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
+use crate::link::{Link, Shared};
 use crate::metrics::Metrics;
 use crate::model::marks::Labels;
 use crate::model::pod::{Pools, SeenPod, UNFINISHED};
+use crate::pass::Pass;
 use crate::scheduler::Scheduler;
 use crate::settings::Settings;
 use crate::writes::act::{self, Outcome};
@@ -30,11 +33,24 @@ pub struct Config {
     pub holder: String,
     /// While true, this scheduler takes the leader lock from its current holder.
     pub prefer: watch::Receiver<bool>,
-    pub settings: Settings,
+    pub mode: Mode,
+    /// To the controllers of this process.
+    pub link: Link,
     /// Where metrics are kept.
     pub metrics: SharedRegistry,
     /// Told when this scheduler knows all Pods and Nodes, whether it leads or not.
     pub ready: Option<oneshot::Sender<()>>,
+}
+
+/// The kind of process that the scheduler runs in.
+#[derive(Clone, Copy)]
+pub enum Mode {
+    /// A server, which also has controllers.
+    Member(Settings),
+    /// A process of its own, which publishes its settings.
+    Alone(Settings),
+    /// The controllers' process. It runs only while they lead and a ClusterQueue exists, with the published settings.
+    ForQueues,
 }
 
 /// Commits in flight at once: while one waits for the disk, the next is prepared.
@@ -65,7 +81,9 @@ pub(crate) struct Service {
     volumes: Informer<PersistentVolume>,
     storage_classes: Informer<StorageClass>,
     changes: mpsc::UnboundedReceiver<Change>,
-    ready: Option<oneshot::Sender<()>>,
+    settings: watch::Receiver<Settings>,
+    link: Link,
+    admission: watch::Receiver<Option<Shared>>,
     shutdown: CancellationToken,
     scheduler: Scheduler,
     passes: JoinSet<Outcome>,
@@ -73,13 +91,18 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn start(config: Config, shutdown: CancellationToken) -> Self {
-        let Config { client, holder, prefer, settings, metrics, ready } = config;
+    pub(crate) fn start(
+        config: &Config,
+        settings: watch::Receiver<Settings>,
+        metrics: Metrics,
+        shutdown: CancellationToken,
+    ) -> Self {
+        let (client, holder, link) = (config.client.clone(), &config.holder, config.link.clone());
+        let prefer = link.or_attached(config.prefer.clone());
         let candidacy = Candidacy { claim: CLAIM.to_owned(), holder: holder.clone(), lease_seconds: LEASE_SECONDS };
         let (fence, elector) = election::run(client.clone(), candidacy, prefer, shutdown.clone());
         let recorder =
-            Recorder::start(client.clone(), "default-scheduler", &holder, Some(fence.clone()), shutdown.clone());
-        let metrics = Metrics::register(&metrics);
+            Recorder::start(client.clone(), "default-scheduler", holder, Some(fence.clone()), shutdown.clone());
         let pools = Mutex::<Pools>::default();
         let pods = Builder::of(move |pod: Pod| SeenPod::of(pod, &mut pools.lock()));
         let pods = pods.field_selector(UNFINISHED).start(&client, shutdown.clone());
@@ -109,20 +132,22 @@ impl Service {
             volumes,
             storage_classes,
             changes,
-            ready,
+            settings,
+            admission: link.admission.subscribe(),
+            link,
             shutdown,
-            scheduler: Scheduler::new(settings),
+            scheduler: Scheduler::new(Settings::default()),
             passes: JoinSet::new(),
             metrics,
         }
     }
 
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, ready: Option<oneshot::Sender<()>>) {
         let synced = async {
             tokio::join!(self.pods.synced(), self.nodes.synced(), self.namespaces.synced(), self.storage_reached(1))
         };
         if self.shutdown.run_until_cancelled(synced).await.is_some()
-            && let Some(ready) = self.ready.take()
+            && let Some(ready) = ready
         {
             // Nobody may be waiting for it any more.
             ready.send(()).unwrap_or_default();
@@ -134,10 +159,8 @@ impl Service {
             if let Some(fence) = &leading
                 && self.passes.len() < IN_FLIGHT_MAX
             {
-                let (now, begun) = (Utc::now(), Instant::now());
-                let pass = self.scheduler.pass(now);
+                let (pass, now) = self.pass().await;
                 wake_at = pass.wake_at;
-                self.metrics.passed(&pass, now, begun.elapsed());
                 if !pass.is_empty() {
                     let (client, recorder) = (self.client.clone(), self.recorder.clone());
                     let (fence, pods, shutdown) = (fence.clone(), self.pods.clone(), self.shutdown.clone());
@@ -153,6 +176,8 @@ impl Service {
                 () = self.shutdown.cancelled() => break,
                 Some(change) = self.changes.recv() => self.apply(change),
                 Some(done) = self.passes.join_next() => self.settle(done),
+                () = self.link.changed.notified() => {}
+                Ok(()) = self.admission.changed() => self.scheduler.forget_queues(),
                 changed = self.fence.changed() => {
                     if changed.is_err() {
                         break;
@@ -162,10 +187,28 @@ impl Service {
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
         }
+        self.metrics.state(&self.scheduler, false);
         while self.passes.join_next().await.is_some() {}
         if self.elector.await.is_err() {
             tracing::warn!("the leader election task panicked");
         }
+    }
+
+    async fn pass(&mut self) -> (Pass, DateTime<Utc>) {
+        let shared = {
+            let attached = self.admission.borrow_and_update();
+            if attached.has_changed() {
+                self.scheduler.forget_queues();
+            }
+            attached.clone()
+        };
+        let mut admission = OptionFuture::from(shared.map(|shared| shared.lock_owned())).await;
+        self.catch_up();
+        self.scheduler.configure(*self.settings.borrow());
+        let (now, begun) = (Utc::now(), Instant::now());
+        let pass = self.scheduler.pass_with(admission.as_deref_mut().map(|it| it as _), now);
+        self.metrics.passed(&pass, now, begun.elapsed());
+        (pass, now)
     }
 
     /// Returns the fencing token of a lock that was just won, once the informers have seen all that earlier leaders wrote.

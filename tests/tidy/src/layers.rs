@@ -167,7 +167,8 @@ const DAEMON: Layers = &[
     &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],
     &["blobs"],
-    &["controllers", "group", "job_files", "log_archive", "renewal", "scheduler"],
+    &["scheduler"],
+    &["controllers", "group", "job_files", "log_archive", "renewal"],
     &["apiserver", "store"],
     &["member"],
     &["join"],
@@ -186,8 +187,9 @@ const SCHEDULER: Layers = &[
     &["gang", "writes"],
     &["preempt", "reservations"],
     &["decide", "report"],
+    &["queued"],
     &["scheduler"],
-    &["metrics"],
+    &["link", "metrics", "published"],
     &["service"],
 ];
 

@@ -48,22 +48,26 @@ impl Policies {
     /// The spec with the resources and the priority that a new Pod would get. A namespace with neither limit ranges nor quotas
     /// gets the template back.
     pub fn admitted_spec<'a>(&self, namespace: &str, template: &'a PodSpec) -> Cow<'a, PodSpec> {
-        let ranges = self.limit_ranges(namespace);
-        if ranges.is_empty() && self.quotas(namespace).is_empty() {
+        if self.limit_ranges(namespace).is_empty() && self.quotas(namespace).is_empty() {
             return Cow::Borrowed(template);
         }
         let mut spec = template.clone();
-        limit_range::apply(&ranges, &mut spec);
+        self.apply(namespace, &mut spec);
+        Cow::Owned(spec)
+    }
+
+    /// Sets the resources and the priority that a new Pod would get.
+    pub fn apply(&self, namespace: &str, spec: &mut PodSpec) {
+        limit_range::apply(&self.limit_ranges(namespace), spec);
         let classes = self.priority_classes.list();
         let classes = || classes.iter().map(|class| &**class);
         let is_privileged =
             |found: Arc<Namespace>| Policy::of(&found.meta().labels).0.enforce.level == Level::Privileged;
         let classes = Classes {
-            named: classes().find(|class| class.name() == template.priority_class_name),
+            named: classes().find(|class| class.name() == spec.priority_class_name),
             default: priority::global_default(classes()),
             allows_system: self.namespaces.get("", namespace).is_some_and(is_privileged),
         };
-        priority::resolve(template, classes).apply(&mut spec);
-        Cow::Owned(spec)
+        priority::resolve(spec, classes).apply(spec);
     }
 }

@@ -37,6 +37,22 @@ use crate::runtime::footing::Footing;
 use crate::runtime::plan::Plan;
 use crate::runtime::rejected::Rejected;
 
+/// A Pod like those that the Job will create, as far as their placement is concerned.
+pub fn sample_pod(job: &Job) -> api::proto::core_v1::Pod {
+    let index = job.spec.as_ref().is_some_and(api::indexes::is_indexed).then_some(0);
+    let mut pod = template::pod(job, String::new(), index, None);
+    let spec = pod.spec.get_or_insert_default();
+    if let Some(status) = &job.status {
+        inputs::mount(spec, &api::dependency::of(job), &status.dependencies, None);
+    }
+    spec.gang = job.spec.as_ref().and_then(|spec| api::job_gang::of_pod(spec, job.uid(), 1));
+    if let Some(admission) = api::job_demand::held(job) {
+        spec.node_selector.extend(admission.node_selector.clone());
+        spec.tolerations.extend_from_slice(&admission.tolerations);
+    }
+    pod
+}
+
 /// Runs Jobs to their end.
 pub struct JobController {
     informers: Arc<Informers>,
@@ -103,6 +119,11 @@ impl Controller for JobController {
             self.waiters.forget(key);
             return Plan::nothing("there is no such Job");
         };
+        if let Some(wait) =
+            api::queue::of_job(&job).and_then(|_| self.directives.renewal(job.uid(), job.resource_version()))
+        {
+            return Plan { requeue_after: Some(wait), ..Plan::nothing("waiting for its grant to be renewed") };
+        }
         let parents = observe::parents(&self.informers, &job);
         let waited_for = observe::is_waited_for(&self.informers, &job);
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));

@@ -25,6 +25,10 @@ pub enum Setting {
     Node(Arc<str>),
     /// The LimitRanges and ResourceQuotas of this namespace.
     Limits(Arc<str>),
+    /// The usage of its ResourceQuotas.
+    QuotaUsage(Arc<str>),
+    /// Any PriorityClass.
+    Priorities,
 }
 
 pub struct JobChange {
@@ -78,6 +82,9 @@ impl Inbox {
         let in_namespace = |key: Arc<str>| Setting::Limits(api::meta::split_key(&key).0.into());
         inbox.follow_setting(&informers.policies.limit_ranges, in_namespace, |old, new| old.spec == new.spec);
         inbox.follow_setting(&informers.policies.quotas, in_namespace, |old, new| old.spec == new.spec);
+        let usage = |key: Arc<str>| Setting::QuotaUsage(api::meta::split_key(&key).0.into());
+        inbox.follow_setting(&informers.policies.quotas, usage, |_, _| false);
+        inbox.follow_setting(&informers.policies.priority_classes, |_| Setting::Priorities, |_, _| false);
         let (for_jobs, for_pods) = (inbox.clone(), inbox.clone());
         informers.jobs.on_change(move |delta| for_jobs.job_changed(delta));
         informers.pods.on_change(move |delta| for_pods.pod_changed(delta));

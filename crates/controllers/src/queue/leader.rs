@@ -1,59 +1,43 @@
-//! The leader's loop: reads what has changed, lets the engine decide, and publishes directives and reports.
+//! The leader's loop: records what has changed in the ledger, and asks the scheduler for a pass.
 
 use std::collections::{BTreeSet, HashMap};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::kind::Kind;
 use api::meta::{Object, key_of, split_key};
 use api::proto::batch_v1::Job;
-use client::{Client, Fence, WorkQueue};
+use client::Fence;
 use futures::FutureExt;
 use futures::future::OptionFuture;
-use queueing::{Amounts, Id, QueueReport, Workload};
-use tokio::sync::watch;
+use queueing::nodes::Unlimited;
+use queueing::{Amounts, Id, Ledger, Shape, Subject, Workload};
+use scheduler::Admission;
+use tokio::sync::{Mutex, watch};
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
-use super::inbox::{self, Changes, Inbox, JobChange, Setting};
+use super::decider::{Context, Decider};
+use super::inbox::{self, Changes, JobChange, Setting};
 use super::keys::Key;
-use super::ledger::{Ledger, Subject, Update};
-use super::metrics::Metrics;
-use super::reports::Reports;
-use crate::cache::informers::{Informers, NAMESPACE};
+use crate::cache::informers::NAMESPACE;
 use crate::cache::job_view::JobView;
 use crate::cache::pod_queue::PodQueue;
-use crate::directives::Directives;
 
-/// How often the reports of busy queues are renewed.
-const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// A queue's status is written at most this often, and less often when many queues are busy.
-const STATUS_INTERVAL_MIN: Duration = Duration::from_secs(1);
-const STATUS_INTERVAL_PER_QUEUE: Duration = Duration::from_millis(20);
-const STATUS_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// After a panic, the grants that were being written get this long to show in their Jobs.
 const RESTART_DELAY: Duration = Duration::from_secs(30);
 
-pub struct Context {
-    pub client: Client,
-    pub informers: Arc<Informers>,
-    pub inbox: Arc<Inbox>,
-    pub directives: Directives,
-    pub reports: Arc<Reports>,
-    pub metrics: Metrics,
-    /// The work queue of the queue controller's driver.
-    pub queue: WorkQueue,
-}
-
 /// Leads whenever this process has the leader lock.
 pub async fn run(context: Context, mut fence: watch::Receiver<Option<Fence>>) {
+    let context = Arc::new(context);
     loop {
         let epoch = fence.borrow_and_update().as_ref().map(|fence| fence.epoch);
         let work = async {
             let Some(epoch) = epoch else { return std::future::pending::<()>().await };
-            if AssertUnwindSafe(lead(&context, epoch)).catch_unwind().await.is_err() {
-                tracing::error!("the queue controller panicked; it will rebuild its state");
-            }
+            // It ends only with a panic, here or in the scheduler's pass.
+            AssertUnwindSafe(lead(&context, epoch)).catch_unwind().await.unwrap_or_default();
+            tracing::error!("the queue controller panicked; it will rebuild its state");
             context.stand_down();
             sleep(RESTART_DELAY).await;
         };
@@ -72,61 +56,74 @@ pub async fn run(context: Context, mut fence: watch::Receiver<Option<Fence>>) {
 
 impl Context {
     fn stand_down(&self) {
+        self.link.attach(None);
         self.directives.reset(0);
         self.inbox.set_open(false);
         self.reports.clear();
     }
 }
 
-async fn lead(context: &Context, epoch: i64) {
+async fn lead(context: &Arc<Context>, epoch: i64) {
     let (informers, inbox) = (&context.informers, &context.inbox);
     informers.reached(epoch).await;
     context.directives.reset(epoch);
     inbox.set_open(true);
-    let mut leader = Leader {
-        context,
-        ledger: Ledger::default(),
-        nodes: HashMap::new(),
-        capacity: Amounts::new(),
-        reconfigured: BTreeSet::new(),
-        report_at: None,
-    };
-    leader.load().await;
+    let (mut decider, mut nodes, mut is_attached) = (Decider::new(context.clone(), epoch), Capacity::default(), false);
+    Leader::new(context, &mut decider, &mut nodes).load().await;
+    let (broken, shared) = (decider.broken.clone(), Arc::new(Mutex::new(decider)));
     loop {
+        let mut decider = shared.lock().await;
         let pods_revision = informers.pods.progress().revision();
         let (changes, next_job) = inbox.take(informers.jobs.progress().revision());
-        leader.record(changes).await;
-        leader.ledger.pods_reached(pods_revision);
-        leader.decide();
-        let report_at = leader.report();
+        Leader::new(context, &mut decider, &mut nodes).record(changes).await;
+        decider.ledger.pods_reached(pods_revision);
+        if decider.ledger.engine.has_queues() != is_attached {
+            is_attached = !is_attached;
+            context.link.attach(is_attached.then(|| shared.clone() as _));
+        }
+        // Without a ClusterQueue nothing is admitted, so the scheduler is not needed.
+        let now = context.client.now();
+        let timer = if is_attached {
+            context.link.wake();
+            None
+        } else {
+            decider.decide(&mut Unlimited, now)
+        };
+        let pods = decider.ledger.awaited_pods_revision().map(|revision| informers.pods.progress().caught_up(revision));
+        drop(decider);
         tokio::task::yield_now().await;
+
         let jobs = OptionFuture::from(next_job.map(|revision| informers.jobs.reached(revision)));
-        let pods = leader.ledger.awaited_pods_revision().map(|revision| informers.pods.progress().caught_up(revision));
-        let timer =
-            leader.ledger.engine.next_wakeup().map(|at| (at - context.client.now()).to_std().unwrap_or_default());
+        let timer = timer.map(|at| sleep((at - now).to_std().unwrap_or_default()));
         tokio::select! {
             () = inbox.arrival() => {}
+            () = broken.cancelled() => return,
             Some(()) = jobs => {}
             Some(()) = OptionFuture::from(pods) => {}
-            Some(()) = OptionFuture::from(timer.map(sleep)) => {}
-            Some(()) = OptionFuture::from(report_at.map(sleep_until)) => {}
+            Some(()) = OptionFuture::from(timer) => {}
         }
     }
 }
 
-struct Leader<'a> {
-    context: &'a Context,
-    ledger: Ledger,
-    /// What each node adds to `capacity`.
-    nodes: HashMap<Arc<str>, Amounts>,
-    capacity: Amounts,
-    /// The work queue's keys of the queues whose status is due at once.
-    reconfigured: BTreeSet<String>,
-    /// The earliest time of the next report.
-    report_at: Option<Instant>,
+/// The allocatable resources of the nodes.
+#[derive(Default)]
+struct Capacity {
+    each: HashMap<Arc<str>, Amounts>,
+    total: Amounts,
 }
 
-impl Leader<'_> {
+struct Leader<'a> {
+    context: &'a Context,
+    ledger: &'a mut Ledger,
+    reconfigured: &'a mut BTreeSet<String>,
+    nodes: &'a mut Capacity,
+}
+
+impl<'a> Leader<'a> {
+    fn new(context: &'a Context, decider: &'a mut Decider, nodes: &'a mut Capacity) -> Leader<'a> {
+        Leader { context, ledger: &mut decider.ledger, reconfigured: &mut decider.reconfigured, nodes }
+    }
+
     async fn load(&mut self) {
         let context = self.context;
         let (informers, queues) = (&context.informers, &context.informers.queues);
@@ -137,6 +134,8 @@ impl Leader<'_> {
         changes.settings.extend(queues.local_queues.keys().into_iter().map(Setting::LocalQueue));
         changes.settings.extend(informers.namespaces.keys().into_iter().map(Setting::Namespace));
         changes.settings.extend(informers.nodes.keys().into_iter().map(Setting::Node));
+        let in_namespace = |key: Arc<str>| Setting::QuotaUsage(split_key(&key).0.into());
+        changes.settings.extend(informers.policies.quotas.keys().into_iter().map(in_namespace));
         for job in informers.jobs.list().iter().filter(|job| job.is_queued) {
             self.observe_job(key_of(&job.namespace, &job.name).into(), job);
             consume_budget().await;
@@ -182,22 +181,29 @@ impl Leader<'_> {
             }
             Setting::Node(name) => {
                 let new = informers.nodes.get_key(&name).map(|node| queueing::capacity_of(&node));
-                let old = self.nodes.remove(&name);
+                let old = self.nodes.each.remove(&name);
                 for (amounts, sign) in [(&old, -1), (&new, 1)] {
                     for (resource, amount) in amounts.iter().flatten() {
-                        *self.capacity.entry(resource.clone()).or_default() += sign * amount;
+                        *self.nodes.total.entry(resource.clone()).or_default() += sign * amount;
                     }
                 }
-                self.nodes.extend(new.map(|new| (name, new)));
-                engine.set_capacity(self.capacity.clone());
+                self.nodes.each.extend(new.map(|new| (name, new)));
+                engine.set_capacity(self.nodes.total.clone());
             }
-            Setting::Limits(namespace) => {
-                for job in informers.jobs.by_index(NAMESPACE, &namespace) {
-                    // A newer version is in the inbox.
-                    if self.ledger.version(&job.uid) == Some(inbox::version(&job.resource_version)) {
-                        self.observe_job(key_of(&job.namespace, &job.name).into(), &job);
-                    }
-                }
+            Setting::QuotaUsage(namespace) => {
+                engine.set_resource_quotas(&namespace, informers.policies.quotas(&namespace))
+            }
+            Setting::Limits(namespace) => self.observe_again(informers.jobs.by_index(NAMESPACE, &namespace)),
+            Setting::Priorities => self.observe_again(informers.jobs.list()),
+        }
+    }
+
+    /// The Pods of these Jobs may now get other defaults.
+    fn observe_again(&mut self, jobs: Vec<Arc<JobView>>) {
+        for job in jobs {
+            // A newer version is in the inbox.
+            if self.ledger.version(&job.uid) == Some(inbox::version(&job.resource_version)) {
+                self.observe_job(key_of(&job.namespace, &job.name).into(), &job);
             }
         }
     }
@@ -219,22 +225,38 @@ impl Leader<'_> {
         if job.deletion.is_some() {
             return self.ledger.remove_job(&id, version);
         }
-        let workload = (!job.state.is_finished()).then(|| self.workload(&job.read())).flatten();
+        let job = (!job.state.is_finished()).then(|| job.read());
+        let hold = job.as_ref().and_then(|job| api::queue::of_job(job)?.hold.clone());
+        if let Some(hold) = hold.filter(|_| self.ledger.version(&id).is_none()) {
+            self.ledger.engine.restore(id.clone(), hold);
+        }
+        let workload = job.and_then(|job| self.workload(&job));
         self.ledger.observe(&id, Subject::Job(key), version, workload);
     }
 
-    /// A Job must not preempt with a priority class, or for a size, that its namespace may not use.
+    /// The workload with a description of its Pods, as the API server will store them.
     fn workload(&self, job: &Job) -> Option<Workload> {
         let (policies, namespace) = (&self.context.informers.policies, job.namespace());
-        let mut workload = Workload::of_job(job, &policies.limit_ranges(namespace))?;
-        if let (Workload::Waiting(waiting), Some(spec)) = (&mut workload, &job.spec)
-            && let Some(template) = spec.template.as_ref().and_then(|template| template.spec.as_ref())
-        {
-            let together = api::job_gang::min_count(spec).unwrap_or(1).min(waiting.shape.min_count);
-            if policies.never_allow(namespace, template, usize::try_from(together).unwrap_or(1)) {
-                Arc::make_mut(&mut waiting.shape).never_preempts = true;
+        let limit_ranges = policies.limit_ranges(namespace);
+        let mut workload = Workload::of_job(job, &limit_ranges)?;
+        let shape = match &mut workload {
+            Workload::Waiting(waiting) => &mut waiting.shape,
+            Workload::Admitted(admitted) if admitted.shape.is_none() && policies.quotas(namespace).is_empty() => {
+                return Some(workload);
             }
-        }
+            Workload::Admitted(admitted) => {
+                admitted.shape.get_or_insert_with(|| Arc::new(Shape::of_job(job, &limit_ranges).unwrap_or_default()))
+            }
+        };
+        let (shape, mut pod) = (Arc::make_mut(shape), (self.context.sample_pod)(job));
+        pod.set_defaults();
+        pod.prepare_create();
+        let spec = pod.spec.get_or_insert_default();
+        // A Job must not preempt with a priority class, or for a size, that its namespace may not use.
+        shape.never_preempts |=
+            policies.never_allow(namespace, spec, usize::try_from(shape.together).unwrap_or(0).max(1));
+        policies.apply(namespace, spec);
+        scheduler::describe(shape, pod);
         Some(workload)
     }
 
@@ -244,63 +266,14 @@ impl Leader<'_> {
             Some((pod, PodQueue::Charged(charge))) => self.ledger.add_pod(id, key, charge, pod.deletion.is_some()),
             Some((pod, PodQueue::Bare(bare))) => {
                 let version = inbox::version(&pod.resource_version);
-                self.ledger.observe(id, Subject::Pod(key), version, Some(bare.workload.clone()));
+                let mut workload = bare.workload.clone();
+                if let (Workload::Waiting(waiting), Some(mut pod)) = (&mut workload, bare.waiting.clone()) {
+                    pod.spec.get_or_insert_default().scheduling_gates.clear();
+                    scheduler::describe(Arc::make_mut(&mut waiting.shape), *pod);
+                }
+                self.ledger.observe(id, Subject::Pod(key), version, Some(workload));
             }
             None => self.ledger.remove_pod(id, &key),
-        }
-    }
-
-    fn decide(&mut self) {
-        let (context, began) = (self.context, Instant::now());
-        let (updates, counted) = self.ledger.decide(context.client.now());
-        for Update { id, issued, subjects } in updates {
-            let is_new = context.directives.set(&id, issued);
-            for subject in subjects {
-                match subject {
-                    Subject::Job(key) if is_new => context.directives.wake_job(&key),
-                    Subject::Job(_) => {}
-                    Subject::Pod(key) => context.queue.add(Key::Pod(&key).to_string()),
-                }
-            }
-        }
-        context.metrics.count(counted, began.elapsed());
-    }
-
-    /// Renews the reports that have changed, unless that was just done. Returns when to call it again.
-    fn report(&mut self) -> Option<Instant> {
-        let now = Instant::now();
-        if self.report_at.is_some_and(|at| now < at) {
-            return self.report_at;
-        }
-        self.report_at = Some(now + REPORT_INTERVAL);
-        let (changed, reconfigured) = (self.ledger.engine.take_changed(), std::mem::take(&mut self.reconfigured));
-        let busy = u32::try_from(changed.cluster_queues.len() + changed.local_queues.len()).unwrap_or(u32::MAX);
-        let interval = STATUS_INTERVAL_PER_QUEUE.saturating_mul(busy).clamp(STATUS_INTERVAL_MIN, STATUS_INTERVAL_MAX);
-        for name in &changed.cluster_queues {
-            let report = self.ledger.engine.queue_report(name);
-            match report {
-                Some(_) => self.context.metrics.introduce(name),
-                None => self.context.metrics.forget(name),
-            }
-            self.publish(Key::ClusterQueue(name), report, interval);
-        }
-        for key in &changed.local_queues {
-            let (namespace, name) = split_key(key);
-            self.publish(Key::LocalQueue(key), self.ledger.engine.local_report(namespace, name), interval);
-        }
-        reconfigured.into_iter().for_each(|key| self.context.queue.add(key));
-        None
-    }
-
-    fn publish(&self, key: Key<'_>, report: Option<QueueReport>, interval: Duration) {
-        let new = report.map(Arc::new);
-        match (self.context.reports.set(key, new.clone()), new) {
-            (_, None) => {}
-            (Some(old), Some(new)) if old == new => {}
-            (Some(old), Some(new)) if old.inactive == new.inactive => {
-                self.context.queue.add_paced(key.to_string(), interval)
-            }
-            _ => self.context.queue.add(key.to_string()),
         }
     }
 }

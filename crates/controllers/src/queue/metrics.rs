@@ -1,11 +1,14 @@
 //! Metrics of queues, with Kueue's names and labels. Only the leader exports the gauges.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::meta::split_key;
+use api::meta::{Object, split_key};
+use api::time::{self, Instant};
 use client::SharedRegistry;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -13,33 +16,37 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use queueing::{QueueReport, Usage, reason};
+use queueing::{Counted, Ground, QueueReport, Subject, Usage, reason};
 
 use super::keys::Key;
-use super::ledger::Counted;
 use super::reports::Reports;
+use crate::cache::informers::Informers;
 
 type Label = (&'static str, String);
-type Histograms = Family<[Label; 1], Histogram, fn() -> Histogram>;
+type Histograms = Family<Vec<Label>, Histogram, fn() -> Histogram>;
 
 const EVICTION_REASONS: [&str; 3] = [reason::PREEMPTED, reason::CLUSTER_QUEUE_STOPPED, reason::LOCAL_QUEUE_STOPPED];
 const IN_QUEUE: &str = "InClusterQueue";
 const IN_COHORT: &str = "InCohortReclamation";
+const FAIR_SHARING: &str = "InCohortFairSharing";
+/// Users can name classes that do not exist, so further names get no label.
+const CLASSES_MAX: usize = 32;
 
 pub struct Metrics {
-    admitted: Family<[Label; 1], Counter>,
+    admitted: Family<Vec<Label>, Counter>,
+    rounds: Family<Vec<Label>, Counter>,
+    classes: Mutex<BTreeSet<String>>,
+    waited_for_quota: Histograms,
     waited: Histograms,
-    evicted: Family<[Label; 2], Counter>,
+    evicted: Family<Vec<Label>, Counter>,
     preempted: Family<[Label; 2], Counter>,
     attempts: Histograms,
 }
 
-fn queue_label(name: &str) -> Label {
-    ("cluster_queue", name.to_owned())
-}
-
-fn eviction_labels(queue: &str, reason: &str) -> [Label; 2] {
-    [queue_label(queue), ("reason", reason.to_owned())]
+/// To Prometheus, an empty label is the same as none.
+fn labels(queue: &str, reason: &str, class: &str) -> Vec<Label> {
+    let all = [("cluster_queue", queue), ("reason", reason), ("priority_class", class)];
+    all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.to_owned())).collect()
 }
 
 fn preemption_labels(queue: &str, reason: &str) -> [Label; 2] {
@@ -50,6 +57,9 @@ impl Metrics {
     pub fn register(registry: &SharedRegistry, reports: Arc<Reports>) -> Metrics {
         let metrics = Metrics {
             admitted: Family::default(),
+            rounds: Family::default(),
+            classes: Mutex::default(),
+            waited_for_quota: Family::new_with_constructor(|| Histogram::new(exponential_buckets(1.0, 4.0, 10))),
             waited: Family::new_with_constructor(|| Histogram::new(exponential_buckets(1.0, 4.0, 10))),
             evicted: Family::default(),
             preempted: Family::default(),
@@ -67,51 +77,87 @@ impl Metrics {
         registry.register("kueue_admission_wait_time_seconds", help, metrics.waited.clone());
         let help = "Evictions by queues, by reason: Preempted, ClusterQueueStopped or LocalQueueStopped";
         registry.register("kueue_evicted_workloads", help, metrics.evicted.clone());
-        let help = "Preemptions by queues, by reason: InClusterQueue or InCohortReclamation";
+        let help = "Preemptions by queues, by reason: InClusterQueue, InCohortReclamation or InCohortFairSharing";
         registry.register("kueue_preempted_workloads", help, metrics.preempted.clone());
         let help =
             "Time of one round of decisions, by result: success if it admitted a workload, otherwise inadmissible";
         registry.register("kueue_admission_attempt_duration_seconds", help, metrics.attempts.clone());
+        registry.register(
+            "kueue_admission_attempts",
+            "Rounds of decisions, by result: success or inadmissible",
+            metrics.rounds.clone(),
+        );
+        let help = "Time from the creation or latest eviction of a Job or bare Pod until it was granted quota";
+        registry.register("kueue_quota_reserved_wait_time_seconds", help, metrics.waited_for_quota.clone());
         registry.register_collector(Box::new(Gauges(reports)));
         metrics
     }
 
     /// Counts one round of decisions.
-    pub fn count(&self, counted: Vec<Counted>, took: Duration) {
+    pub fn count(&self, counted: Vec<Counted>, informers: &Informers, now: Instant, took: Duration) {
         let has_admitted = counted.iter().any(|one| matches!(one, Counted::Granted { .. }));
-        let result = if has_admitted { "success" } else { "inadmissible" };
-        self.attempts.get_or_create(&[("result", result.to_owned())]).observe(took.as_secs_f64());
+        let result = vec![("result", if has_admitted { "success" } else { "inadmissible" }.to_owned())];
+        self.attempts.get_or_create(&result).observe(took.as_secs_f64());
+        self.rounds.get_or_create(&result).inc();
+        let waited = |since: Instant| (now - since).as_seconds_f64().max(0.0);
         for one in counted {
             match one {
-                Counted::Granted { queue, waited_seconds } => {
-                    self.admitted.get_or_create(&[queue_label(&queue)]).inc();
-                    self.waited.get_or_create(&[queue_label(&queue)]).observe(waited_seconds);
+                Counted::Granted { queue, subject, created } => {
+                    let (class, evicted) = self.details(subject, informers).unwrap_or_default();
+                    let labels = labels(&queue, "", &class);
+                    self.admitted.get_or_create(&labels).inc();
+                    self.waited.get_or_create(&labels).observe(waited(created));
+                    self.waited_for_quota.get_or_create(&labels).observe(waited(evicted.unwrap_or(created)));
                 }
-                Counted::Evicted { queue, reason, preemptor } => {
-                    self.evicted.get_or_create(&eviction_labels(&queue, reason)).inc();
-                    if let Some(preemptor) = preemptor {
-                        let reason = if preemptor == queue { IN_QUEUE } else { IN_COHORT };
-                        self.preempted.get_or_create(&preemption_labels(&preemptor, reason)).inc();
-                    }
+                Counted::Evicted { queue, subject, reason } => {
+                    let (class, _) = self.details(subject, informers).unwrap_or_default();
+                    self.evicted.get_or_create(&labels(&queue, reason, &class)).inc();
+                }
+                Counted::Preempted { by, ground } => {
+                    let reason = match ground {
+                        Ground::Reclaim => IN_COHORT,
+                        Ground::FairShare => FAIR_SHARING,
+                        Ground::InQueue | Ground::PodPriority => IN_QUEUE,
+                    };
+                    self.preempted.get_or_create(&preemption_labels(&by, reason)).inc();
                 }
             }
         }
     }
 
+    /// A Job's priority class, and when it was last evicted.
+    fn details(&self, subject: Option<Subject>, informers: &Informers) -> Option<(String, Option<Instant>)> {
+        let Subject::Job(key) = subject? else { return None };
+        let job = informers.jobs.get_key(&key)?.read();
+        let (place, pod) = (api::queue::of_job(&job)?, job.spec.as_ref()?.template.as_ref()?.spec.as_ref()?);
+        let class = job.meta().labels.get(api::queue::PRIORITY_LABEL).unwrap_or(&pod.priority_class_name);
+        let mut classes = self.classes.lock();
+        if place.priority_from_class && classes.len() < CLASSES_MAX {
+            classes.insert(class.clone());
+        }
+        Some((
+            classes.get(class).cloned().unwrap_or_default(),
+            place.eviction.as_ref().and_then(|it| time::opt(&it.time)),
+        ))
+    }
+
     /// Starts the eviction counters of a ClusterQueue at 0, so that `rate` sees the first eviction.
     pub fn introduce(&self, queue: &str) {
-        self.evicted.get_or_create(&eviction_labels(queue, reason::PREEMPTED)).inc_by(0);
+        self.evicted.get_or_create(&labels(queue, reason::PREEMPTED, "")).inc_by(0);
         self.preempted.get_or_create(&preemption_labels(queue, IN_QUEUE)).inc_by(0);
     }
 
     /// Removes the series of a ClusterQueue that is gone.
     pub fn forget(&self, queue: &str) {
-        self.admitted.remove(&[queue_label(queue)]);
-        self.waited.remove(&[queue_label(queue)]);
-        for reason in EVICTION_REASONS {
-            self.evicted.remove(&eviction_labels(queue, reason));
+        for class in self.classes.lock().iter().map(String::as_str).chain([""]) {
+            self.admitted.remove(&labels(queue, "", class));
+            self.waited.remove(&labels(queue, "", class));
+            self.waited_for_quota.remove(&labels(queue, "", class));
+            for reason in EVICTION_REASONS {
+                self.evicted.remove(&labels(queue, reason, class));
+            }
         }
-        for reason in [IN_QUEUE, IN_COHORT] {
+        for reason in [IN_QUEUE, IN_COHORT, FAIR_SHARING] {
             self.preempted.remove(&preemption_labels(queue, reason));
         }
     }

@@ -1,4 +1,4 @@
-//! The queue controller. It runs the `queueing` engine in the leader.
+//! The queue controller. It feeds the `queueing` engine, which decides in the passes of the leader's scheduler.
 //!
 //! ```text
 //!  informers --> inbox --> leader: ledger + engine --+--> directives --> Job controller: admission and first Pods
@@ -6,12 +6,12 @@
 //!                                                    +--> reports ------> this driver: queue status; metrics
 //! ```
 //!
-//! Nothing here is stored. A new leader derives the quota in use from the Jobs and Pods.
+//! A new leader derives the quota in use from the Jobs and Pods.
 
+mod decider;
 mod inbox;
 mod keys;
 mod leader;
-mod ledger;
 mod metrics;
 mod pods;
 mod reports;
@@ -19,14 +19,16 @@ mod status;
 
 use std::sync::Arc;
 
+use api::proto::batch_v1::Job;
+use api::proto::core_v1::Pod;
 use api::time::Instant;
 use client::{Client, Fence, SharedRegistry, WorkQueue};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::decider::Context;
 use self::inbox::Inbox;
 use self::keys::Key;
-use self::leader::Context;
 use self::metrics::Metrics;
 use self::reports::Reports;
 use crate::cache::informers::Informers;
@@ -40,6 +42,8 @@ pub struct Config<'a> {
     pub client: &'a Client,
     pub fence: &'a watch::Receiver<Option<Fence>>,
     pub directives: &'a Directives,
+    pub link: &'a scheduler::Link,
+    pub sample_pod: fn(&Job) -> Pod,
     pub metrics: &'a SharedRegistry,
     pub stop: &'a CancellationToken,
 }
@@ -58,6 +62,8 @@ impl Queues {
             client: config.client.clone(),
             informers: informers.clone(),
             inbox: Inbox::follow(informers),
+            link: config.link.clone(),
+            sample_pod: config.sample_pod,
             directives: config.directives.clone(),
             reports: reports.clone(),
             metrics: Metrics::register(config.metrics, reports.clone()),

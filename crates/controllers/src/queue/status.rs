@@ -33,7 +33,7 @@ pub fn of_cluster_queue(queue: &ClusterQueue, report: &QueueReport, now: Instant
         flavors_reservation: flavors.clone(),
         flavors_usage: flavors,
         fair_sharing: report.cohort.as_ref().map(|_| FairSharingStatus { weighted_share: report.weighted_share }),
-        remembered_usage: None,
+        remembered_usage: report.remembered.clone(),
     };
     let only_counts = status.conditions == old.conditions;
     (status != old)

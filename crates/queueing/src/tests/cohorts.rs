@@ -66,8 +66,9 @@ fn weights_divide_a_cohort_of_any_size() {
         saturate(&mut world, "b", 70 * slots / b_size, b_size, 10);
         world.advance(100);
         saturate(&mut world, "a", 70 * slots / a_size, a_size, 20);
-        world.advance(30);
-        let ratio = ratio(&mut world, 1100);
+        // The other team catches up first.
+        world.advance(250);
+        let ratio = ratio(&mut world, 900);
         assert!((1.8..=2.2).contains(&ratio), "{slots} slots, sizes {a_size} and {b_size}: {ratio}");
     }
 }

@@ -101,8 +101,8 @@ fn an_admitted_job_grows_into_free_quota() {
     world.run("a", job("q", 1, FOREVER));
     let admitted = Admitted { wanted: 9, ..world.running["a"].admitted.clone() };
     world.engine.set("a".into(), Some(Workload::Admitted(admitted)));
-    let decisions = world.engine.decide(Default::default());
-    assert!(matches!(&decisions[..], [Decision::Grant { admission, .. }] if admission.count == 4), "{decisions:?}");
+    let decisions = world.engine.decide(&mut crate::nodes::Unlimited, Default::default());
+    assert!(matches!(&decisions[..], [Decision::Grow { pods: 3, .. }]), "{decisions:?}");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_large_job_does_not_starve_among_small_ones_however_long_they_run() {
 }
 
 #[test]
-fn a_reservation_lets_pass_what_cannot_delay_it_and_yields_without_progress() {
+fn a_reservation_lets_pass_what_cannot_delay_it_and_yields_once_if_its_start_is_known() {
     let mut world = one_queue(json!({"resourceGroups": [group("cpu", 4, json!({})), group("memory", 4, json!({}))]}));
     world.run("driver", Job { time_limit: Some(1000), ..job("q", 2, 1000) });
     world.run("large", job("q", 4, 1));
@@ -185,6 +185,21 @@ fn a_reservation_lets_pass_what_cannot_delay_it_and_yields_without_progress() {
     world.run("short", Job { time_limit: Some(900), ..job("q", 1, 5) });
     world.run("no-cpu", Job { requests: vec![("memory", 1)], ..job("q", 0, 5) });
     assert_eq!(world.running(), ["driver", "no-cpu", "short"]);
+    world.run("twice-as-long", Job { time_limit: Some(1700), ..job("q", 1, 5) });
+    world.advance(200);
+    world.run("too-late", Job { time_limit: Some(1700), ..job("q", 1, 5) });
     world.advance(2000);
-    assert_eq!(["executor", "too-long", "large"].map(|name| world.started_at(name)), [121, 121, 1000].map(Some));
+    let starts = ["twice-as-long", "large", "executor", "too-long", "too-late"].map(|name| world.started_at(name));
+    assert_eq!(starts, [121, 1000, 1001, 1001, 1001].map(Some));
+}
+
+#[test]
+fn a_reservation_without_a_known_start_yields_to_anything() {
+    let mut world = one_queue(cpus(4, json!({})));
+    world.run("driver", job("q", 2, 1000));
+    world.run("large", job("q", 4, 1));
+    world.advance(61);
+    world.run("executor", job("q", 1, 5));
+    world.advance(2000);
+    assert_eq!(["executor", "large"].map(|name| world.started_at(name)), [121, 1000].map(Some));
 }

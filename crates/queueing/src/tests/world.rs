@@ -56,7 +56,7 @@ impl Job {
 }
 
 pub struct Running {
-    pub admission: JobAdmission,
+    pub admission: Arc<JobAdmission>,
     pub admitted: Admitted,
     ends: i64,
 }
@@ -105,6 +105,7 @@ impl World {
         let shape = Shape::new(&format!("ns/{}", job.queue), &job.spec.unwrap_or_default(), &requests.collect());
         self.sequence += 1;
         let waiting = Waiting {
+            name: name.into(),
             order: Order { priority: job.priority, sequence: self.sequence },
             since: self.instant(),
             shape: Arc::new(Shape {
@@ -136,7 +137,7 @@ impl World {
     }
 
     pub fn decide(&mut self) {
-        for decision in self.engine.decide(self.instant()) {
+        for decision in self.engine.decide(&mut crate::nodes::Unlimited, self.instant()) {
             match decision {
                 Decision::Grant { id, admission } => {
                     let (waiting, seconds) = &self.jobs[&id];
@@ -155,6 +156,7 @@ impl World {
                     self.evicted.push((self.now, id.clone()));
                     self.notices.insert(id, notice);
                 }
+                Decision::Grow { .. } | Decision::Shrink { .. } => panic!("these Jobs are no arrays"),
                 Decision::Wait { id, notice } => drop(self.notices.insert(id, notice)),
             }
         }

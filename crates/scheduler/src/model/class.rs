@@ -175,7 +175,7 @@ fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
 }
 
 /// What a Pod asks of its node. If it is the same in two Pods without rules, they are of one class.
-fn needs(spec: &PodSpec) -> PodSpec {
+pub fn needs(spec: &PodSpec) -> PodSpec {
     let nameless = |port: &ContainerPort| ContainerPort { name: String::new(), ..port.clone() };
     let pared = |containers: &[Container]| {
         containers

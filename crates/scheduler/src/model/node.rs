@@ -20,6 +20,8 @@ pub struct Offer {
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<Taint>,
     pub unschedulable: bool,
+    /// Its condition `Ready` is false or unknown, so its Pods may not stop when they are deleted.
+    pub is_unready: bool,
     pub allocatable: Resources,
     /// False until its agent has reported. Such a node has not declared its labels or features either.
     pub has_reported: bool,
@@ -41,6 +43,9 @@ impl Offer {
             labels: node.metadata.as_ref().map(|metadata| metadata.labels.clone()).unwrap_or_default(),
             taints: spec.taints,
             unschedulable: spec.unschedulable,
+            is_unready: status
+                .and_then(|it| api::condition::find(&it.conditions, "Ready"))
+                .is_some_and(|it| it.status != "True"),
             allocatable: amounts.map(Resources::from_list).unwrap_or_default(),
             has_reported: amounts.is_some_and(|amounts| amounts.contains_key(resources::PODS)),
             has_pod_network: features.iter().any(|feature| feature == api::network::POD_NETWORK),

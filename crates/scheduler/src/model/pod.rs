@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::meta::Object;
-use api::proto::core_v1::{ObjectReference, Pod, PodGang};
+use api::proto::core_v1::{ObjectReference, Pod, PodGang, PodSpec};
 use api::proto::meta_v1::ObjectMeta;
 use api::{condition, priority, time};
 use chrono::{DateTime, Utc};
@@ -29,8 +29,23 @@ pub enum Stage {
     Waiting(Stored),
     /// It uses resources of this node, also while it terminates.
     Placed(String),
+    /// It is not stored, and represents a Pod of a queued workload.
+    StandIn(Role),
     /// It has ended, was deleted before it had a node, has a scheduling gate, or belongs to another scheduler.
     Apart,
+}
+
+/// What a stand-in is for. A new Pod replaces the first in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// It keeps room for a Pod that has quota.
+    Granted,
+    /// It keeps the room of a Pod that has ended, until that is replaced or its quota is returned.
+    Vacated,
+    /// It keeps room for a preemptor. The node is overcommitted until the victims have ended.
+    Promised,
+    /// It is tried on nodes, and may reserve them.
+    Waiting,
 }
 
 /// What the API has stored of a waiting Pod.
@@ -105,6 +120,12 @@ pub struct SeenPod {
     /// Its `deletionTimestamp`: the end of its grace period.
     pub deletion: Option<DateTime<Utc>>,
     pub lifetime: Lifetime,
+    /// The queued Job or bare Pod that is charged for it.
+    pub workload: Option<Uid>,
+    /// `terminationGracePeriodSeconds`.
+    pub grace: i64,
+    /// Its work is done, so preempting it would only lose its results.
+    pub is_storing: bool,
 }
 
 /// Interns what Pods have in common.
@@ -140,6 +161,9 @@ impl SeenPod {
                 seconds: spec.and_then(|spec| spec.active_deadline_seconds),
                 deadline: earliest(job_deadline, deletion),
             },
+            workload: workload(&pod),
+            grace: spec.and_then(|spec| spec.termination_grace_period_seconds).unwrap_or_default(),
+            is_storing: status.and_then(api::why::files::storing).is_some(),
         }
     }
 
@@ -173,11 +197,16 @@ impl SeenPod {
         whole.unwrap_or_else(|| Pod { metadata: Some(self.metadata()), ..Default::default() })
     }
 
+    /// `None` for a real Pod.
+    pub fn role(&self) -> Option<Role> {
+        if let Stage::StandIn(role) = self.stage { Some(role) } else { None }
+    }
+
     /// `None` unless it waits.
     pub fn stored(&self) -> Option<&Stored> {
         match &self.stage {
             Stage::Waiting(stored) => Some(stored),
-            Stage::Placed(_) | Stage::Apart => None,
+            _ => None,
         }
     }
 
@@ -196,6 +225,18 @@ fn gang(namespace: &str, gang: &PodGang, pool: &mut Pool<Gang>) -> Arc<Gang> {
     })
 }
 
+fn workload(pod: &Pod) -> Option<Uid> {
+    let bare = pod.annotation(api::queue::POD_STATUS).map(|_| pod.uid().into());
+    bare.or_else(|| Some(queueing::Charge::of_pod(pod.meta())?.job_uid().into()))
+}
+
+/// Whether this scheduler places such a Pod as soon as it exists.
+pub fn is_schedulable(spec: &PodSpec) -> bool {
+    spec.node_name.is_empty()
+        && spec.scheduling_gates.is_empty()
+        && matches!(spec.scheduler_name.as_str(), "" | SCHEDULER_NAME)
+}
+
 fn stage(pod: &Pod) -> Stage {
     let (Some(spec), status) = (&pod.spec, pod.status.as_ref()) else { return Stage::Apart };
     if status.is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed")) {
@@ -204,8 +245,7 @@ fn stage(pod: &Pod) -> Stage {
     if !spec.node_name.is_empty() {
         return Stage::Placed(spec.node_name.clone());
     }
-    let is_foreign = !matches!(spec.scheduler_name.as_str(), "" | SCHEDULER_NAME);
-    if pod.is_deleting() || !spec.scheduling_gates.is_empty() || is_foreign {
+    if pod.is_deleting() || !is_schedulable(spec) {
         return Stage::Apart;
     }
     let scheduled = status.and_then(|status| condition::find(&status.conditions, "PodScheduled"));

@@ -80,6 +80,11 @@ impl Resources {
         self.position(name).map_or(0, |index| self.other[index].1)
     }
 
+    /// The amount of any resource.
+    pub fn named(&self, name: &str) -> i128 {
+        self.compared([]).find(|(known, ..)| *known == name).map_or(0, |(_, amount, _)| amount)
+    }
+
     /// The extended resources, such as GPUs.
     pub fn extended(&self) -> impl Iterator<Item = &(Arc<Name>, i128)> {
         self.other.iter().filter(|(name, _)| name.text.contains('/'))

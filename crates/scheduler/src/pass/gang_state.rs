@@ -38,6 +38,10 @@ pub struct State {
     /// Until then, earlier searches for victims have used up the share of the time that all searches may take.
     pub searches_paid_until: DateTime<Utc>,
     pub this_pass: PassCache,
+    /// The queued workloads that have got a node for a Pod, and may no longer need a stand-in.
+    pub bound_workloads: BTreeSet<Uid>,
+    /// When holds last kept a queued workload out of free room.
+    pub held_back_at: Option<DateTime<Utc>>,
 }
 
 #[derive(Debug, Clone, Copy)]

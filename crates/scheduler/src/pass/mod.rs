@@ -49,6 +49,10 @@ impl Pass {
         self.placements.is_empty() && self.refusals.is_empty() && self.gangs.is_empty() && self.preemptions.is_empty()
     }
 
+    pub fn is_full(&self) -> bool {
+        self.created.len() + self.preemptions.len() >= PASS_LIMIT
+    }
+
     pub fn wake_by(&mut self, at: DateTime<Utc>) {
         self.wake_at = earliest(self.wake_at, Some(at));
     }

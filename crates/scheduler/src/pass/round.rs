@@ -49,6 +49,7 @@ impl<'a> Round<'a> {
         self.trial.cluster.release(&placement.pod.uid);
         self.pending.remove(&placement.pod.uid);
         self.pass.created.push(placement.pod.created);
+        self.state.bound_workloads.extend(placement.pod.workload.clone());
     }
 
     /// Holds room for a pending Pod against Pods of equal or lower preemption priority.

@@ -88,8 +88,10 @@ impl<'a> Applicant<'a> {
 
     fn must_respect(&self, hold: &Hold, cluster: &Cluster) -> bool {
         // Anyone can get an early rank by writing a number, so rank alone must not keep a preemptor out.
-        hold.pod.preemption_priority >= self.preemption_priority
-            && (hold.kind == HoldKind::Nomination || hold.rank < self.rank)
+        let is_ahead = hold.pod.preemption_priority >= self.preemption_priority
+            && (hold.kind == HoldKind::Nomination || hold.rank < self.rank);
+        let overridden = cluster.holds().overrides.iter().find(|(owner, _)| owner == hold.pod.owner());
+        overridden.map_or(is_ahead, |(_, binds)| *binds)
             && self.owner != Some(&**hold.pod.owner())
             && self.end.zip(hold.start).is_none_or(|(end, start)| end > start)
             // A trial may have placed the holder.

@@ -12,6 +12,7 @@ use api::placement::RESERVED_FOR_OTHERS;
 use api::volumes::Binding;
 use chrono::{DateTime, Utc};
 
+use crate::model::pod::SeenPod;
 use crate::placement::backfill::{Applicant, ClosedDomains};
 use crate::placement::diagnosis;
 use crate::placement::domains::Topology;
@@ -116,6 +117,19 @@ impl<'a> Trial<'a> {
         self.steps.push(Step::Added(self.cluster.admit(&pod.seen, node, self.now), assumed));
         self.changed.push(node);
         placement
+    }
+
+    /// Puts a stand-in on a node for good. It binds no claims.
+    pub fn settle(&mut self, stand_in: SeenPod, node: NodeIndex) {
+        self.steps.push(Step::Added(self.cluster.admit(&Arc::new(stand_in), node, self.now), Vec::new()));
+        self.changed.push(node);
+        self.keep();
+    }
+
+    /// Removes a stand-in for good.
+    pub fn discard(&mut self, uid: &str) {
+        self.remove(uid);
+        self.keep();
     }
 
     /// Removes a placed Pod.

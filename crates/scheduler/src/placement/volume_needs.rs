@@ -101,6 +101,12 @@ impl<'a> VolumeNeeds<'a> {
         self.choose(name, offer).is_none().then_some(Cow::Borrowed(NO_VOLUME))
     }
 
+    /// Whether the node could serve the claims if no other Pod used them.
+    pub fn are_reachable(&self, name: &str, offer: &Offer) -> bool {
+        self.pinned.iter().all(|volume| volumes::admits_named(volume, name, &offer.labels))
+            && self.choose(name, offer).is_some()
+    }
+
     /// Sentences that name the nodes to which the claims confine the Pod, each with a leading space.
     pub fn describe(&self, cluster: &Cluster) -> String {
         let reaching = |pinned: &[&PersistentVolume]| -> Vec<NodeIndex> {

@@ -15,11 +15,13 @@ use std::sync::Arc;
 use chrono::TimeDelta;
 
 use self::plan::Plan;
+pub use self::victims::Allowed;
 use self::victims::Search;
 use crate::gang::quorum::Quorum;
 use crate::gang::stop;
 use crate::pass::preempt_plan::{Cause, Preemption, Victim};
 use crate::pass::round::Round;
+use crate::state::cluster::Placed;
 use crate::state::holds::HoldKind;
 use crate::state::pending::QueueId;
 
@@ -57,7 +59,7 @@ pub fn attempt(round: &mut Round, queue: QueueId) {
         round.state.timers.set(key, at);
         return;
     }
-    let mut search = Search::new(round, &quorum);
+    let mut search = Search::new(round, &quorum, None);
     let plan = plan::cheapest(&mut search, &quorum, if quorum.count == 1 { BATCH } else { quorum.count });
     let work = i64::try_from(search.work).unwrap_or(i64::from(i32::MAX));
     round.state.searches_paid_until += TimeDelta::microseconds(work * DELAY_PER_WORK);
@@ -77,6 +79,29 @@ pub fn attempt(round: &mut Round, queue: QueueId) {
     }
 }
 
+/// The cheapest of the allowed victims, by index, that make room for a queued workload.
+pub fn choose<'a>(round: &'a mut Round, quorum: &Quorum, allowed: Allowed<'a>) -> Option<Vec<usize>> {
+    let mut search = Search::new(round, quorum, Some(allowed));
+    let (plan, allowed) = (plan::cheapest(&mut search, quorum, quorum.count)?, search.allowed?);
+    Some(plan.steps.iter().flat_map(|step| &step.victims).map(|unit| allowed.index(unit)).collect())
+}
+
+/// The deletions that preempt a Pod, with its gang if that goes together. A stand-in only loses its place.
+pub fn evict(round: &mut Round, placed: &Placed, cause: &Cause) -> Vec<Victim> {
+    let pod = &placed.pod;
+    if pod.role().is_some() {
+        round.trial.discard(&pod.uid);
+        Vec::new()
+    } else if round.state.is_leaving(pod) {
+        Vec::new()
+    } else if let Some(gang) = pod.gang.as_ref().filter(|gang| gang.preempt_together) {
+        stop::begin(round, &gang.key, cause)
+    } else {
+        round.state.add_victim(&pod.uid);
+        vec![Victim { pod: Arc::clone(pod), cause: cause.clone(), gang: None }]
+    }
+}
+
 /// `None` unless all the Pods may preempt.
 fn preemptors(round: &mut Round, queue: QueueId) -> Option<Quorum> {
     let head = round.pending.head(queue)?;
@@ -93,17 +118,8 @@ fn apply(round: &mut Round, plan: Plan) {
     for step in plan.steps {
         let cause =
             Cause::Preemptor { uid: Arc::clone(&step.pod.uid), node: round.trial.node(step.node).name.as_str().into() };
-        let mut victims = Vec::new();
-        for unit in step.victims {
-            if let Some(key) = &unit.gang {
-                victims.extend(stop::begin(round, key, &cause));
-                continue;
-            }
-            for placed in unit.pods {
-                round.state.add_victim(&placed.pod.uid);
-                victims.push(Victim { pod: Arc::clone(&placed.pod), cause: cause.clone(), gang: None });
-            }
-        }
+        let pods = step.victims.iter().flat_map(|unit| &unit.pods);
+        let victims: Vec<Victim> = pods.flat_map(|placed| evict(round, placed, &cause)).collect();
         round.nominate(&step.pod.uid, step.node);
         if !victims.is_empty() {
             round.pass.preemptions.push(Preemption { preemptor: Some(step.pod.seen), victims });

@@ -4,12 +4,14 @@
 //! preemptor still fits. A gang that is preempted together counts as one victim, with the cost of all its Pods on any node.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use queueing::nodes::{Candidate, Permits};
 
 use crate::gang::quorum::Quorum;
+use crate::model::pod::SeenPod;
 use crate::pass::gang_state::{Candidates, Owner, State};
 use crate::pass::round::Round;
 use crate::placement::trial::Trial;
@@ -19,8 +21,8 @@ use crate::state::pending::WaitingPod;
 /// What it costs to preempt some Pods, in the order of Kubernetes' criteria for choosing a node. Less is better.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cost {
-    /// `None` without victims.
-    highest_priority: Option<i32>,
+    /// `None` without victims. A queue adds more than the priority: see [`Candidate::rank`].
+    highest_priority: Option<(u8, i32, i64)>,
     /// Each priority is offset to be positive, so that another victim never lowers the sum.
     priority_sum: i64,
     pods: usize,
@@ -30,9 +32,12 @@ pub struct Cost {
 
 impl Cost {
     fn of(placed: &Placed) -> Self {
-        let priority = placed.pod.preemption_priority;
-        let priority_sum = i64::from(priority) - i64::from(i32::MIN) + 1;
-        Self { highest_priority: Some(priority), priority_sum, pods: 1, start: Reverse(placed.since) }
+        Self::new((0, placed.pod.preemption_priority, 0), 1, placed.since)
+    }
+
+    fn new(rank: (u8, i32, i64), pods: usize, since: DateTime<Utc>) -> Self {
+        let priority_sum = (i64::from(rank.1) - i64::from(i32::MIN) + 1) * pods as i64;
+        Self { highest_priority: Some(rank), priority_sum, pods, start: Reverse(since) }
     }
 
     #[must_use]
@@ -70,12 +75,52 @@ impl Eviction {
     }
 }
 
+/// The victims that a queue allows its preemptor. They take the place of the Pods of lower priority.
+pub struct Allowed<'a> {
+    candidates: &'a [&'a Candidate],
+    by_pod: HashMap<&'a str, usize>,
+    permits: Permits<'a>,
+    /// Includes every candidate that the trial has removed.
+    seen: BTreeSet<usize>,
+}
+
+impl<'a> Allowed<'a> {
+    pub fn new(candidates: &'a [&'a Candidate], permits: Permits<'a>) -> Self {
+        let pods = candidates.iter().enumerate().flat_map(|(index, it)| it.pods.iter().map(move |uid| (&**uid, index)));
+        Self { candidates, by_pod: pods.collect(), permits, seen: BTreeSet::new() }
+    }
+
+    pub fn index(&self, unit: &Unit) -> usize {
+        self.by_pod[&*unit.pods[0].pod.uid]
+    }
+
+    /// Those on one node, the cheapest first. A candidate of several Pods is a gang, with the UID of the first as its key.
+    fn units(&self, pods: &[Arc<Placed>]) -> Vec<Unit> {
+        let mut units: BTreeMap<usize, Unit> = BTreeMap::new();
+        for (placed, index) in pods.iter().filter_map(|placed| Some((placed, *self.by_pod.get(&*placed.pod.uid)?))) {
+            let Candidate { pods, rank, since } = self.candidates[index];
+            let (gang, cost) = ((pods.len() > 1).then(|| Arc::clone(&pods[0])), Cost::new(*rank, pods.len(), *since));
+            units.entry(index).or_insert(Unit { gang, pods: Vec::new(), cost }).pods.push(Arc::clone(placed));
+        }
+        units.into_values().collect()
+    }
+
+    /// Whether these may go in addition to those that the trial has removed.
+    fn permits(&self, units: &[Unit], cluster: &Cluster) -> bool {
+        let removed = self.seen.iter().copied().filter(|index| !cluster.is_placed(&self.candidates[*index].pods[0]));
+        (self.permits)(&Vec::from_iter(removed.chain(units.iter().map(|unit| self.index(unit)))))
+    }
+}
+
 /// One search for victims, on behalf of a gang or of equivalent Pods.
 pub struct Search<'a, 't> {
     pub trial: &'a mut Trial<'t>,
     pub candidates: Arc<Candidates>,
     /// About how many microseconds it has taken. Counting keeps the decisions reproducible.
     pub work: usize,
+    pub allowed: Option<Allowed<'a>>,
+    /// The preemptor is a Pod of a queued workload. Only its queue may choose queued victims for it.
+    is_queued: bool,
     state: &'a State,
     owner: Owner,
     priority: i32,
@@ -85,20 +130,27 @@ pub struct Search<'a, 't> {
 }
 
 impl<'a, 't> Search<'a, 't> {
-    pub fn new(round: &'a mut Round<'t>, quorum: &Quorum) -> Self {
+    pub fn new(round: &'a mut Round<'t>, quorum: &Quorum, allowed: Option<Allowed<'a>>) -> Self {
         let priority = quorum.pods.iter().map(|pod| pod.preemption_priority).min().unwrap_or(i32::MIN);
         let mut work = 0;
-        if !round.state.this_pass.candidates.contains_key(&priority) {
-            let found = candidates(&round.trial, round.state, priority);
+        if allowed.is_none() && !round.state.this_pass.candidates.contains_key(&priority) {
+            let found = candidates(&round.trial, |pod| {
+                (pod.preemption_priority < priority).then(|| (!round.state.is_leaving(pod), pod.preemption_priority))
+            });
             round.state.this_pass.candidates.insert(priority, Arc::new(found));
             work = round.trial.node_count() + round.trial.placed_count() / 8;
         }
-        let candidates = round.state.this_pass.candidates.get(&priority).cloned().unwrap_or_default();
+        let candidates = match &allowed {
+            Some(allowed) => Arc::new(candidates(&round.trial, |pod| allowed.by_pod.get(&*pod.uid).copied())),
+            None => round.state.this_pass.candidates.get(&priority).cloned().unwrap_or_default(),
+        };
         let (owner, gang_costs) = (Arc::clone(&quorum.key), HashMap::new());
         Self {
             trial: &mut round.trial,
             candidates,
             work,
+            allowed,
+            is_queued: quorum.pods.iter().any(|pod| pod.workload.is_some()),
             state: &*round.state,
             owner,
             priority,
@@ -109,7 +161,30 @@ impl<'a, 't> Search<'a, 't> {
 
     /// `None` if the Pod does not fit on the node even without the Pods of lower priority. Leaves the trial unchanged.
     pub fn evaluate(&mut self, pod: &WaitingPod, node: NodeIndex) -> Option<Eviction> {
-        let Eviction { mut victims, leaving } = self.removable(node);
+        let all = self.removable(node);
+        let mut eviction = self.fewest(all, pod, node)?;
+        if let Some(allowed) = self.allowed.as_ref().filter(|it| !it.permits(&eviction.victims, self.trial)) {
+            // Some queue would lose more than it borrows. The victims of other queues may do instead.
+            let mut victims = Vec::new();
+            for unit in allowed.units(&self.trial.node(node).pods) {
+                victims.push(unit);
+                victims.truncate(victims.len() - usize::from(!allowed.permits(&victims, self.trial)));
+            }
+            eviction = self.fewest(Eviction { victims, leaving: Vec::new() }, pod, node)?;
+        }
+        if let Some(allowed) = &mut self.allowed {
+            let indices: Vec<usize> = eviction.victims.iter().map(|unit| allowed.index(unit)).collect();
+            allowed.seen.extend(indices);
+        }
+        Some(eviction)
+    }
+
+    fn fewest(
+        &mut self,
+        Eviction { mut victims, leaving }: Eviction,
+        pod: &WaitingPod,
+        node: NodeIndex,
+    ) -> Option<Eviction> {
         let start = self.trial.savepoint();
         for placed in victims.iter().flat_map(|unit| &unit.pods).chain(&leaving) {
             self.trial.remove(&placed.pod.uid);
@@ -117,7 +192,10 @@ impl<'a, 't> Search<'a, 't> {
         }
         let fits = self.fits(pod, node);
         if fits {
-            victims.sort_by_key(|unit| Reverse(unit.cost));
+            match &self.allowed {
+                Some(_) => victims.reverse(),
+                None => victims.sort_by_key(|unit| Reverse(unit.cost)),
+            }
             victims.retain(|unit| !self.spare(unit, pod, node));
         }
         self.trial.rollback(start);
@@ -127,9 +205,10 @@ impl<'a, 't> Search<'a, 't> {
     /// Removes a gang from the trial. Returns the nodes that have gained room.
     pub fn remove_gang(&mut self, key: &str) -> Vec<NodeIndex> {
         let members = self.trial.gang_members(key).filter(|member| !self.is_stuck(member));
-        let members: Vec<Arc<Placed>> = members.cloned().collect();
+        let mut members: Vec<Owner> = members.map(|member| Arc::clone(&member.pod.uid)).collect();
+        members.extend(self.allowed.iter().flat_map(|it| it.candidates[it.by_pod[key]].pods.clone()));
         self.work += 2 * members.len();
-        members.iter().filter_map(|member| Some(self.trial.remove(&member.pod.uid)?.node)).collect()
+        members.iter().filter_map(|uid| Some(self.trial.remove(uid)?.node)).collect()
     }
 
     /// Puts the unit back if the Pod fits beside it.
@@ -150,11 +229,15 @@ impl<'a, 't> Search<'a, 't> {
 
     /// Everything on the node that this search may count on to go.
     fn removable(&mut self, node: NodeIndex) -> Eviction {
+        if let Some(allowed) = &self.allowed {
+            return Eviction { victims: allowed.units(&self.trial.node(node).pods), leaving: Vec::new() };
+        }
         let mut eviction = Eviction::default();
         let mut gangs: BTreeMap<Owner, Vec<Arc<Placed>>> = BTreeMap::new();
         for placed in &self.trial.node(node).pods {
             let pod = &placed.pod;
-            if pod.preemption_priority >= self.priority || *pod.owner() == self.owner || self.is_stuck(placed) {
+            let is_exempt = pod.is_storing || *pod.owner() == self.owner || (self.is_queued && pod.workload.is_some());
+            if pod.preemption_priority >= self.priority || is_exempt || self.is_stuck(placed) {
                 continue;
             }
             if self.state.is_leaving(pod) {
@@ -176,7 +259,8 @@ impl<'a, 't> Search<'a, 't> {
             let running = self.trial.gang_members(key).filter(|member| !self.state.is_leaving(&member.pod));
             let cost = running.fold(Cost::default(), |sum, member| sum.plus(Cost::of(member)));
             self.work += cost.pods / 8;
-            (cost.highest_priority < Some(self.priority)).then_some(cost)
+            let is_storing = self.trial.gang_members(key).any(|member| member.pod.is_storing);
+            (!is_storing && cost.highest_priority < Some((0, self.priority, 0))).then_some(cost)
         })
     }
 
@@ -185,11 +269,12 @@ impl<'a, 't> Search<'a, 't> {
     }
 }
 
-fn candidates(cluster: &Cluster, state: &State, priority: i32) -> Candidates {
+/// `rank` is `None` for a Pod that must stay.
+fn candidates<R: Ord + Copy>(cluster: &Cluster, rank: impl Fn(&SeenPod) -> Option<R>) -> Candidates {
     let mut found = Vec::new();
     for (index, node, _) in cluster.offers() {
-        let lower = || node.pods.iter().map(|placed| &placed.pod).filter(|pod| pod.preemption_priority < priority);
-        let Some(least) = lower().map(|pod| (!state.is_leaving(pod), pod.preemption_priority)).min() else { continue };
+        let lower = || node.pods.iter().map(|placed| &placed.pod).filter(|pod| rank(pod).is_some());
+        let Some(least) = lower().filter_map(|pod| rank(pod)).min() else { continue };
         let mut load = node.load.clone();
         lower().for_each(|pod| load.give_back(&pod.class));
         found.push((least, index, load));

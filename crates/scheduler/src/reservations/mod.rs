@@ -52,13 +52,24 @@ struct Reservation {
     serial: u64,
     awaited: usize,
     progress_at: DateTime<Utc>,
+    /// It has yielded to the Pods that end by then.
+    extended_until: Option<DateTime<Utc>>,
 }
 
 impl Reservation {
     fn new(owner: Arc<str>, holds: Vec<Hold>, cluster: &Cluster, now: DateTime<Utc>) -> Self {
         let rank = holds.iter().map(|hold| hold.rank).min().unwrap_or_default();
         let nodes = holds.iter().map(|hold| hold.node).collect();
-        let mut new = Self { owner, rank, holds, nodes, serial: cluster.next_serial(), awaited: 0, progress_at: now };
+        let mut new = Self {
+            owner,
+            rank,
+            holds,
+            nodes,
+            serial: cluster.next_serial(),
+            awaited: 0,
+            progress_at: now,
+            extended_until: None,
+        };
         new.awaited = new.count_awaited(cluster);
         new
     }
@@ -76,10 +87,15 @@ impl Reservation {
         let members = self.holds.iter().map(|hold| (&*hold.pod, hold.node));
         let promised = self.start().filter(|start| round.now - *start < reserve::OVERDUE_AFTER);
         let start = earliest(promised, reserve::expected_start(members, &round.trial));
+        let start = start.map(|start| self.extended_until.map_or(start, |until| start.max(until)));
         for hold in self.holds.iter_mut().filter(|hold| hold.start != start) {
             hold.start = start;
             round.hold(hold.clone());
         }
+    }
+
+    fn is_queued(&self) -> bool {
+        self.holds.iter().any(|hold| hold.pod.role().is_some())
     }
 
     /// Whether it keeps a pending Pod out of free room. Anti-affinity can do that on any node.
@@ -128,6 +144,8 @@ pub struct Reservations {
     /// Where the search for further candidates continues.
     cursor: Option<Rank>,
     pace: Pace<1000>,
+    /// Counts the reviews.
+    pub reviews: u64,
 }
 
 impl Reservations {
@@ -136,6 +154,7 @@ impl Reservations {
         let opened = round.trial.changes.opened.iter();
         let is_urgent = opened.filter(|node| self.stalls.update(**node, &round.trial)).count() > 0;
         if self.pace.begin(round.now) || is_urgent {
+            self.reviews += 1;
             release_lost_nodes(round);
             self.expire_nominations(round);
             self.follow_holds(round, settings);
@@ -206,7 +225,20 @@ impl Reservations {
                 reservation.progress_at = round.now;
             }
             let timeout = self.stalls.timeout(&reservation.owner).unwrap_or(settings.reservation_timeout);
+            // Queued Jobs often run for hours, so one holds out for half as long as it has already waited for nodes.
+            let waited = TimeDelta::seconds(reservation.progress_at.timestamp().saturating_sub(reservation.rank.1));
+            let timeout = if reservation.is_queued() { timeout.max(waited / 2) } else { timeout };
             if round.now - reservation.progress_at < timeout {
+                self.granted.push(reservation);
+                continue;
+            }
+            // With a known start it yields only once, to work that at most doubles its remaining wait.
+            let known = reserve::expected_start(reservation.holds.iter().map(|it| (&*it.pod, it.node)), &round.trial);
+            if let Some(start) = known.filter(|_| reservation.is_queued()) {
+                reservation
+                    .extended_until
+                    .get_or_insert(api::time::later(start, (start - round.now).num_seconds().max(0)));
+                reservation.update_start(round);
                 self.granted.push(reservation);
                 continue;
             }
@@ -214,7 +246,9 @@ impl Reservations {
             if unready.is_empty() {
                 unready.extend(&reservation.nodes);
             }
-            let is_in_the_way = reservation.is_in_the_way(round) || reservation.blocks_preemptor(round);
+            // A queued workload also keeps quota, and those that it holds back are not pending here.
+            let holds_back = reservation.is_queued() || round.state.held_back_at >= Some(reservation.progress_at);
+            let is_in_the_way = holds_back || reservation.is_in_the_way(round) || reservation.blocks_preemptor(round);
             if is_in_the_way || self.can_move(&reservation, &unready, round) {
                 for node in unready {
                     self.stalls.add(node, &reservation.holds, reservation.rank, timeout, &round.trial);
@@ -230,7 +264,7 @@ impl Reservations {
     fn can_move(&self, reservation: &Reservation, unready: &[NodeIndex], round: &mut Round) -> bool {
         let has_end_in_sight = reservation.start().is_some_and(|start| start > round.now);
         let demand = queue_of(&reservation.owner, round).and_then(|queue| demand(queue, round));
-        let mut limits = self.limits(reservation.rank);
+        let mut limits = self.limits(reservation.rank, None);
         limits.stalled.extend(unready.iter().map(|node| (*node, u64::MAX)));
         !has_end_in_sight && demand.is_some_and(|demand| reserve::plan(&mut round.trial, &demand, &limits).is_some())
     }
@@ -261,19 +295,36 @@ impl Reservations {
             }
             let cost = round.trial.node_count() + if head.has_relations() { round.trial.placed_count() } else { 0 };
             from = Some((rank.0, rank.1, rank.2 + 1));
-            let demand = demand(queue, round);
-            match demand.and_then(|demand| reserve::plan(&mut round.trial, &demand, &self.limits(rank))) {
-                Some(plan) => self.add(plan, rank, round),
-                None => spent += cost.max(PLANNING_COST_MIN),
+            if !self.grant_to(queue, round) {
+                spent += cost.max(PLANNING_COST_MIN);
             }
         }
     }
 
-    fn limits(&self, rank: Rank) -> Limits {
+    /// Reserves nodes for the head of a queue, or its gang, if it can count on any.
+    pub fn grant_to(&mut self, queue: QueueId, round: &mut Round) -> bool {
+        let Some(head) = round.pending.head(queue) else { return false };
+        let (rank, limits) = (head.rank, self.limits(head.rank, head.role().map(|_| head.owner())));
+        let plan = demand(queue, round).and_then(|demand| reserve::plan(&mut round.trial, &demand, &limits));
+        plan.map(|plan| self.add(plan, rank, round)).is_some()
+    }
+
+    /// The holds of each reservation, as of the last review.
+    pub fn holds(&self) -> impl Iterator<Item = &[Hold]> {
+        self.granted.iter().map(|reservation| &*reservation.holds)
+    }
+
+    /// The owner no longer waits.
+    pub fn end(&mut self, owner: &str) {
+        self.granted.retain(|reservation| *reservation.owner != *owner);
+    }
+
+    /// With `only`, the stalls of other owners are ignored.
+    fn limits(&self, rank: Rank, only: Option<&Arc<str>>) -> Limits {
         let earlier = self.granted.iter().filter(|reservation| reservation.rank < rank);
         Limits {
             closed: earlier.flat_map(|it| it.nodes.iter().copied()).collect(),
-            stalled: self.stalls.for_rank(rank),
+            stalled: self.stalls.for_rank(rank, only),
         }
     }
 

@@ -22,6 +22,8 @@ const TIMEOUT_GROWTH: i32 = 4;
 struct Stall {
     owner: Arc<str>,
     rank: Rank,
+    /// A queued workload heeds only its own stalls, because its timeout may be longer than that of others.
+    is_queued: bool,
     /// It is about the node's Pods with a lower serial number.
     serial: u64,
     /// How many of them remain.
@@ -55,15 +57,16 @@ impl Stalls {
         holds.iter().filter(|hold| hold.node == node).for_each(|hold| wanted.add(&hold.pod.class.requested));
         let (serial, pods) = (cluster.next_serial(), cluster.node(node).pods.len());
         let stalls = self.by_node.entry(node).or_default();
-        stalls.retain(|stall| stall.rank < rank);
-        stalls.push(Stall { owner, rank, serial, pods, wanted, timeout });
+        stalls.retain(|stall| stall.rank < rank || (stall.is_queued && stall.owner != owner));
+        let is_queued = holds[0].pod.role().is_some();
+        stalls.push(Stall { owner, rank, is_queued, serial, pods, wanted, timeout });
     }
 
     /// For each node, the serial number below which a Pod of this rank does not count on Pods to end. The stalls of later
     /// Pods are ignored, because a stream of them could keep it from every node.
-    pub fn for_rank(&self, rank: Rank) -> HashMap<NodeIndex, u64> {
-        let serial =
-            |stalls: &[Stall]| stalls.iter().filter(|stall| stall.rank <= rank).map(|stall| stall.serial).max();
+    pub fn for_rank(&self, rank: Rank, only: Option<&Arc<str>>) -> HashMap<NodeIndex, u64> {
+        let counts = |stall: &&Stall| only.map_or(stall.rank <= rank, |owner| stall.owner == *owner);
+        let serial = |stalls: &[Stall]| stalls.iter().filter(counts).map(|stall| stall.serial).max();
         self.by_node.iter().filter_map(|(node, stalls)| Some((*node, serial(stalls)?))).collect()
     }
 
@@ -94,6 +97,9 @@ impl Stalls {
 
     pub fn retain_owners(&mut self, is_waiting: impl Fn(&str) -> bool) {
         self.timeouts.retain(|owner, _| is_waiting(owner));
+        self.by_node
+            .values_mut()
+            .for_each(|stalls| stalls.retain(|stall| !stall.is_queued || is_waiting(&stall.owner)));
     }
 }
 

@@ -3,7 +3,7 @@
 //! A Pod that the scheduler has placed counts at once, before the watch shows its bind. [`Cluster::forget`] removes it if
 //! the bind fails. The cluster also records which changes may let a pending Pod fit ([`Changes`]).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
 use std::mem;
 use std::sync::Arc;
 
@@ -30,21 +30,53 @@ pub struct Changes {
 }
 
 #[derive(Debug, Default)]
+struct Groups(HashMap<Arc<str>, BTreeMap<u64, Arc<Placed>>>);
+
+impl Groups {
+    fn members<'g>(&'g self, key: &str) -> btree_map::Values<'g, u64, Arc<Placed>> {
+        self.0.get(key).map(BTreeMap::values).unwrap_or_default()
+    }
+
+    fn insert(&mut self, key: Option<&Arc<str>>, placed: &Arc<Placed>) {
+        if let Some(key) = key {
+            self.0.entry(Arc::clone(key)).or_default().insert(placed.serial, Arc::clone(placed));
+        }
+    }
+
+    fn remove(&mut self, key: Option<&Arc<str>>, placed: &Placed) {
+        if let Some(key) = key
+            && let Some(members) = self.0.get_mut(key)
+        {
+            members.remove(&placed.serial);
+            if members.is_empty() {
+                self.0.remove(key);
+            }
+        }
+    }
+}
+
+#[derive(Debug, Default)]
 pub struct Cluster {
     nodes: Vec<NodeState>,
     index_of: HashMap<String, NodeIndex>,
     vacant: Vec<NodeIndex>,
     placed: HashMap<Uid, Arc<Placed>>,
     /// The placed members of each gang, by serial number.
-    gangs: HashMap<Arc<str>, BTreeMap<u64, Arc<Placed>>>,
+    gangs: Groups,
+    /// The same for the Pods of each queued workload, and for its stand-ins.
+    workloads: Groups,
+    stand_ins: Groups,
     /// How many placed Pods have each preemption priority.
     priorities: BTreeMap<i32, usize>,
-    holds: Holds,
+    pub(crate) holds: Holds,
     census: Census,
     pub(crate) storage: Storage,
     pub(crate) changes: Changes,
     pub(crate) strategy: crate::settings::Strategy,
     version: u64,
+    /// Grow when a Node has changed, and when a claim, volume or class has.
+    pub(crate) nodes_version: u64,
+    pub(crate) storage_version: u64,
     next_serial: u64,
 }
 
@@ -145,6 +177,7 @@ impl Cluster {
     }
 
     pub fn storage_mut(&mut self) -> &mut Storage {
+        self.storage_version += 1;
         self.relations_changed();
         &mut self.storage
     }
@@ -183,7 +216,22 @@ impl Cluster {
 
     /// The gang's placed Pods, including those that terminate.
     pub fn gang_members<'c>(&'c self, key: &str) -> impl Iterator<Item = &'c Arc<Placed>> + use<'c> {
-        self.gangs.get(key).into_iter().flat_map(BTreeMap::values)
+        self.gangs.members(key)
+    }
+
+    /// The placed Pods of a queued workload.
+    pub fn pods_of<'c>(&'c self, workload: &str) -> btree_map::Values<'c, u64, Arc<Placed>> {
+        self.workloads.members(workload)
+    }
+
+    /// Its placed stand-ins, oldest first.
+    pub fn stand_ins_of<'c>(&'c self, workload: &str) -> btree_map::Values<'c, u64, Arc<Placed>> {
+        self.stand_ins.members(workload)
+    }
+
+    /// All placed Pods and stand-ins, node by node.
+    pub fn all_placed(&self) -> impl Iterator<Item = &Arc<Placed>> {
+        self.nodes.iter().flat_map(|node| &node.pods)
     }
 
     /// The lowest preemption priority of any placed Pod.
@@ -271,17 +319,21 @@ impl Cluster {
 
     fn set_offer(&mut self, index: NodeIndex, offer: Option<Offer>) {
         self.nodes[index].offer = offer;
+        self.nodes_version += 1;
         self.nodes[index].version += 1;
         self.changes.opened.insert(index);
         self.relations_changed();
     }
 
+    fn by_workload(&mut self, pod: &SeenPod) -> &mut Groups {
+        if pod.role().is_some() { &mut self.stand_ins } else { &mut self.workloads }
+    }
+
     fn link(&mut self, placed: &Arc<Placed>) {
         let pods = &mut self.nodes[placed.node].pods;
         pods.insert(pods.partition_point(|other| other.serial < placed.serial), Arc::clone(placed));
-        if let Some(gang) = &placed.pod.gang {
-            self.gangs.entry(Arc::clone(&gang.key)).or_default().insert(placed.serial, Arc::clone(placed));
-        }
+        self.gangs.insert(placed.pod.gang.as_ref().map(|gang| &gang.key), placed);
+        self.by_workload(&placed.pod).insert(placed.pod.workload.as_ref(), placed);
         *self.priorities.entry(placed.pod.preemption_priority).or_default() += 1;
         self.placed.insert(Arc::clone(&placed.pod.uid), Arc::clone(placed));
     }
@@ -291,14 +343,8 @@ impl Cluster {
         if let Ok(position) = pods.binary_search_by_key(&placed.serial, |other| other.serial) {
             pods.remove(position);
         }
-        if let Some(gang) = &placed.pod.gang
-            && let Some(members) = self.gangs.get_mut(&gang.key)
-        {
-            members.remove(&placed.serial);
-            if members.is_empty() {
-                self.gangs.remove(&gang.key);
-            }
-        }
+        self.gangs.remove(placed.pod.gang.as_ref().map(|gang| &gang.key), placed);
+        self.by_workload(&placed.pod).remove(placed.pod.workload.as_ref(), placed);
         match self.priorities.get_mut(&placed.pod.preemption_priority) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.priorities.remove(&placed.pod.preemption_priority)),

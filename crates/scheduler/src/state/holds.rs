@@ -31,6 +31,8 @@ pub struct Hold {
 pub struct Holds {
     by_node: BTreeMap<NodeIndex, Vec<Hold>>,
     node_of: HashMap<Uid, NodeIndex>,
+    /// While a queued workload is tried: the owners whose holds bind it, or do not, whatever the ranks say.
+    pub(crate) overrides: Vec<(Arc<str>, bool)>,
 }
 
 impl Holds {

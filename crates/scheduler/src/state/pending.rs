@@ -62,6 +62,10 @@ impl Deref for WaitingPod {
 }
 
 impl WaitingPod {
+    pub fn new(seen: Arc<SeenPod>, rank: Rank, concerns: Concerns) -> Self {
+        Self { reported: Reported::stored(&seen), seen, rank, concerns, is_isolated: false }
+    }
+
     /// Whether inter-Pod rules affect it: its own, or those of other Pods.
     pub fn is_ruled(&self) -> bool {
         !self.class.rules.is_empty() || !self.concerns.is_empty()
@@ -132,6 +136,7 @@ pub struct Pending {
     /// The Pods that have not been told why they wait.
     pub(crate) unreported: BTreeMap<Rank, Uid>,
     arrivals: u64,
+    stand_ins: usize,
     /// The version of the census from which the Pods have their `concerns`.
     census_version: u64,
 }
@@ -157,23 +162,26 @@ impl Pending {
         self.arrivals += 1;
         let rank = (Reverse(seen.priority), seen.created.timestamp(), self.arrivals);
         self.unreported.insert(rank, Arc::clone(&seen.uid));
-        self.enqueue(Box::new(WaitingPod {
-            reported: Reported::stored(&seen),
-            seen,
-            rank,
-            concerns,
-            is_isolated: false,
-        }));
+        self.enqueue(Box::new(WaitingPod::new(seen, rank, concerns)));
+    }
+
+    /// Adds a stand-in, which may reserve nodes, but which only its queue places.
+    pub fn insert_stand_in(&mut self, pod: WaitingPod) {
+        self.arrivals += 1;
+        self.stand_ins += 1;
+        self.enqueue(Box::new(WaitingPod { rank: (pod.rank.0, pod.rank.1, self.arrivals), ..pod }));
     }
 
     pub fn remove(&mut self, uid: &str) {
         if let Some(pod) = self.dequeue(uid) {
             self.unreported.remove(&pod.rank);
+            self.stand_ins -= usize::from(pod.role().is_some());
         }
     }
 
+    /// The number of real Pods.
     pub fn len(&self) -> usize {
-        self.positions.len()
+        self.positions.len() - self.stand_ins
     }
 
     pub fn is_empty(&self) -> bool {
@@ -283,7 +291,7 @@ impl Pending {
     /// `None` unless the queue is parked.
     fn summary(&self, id: QueueId) -> Option<Summary> {
         let (queue, head) = (self.queue(id)?, self.head(id)?);
-        (!self.active.contains_key(&head.rank)).then(|| Summary {
+        (!self.active.contains_key(&head.rank) && head.role().is_none()).then(|| Summary {
             rank: head.rank,
             requested: queue.smallest.clone(),
             lifetime: head.lifetime,

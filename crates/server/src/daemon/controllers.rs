@@ -49,9 +49,16 @@ pub async fn run(args: ControllersArgs, components: &mut Components) -> Result<R
         root_ca: remote.ca.map(|ca| String::from_utf8_lossy(&ca).into_owned()).unwrap_or_default(),
         node_grace: args.flags.node_grace(),
         metrics: args.remote.metrics(components).await?.plane,
+        link: scheduler::Link::default(),
         ready: None,
     };
+    let Config { client, holder, prefer, link, metrics, .. } = &config;
+    let (client, holder, prefer, link, metrics) =
+        (client.clone(), holder.clone(), prefer.clone(), link.clone(), metrics.clone());
     start(components, config).await?;
+    let mode = scheduler::Mode::ForQueues;
+    super::scheduler::start(components, scheduler::Config { client, holder, prefer, mode, link, metrics, ready: None })
+        .await?;
     Ok(args.remote.ready())
 }
 

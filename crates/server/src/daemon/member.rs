@@ -109,7 +109,9 @@ impl Member {
         let kubeconfig = files.as_ref().map(|files| files.path("control-plane.kubeconfig"));
         let remote = remote::config(kubeconfig.as_deref(), vec![url])?;
         let holder = format!("{name}-{}", uuid::Uuid::new_v4());
+        let link = ::scheduler::Link::default();
         let config = ::controllers::Config {
+            link: link.clone(),
             client: remote::connect(&remote::within(&remote, &inside)?)?,
             holder: holder.clone(),
             prefer: prefer.clone(),
@@ -120,9 +122,9 @@ impl Member {
         };
         controllers::start(components, config).await?;
         let client = remote::connect(&remote::within(&remote, &inside)?)?;
-        let settings = self.scheduler;
+        let mode = ::scheduler::Mode::Member(self.scheduler);
         let config =
-            ::scheduler::Config { client, holder, prefer, settings, metrics: metrics.plane.clone(), ready: None };
+            ::scheduler::Config { client, holder, prefer, mode, link, metrics: metrics.plane.clone(), ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
             snapshots::start(components, settings, &name, home, clock, &metrics.plane).await?;

@@ -29,7 +29,8 @@ pub async fn run(args: SchedulerArgs, components: &mut Components) -> Result<Rea
         // No raft leader is beside it: nobody is preferred, and the lease's end decides.
         prefer: watch::channel(false).1,
         metrics: args.remote.metrics(components).await?.plane,
-        settings: args.flags.settings(),
+        mode: scheduler::Mode::Alone(args.flags.settings()),
+        link: scheduler::Link::default(),
         ready: None,
     };
     start(components, config).await?;

@@ -86,23 +86,22 @@ impl Forecast {
     pub fn run(mut self, mut engine: Engine, mut now: Instant) -> HashMap<Id, Estimate> {
         let (mut starts, mut bases) = (HashMap::new(), BTreeSet::new());
         for _ in 0..STEPS_MAX {
-            for decision in engine.decide(now) {
+            for decision in engine.decide(&mut queueing::nodes::Unlimited, now) {
                 match decision {
-                    // A grant without a time lets an admitted workload grow.
-                    Decision::Grant { id, admission } if admission.time.is_some() => {
+                    Decision::Grant { id, admission } => {
                         let Some(Subject { waiting: Some(waiting), runs }) = self.subjects.get(&id) else { continue };
                         if let Some(end) = expected_end(&waiting.admitted(&admission), runs, now) {
                             self.end_at(id.clone(), end, false);
                         }
                         starts.entry(id).or_insert_with(|| {
                             self.partial
-                                .entry(admission.cluster_queue)
+                                .entry(admission.cluster_queue.clone())
                                 .and_modify(|left| *left = left.saturating_sub(1));
                             Estimate { at: now, bases: bases.clone() }
                         });
                     }
                     Decision::Evict { id, .. } => self.end_at(id, (now, Basis::Preemption), true),
-                    Decision::Grant { .. } | Decision::Wait { .. } => {}
+                    Decision::Grow { .. } | Decision::Shrink { .. } | Decision::Wait { .. } => {}
                 }
             }
             // The rest of that backlog would compete from here on.
@@ -141,7 +140,7 @@ mod tests {
 
     fn waiting(sequence: i64, time_limit: Option<i64>) -> Waiting {
         let shape = Shape { local_queue: "n/q".into(), count: 1, min_count: 1, time_limit, ..Shape::default() };
-        Waiting { order: Order { priority: 0, sequence }, since: START, shape: Arc::new(shape) }
+        Waiting { name: "".into(), order: Order { priority: 0, sequence }, since: START, shape: Arc::new(shape) }
     }
 
     /// When each Job starts in a queue that runs two at once. A Job is its deadline and its earlier runs.

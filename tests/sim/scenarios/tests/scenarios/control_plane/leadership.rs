@@ -135,6 +135,7 @@ fn controllers_that_take_the_claim_from_each_other_make_no_pod_twice() {
                 prefer: preferred,
                 root_ca: String::new(),
                 node_grace: controllers::node::GRACE,
+                link: Default::default(),
                 metrics: client::SharedRegistry::default(),
                 ready: None,
             };

@@ -12,9 +12,28 @@ use std::sync::Arc;
 
 use api::proto::batch_v1::JobAdmission;
 use api::time::Instant;
-use queueing::{Admitted, Charge, Decision, Engine, Id, Name, Notice, Workload};
 
-use crate::directives::{Directive, Issued};
+use crate::amount::Name;
+use crate::charge::Charge;
+use crate::nodes::Nodes;
+use crate::notice::Notice;
+use crate::spec::Ground;
+use crate::state::{Decision, Engine};
+use crate::workload::{Admitted, Id, Workload};
+
+/// What the controller of a Job or bare Pod must do.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Directive {
+    /// Store this admission. For a Job that is already admitted, only `count` and `granted` matter.
+    Grant(Arc<JobAdmission>),
+    /// Stop the Pods, and then return the quota.
+    Evict(Arc<Notice>),
+    /// Report why the Job waits.
+    Wait(Arc<Notice>),
+}
+
+/// A directive, and for a grant the resourceVersion for which it is valid.
+pub type Issued = (Directive, Option<i64>);
 
 /// The object to which a directive applies, by its key.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,8 +51,9 @@ pub struct Update {
 
 /// A decision, as metrics count it.
 pub enum Counted {
-    Granted { queue: Name, waited_seconds: f64 },
-    Evicted { queue: Name, reason: &'static str, preemptor: Option<Name> },
+    Granted { queue: Name, subject: Option<Subject>, created: Instant },
+    Evicted { queue: Name, subject: Option<Subject>, reason: &'static str },
+    Preempted { by: Name, ground: Ground },
 }
 
 /// The unfinished Pods of a Job.
@@ -83,15 +103,29 @@ impl Record {
         Some(Admitted { stopping, ..pods.charge.clone()? })
     }
 
-    /// Whether the grant is still needed now that a newer version shows `stored`.
-    fn keeps_grant(&self, stored: Option<&Workload>) -> bool {
-        match (&self.stored, stored, &self.grant) {
-            _ if self.eviction.is_some() => false,
-            (Some(Workload::Waiting(old)), Some(Workload::Waiting(new)), _) => old.shape == new.shape,
-            (Some(Workload::Admitted(_)), Some(Workload::Admitted(new)), Some(grant)) => {
-                new.count < grant.count && grant.count <= new.wanted
+    /// What is left of the grant now that a newer version shows `stored`.
+    fn remaining_grant(&self, stored: Option<&Workload>) -> Option<Arc<JobAdmission>> {
+        let grant = self.grant.as_ref().filter(|_| self.eviction.is_none())?;
+        match (self.stored.as_ref()?, stored?) {
+            (Workload::Waiting(old), Workload::Waiting(new)) => (old.shape == new.shape).then(|| grant.clone()),
+            (_, Workload::Admitted(new)) => {
+                // An array's count falls in the same write in which it accepts a grant.
+                let unused =
+                    if new.min_count > 0 { (grant.granted - new.granted) as i32 } else { grant.count - new.count };
+                let unused = unused.min(new.wanted - new.count);
+                (unused > 0).then(|| more(&Record::stored_grant(new), unused))
             }
-            _ => false,
+            (Workload::Admitted(_), Workload::Waiting(_)) => None,
+        }
+    }
+
+    fn stored_grant(admitted: &Admitted) -> JobAdmission {
+        let Admitted { cluster_queue, count, granted, .. } = admitted;
+        JobAdmission {
+            cluster_queue: cluster_queue.to_string(),
+            count: *count,
+            granted: *granted,
+            ..Default::default()
         }
     }
 
@@ -142,9 +176,7 @@ impl Ledger {
             // It may be being written.
             return;
         }
-        if !record.keeps_grant(stored.as_ref()) {
-            record.grant = None;
-        }
+        record.grant = record.remaining_grant(stored.as_ref());
         (record.subject, record.version, record.stored) = (Some(subject), version, stored);
     }
 
@@ -154,7 +186,7 @@ impl Ledger {
         let held = record.stored.as_ref().and(record.workload());
         (record.subject, record.stored, record.grant) = (None, None, None);
         if let Some(Workload::Admitted(held)) = held {
-            record.lingering = Some(Box::new(Admitted { wanted: 0, ..held }));
+            record.lingering = Some(Box::new(Admitted { wanted: 0, min_count: 0, ..held }));
             self.lingering.insert((revision, id.clone()));
         }
     }
@@ -192,11 +224,17 @@ impl Ledger {
     }
 
     /// Tells the engine of all changes, and lets it decide.
-    pub fn decide(&mut self, now: Instant) -> (Vec<Update>, Vec<Counted>) {
+    pub fn decide(&mut self, nodes: &mut dyn Nodes, now: Instant) -> (Vec<Update>, Vec<Counted>) {
         let mut touched = Vec::from_iter(std::mem::take(&mut self.touched));
         for id in &touched {
             let Some(record) = self.records.get_mut(id) else { continue };
             let workload = record.workload();
+            // The scheduler has its own informer. Quota that is returned before the node would go to the wrong workload.
+            let charged = if let Some(Workload::Admitted(admitted)) = &workload { admitted.count } else { 0 };
+            if self.engine.holders.contains_key(id) && nodes.pods(id) > usize::try_from(charged).unwrap_or_default() {
+                self.touched.insert(id.clone());
+                continue;
+            }
             match workload {
                 Some(Workload::Admitted(_)) => record.wait = None,
                 _ => record.eviction = None,
@@ -208,8 +246,8 @@ impl Ledger {
         }
         let mut counted = Vec::new();
         // Decisions come last and in their order, so that Jobs are reconciled in the order of their grants.
-        for decision in self.engine.decide(now) {
-            touched.push(self.apply(decision, now, &mut counted));
+        for decision in self.engine.decide(nodes, now) {
+            touched.push(self.apply(decision, &mut counted));
         }
         let update = |id: Id| {
             let record = self.records.get(&id);
@@ -223,28 +261,52 @@ impl Ledger {
         (updates, counted)
     }
 
-    fn apply(&mut self, decision: Decision, now: Instant, counted: &mut Vec<Counted>) -> Id {
-        let (Decision::Grant { id, .. } | Decision::Evict { id, .. } | Decision::Wait { id, .. }) = &decision;
+    fn apply(&mut self, decision: Decision, counted: &mut Vec<Counted>) -> Id {
+        let (Decision::Grant { id, .. }
+        | Decision::Grow { id, .. }
+        | Decision::Shrink { id, .. }
+        | Decision::Evict { id, .. }
+        | Decision::Wait { id, .. }) = &decision;
         let id = id.clone();
         let Some(record) = self.records.get_mut(&id) else { return id };
+        let subject = record.subject.clone();
         match decision {
             Decision::Grant { admission, .. } => {
                 if let Some(Workload::Waiting(waiting)) = &record.stored {
-                    let waited_seconds = (now - waiting.since).as_seconds_f64().max(0.0);
-                    counted.push(Counted::Granted { queue: admission.cluster_queue.as_str().into(), waited_seconds });
+                    counted.push(Counted::Granted {
+                        queue: admission.cluster_queue.as_str().into(),
+                        subject,
+                        created: waiting.since,
+                    });
                 }
-                (record.grant, record.wait) = (Some(Arc::new(admission)), None);
+                (record.grant, record.wait) = (Some(admission), None);
             }
+            Decision::Grow { pods, .. } => match (&record.grant, &record.stored) {
+                (Some(grant), _) => record.grant = Some(more(grant, pods)),
+                (None, Some(Workload::Admitted(stored))) => {
+                    record.grant = Some(more(&Record::stored_grant(stored), pods))
+                }
+                (None, _) => {}
+            },
+            Decision::Shrink { preemptor: (by, ground), .. } => counted.push(Counted::Preempted { by, ground }),
             Decision::Evict { notice, preemptor, .. } => {
                 if let Some(Workload::Admitted(admitted)) = record.workload() {
-                    counted.push(Counted::Evicted { queue: admitted.cluster_queue, reason: notice.reason, preemptor });
+                    counted.push(Counted::Evicted { queue: admitted.cluster_queue, subject, reason: notice.reason });
+                    counted.extend(preemptor.map(|(by, ground)| Counted::Preempted { by, ground }));
                 }
                 record.eviction = Some(notice);
             }
-            Decision::Wait { notice, .. } => record.wait = Some(notice),
+            Decision::Wait { notice, .. } if matches!(record.stored, Some(Workload::Waiting(_))) => {
+                record.wait = Some(notice)
+            }
+            Decision::Wait { .. } => {}
         }
         id
     }
+}
+
+fn more(grant: &JobAdmission, pods: i32) -> Arc<JobAdmission> {
+    Arc::new(JobAdmission { count: grant.count + pods, granted: grant.granted + i64::from(pods), ..grant.clone() })
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ fn add_pod(ledger: &mut Ledger, name: &str) {
 
 /// The grants that are issued now, as `NAME@VERSION`.
 fn grants(ledger: &mut Ledger) -> Vec<String> {
-    let updates = ledger.decide(Instant::default()).0.into_iter();
+    let updates = ledger.decide(&mut crate::nodes::Unlimited, Instant::default()).0.into_iter();
     updates.filter_map(|update| Some(format!("{}@{}", update.id, update.issued?.1?))).collect()
 }
 

@@ -1,0 +1,182 @@
+//! Who may be preempted, and who is leaving anyway.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use api::queue_policy::MIN_RUN_SECONDS;
+use api::time::{self, Instant};
+
+use crate::amount::Name;
+use crate::balance::Balance;
+use crate::nodes::{Ask, Candidate, Nodes, Occupancy, Occupant};
+use crate::spec::{Ground, Policy};
+use crate::state::{Engine, Holder};
+use crate::workload::{Admitted, Id, Waiting};
+
+/// Kubernetes' default. A workload that stops even faster is not preferred as a victim for it.
+const USUAL_GRACE_SECONDS: i64 = 30;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Victim {
+    pub candidate: Candidate,
+    pub ground: Ground,
+    /// `None` for unqueued Pods.
+    pub workload: Option<Id>,
+    /// One Pod of an array, or `None` for the whole workload.
+    pub pods: Option<i32>,
+}
+
+pub(crate) fn allows(policy: Policy, preemptor: &Waiting, victim: &Admitted) -> bool {
+    let (own, other) = (preemptor.preemption_priority(), victim.preemption_priority());
+    let is_lower = preemptor.shape.priority_from_class && other < own;
+    match policy {
+        Policy::Never => false,
+        Policy::LowerPriority => is_lower,
+        Policy::LowerOrNewerEqualPriority => {
+            let is_newer = victim.order.sequence > preemptor.order.sequence && victim.order > preemptor.order;
+            is_lower || (other == own && is_newer)
+        }
+        Policy::Any => true,
+    }
+}
+
+/// The occupants of all nodes, by group.
+pub(crate) struct Occupants<'a> {
+    engine: &'a Engine,
+    groups: BTreeMap<Id, Vec<Occupant>>,
+    pub count: usize,
+}
+
+/// The Pods that end without a further eviction, and the quota once they have.
+pub(crate) struct Leaving<'a> {
+    pub pods: Vec<Id>,
+    pub holders: Vec<(&'a Holder, Option<i32>)>,
+    pub balance: Balance<'a>,
+    /// The seconds until the last of them has ended.
+    pub grace: i64,
+}
+
+impl<'a> Occupants<'a> {
+    pub fn of(engine: &'a Engine, nodes: &dyn Nodes) -> Occupants<'a> {
+        let mut groups: BTreeMap<Id, Vec<Occupant>> =
+            engine.holders.keys().map(|id| (id.clone(), Vec::new())).collect();
+        let all = nodes.occupants();
+        let count = all.len();
+        for occupant in all {
+            groups.entry(occupant.group.clone()).or_default().push(occupant);
+        }
+        Occupants { engine, groups, count }
+    }
+
+    /// Pods that may take longer than `patience` seconds are not counted on.
+    pub fn leaving(&self, balance: Balance<'a>, patience: i64) -> Leaving<'a> {
+        let mut leaving = Leaving { pods: Vec::new(), holders: Vec::new(), balance, grace: 0 };
+        for (id, pods) in &self.groups {
+            let holder = self.engine.holders.get(id);
+            let is_stopping = holder.is_some_and(Holder::is_stopping);
+            // A Job that is no array replaces its Pods in the same place.
+            if !is_stopping && holder.is_some_and(|holder| holder.admitted.min_count == 0) {
+                continue;
+            }
+            let mut staying = 0;
+            for pod in pods {
+                let leaves = pod.state == Occupancy::Leaving || (is_stopping && pod.state != Occupancy::Stuck);
+                if leaves && pod.grace <= patience {
+                    leaving.pods.push(pod.uid.clone());
+                    leaving.grace = leaving.grace.max(pod.grace);
+                } else {
+                    staying += 1;
+                }
+            }
+            let Some(holder) = holder else { continue };
+            let returned = holder.admitted.count - holder.admitted.kept().max(staying);
+            if if is_stopping { staying == 0 } else { returned > 0 } {
+                let pods = (!is_stopping).then_some(returned);
+                leaving.balance.credit(holder, pods);
+                leaving.holders.push((holder, pods));
+            }
+        }
+        leaving
+    }
+
+    /// How many Pods an array can lose without falling below its minimum.
+    pub fn spare(&self, id: &Id) -> i32 {
+        self.staying(id) - self.engine.holders[id].admitted.kept()
+    }
+
+    pub fn staying(&self, id: &Id) -> i32 {
+        self.groups[id].iter().map(|pod| i32::from(pod.state != Occupancy::Leaving)).sum()
+    }
+
+    /// The possible victims of a workload of `queue`, in the order in which they are taken, and when there may be more.
+    /// `across` is its ground against other queues of its pool. Arrays for which `is_whole` holds are not split into Pods.
+    pub fn victims(
+        &self,
+        (queue, ask): (&Name, &Ask),
+        across: Option<Ground>,
+        is_whole: &dyn Fn(&Admitted) -> bool,
+        now: Instant,
+    ) -> (Vec<Victim>, Option<Instant>) {
+        let (mut victims, mut more_at) = (Vec::new(), None);
+        for (id, pods) in self.groups.iter().filter(|(id, _)| **id != ask.id) {
+            let holder = self.engine.holders.get(id);
+            let Some((ground, priority)) = self.ground((queue, &ask.waiting), across, holder, pods) else { continue };
+            let admitted = holder.map(|holder| &holder.admitted);
+            let mut add = |unit: &[Occupant], pods: Option<i32>| {
+                let since = unit.iter().map(|pod| pod.since).max().max(admitted.map(|it| it.since)).unwrap_or(now);
+                let protected = admitted.filter(|_| ground == Ground::FairShare).map(|it| self.protection(queue, it));
+                if let Some(until) = protected.map(|seconds| time::later(since, seconds)).filter(|until| *until > now) {
+                    more_at = more_at.into_iter().chain([until]).min();
+                    return;
+                }
+                let grace = unit.iter().map(|pod| pod.grace).fold(USUAL_GRACE_SECONDS, i64::max);
+                let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
+                let candidate = Candidate { pods: uids, rank: (ground as u8, priority, grace), since };
+                victims.push(Victim { candidate, ground, workload: holder.map(|_| id.clone()), pods });
+            };
+            if admitted.is_some_and(|it| it.min_count > 0 && !is_whole(it)) {
+                pods.chunks(1).rev().filter(|pod| pod[0].state == Occupancy::Running).for_each(|pod| add(pod, Some(1)));
+            } else if pods.iter().all(|pod| !matches!(pod.state, Occupancy::Storing | Occupancy::Stuck)) {
+                add(pods, None);
+            }
+        }
+        let sequence = |it: &Victim| it.workload.as_ref().map(|id| self.engine.holders[id].admitted.order.sequence);
+        victims.sort_by_cached_key(|it| (it.candidate.rank, Reverse((it.candidate.since, sequence(it)))));
+        (victims, more_at)
+    }
+
+    /// The ground on which a group may be preempted, and its priority in that respect.
+    fn ground(
+        &self,
+        (name, preemptor): (&Name, &Waiting),
+        across: Option<Ground>,
+        holder: Option<&Holder>,
+        pods: &[Occupant],
+    ) -> Option<(Ground, i32)> {
+        let highest = pods.iter().filter(|pod| pod.state != Occupancy::Leaving).map(|pod| pod.priority).max();
+        let by_class =
+            highest.filter(|it| Some(*it) < preemptor.shape.preempts_below).map(|it| (Ground::PodPriority, it));
+        let Some(holder) = holder else { return by_class };
+        let (victim, queue) = (&holder.admitted, &self.engine.queues[name]);
+        let priority = victim.preemption_priority();
+        if holder.is_stopping() {
+            None
+        } else if victim.cluster_queue == *name {
+            let in_queue = allows(queue.spec.within_queue, preemptor, victim).then_some((Ground::InQueue, priority));
+            in_queue.or(by_class.filter(|_| priority <= preemptor.preemption_priority()))
+        } else if self.engine.queues[&victim.cluster_queue].pool == queue.pool {
+            let borrows = self.engine.pools[&queue.pool].borrowers.contains(&victim.cluster_queue);
+            let applies = |it: &Ground| *it == Ground::FairShare || allows(queue.spec.reclaim, preemptor, victim);
+            across.filter(|ground| borrows && applies(ground)).map(|ground| (ground, priority))
+        } else {
+            by_class
+        }
+    }
+
+    /// For how many seconds fair sharing spares a Pod. It grows with each lost run, so that every Job can finish.
+    fn protection(&self, preemptor: &Name, victim: &Admitted) -> i64 {
+        let [own, other] =
+            [preemptor, &victim.cluster_queue].map(|name| self.engine.queues[name].spec.policy.min_run_time);
+        own.max(other).unwrap_or(MIN_RUN_SECONDS).max(victim.longest_lost.saturating_mul(2))
+    }
+}

@@ -1,0 +1,39 @@
+//! The state of a pass over one pool.
+
+use std::collections::BTreeSet;
+
+use api::time::Instant;
+
+use crate::amount::{Name, Totals};
+use crate::room::Hold;
+use crate::state::PoolId;
+use crate::workload::Id;
+
+pub(crate) struct Pass {
+    pub pool: PoolId,
+    pub now: Instant,
+    /// The queues that have changed, and have not been served since.
+    pub dirty: BTreeSet<Name>,
+    /// The queues that return to the line when the pass ends.
+    pub blocked: Vec<Name>,
+    /// The queue and workload that have the pool's reservation, even if it has yielded.
+    pub reserver: Option<(Name, Id)>,
+    pub hold: Option<Hold>,
+    /// The quota that is charged for promises until the pass ends.
+    pub set_aside: Vec<(Name, Totals)>,
+    /// Only the nodes have changed, and no queue has been served yet.
+    pub is_for_nodes: bool,
+    /// Other pools are waiting for their turn.
+    pub is_contended: bool,
+    /// Some workload had quota, but no nodes.
+    pub lacks_nodes: bool,
+    /// The Pods that searches for victims have examined.
+    pub work: usize,
+}
+
+impl Pass {
+    pub fn new(pool: PoolId, dirty: BTreeSet<Name>, now: Instant) -> Pass {
+        let (blocked, reserver, hold, set_aside, is_for_nodes, is_contended, lacks_nodes, work) = Default::default();
+        Pass { pool, now, dirty, blocked, reserver, hold, set_aside, is_for_nodes, is_contended, lacks_nodes, work }
+    }
+}

@@ -1,0 +1,139 @@
+//! The workloads that the nodes block. Those that fit no usable node leave the line, and the others are told why they wait.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::placement::NEVER_FITS;
+use api::time::{self, Instant};
+
+use crate::amount::Name;
+use crate::fit::{Fit, Flavoring};
+use crate::nodes::{Nodes, Obstacle, Placement};
+use crate::notice::{self, Notice, reason};
+use crate::search::Blocked;
+use crate::state::{Engine, NodeWait};
+use crate::workload::{Id, Shape};
+
+/// A claim is often created together with its Job, which must not lose its place under StrictFIFO for it.
+const CLAIM_GRACE_SECONDS: i64 = 2;
+/// Shorter waits for nodes are not worth a write.
+const REPORT_AFTER_SECONDS: i64 = 1;
+/// The scheduler's counts in a message are renewed at most this often.
+const REPORT_AGAIN_SECONDS: i64 = 30;
+/// The pause after a review of parked classes, for each of them.
+const PAUSE_PER_CLASS: Duration = Duration::from_millis(1);
+
+impl Engine {
+    /// Why a workload waits.
+    pub(crate) fn notice(&self, id: &Id) -> Option<Arc<Notice>> {
+        if let Some(promise) = self.promises.get(id) {
+            return Some(promise.notice.clone());
+        }
+        let shape = &self.waiting.get(id)?.shape;
+        let class = &self.locals[&shape.local_queue].classes[shape];
+        let own = class.fit.as_ref().and_then(|fit| self.queues[&fit.queue].node_waits.get(id)?.notice.clone());
+        own.or_else(|| Some(class.notice.clone()))
+    }
+
+    /// `None` if the nodes of some flavor would take the workload once other Pods have ended.
+    fn obstacle(&self, id: &Id, fit: &Fit, nodes: &mut dyn Nodes, now: Instant) -> Option<Obstacle> {
+        let (mut texts, mut is_temporary, mut has_claims, mut never_fits) = (Vec::new(), false, false, true);
+        for flavors in fit.flavorings() {
+            let obstacle = nodes.obstacle(&self.ask(id, fit, &flavors, nodes, now))?;
+            (is_temporary, has_claims) = (is_temporary || obstacle.is_temporary, obstacle.has_claims);
+            never_fits &= api::placement::never_fits(&obstacle.message);
+            texts.push(self.in_flavor(fit, &flavors, obstacle.message.trim_end_matches(NEVER_FITS).trim_end()));
+        }
+        texts.extend(never_fits.then(|| NEVER_FITS.to_owned()));
+        Some(Obstacle { message: texts.join(" "), is_temporary, has_claims })
+    }
+
+    fn in_flavor(&self, fit: &Fit, flavors: &Flavoring, text: &str) -> String {
+        let layout = &self.queues[&fit.queue].layout;
+        let names: Vec<&str> = flavors.iter().map(|index| &*layout.quotas[*index].0.flavor).collect();
+        if names.is_empty() { text.to_owned() } else { format!("flavor {}: {text}", names.join(" and ")) }
+    }
+
+    /// Takes the classes that fit no usable node out of line. Returns whether there were any.
+    pub(crate) fn park(&mut self, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) -> bool {
+        let hopeless = blocked.iter().filter(|blocked| blocked.possible.is_empty());
+        hopeless.filter(|blocked| self.review(&blocked.fit.shape, nodes, now)).count() > 0
+    }
+
+    /// Evaluates the parked classes again if the nodes, the volumes or the queues have changed.
+    pub(crate) fn review_parked(&mut self, nodes: &mut dyn Nodes, now: Instant) {
+        let (versions, seen) = (nodes.versions(), self.seen);
+        if (versions.nodes, versions.storage) == (seen.nodes, seen.storage) {
+            return;
+        }
+        if let Some((name, _)) = self.parked.values().next().filter(|_| self.review_pause.contains(&now)).cloned() {
+            return self.wake_at(&name, self.review_pause.end);
+        }
+        let affected = self.parked.iter().filter(|(_, (_, has_claims))| *has_claims || versions.nodes != seen.nodes);
+        self.review_pause = now..now;
+        for shape in affected.map(|(shape, _)| shape.clone()).collect::<Vec<_>>() {
+            self.review(&shape, nodes, now);
+            self.review_pause.end += PAUSE_PER_CLASS;
+        }
+        (self.seen.nodes, self.seen.storage) = (versions.nodes, versions.storage);
+    }
+
+    /// Parks a class or returns it to the line. Returns whether it is parked.
+    fn review(&mut self, shape: &Arc<Shape>, nodes: &mut dyn Nodes, now: Instant) -> bool {
+        self.parked.remove(shape);
+        let Some(mut class) = self.local_mut(&shape.local_queue).classes.remove(shape) else { return false };
+        self.list(&class, -1);
+        let (mut fit, mut notice) = self.evaluate(shape);
+        if let Some((found, (_, id))) = fit.clone().zip(class.members.first())
+            && let Some(obstacle) = self.obstacle(id, &found, nodes, now)
+        {
+            let grace_end = time::later(self.waiting[id].since, CLAIM_GRACE_SECONDS);
+            let is_young = obstacle.has_claims && now < grace_end;
+            if is_young {
+                self.wake_at(&found.queue, grace_end);
+            }
+            fit.take_if(|fit| !(self.queues[&fit.queue].spec.strict && (obstacle.is_temporary || is_young)));
+            notice = Notice::new(reason::UNSCHEDULABLE, obstacle.message);
+            self.parked.insert(shape.clone(), (found.queue.clone(), obstacle.has_claims));
+            self.stop_reserving(id);
+        }
+        let is_parked = fit.is_none();
+        self.offer(&mut class, fit, notice);
+        self.local_mut(&shape.local_queue).classes.insert(shape.clone(), class);
+        self.touch_local(&shape.local_queue);
+        is_parked
+    }
+
+    /// Renews the notices of a queue's workloads that have quota but no nodes, or have reserved nodes.
+    pub(crate) fn note_waits(&mut self, name: &Name, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) {
+        let (mut before, mut waits) = (std::mem::take(&mut self.queue_mut(name).0.node_waits), BTreeMap::new());
+        for Blocked { id, fit, with_quota, .. } in blocked {
+            let reserved = self.reserver(id).and_then(|(_, reserver)| Some((reserver, nodes.reserved(id)?)));
+            let hold = reserved.filter(|(_, it)| !it.nodes.is_empty()).map(|(reserver, reserved)| {
+                let placement = Placement { count: fit.shape.min_count, nodes: reserved.nodes };
+                notice::hold(fit.flavor_names(&reserver.flavors, &self.queues[name].layout), &placement, reserved.start)
+            });
+            if (with_quota.is_empty() && hold.is_none()) || self.holders.contains_key(id) {
+                continue;
+            }
+            let first = NodeWait { due: time::later(now, REPORT_AFTER_SECONDS), notice: None };
+            let mut wait = before.remove(id).unwrap_or(first);
+            let reason = if with_quota.is_empty() { reason::WAITING_FOR_QUOTA } else { reason::WAITING_FOR_NODES };
+            if now >= wait.due || wait.notice.as_ref().is_some_and(|it| (it.reason, &it.hold) != (reason, &hold)) {
+                let explain = |it| self.in_flavor(fit, it, &nodes.explain(&self.ask(id, fit, it, nodes, now)));
+                let texts: Vec<String> = with_quota.iter().map(explain).collect();
+                let message =
+                    if texts.is_empty() { self.evaluate(&fit.shape).1.message.clone() } else { texts.join(" ") };
+                let notice = Some(Arc::new(Notice { reason, message, hold }));
+                wait = NodeWait { due: time::later(now, REPORT_AGAIN_SECONDS), notice };
+                self.unannounced.push(id.clone());
+            } else if wait.notice.is_none() {
+                self.wake_at(name, wait.due);
+            }
+            waits.insert(id.clone(), wait);
+        }
+        self.unannounced.extend(before.into_keys());
+        self.queue_mut(name).0.node_waits = waits;
+    }
+}

@@ -1,0 +1,309 @@
+//! Chooses one set of victims that frees both the nodes and the quota of a preemptor.
+//!
+//! ```text
+//!  the scheduler's cheapest victims for the nodes --> more for the quota that still lacks --> put back the unnecessary
+//! ```
+//!
+//! Each set that is kept is checked as a whole, because sparing one victim can make another one illegitimate.
+
+use std::collections::BTreeMap;
+
+use api::queue::JOBS;
+use api::time::Instant;
+
+use crate::amount::{Name, Slot, Totals};
+use crate::balance::{Balance, Needs};
+use crate::candidates::{Leaving, Occupants, Victim, allows};
+use crate::nodes::{Ask, Nodes, Placement};
+use crate::rank;
+use crate::spec::{Ground, Policy};
+use crate::state::{Engine, Holder, Queue};
+use crate::workload::{Admitted, Id};
+
+/// A preemptor takes other victims rather than wait longer than this for Pods that are terminating already.
+const PATIENCE_SECONDS: i64 = 300;
+/// Trying to put back each of the scheduler's victims takes quadratic time. Above this number, its own sparing must do.
+const PUT_BACK_MAX: usize = 256;
+
+pub(crate) struct Preemption {
+    /// Empty if the Pods that are leaving anyway suffice.
+    pub victims: Vec<Victim>,
+    pub placement: Placement,
+    /// The seconds after which they have stopped.
+    pub grace: i64,
+}
+
+/// What the searches of a pass have found besides victims.
+#[derive(Default)]
+pub(crate) struct Effort {
+    /// The number of Pods that were examined.
+    pub work: usize,
+    /// When a search may succeed although nothing has changed.
+    pub retry_at: Option<Instant>,
+}
+
+/// A workload that does not fit, in one combination of flavors and with one number of Pods.
+#[derive(Clone, Copy)]
+pub(crate) struct Preemptor<'a> {
+    pub engine: &'a Engine,
+    pub name: &'a Name,
+    pub ask: &'a Ask,
+    pub count: i32,
+    pub needs: &'a Needs,
+    pub reserved: Option<&'a Totals>,
+    pub now: Instant,
+}
+
+impl<'a> Preemptor<'a> {
+    fn queue(&self) -> &'a Queue {
+        &self.engine.queues[self.name]
+    }
+
+    fn slot(&self, index: usize) -> &'a Slot {
+        &self.queue().layout.quotas[index].0
+    }
+
+    /// The grounds against other queues that are worth a search, and `None` for a search that spares them. This is cheap.
+    pub fn grounds(&self, nodes: &dyn Nodes) -> Vec<Option<Ground>> {
+        let (queue, waiting) = (self.queue(), &self.ask.waiting);
+        let balance = Balance::new(self.engine, self.name, self.reserved);
+        let others = || self.engine.pools[&queue.pool].borrowers.iter().filter(|other| *other != self.name);
+        let is_lent = |slot| balance.borrowed(self.name, slot) < 0 && others().any(|it| balance.borrowed(it, slot) > 0);
+        let reclaims = queue.spec.reclaim != Policy::Never && self.needs.iter().any(|need| is_lent(self.slot(need.0)));
+        let is_over = |other| self.is_over_share(other, &|slot| balance.borrowed(other, slot));
+        let shares = queue.spec.policy.fair_preemption && others().any(is_over);
+        let lowest = if queue.spec.within_queue == Policy::LowerOrNewerEqualPriority { usize::MAX } else { 1 };
+        let mut own = queue.holders.iter().take(lowest).map(|(_, id)| &self.engine.holders[id].admitted);
+        let outranks = own.any(|victim| allows(queue.spec.within_queue, waiting, victim))
+            || (nodes.lowest_priority().is_some_and(|it| Some(it) < waiting.shape.preempts_below)
+                && balance.fits(self.needs));
+        let all = [(reclaims, Some(Ground::Reclaim)), (shares, Some(Ground::FairShare)), (outranks, None)];
+        all.into_iter().filter_map(|(applies, ground)| applies.then_some(ground)).collect()
+    }
+
+    /// Whether a queue that borrows this much ranks behind the preemptor's, and has more than that would have afterwards.
+    fn is_over_share(&self, other: &Name, borrowed: &dyn Fn(&Slot) -> i128) -> bool {
+        let (own, other) = (self.queue(), &self.engine.queues[other]);
+        let (pool, mut after) = (&self.engine.pools[&own.pool], own.used.clone());
+        self.needs.iter().for_each(|(index, amount)| after.add(self.slot(*index), *amount));
+        let after = after.iter().map(|(slot, used)| (&slot.resource, used - own.layout.quota(slot).limits.nominal));
+        let before = other.used.iter().map(|(slot, _)| (&slot.resource, borrowed(slot)));
+        let ranks_first =
+            other.spec.weight == 0.0 || rank::share(own, pool, self.now) < rank::share(other, pool, self.now);
+        ranks_first
+            && rank::fraction(after, pool) * other.spec.weight
+                < rank::fraction(before, pool) * own.spec.weight * rank::ALMOST_ONE
+    }
+
+    /// `None` if no permitted victims let it start.
+    pub fn search(&self, occupants: &Occupants<'a>, nodes: &mut dyn Nodes, effort: &mut Effort) -> Option<Preemption> {
+        let balance = || Balance::new(self.engine, self.name, self.reserved);
+        let all = occupants.leaving(balance(), i64::MAX);
+        // Another preemptor may be waiting for the slow ones, and this one must not evict on its behalf.
+        let is_impatient = all.grace > PATIENCE_SECONDS && self.engine.promises.is_empty();
+        let prompt = is_impatient.then(|| occupants.leaving(balance(), PATIENCE_SECONDS));
+        let lacks_job = self.needs.iter().any(|it| &*self.slot(it.0).resource == JOBS && all.balance.surplus(*it) < 0);
+        let must_go_whole = |it: &Admitted| it.min_count > i32::from(!lacks_job);
+        let has_whole = self.engine.holders.values().any(|holder| must_go_whole(&holder.admitted));
+        for leaving in prompt.iter().chain([&all]) {
+            for across in self.grounds(nodes) {
+                for whole in [false, true].into_iter().take(1 + usize::from(has_whole)) {
+                    let is_whole = |it: &Admitted| whole && must_go_whole(it);
+                    let (victims, more_at) = occupants.victims((self.name, self.ask), across, &is_whole, self.now);
+                    effort.work += occupants.count;
+                    effort.retry_at = effort.retry_at.into_iter().chain(more_at).min();
+                    let found = Choice::new(*self, occupants, leaving, across, victims).and_then(|it| it.choose(nodes));
+                    if found.is_some() {
+                        return found;
+                    }
+                }
+            }
+        }
+        None
+    }
+}
+
+/// The choice among one list of possible victims. A set of victims is a list of indices into it.
+struct Choice<'a, 'c> {
+    preemptor: Preemptor<'a>,
+    occupants: &'c Occupants<'a>,
+    leaving: &'c Leaving<'a>,
+    across: Option<Ground>,
+    victims: Vec<Victim>,
+    /// When reclaiming: the needs that the queue's nominal quota covers, and for which it may therefore evict borrowers.
+    owned: Vec<(usize, i128)>,
+}
+
+impl<'a, 'c> Choice<'a, 'c> {
+    /// `None` if even all of the victims would not free the quota.
+    fn new(
+        preemptor: Preemptor<'a>,
+        occupants: &'c Occupants<'a>,
+        leaving: &'c Leaving<'a>,
+        across: Option<Ground>,
+        victims: Vec<Victim>,
+    ) -> Option<Self> {
+        let mut choice = Choice { preemptor, occupants, leaving, across, victims, owned: Vec::new() };
+        let all = Vec::from_iter(0..choice.victims.len());
+        if across == Some(Ground::Reclaim) {
+            let (Preemptor { name, needs, .. }, now) = (preemptor, &leaving.balance);
+            let without_own = choice.balance(&all, |ground| ground == Ground::InQueue);
+            let is_owned = |(index, need): &(usize, i128)| {
+                let slot = preemptor.slot(*index);
+                now.borrowed(name, slot) < 0 && without_own.borrowed(name, slot) + need <= 0
+            };
+            choice.owned = needs.iter().copied().filter(is_owned).collect();
+            if choice.owned.len() < needs.len() {
+                // It borrows something else, so unused memory quota, say, must not entitle it to a node with GPUs.
+                let before = Balance::new(preemptor.engine, name, preemptor.reserved);
+                let is_device = |name: &str| name.contains('/') && name != JOBS;
+                choice.owned.retain(|need| before.surplus(*need) < 0 || is_device(&preemptor.slot(need.0).resource));
+            }
+            choice.owned.first()?;
+        }
+        choice.lacking(&all, across).is_empty().then_some(choice)
+    }
+
+    fn holder(&self, victim: &Victim) -> Option<&'a Holder> {
+        victim.workload.as_ref().map(|id| &self.preemptor.engine.holders[id])
+    }
+
+    fn balance(&self, set: &[usize], counts: impl Fn(Ground) -> bool) -> Balance<'a> {
+        let mut balance = self.leaving.balance.clone();
+        for victim in set.iter().map(|index| &self.victims[*index]).filter(|victim| counts(victim.ground)) {
+            let Some(holder) = self.holder(victim) else { continue };
+            if victim.pods.is_none() && holder.admitted.min_count > 0 {
+                // Its leaving Pods have been credited already.
+                let credited = self.leaving.holders.iter().filter(|(other, _)| std::ptr::eq(*other, holder));
+                credited.for_each(|(_, pods)| balance.credit(holder, pods.map(|pods| -pods)));
+            }
+            balance.credit(holder, victim.pods);
+        }
+        balance
+    }
+
+    /// The slots in which quota lacks without these victims, and whether victims in other queues would help.
+    fn lacking(&self, set: &[usize], across: Option<Ground>) -> Vec<(&'a Slot, bool)> {
+        let all = self.balance(set, |ground| ground != Ground::PodPriority);
+        let own = self.balance(set, |ground| ground == Ground::InQueue);
+        let lack = |need: &(usize, i128)| {
+            let slot = self.preemptor.slot(need.0);
+            match across {
+                Some(Ground::Reclaim) if !self.owned.contains(need) => {
+                    (own.surplus(*need) < 0).then_some((slot, false))
+                }
+                Some(Ground::Reclaim) if all.borrowed(self.preemptor.name, slot) + need.1 > 0 => Some((slot, false)),
+                _ => (all.surplus(*need) < 0).then_some((slot, true)),
+            }
+        };
+        self.preemptor.needs.iter().filter_map(lack).collect()
+    }
+
+    /// Whether each array keeps its minimum, and each other queue is still over its entitlement before its last eviction.
+    fn permits(&self, set: &[usize]) -> bool {
+        let after = self.balance(set, |ground| Some(ground) == self.across);
+        let (mut arrays, mut queues) = (BTreeMap::<&Id, i32>::new(), BTreeMap::<&Name, bool>::new());
+        for victim in set.iter().map(|index| &self.victims[*index]) {
+            let Some((id, holder)) = victim.workload.as_ref().zip(self.holder(victim)) else { continue };
+            if let Some(pods) = victim.pods.filter(|_| holder.admitted.kept() > 0) {
+                *arrays.entry(id).or_default() += pods;
+            }
+            if Some(victim.ground) != self.across {
+                continue;
+            }
+            let name = &holder.admitted.cluster_queue;
+            let held = |slot: &Slot| holder.part(victim.pods).find(|it| it.0 == slot).map_or(0, |it| it.1);
+            let contested = if victim.ground == Ground::Reclaim { &self.owned } else { self.preemptor.needs };
+            let slots = || contested.iter().map(|need| self.preemptor.slot(need.0)).filter(|slot| held(slot) > 0);
+            if !slots().any(|slot| self.leaving.balance.borrowed(name, slot) > 0) {
+                return false;
+            }
+            let before = |slot: &Slot| after.borrowed(name, slot) + held(slot);
+            let can_be_last = queues.entry(name).or_default();
+            *can_be_last = *can_be_last
+                || (slots().any(|slot| before(slot) > 0)
+                    && (victim.ground == Ground::Reclaim || self.preemptor.is_over_share(name, &before)));
+        }
+        queues.values().all(|it| *it) && arrays.iter().all(|(id, pods)| *pods <= self.occupants.spare(id))
+    }
+
+    /// Where the preemptor starts, if these victims are permitted and free all that it needs.
+    fn validate(&self, set: &[usize], nodes: &mut dyn Nodes) -> Option<Placement> {
+        let Preemptor { engine, ask, count, .. } = self.preemptor;
+        let victims = || set.iter().map(|index| &self.victims[*index]);
+        let across = self.across.filter(|across| victims().any(|victim| victim.ground == *across));
+        let gone = victims().filter_map(|victim| Some((self.holder(victim)?, victim.pods)));
+        let is_valid = self.lacking(set, across).is_empty()
+            && self.permits(set)
+            && engine.fits_namespace(ask, count, gone.chain(self.leaving.holders.iter().copied()), nodes);
+        let without = victims().flat_map(|victim| &victim.candidate.pods).chain(&self.leaving.pods);
+        is_valid.then(|| nodes.fit(ask, (count, count), &Vec::from_iter(without.cloned())))?
+    }
+
+    fn choose(&self, nodes: &mut dyn Nodes) -> Option<Preemption> {
+        let (Preemptor { ask, count, .. }, leaving) = (self.preemptor, &self.leaving.pods);
+        let candidates = Vec::from_iter(self.victims.iter().map(|victim| &victim.candidate));
+        let mut set = nodes.make_room(ask, count, leaving, &candidates, &|set| self.permits(set))?;
+        let settled = if set.len() > PUT_BACK_MAX { set.len() } else { 0 };
+        let mut lacking = self.lacking(&set, self.across);
+        // A second round, because victims in its own queue can make those in other queues helpful.
+        for (index, victim) in self.victims.iter().enumerate().cycle().take(2 * self.victims.len()) {
+            let Some(holder) = self.holder(victim).filter(|_| victim.ground != Ground::PodPriority) else { continue };
+            let helps = |(slot, is_shared): &(&Slot, bool)| {
+                (*is_shared || victim.ground == Ground::InQueue) && holder.part(victim.pods).any(|it| it.0 == *slot)
+            };
+            if lacking.iter().any(helps) && !set.contains(&index) {
+                set.push(index);
+                if self.permits(&set) {
+                    lacking = self.lacking(&set, self.across);
+                } else {
+                    set.pop();
+                }
+            }
+        }
+        let mut placement = self.validate(&set, nodes)?;
+        let mut before = usize::MAX;
+        set[settled..].sort_unstable();
+        while std::mem::replace(&mut before, set.len()) > set.len() {
+            for position in (settled..set.len()).rev() {
+                let spared = set.remove(position);
+                match self.validate(&set, nodes) {
+                    Some(other) => placement = other,
+                    None => set.insert(position, spared),
+                }
+            }
+        }
+        let grace = set.iter().map(|index| self.victims[*index].candidate.rank.2).fold(self.leaving.grace, i64::max);
+        (!set.is_empty() || self.may_await()).then(|| Preemption { victims: self.finish(&set), placement, grace })
+    }
+
+    /// Quota that is being returned anyway is divided by fair sharing, unless this workload could have caused that.
+    fn may_await(&self) -> bool {
+        let Preemptor { engine, name, ask, needs, reserved, .. } = self.preemptor;
+        let policy = self.preemptor.queue().spec.within_queue;
+        let mut leaving = self.leaving.holders.iter().map(|(holder, _)| &holder.admitted);
+        self.across.is_some()
+            || leaving.any(|it| it.cluster_queue == *name && allows(policy, &ask.waiting, it))
+            || Balance::new(engine, name, reserved).fits(needs)
+    }
+
+    /// An array that loses all its Pods is evicted, so that it may continue in another flavor.
+    fn finish(&self, set: &[usize]) -> Vec<Victim> {
+        let mut victims: Vec<Victim> = Vec::new();
+        for victim in set.iter().map(|index| &self.victims[*index]) {
+            match victims.iter_mut().find(|known| known.pods.is_some() && known.workload == victim.workload) {
+                Some(known) => {
+                    known.candidate.pods.extend_from_slice(&victim.candidate.pods);
+                    known.pods = known.pods.map(|pods| pods + 1);
+                }
+                None => victims.push(victim.clone()),
+            }
+        }
+        for Victim { workload, pods, .. } in &mut victims {
+            pods.take_if(|pods| {
+                workload.as_ref().is_some_and(|id| *pods >= self.preemptor.engine.holders[id].admitted.count)
+            });
+        }
+        victims
+    }
+}

@@ -1,0 +1,164 @@
+//! The room that admitted workloads keep on nodes. Each Pod for which one is charged is a real Pod or a stand-in, so nodes and
+//! quota are taken and returned at the same moment.
+//!
+//! ```text
+//!  grant --> Granted --its Pod is created--> real Pod --ends--> Vacated --the quota is returned--> free
+//!                                               ^------------------'  the Pod is replaced
+//! ```
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+
+use crate::decide;
+use crate::gang::quorum::Quorum;
+use crate::gang::stop;
+use crate::model::pod::{Role, SeenPod, Stage, Uid};
+use crate::pass::round::Round;
+use crate::placement::trial::Trial;
+use crate::placement::volume_needs::VolumeNeeds;
+use crate::state::cluster::{Cluster, NodeIndex, Placed};
+use crate::state::holds::HoldKind;
+use crate::state::pending::{QueueId, WaitingPod};
+
+#[derive(Debug, Default)]
+pub struct Admitted {
+    /// The Pods for which each workload is charged.
+    counts: HashMap<Uid, usize>,
+    /// The Pods that may still be pending, by workload.
+    arrived: BTreeMap<Uid, BTreeMap<(DateTime<Utc>, Box<str>), Uid>>,
+}
+
+/// A stand-in to keep on a node. It is in no gang, so gang scheduling does not count it.
+pub fn kept(pod: &SeenPod, role: Role, cluster: &Cluster) -> SeenPod {
+    let uid = format!("kept:{}", cluster.next_serial()).into();
+    SeenPod { uid, stage: Stage::StandIn(role), gang: None, deletion: None, is_storing: false, ..pod.clone() }
+}
+
+/// Whether each Pod fits in place of a stand-in. Reservations and preemptors have been planned around those, so they are
+/// ignored. Leaves the trial unchanged.
+pub fn fit_instead(trial: &mut Trial, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
+    let reservations = trial.holds().iter().filter(|hold| hold.kind == HoldKind::Reservation);
+    let mut ignored: Vec<_> = reservations.map(|hold| (Arc::clone(hold.pod.owner()), false)).collect();
+    ignored.dedup();
+    let (start, overrides) = (trial.savepoint(), std::mem::replace(&mut trial.cluster.holds.overrides, ignored));
+    for stand_in in stand_ins {
+        let promised = trial.node(stand_in.node).pods.iter().filter(|it| it.pod.role() == Some(Role::Promised));
+        for placed in Vec::from_iter(promised.chain([stand_in]).cloned()) {
+            trial.remove(&placed.pod.uid);
+        }
+    }
+    let fit = pods
+        .iter()
+        .zip(stand_ins)
+        .all(|(pod, it)| trial.fits(pod, it.node).then(|| trial.place(pod, it.node)).is_some());
+    trial.rollback(start);
+    trial.cluster.holds.overrides = overrides;
+    fit
+}
+
+/// The stand-ins that new Pods of a workload may replace, in the order in which they do.
+fn vacancies(workload: &str, cluster: &Cluster) -> Vec<Arc<Placed>> {
+    let mut all =
+        Vec::from_iter(cluster.stand_ins_of(workload).filter(|it| it.pod.role() < Some(Role::Promised)).cloned());
+    all.sort_by_key(|placed| placed.pod.role());
+    all
+}
+
+impl Admitted {
+    pub fn resize(&mut self, workload: &Uid, count: usize, trial: &mut Trial) {
+        if count > 0 {
+            self.counts.insert(Arc::clone(workload), count);
+        } else {
+            self.counts.remove(workload);
+        }
+        self.trim(workload, trial);
+    }
+
+    fn trim(&self, workload: &str, trial: &mut Trial) {
+        let missing = self.counts.get(workload).map_or(0, |count| count.saturating_sub(trial.pods_of(workload).len()));
+        if trial.stand_ins_of(workload).len() > missing {
+            vacancies(workload, trial).iter().skip(missing).for_each(|placed| trial.discard(&placed.pod.uid));
+        }
+    }
+
+    /// Removes the stand-ins of Pods that have got other nodes.
+    pub fn trim_all(&self, round: &mut Round) {
+        std::mem::take(&mut round.state.bound_workloads)
+            .iter()
+            .for_each(|workload| self.trim(workload, &mut round.trial));
+    }
+
+    pub fn pod_waits(&mut self, pod: &SeenPod) {
+        if let Some(workload) = pod.workload.as_ref().filter(|workload| self.counts.contains_key(*workload)) {
+            let pods = self.arrived.entry(Arc::clone(workload)).or_default();
+            pods.insert((pod.created, pod.name.clone()), Arc::clone(&pod.uid));
+        }
+    }
+
+    /// The Pod is no longer on its node.
+    pub fn pod_left(&self, placed: &Placed, cluster: &mut Cluster) {
+        let Some((workload, count)) = placed.pod.workload.as_ref().and_then(|it| self.counts.get_key_value(it)) else {
+            return;
+        };
+        let is_charged = cluster.pods_of(workload).len() + vacancies(workload, cluster).len() < *count;
+        if is_charged && cluster.node(placed.node).offer.is_some() {
+            cluster.admit(&Arc::new(kept(&placed.pod, Role::Vacated, cluster)), placed.node, placed.since);
+        }
+    }
+
+    /// Gives new Pods the nodes of their stand-ins.
+    pub fn place(&mut self, round: &mut Round) {
+        self.arrived.retain(|workload, pods| {
+            let mut vacancies = vacancies(workload, &round.trial);
+            for uid in pods.values() {
+                if vacancies.is_empty() || round.pass.is_full() {
+                    break;
+                }
+                let Some((pod, queue)) = round.pending.get(uid).cloned().zip(round.pending.queue_of(uid)) else {
+                    continue;
+                };
+                if !replace(round, queue, &pod, &mut vacancies) {
+                    break;
+                }
+            }
+            pods.retain(|_, uid| round.pending.get(uid).is_some());
+            !pods.is_empty()
+        });
+    }
+}
+
+/// Places a Pod, or its gang, instead of the first vacancies. If it does not fit there, it gives them up and is scheduled as
+/// usual. Returns false if it must wait for the rest of its gang or for its claims.
+fn replace(round: &mut Round, queue: QueueId, pod: &WaitingPod, vacancies: &mut Vec<Arc<Placed>>) -> bool {
+    let quorum = match &pod.gang {
+        Some(gang) if stop::is_in_progress(round, &gang.key, queue) => None,
+        Some(_) => Quorum::of(&round.trial, round.pending, queue).ok(),
+        None => Some(Quorum::of_singles(pod, vec![pod.clone()])),
+    };
+    let has_claims =
+        |quorum: &Quorum| quorum.pods.iter().all(|pod| VolumeNeeds::of(&pod.class.claims, &round.trial).is_ok());
+    let Some(quorum) = quorum.filter(has_claims) else { return false };
+    // Topology spread held for the stand-ins in this order, so the later ones must not count yet.
+    let is_ruled = quorum.pods.iter().any(WaitingPod::is_ruled);
+    let taken = quorum.pods.len().min(vacancies.len());
+    let fits = taken >= quorum.count
+        && fit_instead(&mut round.trial, &quorum.pods, if is_ruled { vacancies } else { &vacancies[..taken] });
+    let free = |placed: Arc<Placed>| -> NodeIndex {
+        round.trial.discard(&placed.pod.uid);
+        placed.node
+    };
+    let nodes: Vec<NodeIndex> = vacancies.drain(..taken).map(free).collect();
+    if !fits {
+        decide::attempt(round, queue);
+        return true;
+    }
+    let placements: Vec<_> = quorum.pods.iter().zip(nodes).map(|(pod, node)| round.trial.place(pod, node)).collect();
+    placements.iter().for_each(|placement| round.accept(placement));
+    match pod.gang {
+        Some(_) => round.pass.gangs.push(placements),
+        None => round.pass.placements.extend(placements),
+    }
+    true
+}
