@@ -30,6 +30,12 @@ pub fn never_fits(message: &str) -> bool {
     message.ends_with(NEVER_FITS)
 }
 
+/// Whether the message of a queued Job that fits no usable node blames nodes that are cordoned, not ready or yet to join.
+pub fn awaits_usable_nodes(message: &str) -> bool {
+    let temporary = ["were unschedulable", "untolerated taint", "no nodes available"];
+    !never_fits(message) && temporary.iter().any(|words| message.contains(words))
+}
+
 /// The nodes that a waiting Pod or its gang has reserved. Displayed as the last sentence of its message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reservation {

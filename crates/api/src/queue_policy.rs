@@ -19,6 +19,20 @@ pub const FAIR_PREEMPTION: &str = "raftsman.io/fair-preemption";
 /// Fair sharing preempts no Pod that has run for less than this. The longer of the two queues' times applies.
 pub const MIN_RUN_TIME: &str = "raftsman.io/min-run-time";
 
+/// All of them.
+pub const KEYS: [&str; 8] = [
+    REQUEUE_AFTER,
+    DEFAULT_RUN_TIME,
+    MAX_RUN_TIME,
+    MAX_GRACE_PERIOD,
+    USAGE_HALF_LIFE,
+    FAIR_USERS,
+    FAIR_PREEMPTION,
+    MIN_RUN_TIME,
+];
+/// What their names start with. The rest is the flag of `raftsman queue`.
+pub const PREFIX: &str = "raftsman.io/";
+
 /// The default of [`REQUEUE_AFTER`].
 pub const REQUEUE_AFTER_SECONDS: i64 = 300;
 /// The default of [`USAGE_HALF_LIFE`].
@@ -65,8 +79,18 @@ impl QueuePolicy {
     }
 }
 
-/// A duration such as `90s` or `1h30m`, from 1 to 2147483647 seconds.
+/// A duration such as `90s` or `1h30m`, from 1 second to 3650 days.
 pub fn seconds(text: &str) -> Option<i64> {
     let seconds = i32::try_from(pacing::duration::parse(text).ok()?.as_secs()).ok()?;
     (seconds > 0).then_some(seconds.into())
+}
+
+/// What is wrong with `text` as the value of one of the [`KEYS`].
+pub fn problem(key: &str, text: &str) -> Option<&'static str> {
+    let (is_valid, problem) = match key {
+        FAIR_USERS | FAIR_PREEMPTION => (["true", "false"].contains(&text), "must be true or false"),
+        REQUEUE_AFTER => (text == "never" || seconds(text).is_some(), "must be never, or a duration from 1s to 3650d"),
+        _ => (seconds(text).is_some(), "must be a duration from 1s to 3650d, such as 90s, 1h30m or 7d"),
+    };
+    (!is_valid).then_some(problem)
 }

@@ -4,6 +4,7 @@
 
 mod add_ons;
 mod hosts;
+mod kueue;
 mod missing;
 mod mounts;
 mod nodes;
@@ -19,6 +20,7 @@ use crate::field::{Path, quote};
 use crate::names;
 use crate::quantity::Quantity;
 pub use add_ons::add_ons;
+pub use kueue::{Carrier, kueue};
 pub use missing::{Defined, Found, Lookup, missing};
 pub use nodes::{AnyNode, unschedulable, without_pod_network};
 

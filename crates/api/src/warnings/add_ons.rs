@@ -6,9 +6,6 @@ const MESH: &str = "no service mesh proxy is injected; connect directly, and res
 const SIDECAR: &str = "no sidecar or agent is injected; add it to the Pod's initContainers or to the image";
 const SECRETS: &str = "no secrets are injected; mount a Secret, or fetch them in an init container";
 const CLOUD_IDENTITY: &str = "no cloud credentials are injected; put them in a Secret, and mount it or use envFrom";
-const POD_GROUP: &str = "the Pods of a group are admitted one by one; use a Job with spec.scheduling for a gang";
-const TOPOLOGY: &str = "Kueue's topologies are not supported; use spec.scheduling.schedulingConstraints in the Job";
-const WORKLOAD: &str = "Workloads cannot be created or resized; the Job is queued as a whole";
 const GANG: &str = "Pod groups are not supported; use a Job with spec.scheduling.schedulingPolicy.gang";
 const NETWORK: &str = "CNI plugins do not run here; use hostNetwork to reach the node's other interfaces";
 const BANDWIDTH: &str = "bandwidth is not limited; limit it in the application";
@@ -37,10 +34,6 @@ const KEYS: &[(&str, &str)] = &[
     ("azure.workload.identity/use", CLOUD_IDENTITY),
     ("azure.workload.identity/client-id", CLOUD_IDENTITY),
     ("aadpodidbinding", CLOUD_IDENTITY),
-    ("kueue.x-k8s.io/pod-group-name", POD_GROUP),
-    ("kueue.x-k8s.io/podset-", TOPOLOGY),
-    ("kueue.x-k8s.io/prebuilt-workload-name", WORKLOAD),
-    ("kueue.x-k8s.io/elastic-job", WORKLOAD),
     ("scheduling.k8s.io/group-name", GANG),
     ("scheduling.x-k8s.io/pod-group", GANG),
     ("k8s.v1.cni.cncf.io/networks", NETWORK),

@@ -12,7 +12,7 @@ use proto::raftsman_v1::{FailureGroup, JobExplanation};
 
 pub use super::explanation_json::to_json;
 pub use super::log_tail::LogTail;
-use super::{Cause, REASON_MAX, STEP_MAX, TEXT_MAX, failure, pod, queue, reason, verdict, with_lead};
+use super::{Cause, REASON_MAX, STEP_MAX, TEXT_MAX, failure, pod, queue, reason, verdict, waiting, with_lead};
 use crate::indexes::Indexes;
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
@@ -61,6 +61,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         why.line = "waits for the Job controller, which has not seen it yet".to_owned();
         why.next_step = "Check that the controllers run: `raftsman status`.".to_owned();
     }
+    let of_queue = queue::notes(job).into_iter().map(|note| text::line(&note, TEXT_MAX));
     let condition = failure::failing_condition(job);
     JobExplanation {
         namespace: job.namespace().to_owned(),
@@ -76,7 +77,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         verdict: Some(printable(&verdict::of(job, now))),
         root_cause: verdict::root_cause(job).map(printable),
         changes: status.iter().flat_map(|status| &status.changes).map(|it| text::line(it, TEXT_MAX)).collect(),
-        notes: status.iter().flat_map(|status| &status.incidents).map(|it| incident(job, it)).collect(),
+        notes: status.iter().flat_map(|status| &status.incidents).map(|it| incident(job, it)).chain(of_queue).collect(),
         run_seconds: job_state::run_time(job, now).map(|time| time.num_seconds()),
         ..JobExplanation::default()
     }
@@ -151,7 +152,10 @@ fn mark_decisive(job: &Job, evidence: &mut [Evidence]) {
 /// Replaces the cause of a Job that waits for quota with a newer one than its condition has.
 pub fn set_queue_cause(explained: &mut JobExplanation, job: &Job, reason: &str, message: &str) {
     let Some(place) = crate::queue::of_job(job) else { return };
-    let cause = queue::waiting(job, place, reason, message);
+    let cause = match reason {
+        reason::UNSCHEDULABLE => waiting::unstartable(job, reason, message),
+        _ => queue::waiting(job, place, reason, message),
+    };
     explained.reason = text::line(&cause.reason, REASON_MAX);
     explained.message = text::line(&cause.line, TEXT_MAX);
     explained.next_step = text::line(&cause.next_step, STEP_MAX);

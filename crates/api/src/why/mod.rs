@@ -34,6 +34,7 @@ use proto::batch_v1::{Job, JobStatus};
 use proto::core_v1::PodSpec;
 
 pub use failure::{describe, signal_name};
+pub use queue::refusal;
 
 use crate::job_state::JobState;
 use crate::text;

@@ -1,16 +1,17 @@
 //! Why a queued Job has no quota, as far as the Job itself tells. The API server adds its position when it is asked.
 
-use proto::batch_v1::{Job, JobCondition, JobEviction, JobQueueStatus};
+use chrono::TimeDelta;
+use proto::batch_v1::{Job, JobCondition, JobEviction, JobInterruption, JobQueueStatus};
 
-use super::{Cause, RESUBMIT, reason};
+use super::{Cause, RESUBMIT, queue_text, reason};
 use crate::condition::QUOTA_RESERVED;
 use crate::meta::Object;
-use crate::{condition, queue};
+use crate::{condition, duration, job_demand, job_gang, queue, time};
 
 const KEEPS_PLACE: &str = "The Job keeps its place.";
 
 /// The condition `QuotaReserved`, if it is false.
-fn refusal(job: &Job) -> Option<&JobCondition> {
+pub fn refusal(job: &Job) -> Option<&JobCondition> {
     condition::find(&job.status.as_ref()?.conditions, QUOTA_RESERVED).filter(|it| it.status == "False")
 }
 
@@ -41,9 +42,16 @@ fn verb(eviction: &JobEviction) -> &'static str {
 pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, message: &str) -> Cause {
     let mut line = match (reason, message) {
         (reason::WAITING_FOR_QUOTA, _) => format!("waits for quota in the queue {}", place.name),
+        (reason::WAITING_FOR_NODES, _) => {
+            format!("waits for nodes in the queue {}: {}", place.name, message.trim_end_matches('.'))
+        }
         (_, "") => format!("waits in the queue {}", place.name),
         (_, message) => format!("waits in the queue {}: {}", place.name, message.trim_end_matches('.')),
     };
+    if let Some(hold) = place.hold.as_ref().filter(|hold| !hold.nodes.is_empty()) {
+        let site = queue_text::site(&queue_text::flavors(&hold.flavors), &hold.nodes, hold.nodes.len());
+        line += &format!("; room is {} for it {site}", if hold.preempting { "being freed" } else { "reserved" });
+    }
     if let Some(eviction) = &place.eviction {
         let times =
             if place.evictions > 1 { format!(" ({} evictions so far)", place.evictions) } else { String::new() };
@@ -58,6 +66,14 @@ fn next_step(job: &Job, queue: &str, reason: &str, message: &str) -> String {
     let relabel = format!("`kubectl label job {name} -n {namespace} --overwrite {}=QUEUE`", queue::QUEUE_LABEL);
     match reason {
         reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
+        reason::WAITING_FOR_NODES => format!(
+            "The quota is free. It starts when its turn comes and enough running Pods have ended; see {show}. To start it \
+             sooner, add a node.{}", partial_start(job).unwrap_or_default()
+        ),
+        reason::WAITING_FOR_PREEMPTED if message.contains(queue_text::UNREACHABLE) => {
+            "Check that node's agent: `raftsman node list`. Otherwise its Pods are removed when their toleration expires, by \
+             default after 5 minutes.".to_owned()
+        }
         reason::WAITING_FOR_PREEMPTED => "It starts when the Pods of the preempted Jobs have stopped.".to_owned(),
         reason::EXCEEDS_MAX_QUOTA => format!(
             "Lower its parallelism, or lower its requests {RESUBMIT}, or have an administrator raise the quota; see \
@@ -86,4 +102,51 @@ fn next_step(job: &Job, queue: &str, reason: &str, message: &str) -> String {
         reason::INADMISSIBLE => "It asks for quota when it has Pods to run. Check its parallelism.".to_owned(),
         _ => "If this lasts, check that the controllers run: `raftsman status`.".to_owned(),
     }
+}
+
+/// Advice for a Job that waits for room for several Pods although it is no gang.
+fn partial_start(job: &Job) -> Option<String> {
+    let pods = job_demand::of(job)?.min_count;
+    (pods > 1 && job_gang::min_count(job.spec.as_ref()?).is_none()).then(|| {
+        format!(
+            " It needs room for {pods} Pods at once. If they need not run together: `kubectl annotate job {} -n {} --overwrite \
+             {}=1`.", job.name(), job.namespace(), queue::MIN_PARALLELISM
+        )
+    })
+}
+
+/// An admitted array that would start more Pods.
+pub(super) fn pending(job: &Job) -> Option<Cause> {
+    let (queue, pods) = (&queue::of_job(job)?.name, job_demand::held(job).filter(|it| it.pending > 0)?.pending);
+    let line = format!("waits in the queue {queue} for quota and nodes for another {}", queue_text::pods(pods));
+    Some(Cause::new(reason::WAITING_FOR_QUOTA, line, next_step(job, queue, reason::WAITING_FOR_QUOTA, "")))
+}
+
+/// What the queue does and has done to the Job, apart from its present cause.
+pub(super) fn notes(job: &Job) -> Vec<String> {
+    let Some(place) = queue::of_job(job) else { return Vec::new() };
+    let limit = job_demand::held(job).and_then(|admission| {
+        let subject = if admission.min_count > 0 { "each Pod" } else { "the Job" };
+        Some(format!("the queue {} lets {subject} run for at most {}", place.name, human(admission.run_seconds?)))
+    });
+    let pending = pending(job).filter(|_| job.status.as_ref().is_some_and(|status| status.active > 0));
+    let is_partial = usize::try_from(place.evictions).is_ok_and(|all| all > place.interruptions.len());
+    let total = is_partial.then(|| format!("evictions so far: {}", place.evictions));
+    [pending.map(|cause| cause.line), limit, total]
+        .into_iter()
+        .flatten()
+        .chain(place.interruptions.iter().map(interruption))
+        .collect()
+}
+
+fn interruption(it: &JobInterruption) -> String {
+    let verb =
+        if it.reason.starts_with("Preempt") { "preempted".to_owned() } else { format!("interrupted ({})", it.reason) };
+    let at = time::opt(&it.time).map(time::rfc3339).unwrap_or_default();
+    let pods = format!("{} {}", queue_text::pods(it.pods), queue_text::site(&[], &it.nodes, it.nodes.len()));
+    format!("{verb} at {at}, losing {} after {}: {}", pods.trim_end(), human(it.run_seconds), it.message)
+}
+
+fn human(seconds: i64) -> String {
+    duration::human(TimeDelta::try_seconds(seconds).unwrap_or_default())
 }

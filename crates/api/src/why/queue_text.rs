@@ -1,6 +1,6 @@
 //! What the queue RPCs return, as text and as JSON. Every key of the JSON is always present.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::meta_v1::Time;
 use proto::raftsman_v1::{QueueDetails, QueueEntry, QueueEstimate, QueuePlace, QueueShortage, QueueSummary};
@@ -8,6 +8,37 @@ use serde_json::{Value, json};
 
 use crate::duration;
 use crate::time::{self, Instant};
+
+/// The flavors or nodes that one entry or line names.
+pub const NAMES_MAX: usize = 4;
+/// Follows the name of a node.
+pub const UNREACHABLE: &str = "is unreachable, so the Pods on it cannot be stopped";
+
+/// Such as `1 Pod`.
+pub fn pods(count: i32) -> String {
+    format!("{count} Pod{}", if count == 1 { "" } else { "s" })
+}
+
+/// The distinct flavors of an admission or a hold.
+pub fn flavors(by_resource: &BTreeMap<String, String>) -> Vec<String> {
+    BTreeSet::from_iter(by_resource.values()).into_iter().take(NAMES_MAX).cloned().collect()
+}
+
+/// Such as `n1, n2, n3, n4 and 3 more`.
+pub fn names(first: &[String], total: impl TryInto<usize>) -> String {
+    let first = &first[..first.len().min(NAMES_MAX)];
+    match total.try_into().unwrap_or(0).saturating_sub(first.len()) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// Such as `in the flavor spot on n1, n2`. Either part may be missing.
+pub fn site(flavors: &[String], nodes: &[String], node_count: impl TryInto<usize>) -> String {
+    let parts = [("in the flavor", flavors.join(" and ")), ("on", names(nodes, node_count))];
+    let parts = parts.iter().filter(|(_, names)| !names.is_empty());
+    parts.map(|(words, names)| format!("{words} {names}")).collect::<Vec<_>>().join(" ")
+}
 
 /// Such as `cpu 4, memory 8Gi`.
 pub fn amounts(requests: &BTreeMap<String, String>) -> String {
@@ -66,6 +97,7 @@ pub fn summary_json(queue: &QueueSummary) -> Value {
         "strategy": queue.strategy,
         "weight": queue.weight,
         "maxLength": queue.max_length,
+        "settings": queue.settings,
         "quotas": quotas.collect::<Value>(),
         "admitted": queue.admitted,
         "waiting": queue.waiting,
@@ -85,6 +117,10 @@ pub fn details_json(details: &QueueDetails) -> Value {
         "admittedHidden": details.admitted_hidden,
         "waitingHidden": details.waiting_hidden,
         "notReadyHidden": details.not_ready_hidden,
+        "idle": details.idle,
+        "idleHidden": details.idle_hidden,
+        "cohortAdmitted": details.cohort_admitted,
+        "cohortHolders": entries_json(&details.cohort_holders),
     })
 }
 
@@ -110,6 +146,9 @@ pub fn place_json(place: &QueuePlace) -> Value {
         "shortages": shortages.collect::<Value>(),
         "expectedStart": place.expected_start.as_ref().map(estimate_json),
         "noEstimate": place.no_estimate,
+        "entry": entries_json(place.entry.as_slice())[0],
+        "cohortAdmitted": place.cohort_admitted,
+        "cohortHolders": entries_json(&place.cohort_holders),
     })
 }
 
@@ -121,6 +160,12 @@ fn entries_json(entries: &[QueueEntry]) -> Value {
             "name": entry.name,
             "uid": entry.uid,
             "localQueue": entry.local_queue,
+            "clusterQueue": entry.cluster_queue,
+            "flavors": entry.flavors,
+            "nodes": entry.nodes,
+            "nodeCount": entry.node_count,
+            "idle": entry.idle,
+            "interruptions": entry.interruptions,
             "position": entry.position,
             "priority": entry.priority,
             "pods": entry.pods,

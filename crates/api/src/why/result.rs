@@ -29,6 +29,9 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Cause>) -> Cause {
         _ if why == "DependencyFailed" || status.root_cause.is_some() => {
             return upstream::cause(job, status, why, message);
         }
+        (reason::DEADLINE_EXCEEDED, _) if message.starts_with(job_demand::RUN_LIMIT_EXCEEDED) => {
+            past_queue_limit(job, message)
+        }
         (reason::DEADLINE_EXCEEDED, lead) => past_deadline(job, status, lead),
         (_, Some(mut lead)) => {
             lead.line += &indexes;
@@ -92,9 +95,24 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
             format!(" Then submit the Job again. If the image is wrong, add --image to {}.", retry(job, ""))
         }
         (reason::OOM_KILLED | reason::DEADLINE_EXCEEDED, _) => " Then submit the Job again.".to_owned(),
+        _ if lead.starts_with("OutOf") && pod_spec(job).is_some_and(|pod| !pod.node_name.is_empty()) => {
+            " Then submit the Job again.".to_owned()
+        }
         (_, Some(retry)) => format!(" If the OOM kill caused it, retry with more memory: {retry}."),
         (_, None) => format!(" Then run {}, or submit a corrected Job.", retry(job, "")),
     }
+}
+
+fn past_queue_limit(job: &Job, message: &str) -> Cause {
+    let queue = queue::of_job(job).map_or("QUEUE", |place| &place.name);
+    let step = format!(
+        "See how far it got: {}. If it only needs longer, add --timeout to {}, up to the max-run-time in `raftsman queue show \
+         {queue} -n {}`. Only an administrator can raise that.",
+        logs(job),
+        retry(job, ""),
+        job.namespace()
+    );
+    Cause::new(reason::DEADLINE_EXCEEDED, message.trim_start_matches("Job "), step)
 }
 
 fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {

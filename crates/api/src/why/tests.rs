@@ -257,3 +257,41 @@ fn a_preemptor_waits_for_its_victims() {
     assert!(step("1 Insufficient cpu.").contains("the preempted Pods"));
     assert!(step("Reserved node n1; expected to start when running Pods end.").contains("its reserved node"));
 }
+
+#[test]
+fn a_queued_job_without_nodes_gets_the_remedy_for_its_cause() {
+    let cordoned = "flavor a: 0/2 nodes are available: 1 node(s) didn't match Pod's node affinity/selector, 1 node(s) were unschedulable.";
+    for (reason, message, remedy) in [
+        ("WaitingForNodes", "1 Insufficient cpu.", "job-min-parallelism=1"),
+        ("Unschedulable", cordoned, "uncordon"),
+        ("Unschedulable", "2 node(s) didn't match Pod's node affinity/selector.", "the flavor's nodeLabels"),
+        ("PodsReadyTimeout", r#"FailedMount: secret "s" not found"#, "create secret generic s"),
+    ] {
+        let refusal = json!({"type": "QuotaReserved", "status": "False", "reason": reason, "message": message});
+        let spec = json!({"parallelism": 2, "template": {"spec": {}}});
+        let why = of(&job(spec, json!({"queue": {"name": "q"}, "conditions": [refusal]})), NOW);
+        assert_eq!((why.state, &*why.reason), (JobState::Waiting, reason));
+        assert!(why.next_step.contains(remedy) && !why.next_step.contains("Label a node"), "{why:?}");
+    }
+}
+
+#[test]
+fn an_array_tells_its_pending_pods_limit_and_interruptions() {
+    let lost = json!({"reason": "PreemptionByScheduler", "message": "m", "time": "2026-03-02T00:00:00Z", "pods": 1, "runSeconds": 20, "nodes": ["n1"]});
+    let queue =
+        json!({"name": "q", "admission": {"minCount": 1, "pending": 3, "runSeconds": 90}, "interruptions": [lost]});
+    let explain = |active| explanation::of(&job(json!({}), json!({"queue": queue, "active": active})), NOW, Vec::new());
+    let notes = [
+        "waits in the queue q for quota and nodes for another 3 Pods",
+        "the queue q lets each Pod run for at most 90s",
+        "preempted at 2026-03-02T00:00:00Z, losing 1 Pod on n1 after 20s: m",
+    ];
+    assert_eq!(explain(1).notes, notes);
+    assert_eq!([explain(0).state, explain(0).message], ["Waiting", notes[0]]);
+}
+
+#[test]
+fn a_queues_limit_is_not_blamed_on_the_jobs_own_deadline() {
+    let why = of(&failed("DeadlineExceeded", crate::job_demand::RUN_LIMIT_EXCEEDED, json!([])), NOW);
+    assert!(why.line.contains("its queue") && why.next_step.contains("max-run-time"), "{why:?}");
+}

@@ -14,6 +14,7 @@ use crate::{cron_slot, job_demand, job_gang, placement};
 
 /// Remedies that are offered for a Pod that nodes refuse for different reasons.
 const STEPS_MAX: usize = 3;
+const NOT_SELECTED: &str = "node affinity/selector";
 /// Replaces the scheduler's message for a Pod whose node is chosen, mostly by preemption.
 pub(super) const NOMINATED: &str = "the scheduler has chosen a node, and is making room there";
 
@@ -29,6 +30,8 @@ pub(super) enum Obstacle<'a> {
     TerminatingPods,
     /// Its remaining indexes depend on those of this Job.
     Indexes(&'a str),
+    /// An admitted array has no quota for its next Pods.
+    Quota,
 }
 
 impl<'a> Obstacle<'a> {
@@ -53,6 +56,9 @@ impl<'a> Obstacle<'a> {
         let until = status.back_off.and_then(|back_off| time::from_micro_time(&back_off.until?));
         if let Some(until) = until.filter(|until| now < *until) {
             return Some(Obstacle::BackOff(until));
+        }
+        if job_demand::held(job).is_some_and(|admission| admission.pending > 0) {
+            return Some(Obstacle::Quota);
         }
         if status.terminating > Some(0) {
             return Some(Obstacle::TerminatingPods);
@@ -86,6 +92,7 @@ impl<'a> Obstacle<'a> {
                 "starts no Pods because its parallelism is 0",
                 format!(r#"Raise it: `kubectl patch job {name} -n {namespace} -p '{{"spec":{{"parallelism":1}}}}'`."#),
             ),
+            Obstacle::Quota => queue::pending(job).unwrap_or_default(),
             Obstacle::BackOff(until) => back_off(job, Some(*until), lead),
             Obstacle::TerminatingPods => Cause::new(
                 "PodsTerminating",
@@ -142,13 +149,19 @@ pub(super) fn not_started(job: &Job) -> Cause {
     Cause::new("WaitingForDependencies", line, step)
 }
 
-/// A queued Job that has returned its quota because its Pods cannot be created or placed.
+/// A queued Job whose Pods cannot be created, placed or started.
 fn parked(job: &Job) -> Option<Cause> {
-    let parked = job_demand::parked(job)?;
-    let waiting = JobWaiting { reason: parked.reason.clone(), message: parked.message.clone(), ..Default::default() };
+    let parked = job_demand::parked(job).or(queue::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE))?;
+    Some(unstartable(job, &parked.reason, &parked.message))
+}
+
+pub(super) fn unstartable(job: &Job, reason: &str, message: &str) -> Cause {
+    let waiting = JobWaiting { reason: reason.to_owned(), message: message.to_owned(), ..Default::default() };
     let mut cause = reported(job, &waiting, None);
-    cause.next_step += " Meanwhile it holds no quota of its queue and blocks no other Job.";
-    Some(cause)
+    let may_block = reason == reason::UNSCHEDULABLE && placement::awaits_usable_nodes(message);
+    let unless = if may_block { ", unless the queue is strict" } else { "" };
+    cause.next_step += &format!(" Meanwhile it holds no quota of its queue and blocks no other Job{unless}.");
+    cause
 }
 
 fn follow(job: &Job, other: &str) -> String {
@@ -206,6 +219,11 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
         "ErrImageNeverPull" | "InvalidImageName" => (format!("cannot get the image: {message}"), image_step()),
         reason::FAILED_MOUNT => (format!("cannot mount a volume: {message}"), container_step(job, message)),
         reason::FAILED_SANDBOX => (message.to_owned(), container_step(job, message)),
+        reason::PODS_READY_TIMEOUT => timed_out(job, message),
+        "WaitingForResources" => (
+            format!("waits for room on its node: {message}"),
+            "It starts when other Pods on that node have stopped.".to_owned(),
+        ),
         reason::CRASH_LOOP => (format!("waits to restart (CrashLoopBackOff) after {message}"), read_logs(job)),
         unsent_data::DRAINING => (
             format!("has exited, and waits for its data to be delivered: {message}"),
@@ -220,6 +238,19 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Cause>) -> 
         _ => (format!("cannot start a container: {message}"), container_step(job, message)),
     };
     Cause::new(&waiting.reason, line, step)
+}
+
+/// The line and next step of a queued Job whose Pods did not start in time.
+fn timed_out(job: &Job, message: &str) -> (String, String) {
+    let inner = message.split_once(": ").filter(|(reason, _)| *reason != reason::PODS_READY_TIMEOUT);
+    let (reason, message) = inner.unwrap_or(("", message));
+    let cause =
+        reported(job, &JobWaiting { reason: reason.into(), message: message.into(), ..Default::default() }, None);
+    let until = job.status.as_ref().and_then(|status| time::opt(&status.waiting.as_ref()?.until));
+    let again = until
+        .filter(|_| !JobState::of(job).is_finished())
+        .map(|at| format!(" It asks for quota again at {}.", time::rfc3339(at)));
+    (format!("returned quota because Pods did not start: {}", cause.line), cause.next_step + &again.unwrap_or_default())
 }
 
 fn gates_step(job: &Job) -> String {
@@ -273,7 +304,14 @@ fn scheduling_step(job: &Job, message: &str) -> String {
     } else {
         let steps = node_steps(job, message);
         let steps = steps.into_iter().flatten().take(STEPS_MAX).collect::<Vec<_>>().join(" For other nodes: ");
-        if steps.is_empty() { "Check the nodes: `raftsman node list -o wide`.".to_owned() } else { steps }
+        match steps.as_str() {
+            "" if message.contains(NOT_SELECTED) => {
+                "Have an administrator give a node the flavor's nodeLabels: `kubectl describe resourceflavors`."
+                    .to_owned()
+            }
+            "" => "Check the nodes: `raftsman node list -o wide`.".to_owned(),
+            _ => steps,
+        }
     }
 }
 
@@ -329,7 +367,7 @@ fn node_steps(job: &Job, message: &str) -> [Option<String>; 8] {
         (has("Too many pods") || has("free ports"))
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
         trouble.map(|trouble| trouble.next_step.to_owned()),
-        has("node affinity/selector").then(|| selector_step(job)),
+        selector_step(job).filter(|_| has(NOT_SELECTED)),
         (nodes("node(s) had untolerated taint") > troubled).then(|| {
             format!(
                 "Find the taint with `kubectl describe nodes`. Remove it (`kubectl taint node NODE KEY-`), or add a \
@@ -350,11 +388,17 @@ fn counted<'a>(message: &'a str, words: &'a str) -> impl Iterator<Item = (u32, &
     })
 }
 
-fn selector_step(job: &Job) -> String {
+/// `None` if only the Job's flavor selects nodes.
+fn selector_step(job: &Job) -> Option<String> {
+    let is_queued = crate::queue::of_job(job).is_some();
+    if is_queued && pod_spec(job).is_some_and(|spec| spec.node_selector.is_empty() && spec.affinity.is_none()) {
+        return None;
+    }
+    let node = if is_queued { "a node of one of the queue's flavors" } else { "a node" };
     let labels = pod_spec(job).into_iter().flat_map(|spec| &spec.node_selector);
     let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={value}")).collect();
     let labels = if labels.is_empty() { "KEY=VALUE".to_owned() } else { labels.join(" ") };
-    format!("Label a node (`kubectl label node NODE {labels}`), or correct nodeSelector or affinity {RESUBMIT}.")
+    Some(format!("Label {node} (`kubectl label node NODE {labels}`), or correct nodeSelector or affinity {RESUBMIT}."))
 }
 
 fn resource_step(job: &Job, resource: &str, never_fits: bool) -> String {

@@ -20,7 +20,8 @@ use crate::print::{self, Format};
 
 const AFTER_HELP: &str = "\
 Also explains a Job that has been deleted, from its record. Log lines are shown only if you may read logs. For a Job in \
-a queue, it shows the position, what is ahead, and an expected start if deadlines or earlier runs allow one. It also shows \
+a queue, it shows the flavor, the nodes, earlier preemptions, the position, what is ahead, who holds the quota, \
+and an expected start if deadlines or earlier runs allow one. It also shows \
 what the Job uses, and a size that earlier runs suggest. Exits with 0 if the Job could be explained, whatever its state.
 
 Examples:
@@ -179,6 +180,14 @@ fn queue_lines(place: &QueuePlace, namespace: &str) -> Vec<String> {
     let is_distinct = !cluster_queue.is_empty() && cluster_queue != local_queue;
     let behind = if is_distinct { format!(" (ClusterQueue {cluster_queue})") } else { String::new() };
     let mut lines = vec![format!("{:11}{local_queue}{behind}", "Queue:")];
+    if let Some(entry) = &place.entry {
+        let label = if *position == 0 { "Nodes:" } else { "Reserved:" };
+        let fields =
+            [("Flavor:", entry.flavors.join(", ")), (label, queue_text::names(&entry.nodes, entry.node_count))];
+        lines.extend(
+            fields.iter().filter(|(_, value)| !value.is_empty()).map(|(label, value)| format!("{label:11}{value}")),
+        );
+    }
     if *position == 0 {
         return lines;
     }
@@ -191,6 +200,12 @@ fn queue_lines(place: &QueuePlace, namespace: &str) -> Vec<String> {
     lines.push(format!("{:11}expected start {start}", "Estimate:"));
     lines.extend(entry_lines("Ahead in the queue", &place.ahead, position - 1, namespace));
     lines.extend(entry_lines("Holding the quota", &place.holders, place.admitted, namespace));
+    lines.extend(entry_lines(
+        "Holding quota elsewhere in the cohort",
+        &place.cohort_holders,
+        place.cohort_admitted,
+        namespace,
+    ));
     lines
 }
 
@@ -205,11 +220,14 @@ fn entry_lines(title: &str, entries: &[QueueEntry], total: i32, namespace: &str)
         let place = if entry.namespace == namespace { String::new() } else { format!("{}/", entry.namespace) };
         let when = |verb, estimate| format!("{verb} {}", queue_text::when(estimate, Utc::now()));
         let facts = [
-            Some(format!("{} Pod{}", entry.pods, if entry.pods == 1 { "" } else { "s" })),
+            (!entry.cluster_queue.is_empty()).then(|| format!("queue {}", entry.cluster_queue)),
+            Some(queue_text::pods(entry.pods)),
             (!entry.requests.is_empty()).then(|| queue_text::amounts(&entry.requests)),
             (entry.priority != 0).then(|| format!("priority {}", entry.priority)),
             entry.expected_start.as_ref().map(|start| when("starts", start)),
             entry.expected_end.as_ref().map(|end| when("ends", end)),
+            Some(queue_text::site(&entry.flavors, &entry.nodes, entry.node_count)).filter(|site| !site.is_empty()),
+            (entry.position == 0 && !entry.message.is_empty()).then(|| entry.message.clone()),
         ];
         let facts: Vec<String> = facts.into_iter().flatten().collect();
         lines.push(format!("  {position}{} {place}{}: {}", entry.kind, entry.name, facts.join(", ")));

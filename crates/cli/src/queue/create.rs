@@ -160,7 +160,10 @@ impl Objects {
             session.client.create_with_warnings(flavor.clone(), true).await?;
         }
         if let Some(cluster) = &self.cluster {
-            session.client.create_with_warnings(cluster.clone(), true).await?;
+            let (_, mut warnings) = session.client.create_with_warnings(cluster.clone(), true).await?;
+            // A real run would have created the flavor.
+            warnings.retain(|warning| !warning.contains(FLAVOR));
+            delivery::warn(&warnings);
         }
         session.client.create_with_warnings(self.local.clone(), true).await.map(drop)
     }

@@ -20,11 +20,13 @@ Examples:
   raftsman queue create default --cluster-queue training -n vision";
 
 const UPDATE_HELP: &str = "\
-A smaller quota stops no running Job.
+A smaller quota stops no running Job, and new time limits apply from the next admission. The DURATION `none`
+removes a setting.
 
 Examples:
   raftsman queue update nightly --jobs 2
-  raftsman queue update training --unlimited cpu --max-length 0";
+  raftsman queue update training --unlimited cpu --max-length 0
+  raftsman queue update training --max-run-time 2d --default-run-time none";
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {

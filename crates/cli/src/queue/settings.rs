@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::queue::{JOBS, MAX_LENGTH, PODS};
+use api::queue_policy as policy;
 use exit_code::Failure;
 use proto::kueue_v1beta2::{ClusterQueue, ClusterQueueSpec, FlavorQuotas, ResourceGroup, ResourceQuota};
 use proto::resource;
@@ -13,6 +14,8 @@ use crate::workload::values;
 
 /// A flavor without node labels. Kueue's examples use this name for it too.
 pub const FLAVOR: &str = "default-flavor";
+/// The value that removes a setting.
+const UNSET: &str = "none";
 const GPU: &str = "nvidia.com/gpu";
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
@@ -53,6 +56,38 @@ pub struct Settings {
     /// Reject new Jobs while N are waiting or not ready; 0 means no limit
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     max_length: Option<i32>,
+    /// The time limit of Jobs that have none; for an array, of each Pod
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::DEFAULT_RUN_TIME, text))]
+    default_run_time: Option<String>,
+    /// Reject Jobs with a longer time limit, and stop the others after this time
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::MAX_RUN_TIME, text))]
+    max_run_time: Option<String>,
+    /// Take the quota back from Pods that have not started after this time, or `never` [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::REQUEUE_AFTER, text))]
+    requeue_after: Option<String>,
+    /// The longest grace period that this queue's Pods get when they are preempted
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::MAX_GRACE_PERIOD, text))]
+    max_grace_period: Option<String>,
+    /// Past usage counts half after this time. A cohort uses the longest of its queues [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::USAGE_HALF_LIFE, text))]
+    usage_half_life: Option<String>,
+    /// Fair preemption spares Pods that have run for less than this [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::MIN_RUN_TIME, text))]
+    min_run_time: Option<String>,
+    /// Among Jobs of equal priority, start those of the user with the least usage first
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    fair_users: Option<bool>,
+    /// Let this queue's Jobs preempt those of queues that borrow more than their share
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    fair_preemption: Option<bool>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}; `{UNSET}` removes the setting")]
+struct InvalidSetting(&'static str);
+
+fn setting(key: &str, text: &str) -> Result<String, InvalidSetting> {
+    policy::problem(key, text).filter(|_| text != UNSET).map_or(Ok(text.to_owned()), |it| Err(InvalidSetting(it)))
 }
 
 fn amount(text: &str) -> Result<String, &'static str> {
@@ -92,10 +127,24 @@ impl Settings {
     pub fn apply(&self, queue: &mut ClusterQueue, unlimited: &[String]) -> Result<(), Failure> {
         let name = queue.name().to_owned();
         let annotations = &mut queue.metadata.get_or_insert_default().annotations;
-        match self.max_length {
-            Some(0) => drop(annotations.remove(MAX_LENGTH)),
-            Some(length) => drop(annotations.insert(MAX_LENGTH.to_owned(), length.to_string())),
-            None => {}
+        let switch = |on: bool| if on { "true" } else { UNSET };
+        let max_length = self.max_length.map(|length| if length == 0 { UNSET.to_owned() } else { length.to_string() });
+        for (key, value) in [
+            (MAX_LENGTH, max_length.as_deref()),
+            (policy::DEFAULT_RUN_TIME, self.default_run_time.as_deref()),
+            (policy::MAX_RUN_TIME, self.max_run_time.as_deref()),
+            (policy::REQUEUE_AFTER, self.requeue_after.as_deref()),
+            (policy::MAX_GRACE_PERIOD, self.max_grace_period.as_deref()),
+            (policy::USAGE_HALF_LIFE, self.usage_half_life.as_deref()),
+            (policy::MIN_RUN_TIME, self.min_run_time.as_deref()),
+            (policy::FAIR_USERS, self.fair_users.map(switch)),
+            (policy::FAIR_PREEMPTION, self.fair_preemption.map(switch)),
+        ] {
+            match value {
+                Some(UNSET) => drop(annotations.remove(key)),
+                Some(value) => drop(annotations.insert(key.to_owned(), value.to_owned())),
+                None => {}
+            }
         }
         let spec = queue.spec.get_or_insert_default();
         for (resource, amount) in self.quotas()? {

@@ -8,7 +8,7 @@ use api::time::{self, Instant};
 use api::why::queue_text;
 use exit_code::Failure;
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
-use proto::raftsman_v1::{QueueDetails, QueueEntry, QueueEstimate, QueueQuota, QueueSummary};
+use proto::raftsman_v1::{QueueDetails, QueueEntry, QueueQuota, QueueSummary};
 
 use super::errors::{failure, no_such_queue};
 use super::settings::{FLAVOR, flag_of};
@@ -143,6 +143,7 @@ fn header(queue: &QueueSummary) -> String {
         ("Order:", queue.strategy.clone()),
         ("Cohort:", cohort),
         ("Max length:", queue.max_length.map(|length| length.to_string()).unwrap_or_default()),
+        ("Settings:", queue_text::amounts(&queue.settings)),
     ];
     for (index, quota) in queue.quotas.iter().enumerate() {
         let limit = |verb: &str, amount: &str| {
@@ -162,28 +163,67 @@ fn entries(queue: &QueueSummary, details: &QueueDetails, namespace: &str, now: I
         format!("{prefix}{}{kind}", entry.name)
     };
     let age = |entry: &QueueEntry| time::opt(&entry.since).map(|since| human(now - since)).unwrap_or_default();
-    let cells = |entry: &QueueEntry, estimate: &Option<QueueEstimate>| {
+    let cells = |entry: &QueueEntry| {
+        let estimate = entry.expected_start.as_ref().or(entry.expected_end.as_ref());
         vec![
             name(entry),
             entry.priority.to_string(),
             entry.pods.to_string(),
             or_none(&queue_text::amounts(&entry.requests)),
             age(entry),
-            estimate.as_ref().map_or("<unknown>".to_owned(), |estimate| queue_text::when(estimate, now)),
-            entry.reason.clone(),
+            estimate.map_or("<unknown>".to_owned(), |estimate| queue_text::when(estimate, now)),
+            or_none(&entry.flavors.join(", ")),
+            or_none(&queue_text::names(&entry.nodes, entry.node_count)),
+            entry.interruptions.to_string(),
+            if entry.position > 0 || entry.reason.is_empty() {
+                entry.reason.clone()
+            } else {
+                format!("{}: {}", entry.reason, entry.message)
+            },
         ]
     };
-    let mut running = Table::new(&["NAME", "PRIORITY", "PODS", "REQUESTS", "RUNNING", "EXPECTED END", "EVICTION"]);
-    details.admitted.iter().for_each(|entry| running.row(cells(entry, &entry.expected_end)));
-    let mut waiting = Table::new(&["NAME", "PRIORITY", "PODS", "REQUESTS", "WAITING", "EXPECTED START", "REASON"]);
-    details.waiting.iter().for_each(|entry| waiting.row(cells(entry, &entry.expected_start)));
+    let table = |[age, expected]: [&'static str; 2], entries: &[QueueEntry]| {
+        let mut table = Table::new(&[
+            "NAME",
+            "PRIORITY",
+            "PODS",
+            "REQUESTS",
+            age,
+            expected,
+            "FLAVOR",
+            "NODES",
+            "EVICTIONS",
+            "REASON",
+        ]);
+        entries.iter().for_each(|entry| table.row(cells(entry)));
+        table
+    };
+    let holders = |age, entries: &[QueueEntry]| table([age, "EXPECTED END"], entries);
+    let mut waiting = table(["WAITING", "EXPECTED START"], &details.waiting);
     waiting.prepend_column("POSITION", details.waiting.iter().map(|entry| entry.position.to_string()));
     let mut not_ready = Table::new(&["NAME", "AGE", "WHY"]);
     details.not_ready.iter().for_each(|entry| not_ready.row(vec![name(entry), age(entry), entry.message.clone()]));
-    let mut text = section("Running", queue.admitted, details.admitted_hidden, details.admitted.len(), &running)
-        + &section("Waiting for quota", queue.waiting, details.waiting_hidden, details.waiting.len(), &waiting);
+    let (idle, running): (Vec<_>, Vec<_>) = details.admitted.iter().cloned().partition(|entry| entry.idle);
+    let (total, hidden) = (queue.admitted - details.idle, details.admitted_hidden - details.idle_hidden);
+    let mut text = section("Running", total, hidden, running.len(), &holders("RUNNING", &running));
+    if details.idle > 0 {
+        text += &section(
+            "Admitted, not started",
+            details.idle,
+            details.idle_hidden,
+            idle.len(),
+            &holders("ADMITTED", &idle),
+        );
+    }
+    text += &section("Waiting for quota", queue.waiting, details.waiting_hidden, details.waiting.len(), &waiting);
     if queue.not_ready > 0 {
         text += &section("Not ready", queue.not_ready, details.not_ready_hidden, details.not_ready.len(), &not_ready);
+    }
+    if details.cohort_admitted > 0 {
+        text += &format!("\nHolding quota elsewhere in the cohort: {}\n", details.cohort_admitted);
+        let mut others = holders("ADMITTED", &details.cohort_holders);
+        others.prepend_column("QUEUE", details.cohort_holders.iter().map(|entry| or_none(&entry.cluster_queue)));
+        text.extend((!details.cohort_holders.is_empty()).then(|| others.render()));
     }
     text
 }

@@ -6,13 +6,14 @@ use proto::kueue_v1beta2::{
 use serde_json::{Value, json};
 
 use super::quota::{self, Parent};
-use super::{KUEUE, default_stop_policy, ignored, is_within, validate_reference, validate_stop_policy};
+use super::{KUEUE, default_stop_policy, ignored, is_within, settings, validate_reference, validate_stop_policy};
 use crate::columns::{Column, NAME, column, name, wide};
 use crate::defaults::text;
 use crate::field::{Error, Errors, Omitted, Path};
 use crate::kind::{Kind, KindInfo};
 use crate::meta::Object;
 use crate::queue::{self, MAX_LENGTH, QUOTA_CHECK, QUOTA_CHECKS};
+use crate::queue_policy::KEYS;
 use crate::time::Instant;
 use crate::validate::meta::label_selector;
 use crate::validate::one_of;
@@ -66,7 +67,8 @@ impl Kind for ClusterQueue {
         self.status.clone_from(&old.status);
     }
 
-    fn validate(&self, _old: Option<&Self>, errors: &mut Errors) {
+    fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
+        settings::validate(self.meta(), old.map(Object::meta), errors);
         if let Some(text) = self.annotation(MAX_LENGTH).filter(|_| queue::max_length(self).is_none()) {
             let detail = "must be an integer from 1 to 2147483647; remove the annotation for no limit";
             errors.push(Error::invalid(&Path::new("metadata.annotations").key(MAX_LENGTH), text, detail));
@@ -118,6 +120,8 @@ impl Kind for ClusterQueue {
             ("flavorFungibility.preference", preference.is_some()),
             ("preemption.borrowWithinCohort", borrow.is_some_and(|borrow| borrow.policy == LOWER_PRIORITY)),
         ]));
+        warnings.extend(settings::warnings(self.meta(), &[&KEYS[..], &[MAX_LENGTH, QUOTA_CHECK]].concat()));
+        warnings.extend(settings::needing_a_cohort(self.meta()).filter(|_| spec.cohort_name.is_empty()));
         if spec.namespace_selector.is_none() {
             let warning =
                 "spec.namespaceSelector: not set, so the queue admits no Jobs; use {} to select all namespaces";

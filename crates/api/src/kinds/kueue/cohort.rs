@@ -3,9 +3,11 @@
 use proto::kueue_v1beta2::{Cohort, CohortList, CohortStatus};
 
 use super::quota::{self, Parent};
-use super::{KUEUE, ignored, validate_reference};
+use super::{KUEUE, ignored, settings, validate_reference};
 use crate::field::{Errors, Path};
 use crate::kind::{Kind, KindInfo};
+use crate::meta::Object;
+use crate::queue_policy::USAGE_HALF_LIFE;
 
 impl Kind for Cohort {
     const INFO: &'static KindInfo =
@@ -24,7 +26,8 @@ impl Kind for Cohort {
         self.status.clone_from(&old.status);
     }
 
-    fn validate(&self, _old: Option<&Self>, errors: &mut Errors) {
+    fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
+        settings::validate(self.meta(), old.map(Object::meta), errors);
         let Some(spec) = &self.spec else { return };
         let has_parent = !spec.parent_name.is_empty();
         if has_parent {
@@ -52,8 +55,10 @@ impl Kind for Cohort {
             ("borrowingLimit", quotas().any(|quota| quota.borrowing_limit.is_some())),
             ("lendingLimit", quotas().any(|quota| quota.lending_limit.is_some())),
         ];
-        Vec::from_iter(
+        let mut warnings = settings::warnings(self.meta(), &[USAGE_HALF_LIFE]);
+        warnings.extend(
             ignored(&fields).map(|warning| format!("{warning}; cohorts have one level and do not share quota")),
-        )
+        );
+        warnings
     }
 }

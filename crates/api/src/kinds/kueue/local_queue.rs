@@ -4,7 +4,7 @@ use proto::kueue_v1beta2::{LocalQueue, LocalQueueList, LocalQueueStatus};
 use serde_json::{Value, json};
 
 use super::cluster_queue::{ADMITTED, PENDING};
-use super::{KUEUE, default_stop_policy, ignored, quota, validate_reference, validate_stop_policy};
+use super::{KUEUE, default_stop_policy, ignored, quota, settings, validate_reference, validate_stop_policy};
 use crate::columns::{NAME, column, name};
 use crate::field::{Errors, Path};
 use crate::kind::{Kind, KindInfo};
@@ -63,6 +63,7 @@ impl Kind for LocalQueue {
     fn warnings(&self, _old: Option<&Self>) -> Vec<String> {
         let has_weight = self.spec.as_ref().is_some_and(|spec| spec.fair_sharing.is_some());
         let mut warnings = Vec::from_iter(ignored(&[("fairSharing", has_weight)]));
+        warnings.extend(settings::warnings(self.meta(), &[]));
         if !names::label_value(self.name()).is_empty() {
             warnings.push(format!(
                 "metadata.name: no Job can use this queue, because the label {QUEUE_LABEL} holds at most 63 characters"

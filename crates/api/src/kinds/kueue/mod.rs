@@ -6,6 +6,7 @@ mod flavor;
 mod local_queue;
 mod priority_class;
 mod quota;
+mod settings;
 #[cfg(test)]
 mod tests;
 pub mod v1beta1;

@@ -35,6 +35,11 @@ impl Kind for WorkloadPriorityClass {
         old.is_none_or(|old| old.value != self.value || old.description != self.description)
     }
 
+    fn warnings(&self, old: Option<&Self>) -> Vec<String> {
+        let warning = "metadata.name: this class is not a default; it applies only to Jobs that name it";
+        Vec::from_iter((old.is_none() && self.name() == "default").then(|| warning.to_owned()))
+    }
+
     fn cells(&self, _now: Instant) -> Vec<Value> {
         vec![name(self.meta()), json!(self.value.unwrap_or_default())]
     }

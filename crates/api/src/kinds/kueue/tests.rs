@@ -111,3 +111,39 @@ fn v1beta1_names_are_converted() {
     let local: LocalQueue = decode(json!({"status": {"flavorsUsage": [{"name": "f"}]}}));
     assert_eq!(v1beta1::LocalQueue::from_stored(local), decode(json!({"status": {"flavorUsage": [{"name": "f"}]}})));
 }
+
+fn with_settings(settings: &[(&str, &str)]) -> ClusterQueue {
+    let annotations: Value = settings.iter().map(|(key, value)| (format!("raftsman.io/{key}"), *value)).collect();
+    let metadata = json!({"annotations": annotations, "resourceVersion": "1"});
+    defaulted(json!({"metadata": metadata, "spec": {"namespaceSelector": {}}}))
+}
+
+#[test]
+fn settings_are_validated_when_they_change() {
+    for (settings, errors) in [
+        (&[("requeue-after", "never"), ("default-run-time", "1d"), ("max-run-time", "24h")][..], 0),
+        (&[("max-run-time", "never"), ("min-run-time", "0"), ("usage-half-life", "3651d"), ("fair-users", "yes")], 4),
+        (&[("default-run-time", "2h"), ("max-run-time", "1h")], 2),
+    ] {
+        let queue = with_settings(settings);
+        assert_eq!(validate_update(&queue, &with_settings(&[])).len(), errors, "{settings:?}");
+        assert!(validate_update(&queue, &queue).is_empty(), "{settings:?}");
+    }
+}
+
+#[test]
+fn settings_without_effect_get_a_warning() {
+    for (setting, words) in [
+        (("max-runtime", "1h"), "max-run-time"),
+        (("max-run-time", "long"), "must be a duration"),
+        (("fair-preemption", "true"), "without a cohort"),
+        (("usage-half-life", "1d"), "or fair-users"),
+    ] {
+        assert!(with_settings(&[setting]).warnings(None).concat().contains(words), "{setting:?}");
+    }
+    let effective = [("usage-half-life", "1d"), ("fair-users", "true"), ("quota-check", "BlockUndeclared")];
+    assert_eq!(with_settings(&effective).warnings(None), [""; 0]);
+    let misplaced = json!({"metadata": {"annotations": {"raftsman.io/max-run-time": "1h"}}});
+    assert_eq!(defaulted::<LocalQueue>(misplaced.clone()).warnings(None).len(), 1);
+    assert_eq!(defaulted::<Cohort>(misplaced).warnings(None).len(), 1);
+}

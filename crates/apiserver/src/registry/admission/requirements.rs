@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use api::field::Path;
 use api::kind::{Kind, KindInfo};
 use api::meta::{controller_of, same_content};
-use api::warnings::{self, Found};
-use proto::batch_v1::CronJob;
+use api::warnings::{self, Carrier, Found};
+use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{ConfigMap, Namespace, Node, Pod, Secret, ServiceAccount};
 
 use super::{Effects, Plugin, Request};
@@ -65,20 +65,32 @@ fn is_checked(request: &Request<'_>, object: &dyn Object) -> bool {
 }
 
 fn add_ons(object: &dyn Object) -> Vec<String> {
-    let workload = Workload::of(object);
-    let is_injection_target = [Namespace::INFO.kind, ServiceAccount::INFO.kind].contains(&object.kind().kind);
-    if workload.is_none() && !is_injection_target {
-        return Vec::new();
-    }
-    let mut found = warnings::add_ons(object.metadata(), "metadata");
+    let (own, kind) = (object.metadata(), object.kind());
+    let Some(workload) = Workload::of(object) else {
+        return if kind.group == api::queue::GROUP {
+            warnings::kueue(own, "metadata", Carrier::Queue)
+        } else if [Namespace::INFO.kind, ServiceAccount::INFO.kind].contains(&kind.kind) {
+            warnings::add_ons(own, "metadata")
+        } else {
+            Vec::new()
+        };
+    };
     let job = object.downcast_ref::<CronJob>().and_then(|cron_job| cron_job.spec.as_ref()?.job_template.as_ref());
-    if let Some(metadata) = job.and_then(|job| job.metadata.as_ref()) {
-        found.extend(warnings::add_ons(metadata, "spec.jobTemplate.metadata"));
-    }
-    if let Some(Workload { metadata: Some(metadata), at, .. }) = workload {
-        found.extend(warnings::add_ons(metadata, &format!("{}metadata", at.trim_end_matches("spec"))));
-    }
-    found
+    let job = job.map(|job| job.metadata.clone().unwrap_or_default());
+    let (carrier, of_template) = match &job {
+        Some(job) => (Carrier::Beside(job), Carrier::Beside(job)),
+        None if kind.kind == Job::INFO.kind => (Carrier::Job, Carrier::Beside(own)),
+        None => (Carrier::Pod, Carrier::Template),
+    };
+    let places = [
+        (Some(own), "metadata", carrier),
+        (job.as_ref(), "spec.jobTemplate.metadata", Carrier::Template),
+        (workload.metadata, &format!("{}metadata", workload.at.trim_end_matches("spec")), of_template),
+    ];
+    let found = places
+        .into_iter()
+        .filter_map(|(meta, at, carrier)| Some([warnings::add_ons(meta?, at), warnings::kueue(meta?, at, carrier)]));
+    found.flatten().flatten().collect()
 }
 
 fn may(request: &Request<'_>, verb: &str, info: &KindInfo, namespace: &str, name: &str) -> bool {

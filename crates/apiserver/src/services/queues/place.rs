@@ -5,15 +5,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::meta::Object;
-use api::{job_demand, queue};
+use api::why::node::TroubledNodes;
+use api::why::{self, queue_text, reason};
+use api::{job_demand, placement, queue};
 use proto::batch_v1::Job;
+use proto::core_v1::Node;
 use proto::kueue_v1beta2::LocalQueue;
 use proto::raftsman_v1::{QueuePlace, QueueShortage};
-use queueing::{Notice, Order, Shortage, reason};
+use queueing::{Explanation, Notice, Order, Shortage};
 
 use super::outlook::{Outlook, count, stored_refusal};
 use super::reader::Reader;
-use super::snapshot::Snapshot;
+use super::snapshot::{Snapshot, all};
 use crate::model::context::RequestContext;
 use crate::model::object::AnyObject;
 use crate::model::resource::resource_of;
@@ -54,17 +57,31 @@ impl<'a> Places<'a> {
         let (own, key) = (Order::of(status), job.key());
         let waiting = self.snapshot().waiting(&place.cluster_queue);
         let ahead = waiting.partition_point(|member| (member.order, member.object.key()) < (own, &key));
+        if unschedulable(job).is_some() && waiting.get(ahead).is_none_or(|member| member.object.key() != key) {
+            return Some(place);
+        }
+        let object: AnyObject = Box::new(job.clone());
         // The snapshot may be newer than the Job.
         (place.position, place.waiting) = (count(ahead + 1), count(waiting.len().max(ahead + 1)));
-        place.expected_start = self.outlook(&place.cluster_queue).and_then(|(_, outlook)| outlook.start(job.uid()));
+        place.expected_start = self.outlook(&place.cluster_queue).and_then(|(_, outlook)| outlook.start(&object));
         Some(place)
     }
 
     /// All of the Job's place, and why it waits if that is known better than its conditions tell.
     pub fn explain(&mut self, job: &Job) -> Option<(QueuePlace, Option<Arc<Notice>>)> {
         let mut place = self.position(job)?;
-        if job_demand::held(job).is_some() || job_demand::of(job).is_none() {
-            return Some((place, None));
+        if job_demand::held(job).is_some() {
+            let holder = self.snapshot().holders(&place.cluster_queue).iter().find(|holder| *holder.id == *job.uid());
+            // Its entry needs no forecast.
+            place.entry =
+                holder.map(|it| Outlook::new(self.registry, self.snapshot(), &[], self.ctx.now).holder_entry(it));
+        }
+        let without_nodes = unschedulable(job).map(|message| self.with_node_troubles(message));
+        if job_demand::held(job).is_some()
+            || job_demand::of(job).is_none()
+            || (place.position == 0 && without_nodes.is_some())
+        {
+            return Some((place, without_nodes.filter(|_| job_demand::of(job).is_some())));
         }
         let mut reader = Reader::new(self.registry, &self.ctx.identity);
         let (snapshot, outlook) = self.outlook(&place.cluster_queue)?;
@@ -77,21 +94,34 @@ impl<'a> Places<'a> {
         let holders = snapshot.holders(&place.cluster_queue);
         let named = holders.iter().filter(|holder| reader.may_read(&holder.object)).take(NAMED_MAX);
         (place.admitted, place.holders) = (count(holders.len()), named.map(|it| outlook.holder_entry(it)).collect());
+        (place.cohort_admitted, place.cohort_holders) =
+            outlook.cohort_holders(snapshot, &place.cluster_queue, &mut reader, NAMED_MAX);
+        let own = snapshot.waiting(&place.cluster_queue).get(position.saturating_sub(1));
+        place.entry = own.filter(|it| it.object.key() == job.key()).and_then(|it| outlook.waiting_entry(it, position));
         place.shortages = explanation.short.iter().map(shortage).collect();
-        let is_admissible =
-            [reason::WAITING_FOR_QUOTA, reason::WAITING_FOR_PREEMPTED].contains(&explanation.notice.reason);
-        place.no_estimate = match &place.expected_start {
-            Some(_) => String::new(),
-            None if !is_admissible => "the Job or its queue must be changed first".to_owned(),
-            None if position > outlook.horizon => format!("only the first {} Jobs get an estimate", outlook.horizon),
-            None if outlook.is_partial => {
-                "the Jobs that go first are too many, or have no deadline and no earlier runs".to_owned()
-            }
-            None => "the Jobs that go first have no deadline and no earlier runs".to_owned(),
-        };
+        if place.expected_start.is_none() {
+            place.no_estimate = no_estimate(outlook, &explanation, position);
+        }
         // Its conditions then say whether the controllers have seen it.
-        let is_unseen = is_admissible && explanation.short.is_empty() && stored_refusal(&object).is_none();
-        Some((place, (!is_unseen).then_some(explanation.notice)))
+        let is_unseen = explanation.notice.reason == reason::WAITING_FOR_QUOTA
+            && explanation.short.is_empty()
+            && stored_refusal(&object).is_none();
+        Some((place, without_nodes.or((!is_unseen).then_some(explanation.notice))))
+    }
+
+    /// The scheduler sees only the taints of nodes that are unreachable or under pressure.
+    fn with_node_troubles(&self, message: &str) -> Arc<Notice> {
+        let mut troubled = TroubledNodes::default();
+        if message.contains("untolerated taint") && !placement::never_fits(message) {
+            for node in all::<Node>(&self.registry.caches, "") {
+                troubled.update(None, Some(&node));
+            }
+        }
+        Arc::new(Notice {
+            reason: reason::UNSCHEDULABLE,
+            message: message.to_owned() + &troubled.describe(),
+            hold: None,
+        })
     }
 
     fn snapshot(&self) -> &Snapshot {
@@ -110,6 +140,27 @@ impl<'a> Places<'a> {
             self.outlooks.entry(key.to_owned()).or_insert_with(|| Outlook::new(registry, snapshot, &cohort, now));
         Some((snapshot, outlook))
     }
+}
+
+/// The message of a Job that fits no usable node.
+fn unschedulable(job: &Job) -> Option<&str> {
+    why::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE).map(|it| it.message.as_str())
+}
+
+fn no_estimate(outlook: &Outlook<'_>, Explanation { notice, short }: &Explanation, position: usize) -> String {
+    let cause = match notice.reason {
+        reason::UNSCHEDULABLE => "no usable node fits the Job",
+        reason::WAITING_FOR_NODES => "it depends on when the nodes have room",
+        reason::WAITING_FOR_PREEMPTED if notice.message.contains(queue_text::UNREACHABLE) => "a node is unreachable",
+        reason::WAITING_FOR_PREEMPTED => "it depends on when the preempted Pods stop",
+        other if other != reason::WAITING_FOR_QUOTA => "the Job or its queue must be changed first",
+        _ if outlook.lacks_nodes => "a Job that may go first waits for nodes",
+        _ if position > outlook.horizon => &format!("only the first {} Jobs get an estimate", outlook.horizon),
+        _ if short.is_empty() => "the free quota is kept for another Job, or its nodes cannot take this one",
+        _ if outlook.is_partial => "the Jobs that go first are too many, or have no deadline and no earlier runs",
+        _ => "the Jobs that go first have no deadline and no earlier runs",
+    };
+    cause.to_owned()
 }
 
 fn shortage(short: &Shortage) -> QueueShortage {

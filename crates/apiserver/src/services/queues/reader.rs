@@ -3,8 +3,11 @@
 use std::collections::HashMap;
 
 use api::kind::Kind;
+use api::meta::Object;
 use api::status::StatusError;
+use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 
+use super::snapshot::Snapshot;
 use crate::model::context::Identity;
 use crate::model::resource::{Target, resource_of};
 use crate::registry::Registry;
@@ -32,6 +35,13 @@ impl<'a> Reader<'a> {
     fn check(&self, verb: &str, target: Target<'_>) -> Result<(), StatusError> {
         let permit = self.registry.authorizer.permit(self.identity, verb, target, "")?;
         self.registry.authorizer.require_all(self.identity, &permit, &Filter::default())
+    }
+
+    /// Whether the caller may get the ClusterQueue, or one of its LocalQueues.
+    pub fn may_see(&self, snapshot: &Snapshot, cluster_queue: &str) -> bool {
+        let mut locals = snapshot.local_queues.values().filter(|local| local.cluster_queue() == cluster_queue);
+        self.require::<ClusterQueue>("get", "", cluster_queue).is_ok()
+            || locals.any(|it| self.require::<LocalQueue>("get", it.queue.namespace(), it.queue.name()).is_ok())
     }
 
     /// Whether the caller may get or list all objects of its kind in its namespace.

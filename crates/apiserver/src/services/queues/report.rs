@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::kind::Kind;
 use api::meta::Object;
 use api::queue::{self, StopPolicy};
+use api::queue_policy::{self, KEYS, PREFIX};
 use api::status::{self, StatusError};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 use proto::raftsman_v1::{LocalQueueSummary, QueueDetails, QueueQuota, QueueSummary};
@@ -15,6 +16,8 @@ use super::reader::Reader;
 use super::snapshot::{Local, Snapshot};
 use crate::model::context::RequestContext;
 use crate::registry::Registry;
+
+const COHORT_HOLDERS_MAX: usize = 100;
 
 /// The queues with a LocalQueue in `namespace` or, if that is empty, all that the caller may list.
 ///
@@ -82,6 +85,9 @@ pub(crate) fn details(
         (1..).zip(snapshot.waiting(cluster_queue)).filter(|(_, it)| reader.may_read(&it.object)).collect();
     let mut not_ready: Vec<_> = snapshot.not_ready(cluster_queue).iter().filter(|it| reader.may_read(it)).collect();
     not_ready.sort_by_key(|object| object.sequence);
+    let idle = count(snapshot.holders(cluster_queue).iter().filter(|holder| holder.is_idle()).count());
+    let (cohort_admitted, cohort_holders) =
+        outlook.cohort_holders(&snapshot, cluster_queue, &mut reader, limit.min(COHORT_HOLDERS_MAX));
     Ok(QueueDetails {
         not_ready: not_ready.iter().take(limit).map(|object| not_ready_entry(object, ctx.now)).collect(),
         not_ready_hidden: queue.not_ready - count(not_ready.len()),
@@ -90,7 +96,10 @@ pub(crate) fn details(
         admitted_hidden: queue.admitted - count(holders.len()),
         waiting_hidden: queue.waiting - count(waiting.len()),
         queue: Some(queue),
-        ..QueueDetails::default()
+        idle,
+        idle_hidden: idle - count(holders.iter().filter(|holder| holder.is_idle()).count()),
+        cohort_admitted,
+        cohort_holders,
     })
 }
 
@@ -131,6 +140,10 @@ fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) 
         "Active" if report.inactive.is_some() => "Inactive",
         state => state,
     };
+    let setting = |key: &str| {
+        let text = queue.annotation(key).filter(|text| queue_policy::problem(key, text).is_none())?;
+        Some((key.trim_start_matches(PREFIX).to_owned(), text.to_owned()))
+    };
     let weight = spec.fair_sharing.and_then(|sharing| sharing.weight);
     QueueSummary {
         uid: queue.uid().to_owned(),
@@ -140,6 +153,7 @@ fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) 
         strategy: spec.queueing_strategy,
         weight: weight.map_or_else(|| "1".to_owned(), |weight| weight.string),
         max_length: queue::max_length(queue).map(i64::from),
+        settings: KEYS.into_iter().filter_map(setting).collect(),
         quotas: report.usage.iter().map(quota).collect(),
         created: queue.meta().creation_timestamp,
         ..counted

@@ -1,6 +1,6 @@
 //! The queues and their workloads at one moment. It shares the workloads with the watch cache, and is not authorized.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use api::meta::{Object, key_of};
@@ -36,6 +36,18 @@ pub(super) struct Holder {
     pub id: Id,
     pub admitted: Admitted,
     pub object: Arc<CachedObject>,
+    /// Those that have not ended.
+    pods: Vec<Arc<CachedObject>>,
+}
+
+impl Holder {
+    pub fn nodes(&self) -> BTreeSet<&str> {
+        self.pods.iter().map(|pod| pod.field("spec.nodeName")).filter(|node| !node.is_empty()).collect()
+    }
+
+    pub fn is_idle(&self) -> bool {
+        !self.admitted.stopping && self.pods.iter().all(|pod| pod.field("status.phase") != "Running")
+    }
 }
 
 /// The workloads of one ClusterQueue.
@@ -82,19 +94,30 @@ impl Snapshot {
         let mut waiting: HashMap<(&str, &str), Vec<Member>> = HashMap::new();
         for object in pods.iter().chain(&jobs) {
             match object.queued() {
-                Some(Queued::Waiting { local_queue, order }) => {
+                Some(Queued::Waiting { local_queue, lacks_nodes: true, .. })
+                    if !snapshot.is_strict(object.namespace(), local_queue) =>
+                {
+                    snapshot.add_if_not_ready(object);
+                }
+                Some(Queued::Waiting { local_queue, order, .. }) => {
                     let member = Member { order: *order, object: object.clone() };
                     waiting.entry((object.namespace(), local_queue)).or_default().push(member);
                 }
                 Some(Queued::Admitted { uid, admitted }) => {
-                    charged.remove(uid);
-                    snapshot.add(Holder { id: uid.clone(), admitted: (**admitted).clone(), object: object.clone() });
+                    let bare = || Vec::from_iter((object.resource().info.kind == "Pod").then(|| object.clone()));
+                    let pods = charged.remove(uid).unwrap_or_else(bare);
+                    snapshot.add(Holder {
+                        id: uid.clone(),
+                        admitted: (**admitted).clone(),
+                        object: object.clone(),
+                        pods,
+                    });
                 }
                 Some(Queued::Charged { job_uid }) => charged.entry(job_uid.clone()).or_default().push(object.clone()),
                 None => snapshot.add_if_not_ready(object),
             }
         }
-        charged.into_iter().filter_map(|(uid, pods)| remains(uid, &pods)).for_each(|holder| snapshot.add(holder));
+        charged.into_iter().filter_map(|(uid, pods)| remains(uid, pods)).for_each(|holder| snapshot.add(holder));
         for ((namespace, name), mut members) in waiting {
             let Some(local) = snapshot.local_queues.get_mut(&key_of(namespace, name)) else { continue };
             local.waiting = members.len();
@@ -119,6 +142,11 @@ impl Snapshot {
     /// `None` if there is no such LocalQueue.
     pub fn cluster_queue_of(&self, namespace: &str, local_queue: &str) -> Option<&str> {
         self.local_queues.get(&key_of(namespace, local_queue)).map(Local::cluster_queue)
+    }
+
+    fn is_strict(&self, namespace: &str, local_queue: &str) -> bool {
+        let queue = self.cluster_queue_of(namespace, local_queue).and_then(|name| self.cluster_queues.get(name));
+        queue.and_then(|queue| queue.spec.as_ref()).is_some_and(|spec| spec.queueing_strategy == "StrictFIFO")
     }
 
     /// In queue order.
@@ -171,12 +199,12 @@ fn cohort_of(queue: &ClusterQueue) -> &str {
 }
 
 /// The quota that the Pods of a deleted Job still hold.
-fn remains(job_uid: Id, pods: &[Arc<CachedObject>]) -> Option<Holder> {
+fn remains(job_uid: Id, pods: Vec<Arc<CachedObject>>) -> Option<Holder> {
     let object = pods.first()?.clone();
     let first = object.decode();
     let (meta, count) = (first.metadata(), i32::try_from(pods.len()).unwrap_or(i32::MAX));
     let admitted = Admitted::of(&meta.namespace, &Charge::of_pod(meta)?.status()?)?;
     // A Pod's deletionTimestamp is the end of its grace period.
     let ends = time::opt(&meta.deletion_timestamp);
-    Some(Holder { id: job_uid, admitted: Admitted { count, ends, stopping: ends.is_some(), ..admitted }, object })
+    Some(Holder { id: job_uid, admitted: Admitted { count, ends, stopping: ends.is_some(), ..admitted }, object, pods })
 }

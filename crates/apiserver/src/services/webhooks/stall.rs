@@ -10,7 +10,7 @@ use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use api::why::{self, reason};
-use api::{condition, cron_records, cron_run, job_demand, placement};
+use api::{condition, cron_records, cron_run, placement};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job, JobDependency, JobVerdict};
 
@@ -21,18 +21,20 @@ const UPSTREAM_MAX: usize = 32;
 /// How long a Job without a schedule waits for a running Job before that counts as never ending.
 const WAIT_MAX: TimeDelta = TimeDelta::hours(24);
 /// Reasons for waiting that end by themselves, or that somebody has asked for.
-const HARMLESS: [&str; 13] = [
+const HARMLESS: [&str; 15] = [
     reason::BACK_OFF,
     reason::CRASH_LOOP,
     reason::CONTAINER_CREATING,
     reason::NODE_UNREACHABLE,
     reason::SCHEDULING_GATED,
     reason::WAITING_FOR_QUOTA,
+    reason::WAITING_FOR_NODES,
     reason::WAITING_FOR_PREEMPTED,
     reason::PENDING_EVALUATION,
     reason::QUEUE_STOPPED,
     reason::INADMISSIBLE,
     reason::PREEMPTED,
+    "WaitingForResources",
     why::unsent_data::DRAINING,
     "",
 ];
@@ -144,23 +146,25 @@ fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, asked: Instant, now
 /// Since when no Pod of the Job can start, for a reason that will not pass by itself.
 fn obstacle(job: &Job, now: Instant) -> Option<Instant> {
     let status = job.status.as_ref().filter(|_| is_open(job) && why::state(job, now) == JobState::Waiting)?;
-    let parked = job_demand::parked(job).map(|parked| (&parked.reason, &parked.message));
     let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED).filter(|it| it.status == "False");
     let ((reason, message), since) = match (&status.waiting, reserved) {
         (Some(waiting), _) => ((&waiting.reason, &waiting.message), &waiting.since),
-        (None, Some(queued)) => (parked.unwrap_or((&queued.reason, &queued.message)), &queued.last_transition_time),
+        (None, Some(queued)) => ((&queued.reason, &queued.message), &queued.last_transition_time),
         (None, None) => return None,
     };
     let is_harmless = match reason.as_str() {
         reason::UNSCHEDULABLE => {
-            let is_busy = BUSY.iter().any(|words| message.contains(words));
+            // A queue has another reason for busy nodes.
+            let is_busy = reserved.is_none() && BUSY.iter().any(|words| message.contains(words));
             is_busy && !placement::never_fits(message)
         }
         reason::FAILED_CREATE => message.contains("exceeded quota") && !exceeds_whole_quota(message),
         api::files::FETCHING | api::files::STORING => !message.starts_with(why::files::RETRYING),
         other => HARMLESS.contains(&other),
     };
-    time::opt(since).or(job.created_at()).filter(|_| !is_harmless)
+    // Each requeue replaces the Pods, but the obstacle stays the same.
+    let requeued = condition::find(&status.conditions, queueing::REQUEUED).filter(|_| reason != reason::FAILED_CREATE);
+    time::opt(requeued.map_or(since, |first| &first.last_transition_time)).or(job.created_at()).filter(|_| !is_harmless)
 }
 
 /// Whether a ResourceQuota's message says that one request is above the limit, so that waiting does not help.
@@ -229,6 +233,13 @@ mod tests {
     }
 
     #[test]
+    fn requeueing_does_not_restart_the_wait() {
+        let mut job = waiting(reason::IMAGE_PULL, "");
+        job.status.get_or_insert_default().conditions.push(condition::job(queueing::REQUEUED, true, "", "", at(2)));
+        assert_eq!(obstacle(&job, at(10)), Some(at(2)));
+    }
+
+    #[test]
     fn a_busy_cluster_is_no_obstacle() {
         let quota = |requested| format!("exceeded quota: q, requested: cpu={requested}, used: cpu=3, limited: cpu=4");
         let too_large = format!("1 Insufficient cpu. {}", placement::NEVER_FITS);
@@ -238,6 +249,7 @@ mod tests {
             (reason::UNSCHEDULABLE, "1 node(s) didn't match Pod's node affinity/selector.", true),
             (reason::FAILED_CREATE, &quota("2"), false),
             (reason::FAILED_CREATE, &quota("4500m"), true),
+            (reason::WAITING_FOR_NODES, "1 Insufficient cpu.", false),
             (reason::IMAGE_PULL, "", true),
             (reason::BACK_OFF, "", false),
         ] {

@@ -2,7 +2,8 @@
 //! decoding its backlog.
 
 use api::meta::Object as _;
-use api::{job_demand, queue};
+use api::why::{self, reason};
+use api::{job_demand, placement, queue};
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 use queueing::{Admitted, Charge, Id, Order, Workload};
@@ -11,8 +12,9 @@ use crate::model::object::Object;
 
 #[derive(Debug)]
 pub(crate) enum Queued {
-    /// It is ready to run, and waits for quota in this LocalQueue of its namespace.
-    Waiting { local_queue: Box<str>, order: Order },
+    /// It is ready to run, and waits for quota in this LocalQueue of its namespace. One that `lacks_nodes` fits only
+    /// cordoned or unready nodes, and so has a position only in a strict queue.
+    Waiting { local_queue: Box<str>, order: Order, lacks_nodes: bool },
     /// It holds quota.
     Admitted { uid: Id, admitted: Box<Admitted> },
     /// A Pod of a queued Job that has not ended. It holds quota itself if its Job no longer does.
@@ -30,8 +32,10 @@ pub(super) fn of(object: &dyn Object) -> Option<Queued> {
 fn of_job(job: &Job) -> Option<Queued> {
     let status = queue::of_job(job)?;
     if status.admission.is_none() {
-        return job_demand::of(job)
-            .map(|_| Queued::Waiting { local_queue: status.name.as_str().into(), order: Order::of(status) });
+        let unschedulable = why::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE);
+        job_demand::of(job).filter(|_| unschedulable.is_none_or(|it| placement::awaits_usable_nodes(&it.message)))?;
+        let (local_queue, lacks_nodes) = (status.name.as_str().into(), unschedulable.is_some());
+        return Some(Queued::Waiting { local_queue, order: Order::of(status), lacks_nodes });
     }
     Some(of_workload(job.uid(), Workload::of_job(job, &[])?))
 }
@@ -47,7 +51,7 @@ fn of_workload(uid: &str, workload: Workload) -> Queued {
         Workload::Admitted(admitted) => Queued::Admitted { uid: uid.into(), admitted: Box::new(admitted) },
         Workload::Waiting(waiting) => {
             let (_, local_queue) = api::meta::split_key(&waiting.shape.local_queue);
-            Queued::Waiting { local_queue: local_queue.into(), order: waiting.order }
+            Queued::Waiting { local_queue: local_queue.into(), order: waiting.order, lacks_nodes: false }
         }
     }
 }

@@ -100,6 +100,7 @@ fn quota(quota: &QueueQuota) -> Value {
 }
 
 fn entry(entry: &QueueEntry) -> Value {
+    let site = api::why::queue_text::site(&entry.flavors, &entry.nodes, entry.node_count);
     json!({
         "kind": entry.kind,
         "ns": entry.namespace,
@@ -110,7 +111,7 @@ fn entry(entry: &QueueEntry) -> Value {
         "pods": entry.pods,
         "requests": entry.requests,
         "since": millis(&entry.since),
-        "why": entry.message,
+        "why": if entry.message.is_empty() { &site } else { &entry.message },
         "expected": entry.expected_start.as_ref().or(entry.expected_end.as_ref()).map(estimate),
     })
 }

@@ -3,16 +3,19 @@
 use std::collections::BTreeSet;
 
 use api::field::{Error, Path};
-use api::queue::{QUEUE_LABEL, REQUIRE_QUEUE};
+use api::queue::{JOBS, PODS, QUEUE_LABEL, REQUIRE_QUEUE};
+use api::queue_policy::{self, QueuePolicy};
 use proto::batch_v1::{CronJob, Job, JobSpec};
-use proto::core_v1::Namespace;
-use proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor, ResourceGroup};
+use proto::core_v1::{Namespace, Node};
+use proto::kueue_v1beta2::{ClusterQueue, ClusterQueueSpec, Cohort, LocalQueue, ResourceFlavor, ResourceGroup};
 use proto::meta_v1::ObjectMeta;
 
+use super::limits::Subject;
 use super::{Effects, Request, cache, labels, placement};
 use crate::model::object::Object;
 use crate::model::resource::Part;
 use crate::registry::StatusError;
+use crate::storage::version;
 
 pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
     if request.part != Part::Main {
@@ -20,8 +23,20 @@ pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Ef
     }
     if let Some(spec) = object.downcast_ref::<ClusterQueue>().and_then(|queue| queue.spec.as_ref()) {
         warn_of_flavors(request, &spec.resource_groups, "the queue admits nothing", effects);
+        effects.warnings.extend(unknown_resource(request, &spec.resource_groups));
+        effects.warnings.extend(end_of_sharing(request, &object.metadata().name, spec));
+        let since = queue_policy::SINCE;
+        if version::current(&request.registry.caches) < since
+            && QueuePolicy::of(object.metadata()) != QueuePolicy::default()
+        {
+            warn(
+                format!("metadata.annotations: time limits and fair-share settings need cluster version {since}"),
+                effects,
+            );
+        }
     } else if let Some(spec) = object.downcast_ref::<Cohort>().and_then(|cohort| cohort.spec.as_ref()) {
         warn_of_flavors(request, &spec.resource_groups, "its quota cannot be used", effects);
+        effects.warnings.extend(unknown_resource(request, &spec.resource_groups));
     } else if let Some(spec) = object.downcast_ref::<LocalQueue>().and_then(|queue| queue.spec.as_ref()) {
         if cache::<ClusterQueue>(request).get(&spec.cluster_queue).is_none() {
             let name = &spec.cluster_queue;
@@ -56,6 +71,51 @@ fn warn_of_flavors(request: &Request<'_>, groups: &[ResourceGroup], consequence:
     warn(warning, effects);
 }
 
+/// The resources with a quota, without the counts of Jobs and Pods.
+fn node_resources(groups: &[ResourceGroup]) -> impl Iterator<Item = &str> {
+    groups
+        .iter()
+        .flat_map(|group| &group.covered_resources)
+        .map(String::as_str)
+        .filter(|name| ![JOBS, PODS].contains(name))
+}
+
+/// A typo, or the output of one of Kueue's resource transformations. Nodes with GPUs often join later.
+fn unknown_resource(request: &Request<'_>, groups: &[ResourceGroup]) -> Option<String> {
+    let is_usual = |name: &str| ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.ends_with(".com/gpu");
+    let mut unknown: BTreeSet<&str> = node_resources(groups).filter(|name| !is_usual(name)).collect();
+    for node in cache::<Node>(request).view("", 0).objects {
+        unknown.first()?;
+        let status = node.decode().downcast::<Node>()?.status.unwrap_or_default();
+        unknown.retain(|name| !status.allocatable.contains_key(*name));
+    }
+    Some(format!(
+        "spec.resourceGroups: no node has the resource {:?}; its quota limits only Pods that request it, because Kueue's \
+         resource transformations are not supported",
+        unknown.first()?
+    ))
+}
+
+/// The first quota in a cohort replaces the capacity of the nodes as what its other queues share.
+fn end_of_sharing(request: &Request<'_>, name: &str, spec: &ClusterQueueSpec) -> Option<String> {
+    let cohort = &spec.cohort_name;
+    node_resources(&spec.resource_groups).next().filter(|_| !cohort.is_empty())?;
+    let own = cache::<Cohort>(request).get(cohort).and_then(|it| it.decode().downcast::<Cohort>()?.spec);
+    let mut other = None;
+    for queue in cache::<ClusterQueue>(request).view("", 0).objects {
+        match queue.decode().downcast::<ClusterQueue>()?.spec.filter(|it| it.cohort_name == *cohort) {
+            Some(member) if node_resources(&member.resource_groups).next().is_some() => return None,
+            Some(_) if queue.name() != name => other = Some(queue),
+            _ => {}
+        }
+    }
+    Some(format!(
+        "spec.resourceGroups: the other queues of cohort {cohort}, such as {}, have no quota; they stop sharing the whole \
+         cluster, and can only borrow this quota. Give them quotas too",
+        other.filter(|_| own.is_none_or(|own| own.resource_groups.is_empty()))?.name()
+    ))
+}
+
 /// A common mistake: the label is on the Pod template. `at` is the field path of the Job, with its trailing dot.
 fn warn_of_template_label(job: &ObjectMeta, spec: Option<&JobSpec>, at: &str, effects: &mut Effects) {
     let pod = spec.and_then(|spec| spec.template.as_ref()?.metadata.as_ref());
@@ -79,7 +139,11 @@ fn check_cron_job(request: &Request<'_>, cron_job: &CronJob, effects: &mut Effec
     if placement::label(&meta).is_none() && placement::label(Object::metadata(cron_job)).is_some() {
         effects.warnings.push(format!("metadata.labels[{QUEUE_LABEL}]: has no effect here; move it to {AT}.labels"));
     }
-    if placement::choose(request, &meta, AT, effects).is_none() {
+    let queue = placement::choose(request, &meta, AT, effects);
+    let run = Job { metadata: Some(meta.clone()), spec: template.spec.clone(), status: None };
+    let Some(run) = Subject::of_job(&run, queue.clone(), "spec.jobTemplate.") else { return Ok(()) };
+    run.warn(request, effects);
+    if queue.is_none() {
         if placement::is_required(request) {
             let namespace = request.target.namespace;
             let advice = placement::advice();
@@ -92,6 +156,7 @@ fn check_cron_job(request: &Request<'_>, cron_job: &CronJob, effects: &mut Effec
     }
     placement::class_value(request, &meta, AT, effects);
     let mut errors = labels::validate(&meta, AT);
+    errors.extend(run.errors(request, None, effects));
     errors.extend(labels::validate_min_parallelism(&meta, template.spec.as_ref(), AT));
     labels::reject(request, &errors)
 }

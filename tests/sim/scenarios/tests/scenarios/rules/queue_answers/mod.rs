@@ -1,7 +1,9 @@
 //! What the API server computes about queues on request: positions, expected starts and the visibility API.
 
 mod causes;
+mod nodes;
 mod positions;
+mod settings;
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
@@ -21,6 +23,8 @@ fn queues_explain_themselves() {
         admin.create(&kueue("ResourceFlavor", "any", json!({})));
         positions::tenants_see_positions_and_only_their_own_names(&admin);
         positions::earlier_runs_give_an_estimate(&admin);
+        settings::flags_set_and_remove_annotations(&admin);
+        settings::what_has_no_effect_gets_a_warning(&admin);
         causes::bad_input_is_explained(&admin);
     });
 }

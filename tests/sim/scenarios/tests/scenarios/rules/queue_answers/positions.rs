@@ -17,12 +17,12 @@ use crate::rules::SOON;
 const VISIBILITY: &str = "/apis/visibility.kueue.x-k8s.io/v1beta2";
 
 /// The CLI and REST client of a user with the role `view` in one namespace.
-struct Viewer {
+pub struct Viewer {
     kubeconfig: tempfile::NamedTempFile,
 }
 
 impl Viewer {
-    fn new(admin: &Client) -> Viewer {
+    pub fn new(admin: &Client) -> Viewer {
         let kubeconfig = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&kubeconfig, admin.raftsman(&["user", "add", "viewer", "--role=view", "--out", "-"]).ok())
             .unwrap();
@@ -34,7 +34,7 @@ impl Viewer {
         viewer
     }
 
-    fn raftsman(&self, line: &str) -> Ran {
+    pub fn raftsman(&self, line: &str) -> Ran {
         Ran::run(
             Command::new(binary("raftsman")).args(line.split(' ')).env("RAFTSMAN_KUBECONFIG", self.kubeconfig.path()),
         )
