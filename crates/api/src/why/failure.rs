@@ -185,6 +185,27 @@ pub(super) fn cause(job: &Job, group: &JobFailure, line: String) -> Cause {
     Cause::new(&group.reason, line, next_step(job, group))
 }
 
+fn is_work_queue(job: &Job) -> bool {
+    job.spec.as_ref().is_some_and(|spec| spec.completions.is_none() && spec.parallelism > Some(1))
+}
+
+/// Whether the deadline that stopped these Pods came from the Job's queue.
+fn is_at_queue_limit(job: &Job, group: &JobFailure) -> bool {
+    if group.message.is_empty() {
+        return failing_condition(job).is_some_and(|it| it.message.starts_with(crate::job_demand::RUN_LIMIT_EXCEEDED));
+    }
+    let limit = crate::queue::of_job(job).and_then(|queue| queue.admission.as_ref()?.run_seconds);
+    let own = pod_spec(job).and_then(|pod| pod.active_deadline_seconds);
+    limit.is_some_and(|limit| own.is_none_or(|own| limit < own))
+}
+
+/// Outside a queue, any podFailurePolicy lets the exit code of a Pod decide that is deleted without a disruption.
+fn tolerate(job: &Job) -> String {
+    let rule = "To keep such failures from counting, add a podFailurePolicy rule that ignores DisruptionTarget";
+    let exit = ", and make the program exit with a non-zero code on SIGTERM";
+    format!("{rule}{}.", if crate::queue::of_job(job).is_some() { "" } else { exit })
+}
+
 /// A sentence that says how to remove the cause.
 pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
     let logs = commands::logs_of(job, group);
@@ -192,7 +213,7 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         "" => "`kubectl describe nodes`".to_owned(),
         node => format!("`kubectl describe node {node}`"),
     };
-    let tolerate = "To keep such failures from counting, add a podFailurePolicy rule that ignores DisruptionTarget.";
+    let tolerate = tolerate(job);
     match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
         (reason::OOM_KILLED, _) if group.message.is_empty() => {
             "Set resources.requests.memory to what the program needs, so that the node reserves it.".to_owned()
@@ -203,6 +224,9 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         (reason::START_ERROR, _) => {
             "Correct the container's command: it must exist in the image and be executable.".to_owned()
         }
+        (reason::DEADLINE_EXCEEDED, _) if is_at_queue_limit(job, group) => format!(
+            "It reached its queue's run time limit. Set a longer limit of its own if the queue allows that, or see where it hung: {logs}."
+        ),
         (reason::DEADLINE_EXCEEDED, _) if group.message.is_empty() => {
             format!("Raise spec.activeDeadlineSeconds, or see where it hung: {logs}.")
         }
@@ -210,6 +234,10 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
             format!("Raise activeDeadlineSeconds in the Pod template, or see where it hung: {logs}.")
         }
         (reason::RUN_DEADLINE_EXCEEDED, _) => format!("See how far it got: {logs}."),
+        (crate::deadline_signal::SIGNALED, _) => format!("Give it more time, or let a retry resume its work: {logs}."),
+        (short, _) if short.starts_with("OutOf") => {
+            format!("Use nodeSelector, not nodeName, to wait for room. See {node}.")
+        }
         (UNAVAILABLE, _) => files::unavailable_step(job, &group.message),
         (COLLECT_FAILED, _) => files::collect_step(job, &group.message),
         ("StartDeadlineExceeded", _) => waiting::container_step(job, &group.message),
@@ -223,7 +251,10 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         (NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" | "ContainerStatusUnknown" | "Unknown", _) => {
             format!("Check the node and its agent: {node}. {tolerate}")
         }
-        (reason::DELETED, _) if JobState::of(job).is_finished() => "A deleted Pod counts as failed.".to_owned(),
+        // Suspending a work queue after its first success can complete it.
+        (reason::DELETED, _) if JobState::of(job).is_finished() || is_work_queue(job) => {
+            "A deleted Pod counts as failed.".to_owned()
+        }
         (reason::DELETED, _) => {
             format!(
                 "A deleted Pod counts as failed. To stop Pods without that, use {}.",

@@ -40,6 +40,8 @@ pub const PENDING_EVALUATION: &str = "PendingEvaluation";
 /// The Job has no Pods to run.
 pub const INADMISSIBLE: &str = "Inadmissible";
 pub const PREEMPTED: &str = "Preempted";
+/// Pods did not start in time. The message is the reason for which one of them waited, a colon, and its message.
+pub const PODS_READY_TIMEOUT: &str = "PodsReadyTimeout";
 
 // Failures.
 pub const ERROR: &str = "Error";

@@ -5,22 +5,26 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::job_state::INTERRUPTED;
 use api::kind::Kind;
-use api::proto::batch_v1::{JobFailure, JobUsage};
+use api::proto::batch_v1::{JobAdmission, JobFailure, JobUsage};
 use api::proto::core_v1::{ContainerStatus, Pod, PodCondition, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
 use api::resources::is_sidecar;
+use api::silence::{NODE_LOST, NODE_UNREACHABLE};
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Wait};
-use api::{condition, indexes, job_gang, meta, placement, why};
+use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
+use api::{condition, files, indexes, job_gang, meta, why};
 use parking_lot::Mutex;
 
 use crate::cache::object_view::{ObjectView, View};
 use crate::cache::pod_address::PodAddress;
 use crate::cache::pod_claims::{self, PodClaim};
 use crate::cache::pod_queue::PodQueue;
+use crate::cache::pod_usage::{PodUsage, Rate};
 
 pub use api::job_state::JOB_TRACKING;
 
@@ -103,7 +107,7 @@ pub struct PodView {
     pub interrupted: bool,
     /// When its last container ended; else when it stopped being ready, or was asked to end.
     pub finished: Option<Instant>,
-    /// Why it does not run. This field and `failure` are set only until its Job has counted it.
+    /// Why it does not run. Set for a queued bare Pod, and like `failure` until its Job has counted it.
     pub wait: Option<Arc<Wait>>,
     /// When that wait began, if not at its creation.
     pub waits_since: Option<Instant>,
@@ -117,14 +121,22 @@ pub struct PodView {
     pub usage: JobUsage,
     /// The scheduler deleted it before it had finished, to make room for another Pod.
     pub preempted: bool,
-    /// The scheduler says that it would fit no node even if all were empty.
-    pub never_fits: bool,
+    /// Its condition `DisruptionTarget`, if it was stopped before it had finished and for no fault of its own.
+    pub disruption: Option<Box<PodCondition>>,
+    /// When the first of its main containers started, as far as its status still tells.
+    pub started: Option<Instant>,
+    /// Its containers have succeeded, and its node stores its results or has just done so.
+    pub is_storing: bool,
+    /// Of an admitted bare Pod. `max_grace_seconds` is set only if it is below the Pod's own grace period.
+    pub admission: Option<Box<JobAdmission>>,
     /// The scheduler has chosen a node for it, but not bound it yet.
     pub is_nominated: bool,
     /// `spec.gang.minCount`; 0 if it is not in a gang.
     pub gang_min_count: i32,
     /// Its place in a queue, or the quota that it is charged.
     pub queue: Option<Box<PodQueue>>,
+    /// Set once it is bound.
+    pub accounting: Option<PodUsage>,
 }
 
 /// Failures of one index of a Job.
@@ -157,7 +169,8 @@ impl View for PodView {
 impl PodView {
     /// Takes what is kept.
     pub fn of(pod: Pod) -> PodView {
-        let queue = PodQueue::of(&pod);
+        let (queue, accounting) = (PodQueue::of(&pod), PodUsage::of(&pod, rate));
+        let admission = admission(&pod);
         let meta = pod.metadata.unwrap_or_default();
         let spec = pod.spec.unwrap_or_default();
         let status = pod.status.unwrap_or_default();
@@ -171,25 +184,24 @@ impl PodView {
             .and_then(|ended| ended.into_iter().max())
             .or_else(|| ready_since.filter(|_| ready.is_some_and(|ready| ready.status == "False")))
             .or_else(asked_to_end);
-        let number =
-            |annotation: &str| meta.annotations.get(annotation)?.parse::<i32>().ok().filter(|number| *number >= 0);
-        let index_failures = Failures {
-            counted: number(indexes::FAILURES).unwrap_or_default(),
-            ignored: number(indexes::IGNORED_FAILURES).unwrap_or_default(),
-        };
+        let number = |key: &str| meta.annotations.get(key)?.parse::<i32>().ok().filter(|number| *number >= 0);
+        let [counted, ignored] = [indexes::FAILURES, indexes::IGNORED_FAILURES].map(|key| number(key).unwrap_or(0));
         let message = message(&status).filter(|_| object.has_finalizer(JOB_TRACKING));
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
         let incidents = if is_tracked { why::pod::incidents(&spec, &status, was_deleted) } else { Vec::new() };
-        let (wait, waits_since) = wait(&spec, &status, is_tracked).unzip();
+        let (wait, waits_since) = wait(&spec, &status, is_tracked || admission.is_some()).unzip();
         let claim_error = meta.annotations.get(api::volumes::CLAIM_ERROR);
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
-        let scheduled = condition::find(&status.conditions, "PodScheduled").filter(|_| spec.node_name.is_empty());
         PodView {
             queue,
+            accounting,
             preempted: was_cut_short && is_disrupted(&status, job_gang::PREEMPTED),
-            never_fits: scheduled.is_some_and(|scheduled| placement::never_fits(&scheduled.message)),
+            disruption: disruption(&status, was_deleted || (was_cut_short && spec.node_name.is_empty())),
+            started: status.container_statuses.iter().filter_map(started_at).min(),
+            is_storing: is_storing(&status),
+            admission,
             is_nominated: !status.nominated_node_name.is_empty(),
             gang_min_count: spec.gang.as_ref().map_or(0, |gang| gang.min_count),
             wait: wait.map(|wait| pod_claims::explain(wait, claim_error)),
@@ -206,7 +218,7 @@ impl PodView {
             node: spec.node_name,
             tolerations: tolerations(spec.tolerations),
             index: number(indexes::INDEX),
-            index_failures,
+            index_failures: Failures { counted, ignored },
             phase: Phase::of(&status.phase),
             ready: condition::is_true(&status.conditions, "Ready"),
             ready_since,
@@ -245,6 +257,17 @@ impl PodView {
     /// It has ended while it was being deleted, and its agent has not removed it yet.
     pub fn awaits_removal(&self) -> bool {
         self.in_grace && self.is_terminal()
+    }
+
+    /// What keeps it from starting. Pulling an image, fetching files and running init containers are progress.
+    pub fn stall(&self) -> Option<&Wait> {
+        let wait = self.wait.as_deref().filter(|_| self.phase == Phase::Pending)?;
+        (![CONTAINER_CREATING, files::FETCHING, CRASH_LOOP].contains(&wait.reason.as_str())).then_some(wait)
+    }
+
+    /// When its stall began. `measured` is the reading of its stall clock.
+    pub fn stalled_since(&self, measured: Option<Duration>, now: Instant) -> Instant {
+        measured.map(|stalled| now - stalled).or(self.waits_since).or(self.created).unwrap_or(now)
     }
 
     /// Not counted by its Job yet.
@@ -300,15 +323,20 @@ fn labels(mut labels: BTreeMap<String, String>) -> Arc<BTreeMap<String, String>>
     LATEST.share(labels)
 }
 
+fn rate(rate: Rate) -> Arc<Rate> {
+    static LATEST: Common<Rate> = Common::new();
+    LATEST.share(rate)
+}
+
 fn conditions(status: PodStatus) -> Arc<Vec<(String, String)>> {
     static LATEST: Common<Vec<(String, String)>> = Common::new();
     LATEST.share(status.conditions.into_iter().map(|condition| (condition.r#type, condition.status)).collect())
 }
 
-fn wait(spec: &PodSpec, status: &PodStatus, is_tracked: bool) -> Option<(Arc<Wait>, Option<Instant>)> {
+fn wait(spec: &PodSpec, status: &PodStatus, is_needed: bool) -> Option<(Arc<Wait>, Option<Instant>)> {
     static LATEST: Common<Wait> = Common::new();
     let has_ended = matches!(Phase::of(&status.phase), Phase::Succeeded | Phase::Failed);
-    let (wait, since) = (is_tracked && !has_ended).then(|| why::pod::wait(spec, status))??;
+    let (wait, since) = (is_needed && !has_ended).then(|| why::pod::wait(spec, status))??;
     Some((LATEST.share(wait), since))
 }
 
@@ -330,6 +358,40 @@ fn message(status: &PodStatus) -> Option<&str> {
 /// The agent replaces bytes that are not UTF-8, and an environment variable cannot hold NUL.
 fn is_damaged(message: &str) -> bool {
     message.len() >= OUTPUT_MAX || message.contains(['\0', char::REPLACEMENT_CHARACTER])
+}
+
+/// A Pod that its node evicts for memory or disk may have caused the shortage, and would do so again.
+fn disruption(status: &PodStatus, was_deleted: bool) -> Option<Box<PodCondition>> {
+    let found = condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True")?;
+    let is_blameless = match status.reason.as_str() {
+        NODE_LOST | NODE_UNREACHABLE => true,
+        reason if found.reason == "TerminationByKubelet" => reason.is_empty(),
+        _ => was_deleted,
+    };
+    is_blameless.then(|| Box::new(found.clone()))
+}
+
+fn is_storing(status: &PodStatus) -> bool {
+    why::files::storing(status).is_some() || condition::is_true(&status.conditions, files::STORED_CONDITION)
+}
+
+fn admission(pod: &Pod) -> Option<Box<JobAdmission>> {
+    let mut admission = api::queue::of_pod(pod.metadata.as_ref()?)?.admission?;
+    admission.max_grace_seconds = capped_grace(pod.spec.as_ref()?, &admission);
+    Some(Box::new(admission))
+}
+
+/// The queue's limit on the grace period, if it is below the Pod's own.
+pub fn capped_grace(spec: &PodSpec, admission: &JobAdmission) -> Option<i64> {
+    const DEFAULT_SECONDS: i64 = 30;
+    admission.max_grace_seconds.filter(|most| *most < spec.termination_grace_period_seconds.unwrap_or(DEFAULT_SECONDS))
+}
+
+fn started_at(container: &ContainerStatus) -> Option<Instant> {
+    [&container.last_state, &container.state].into_iter().flatten().find_map(|state| match &state.running {
+        Some(running) => time::opt(&running.started_at),
+        None => time::opt(&state.terminated.as_ref()?.started_at),
+    })
 }
 
 fn is_disrupted(status: &PodStatus, reason: &str) -> bool {
@@ -381,6 +443,23 @@ mod tests {
         };
         assert_eq!(finished(ContainerStatus::default()), time::opt(&at(100)), "when it was asked to end");
         assert_eq!(finished(ended(110)), time::opt(&at(110)));
+    }
+
+    #[test]
+    fn only_a_pod_that_was_stopped_for_no_fault_of_its_own_is_disrupted() {
+        for (cause, reason, was_deleted, expected) in [
+            ("EvictionByEvictionAPI", "", true, true),
+            ("EvictionByEvictionAPI", "", false, false),
+            ("DeletionByPodGC", NODE_LOST, false, true),
+            ("TerminationByKubelet", NODE_UNREACHABLE, false, true),
+            ("TerminationByKubelet", "", false, true),
+            ("TerminationByKubelet", "Evicted", false, false),
+        ] {
+            let (r#type, status) = ("DisruptionTarget".into(), "True".into());
+            let conditions = vec![PodCondition { r#type, status, reason: cause.into(), ..Default::default() }];
+            let status = PodStatus { conditions, reason: reason.into(), ..Default::default() };
+            assert_eq!(disruption(&status, was_deleted).is_some(), expected, "{cause} {reason}");
+        }
     }
 
     #[test]

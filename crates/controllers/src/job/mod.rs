@@ -19,6 +19,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use api::job_demand;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::Job;
@@ -30,7 +31,8 @@ use client::{EventDraft, WorkQueue};
 pub use decide::{Snapshot, decide};
 
 use crate::cache::informers::Informers;
-use crate::directives::Directives;
+use crate::cache::stall_clocks::StallClocks;
+use crate::directives::{Directive, Directives};
 use crate::job::quota_reservations::QuotaReservations;
 use crate::runtime::driver::Controller;
 use crate::runtime::footing::Footing;
@@ -60,6 +62,7 @@ pub struct JobController {
     directives: Directives,
     waiters: waiters::Waiters,
     stopped_peaks: stopped_peaks::StoppedPeaks,
+    stalls: StallClocks,
     reservations: QuotaReservations,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
@@ -70,6 +73,7 @@ impl JobController {
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue, directives: Directives) -> Self {
         // First, so that a peak is known when its Job is queued.
         let stopped_peaks = stopped_peaks::StoppedPeaks::follow(&informers.pods);
+        let stalls = StallClocks::follow(&informers.pods, |pod| pod.queue.is_some() && pod.is_tracked());
         observe::enqueue_changes(informers, &queue);
         let nodes = nodes::Nodes::follow(informers, &queue);
         let waiters = waiters::Waiters::start(informers, &queue);
@@ -81,26 +85,42 @@ impl JobController {
             directives,
             waiters,
             stopped_peaks,
+            stalls,
             reservations,
             group_max,
         }
     }
 
-    fn limits(&self, key: &str, job: &Job) -> decide::Limits {
+    fn limits(&self, key: &str, job: &Job, directive: Option<&Directive>) -> decide::Limits {
         let template = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
         let Some(template) = template.filter(|_| !JobState::of(job).is_finished()) else {
             return decide::Limits::default();
         };
         let (policies, namespace) = (&self.informers.policies, job.namespace());
+        let pod_deadline = match (job_demand::held(job), directive) {
+            (Some(held), _) => held.run_seconds.filter(|_| held.min_count > 0),
+            (None, Some(Directive::Grant(grant))) => job_demand::array_minimum(job).and(grant.run_seconds),
+            _ => None,
+        };
+        let added_deadline = pod_deadline.filter(|_| template.active_deadline_seconds.is_none());
         let defaulted = match policies.admitted_spec(namespace, template) {
-            Cow::Owned(spec) => Some(spec),
+            Cow::Owned(mut spec) => {
+                spec.active_deadline_seconds = spec.active_deadline_seconds.or(added_deadline);
+                Some(spec)
+            }
             Cow::Borrowed(_) => None,
         };
         let check = |spec| api::limit_range::check_pod(&policies.limit_ranges(namespace), spec).err();
         let violation = defaulted.as_ref().and_then(check).map(|violation| violation.to_string());
         let is_other_assembling = self.waiters.is_other_assembling(namespace, key);
         let quotas = self.reservations.added_to(policies.quotas(namespace), key, std::time::Instant::now());
-        decide::Limits { defaulted, violation, quotas, is_other_assembling }
+        decide::Limits {
+            defaulted,
+            violation,
+            quotas,
+            is_other_assembling,
+            has_queue_deadline: added_deadline.is_some(),
+        }
     }
 }
 
@@ -132,13 +152,14 @@ impl Controller for JobController {
         let (seed, rejected) = (rand::random(), rejected.clone());
         let (has_slot, cluster_version) =
             (observe::has_slot(&self.informers, &job), self.informers.cluster_version.get());
+        let directive = api::queue::of_job(&job).and_then(|_| self.directives.get(job.uid(), job.resource_version()));
         let snapshot = Snapshot {
             now,
             seed,
             group_max,
-            directive: api::queue::of_job(&job).and_then(|_| self.directives.get(job.uid(), job.resource_version())),
-            limits: self.limits(key, &job),
-            nodes_changed: self.waiters.nodes_changed(),
+            limits: self.limits(key, &job, directive.as_ref()),
+            directive,
+            stalls: pods.iter().filter_map(|pod| self.stalls.read(pod).map(|time| (pod.uid.clone(), time))).collect(),
             job,
             nodes: self.nodes.problems(&pods),
             pods,
@@ -154,7 +175,7 @@ impl Controller for JobController {
         let decision = decide(&snapshot, &is_taken);
         let decide::Limits { quotas, defaulted, .. } = &snapshot.limits;
         self.reservations.reserve(quotas, key, defaulted.as_ref(), &decision.plan, std::time::Instant::now());
-        self.waiters.record(key, &snapshot.job, &decision.needs, snapshot.nodes_changed);
+        self.waiters.record(key, &snapshot.job, &decision.needs);
         decision.plan
     }
 

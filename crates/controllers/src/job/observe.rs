@@ -188,7 +188,7 @@ fn pod_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<PodVie
     let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
     let matters = |pod: &PodView| {
         let life = (pod.phase, pod.ready, pod.deletion, pod.is_tracked(), pod.restarts, pod.failed_restarts);
-        let scheduling = (pod.preempted, pod.never_fits, pod.is_nominated);
+        let scheduling = (pod.preempted, pod.disruption.is_some(), pod.is_nominated);
         (life, scheduling, pod.labels.clone(), pods_by_job(pod), unowned(pod))
     };
     if old.map(matters) == new.map(matters) {

@@ -44,6 +44,9 @@ pub(super) fn pod(job: &Job, name: String, index: Option<i32>, failures: Option<
     if let Some(seconds) = spec.and_then(|spec| spec.start_deadline_seconds) {
         pod.start_deadline_seconds = Some(seconds);
     }
+    if let Some(signal) = spec.and_then(|spec| spec.deadline_signal.clone()) {
+        pod.deadline_signal = Some(signal);
+    }
     if let Some(index) = index {
         metadata.labels.insert(indexes::INDEX.to_owned(), index.to_string());
         metadata.annotations.insert(indexes::INDEX.to_owned(), index.to_string());

@@ -1,10 +1,14 @@
 //! Carries out directives for Pods that no Job controls: bare Pods, and those that a deleted Job has left.
 
+use std::time::Duration;
+
 use api::meta::Object;
 use api::proto::batch_v1::JobAdmission;
 use api::proto::core_v1::Pod;
 use api::proto::meta_v1::DeleteOptions;
-use api::queue;
+use api::time::{self, Instant};
+use api::why::reason::PODS_READY_TIMEOUT;
+use api::{job_demand, queue};
 use client::{EventDraft, Write};
 
 use crate::cache::pod_queue::PodQueue;
@@ -13,7 +17,7 @@ use crate::directives::Directive;
 use crate::runtime::plan::Plan;
 
 /// `None` if there is nothing to do.
-pub fn decide(pod: &PodView, directive: &Directive) -> Option<Plan> {
+pub fn decide(pod: &PodView, directive: &Directive, cluster_version: u32) -> Option<Plan> {
     let waiting = match pod.queue.as_deref()? {
         PodQueue::Bare(bare) => bare.waiting.as_deref(),
         PodQueue::Charged(_) => None,
@@ -22,15 +26,15 @@ pub fn decide(pod: &PodView, directive: &Directive) -> Option<Plan> {
         (Directive::Grant(admission), Some(waiting)) => {
             let message = format!("Admitted by ClusterQueue {}", admission.cluster_queue);
             (
-                Some(Write::update(admitted(waiting, admission)?)),
+                Some(Write::update(admitted(waiting, &job_demand::storable(admission, cluster_version))?)),
                 EventDraft::normal(pod.reference(), "Admitted", message),
             )
         }
         (Directive::Wait(notice), Some(_)) => {
             (None, EventDraft::normal(pod.reference(), notice.reason, &notice.message))
         }
-        (Directive::Evict(notice), None) if pod.deletion.is_none() => {
-            let delete = pod.delete(DeleteOptions::default()).because(notice.reason, &notice.message);
+        (Directive::Evict(notice), None) if pod.deletion.is_none() && !pod.is_storing => {
+            let delete = delete(pod).because(notice.reason, &notice.message);
             (Some(delete), EventDraft::normal(pod.reference(), notice.reason, &notice.message))
         }
         _ => return None,
@@ -40,6 +44,28 @@ pub fn decide(pod: &PodView, directive: &Directive) -> Option<Plan> {
         events: vec![event],
         ..Plan::nothing("following the queue's directive")
     })
+}
+
+/// Deletes an admitted bare Pod that has not started in time. It cannot wait again, because its gate cannot be put back.
+pub fn end_unstarted(pod: &PodView, stalled_for: Option<Duration>, now: Instant) -> Option<Plan> {
+    let (admission, wait) = (pod.admission.as_deref()?, pod.stall().filter(|_| pod.deletion.is_none())?);
+    let seconds = job_demand::requeue_after(admission)?;
+    let due = time::later(pod.stalled_since(stalled_for, now).max(time::opt(&admission.time)?), seconds);
+    let mut plan = Plan::nothing("the Pod has not started");
+    if due > now {
+        plan.requeue_after = (due - now).to_std().ok();
+    } else {
+        let (reason, cause) = (&wait.reason, &wait.message);
+        let message = format!("Deleted to return its quota, because it did not start in {seconds}s: {reason}: {cause}");
+        plan.writes.push(delete(pod).because(PODS_READY_TIMEOUT, &message));
+        plan.events.push(EventDraft::warning(pod.reference(), PODS_READY_TIMEOUT, message));
+    }
+    Some(plan)
+}
+
+fn delete(pod: &PodView) -> Write {
+    let grace_period_seconds = pod.admission.as_ref().and_then(|admission| admission.max_grace_seconds);
+    pod.delete(DeleteOptions { grace_period_seconds, ..DeleteOptions::default() })
 }
 
 /// The Pod without its gate, and with what its flavors and its time limit add.
@@ -58,6 +84,35 @@ fn admitted(waiting: &Pod, admission: &JobAdmission) -> Option<Pod> {
         }
     }
     let limits = spec.active_deadline_seconds.into_iter().chain(queue::max_exec_seconds(waiting.meta()));
-    spec.active_deadline_seconds = limits.min();
+    spec.active_deadline_seconds = limits.chain(admission.run_seconds).min();
     Some(pod)
+}
+
+#[cfg(test)]
+mod tests {
+    use api::proto::batch_v1::JobQueueStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_bare_pod_gets_the_limits_of_its_queue() {
+        let json = br#"{"metadata":{"creationTimestamp":"2026-01-01T00:00:00Z"},"spec":{"activeDeadlineSeconds":900}}"#;
+        let mut waiting = api::proto::json::decode::<Pod>(json).unwrap().value;
+        queue::set_on_pod(waiting.metadata.as_mut().unwrap(), &JobQueueStatus::default());
+        let at = |seconds| time::later(waiting.created_at().unwrap(), seconds);
+        for (most, expected) in [(5, Some(5)), (60, None)] {
+            let (time, max_grace_seconds) = (Some(time::to_time(at(1000))), Some(most));
+            let grant = JobAdmission { time, run_seconds: Some(600), max_grace_seconds, ..Default::default() };
+            let pod = admitted(&waiting, &grant).unwrap();
+            assert_eq!(pod.spec.as_ref().unwrap().active_deadline_seconds, Some(600));
+            let pod = PodView::of(pod);
+            assert_eq!(
+                delete(&pod),
+                pod.delete(DeleteOptions { grace_period_seconds: expected, ..Default::default() })
+            );
+            let [early, late] = [1299, 1300].map(|now| end_unstarted(&pod, None, at(now)).unwrap());
+            assert_eq!((early.writes.len(), early.requeue_after), (0, Some(Duration::from_secs(1))));
+            assert_eq!((late.writes.len(), late.events.len()), (1, 1));
+        }
+    }
 }

@@ -17,7 +17,16 @@ use crate::meta::Object;
 use crate::quantity::Quantity;
 use crate::time::{self, Instant};
 use crate::why::reason;
-use crate::{condition, cron_slot, limit_range, queue, resources};
+use crate::{condition, cron_slot, limit_range, queue, queue_policy, resources};
+
+/// Entries in `status.queue.interruptions`.
+pub const INTERRUPTIONS_MAX: usize = 32;
+/// Nodes in each of them.
+pub const INTERRUPTION_NODES_MAX: usize = 4;
+/// The condition of a queued work queue that has not yet replaced an interrupted worker.
+pub const WORKER_INTERRUPTED: &str = "raftsman.io/WorkerInterrupted";
+/// Starts the message of a Job that has failed at its [`run_deadline`].
+pub const RUN_LIMIT_EXCEEDED: &str = "Job ran longer than the run time limit of its queue";
 
 /// The Pods for which a Job asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,8 +60,8 @@ impl Work {
         let (runnable, possible) = match spec.completions {
             Some(completions) if is_indexed(spec) => open(completions, dependencies, &status.dependencies, settled),
             Some(completions) => both(completions.saturating_sub(succeeded)),
-            // After its first success, a work queue gets new Pods only to finish what an eviction has interrupted.
-            None if succeeded > 0 && is_evicted(status) => both(parallelism.saturating_sub(succeeded).max(1)),
+            // After its first success, a work queue gets new Pods only to finish what was interrupted.
+            None if succeeded > 0 && has_lost_workers(status) => both(parallelism.saturating_sub(succeeded).max(1)),
             None if succeeded > 0 => both(0),
             None => both(parallelism),
         };
@@ -83,6 +92,25 @@ fn open(completions: i32, on: &[JobDependency], known: &[JobDependencyStatus], s
 /// Whether the Job has been evicted and not admitted again.
 pub fn is_evicted(status: &JobStatus) -> bool {
     status.queue.as_ref().is_some_and(|queue| queue.eviction.is_some())
+}
+
+/// Whether a work queue may have unfinished items even if one of its workers has succeeded.
+pub fn has_lost_workers(status: &JobStatus) -> bool {
+    is_evicted(status) || condition::is_true(&status.conditions, WORKER_INTERRUPTED)
+}
+
+/// The part of a first grant that is stored at this cluster version.
+pub fn storable(grant: &JobAdmission, cluster_version: u32) -> JobAdmission {
+    let all = JobAdmission { min_count: 0, pending: 0, ..grant.clone() };
+    if cluster_version >= queue_policy::SINCE {
+        return all;
+    }
+    JobAdmission { granted: 0, run_seconds: None, requeue_after_seconds: None, max_grace_seconds: None, ..all }
+}
+
+/// The seconds after which unstarted Pods return their quota; `None` if they never do.
+pub fn requeue_after(admission: &JobAdmission) -> Option<i64> {
+    Some(admission.requeue_after_seconds.unwrap_or(queue_policy::REQUEUE_AFTER_SECONDS)).filter(|seconds| *seconds > 0)
 }
 
 /// What a queued Job asks for, whether it is admitted or not; `None` if it could not run now even with quota.
@@ -143,7 +171,7 @@ pub fn held(job: &Job) -> Option<&JobAdmission> {
     queue::of_job(job)?.admission.as_ref().filter(|_| !JobState::of(job).is_finished())
 }
 
-/// The condition of a Job that asks for no quota because its Pods cannot be created, or fit no node.
+/// The condition of a Job that asks for no quota because its Pods cannot be created, or did not start.
 pub fn parked(job: &Job) -> Option<&JobCondition> {
     parked_with(job.status.as_ref()?)
 }
@@ -151,7 +179,7 @@ pub fn parked(job: &Job) -> Option<&JobCondition> {
 /// The same for a status that is not stored yet.
 pub fn parked_with(status: &JobStatus) -> Option<&JobCondition> {
     let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED)?;
-    let is_parked = [reason::FAILED_CREATE, reason::UNSCHEDULABLE].contains(&reserved.reason.as_str());
+    let is_parked = [reason::FAILED_CREATE, reason::PODS_READY_TIMEOUT].contains(&reserved.reason.as_str());
     (reserved.status == "False" && is_parked).then_some(reserved)
 }
 
@@ -173,6 +201,12 @@ pub fn execution_deadline(job: &Job, status: &JobStatus) -> Option<Instant> {
     Some(time::later(admitted, execution_seconds(job, status)?))
 }
 
+/// When an admitted Job reaches its queue's run time limit. An array has that limit on each Pod instead.
+pub fn run_deadline(status: &JobStatus) -> Option<Instant> {
+    let admission = status.queue.as_ref()?.admission.as_ref().filter(|admission| admission.min_count == 0)?;
+    Some(time::later(time::opt(&admission.time)?, admission.run_seconds?))
+}
+
 /// When a started Job is stopped at the latest.
 pub fn deadline(job: &Job) -> Option<Instant> {
     deadline_with(job, job.status.as_ref()?)
@@ -181,7 +215,8 @@ pub fn deadline(job: &Job) -> Option<Instant> {
 /// The same for a status that is not stored yet.
 pub fn deadline_with(job: &Job, status: &JobStatus) -> Option<Instant> {
     let active = time::opt(&status.start_time).zip(job.spec.as_ref()?.active_deadline_seconds);
-    active.map(|(start, seconds)| time::later(start, seconds)).into_iter().chain(execution_deadline(job, status)).min()
+    let active = active.map(|(start, seconds)| time::later(start, seconds));
+    [active, execution_deadline(job, status), run_deadline(status)].into_iter().flatten().min()
 }
 
 #[cfg(test)]
@@ -200,7 +235,7 @@ mod tests {
     #[test]
     fn a_job_asks_for_what_it_can_run_at_once() {
         let ten = json!({"parallelism": 4, "completions": 10});
-        assert_eq!(demand(&ten, &json!({}), ""), Some((4, 4)));
+        assert_eq!(demand(&ten, &json!({}), ""), Some((4, 1)));
         assert_eq!(demand(&ten, &json!({}), "2"), Some((4, 2)));
         assert_eq!(demand(&ten, &json!({"succeeded": 9}), "2"), Some((1, 1)));
         assert_eq!(demand(&ten, &json!({"succeeded": 10}), ""), None);
@@ -220,7 +255,7 @@ mod tests {
         let status = |state: &str, open: &str, done: &str| json!({"dependencies": [{"name": "a", "state": state, "indexes": open}], "completedIndexes": done});
         assert_eq!(demand(&spec, &json!({}), ""), None, "it has not been reconciled");
         assert_eq!(demand(&spec, &status("Waiting", "", ""), ""), None);
-        assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", "0"), ""), Some((2, 2)));
+        assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", "0"), ""), Some((2, 1)));
         assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", "0-2"), ""), None);
         spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
         assert_eq!(demand(&spec, &status(STATE_PARTIAL, "0-2", ""), ""), None, "too few for the gang");

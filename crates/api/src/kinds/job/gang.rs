@@ -1,7 +1,7 @@
 //! `spec.scheduling`: its validation, and the `spec.gang` that it gives to Pods.
 
 use proto::batch_v1::{JobSchedulingConfiguration, JobSpec};
-use proto::core_v1::PodGang;
+use proto::core_v1::{PodGang, PodSpec};
 
 use crate::field::{Error, Errors, Omitted, Path};
 use crate::names;
@@ -26,6 +26,16 @@ pub fn is_preempted_whole(spec: &JobSpec) -> bool {
     min_count(spec).is_some() && mode.is_none_or(|mode| mode.single.is_none())
 }
 
+/// Whether the failure of one Pod restarts all Pods of the Job.
+pub fn restarts_whole(spec: &JobSpec) -> bool {
+    spec.scheduling.as_ref().is_some_and(|scheduling| scheduling.restart == "All")
+}
+
+/// Whether Raftsman's scheduler places the Pod.
+pub fn has_default_scheduler(pod: &PodSpec) -> bool {
+    pod.node_name.is_empty() && ["", "default-scheduler"].contains(&pod.scheduler_name.as_str())
+}
+
 /// `spec.gang` of a new Pod of the Job with this uid, of which `together` Pods must start together.
 pub fn of_pod(spec: &JobSpec, uid: &str, together: i32) -> Option<PodGang> {
     let topology = spec.scheduling.as_ref()?.scheduling_constraints.as_ref().and_then(|it| it.topology.first());
@@ -40,6 +50,11 @@ pub fn of_pod(spec: &JobSpec, uid: &str, together: i32) -> Option<PodGang> {
 /// `at` is the path of `spec.scheduling`.
 pub(super) fn validate(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     let Some(scheduling) = &spec.scheduling else { return };
+    if restarts_whole(spec) {
+        validate_restart(spec, &at.child("restart"), errors);
+    } else if !scheduling.restart.is_empty() {
+        errors.push(Error::invalid(&at.child("restart"), &scheduling.restart, "must be All, or unset"));
+    }
     if let Some(policy) = &scheduling.scheduling_policy {
         let at = at.child("schedulingPolicy");
         exactly_one([("basic", policy.basic.is_some()), ("gang", policy.gang.is_some())], &at, errors);
@@ -74,6 +89,22 @@ pub(super) fn validate(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     }
 }
 
+fn validate_restart(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
+    // A CronJob's template has no defaults yet.
+    let (ranks, completions) = spec.parallelism.map_or((1, spec.completions.or(Some(1))), |it| (it, spec.completions));
+    let pod = spec.template.as_ref().and_then(|template| template.spec.as_ref());
+    let rules = [
+        (min_count(spec) == Some(ranks), "requires schedulingPolicy.gang, with minCount unset or equal to parallelism"),
+        (completions == Some(ranks), "requires completions equal to parallelism"),
+        (pod.is_none_or(|pod| pod.restart_policy == "Never"), "requires restartPolicy Never in the Pod template"),
+        (pod.is_none_or(has_default_scheduler), "cannot be used with nodeName or another schedulerName"),
+        (min_count(spec).is_none() || is_preempted_whole(spec), "cannot be used with disruptionMode single"),
+        (spec.backoff_limit_per_index.is_none(), "cannot be used with backoffLimitPerIndex; use backoffLimit"),
+        (spec.success_policy.is_none(), "cannot be used with successPolicy, because every Pod must succeed"),
+    ];
+    errors.extend(rules.into_iter().filter(|(holds, _)| !holds).map(|(_, detail)| Error::invalid(at, "All", detail)));
+}
+
 fn exactly_one([(first, has_first), (second, has_second)]: [(&str, bool); 2], at: &Path<'_>, errors: &mut Errors) {
     if has_first && has_second {
         let detail = format!("must specify exactly one of: `{first}`, `{second}`");
@@ -85,6 +116,9 @@ fn exactly_one([(first, has_first), (second, has_second)]: [(&str, bool); 2], at
 
 /// Only `gang.minCount` may change.
 pub(super) fn validate_update(new: &JobSpec, old: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
+    if restarts_whole(old) && new.parallelism != old.parallelism {
+        errors.push(Error::forbidden(&at.child("restart"), "a Job with restart All cannot change its parallelism"));
+    }
     let (Some(new), Some(old)) = (&new.scheduling, &old.scheduling) else {
         return immutable(&new.scheduling, &old.scheduling, at, |_| Omitted, errors);
     };
@@ -93,6 +127,7 @@ pub(super) fn validate_update(new: &JobSpec, old: &JobSpec, at: &Path<'_>, error
         let detail = "field is immutable, except for gang.minCount";
         errors.push(Error::invalid(&at.child("schedulingPolicy"), Omitted, detail));
     }
+    immutable(&new.restart, &old.restart, &at.child("restart"), |_| Omitted, errors);
     let constraints = at.child("schedulingConstraints");
     immutable(&new.scheduling_constraints, &old.scheduling_constraints, &constraints, |_| Omitted, errors);
     immutable(&new.disruption_mode, &old.disruption_mode, &at.child("disruptionMode"), |_| Omitted, errors);
@@ -134,10 +169,33 @@ mod tests {
     }
 
     #[test]
+    fn a_whole_restart_needs_one_pod_for_each_rank() {
+        let four = |scheduling: &str| JobSpec { completions: Some(4), ..spec(scheduling) };
+        let valid = four(r#"{"schedulingPolicy":{"gang":{}},"restart":"All"}"#);
+        assert_eq!(fields(|at, errors| validate(&valid, at, errors)), "");
+        let template = proto::json::decode(br#"{"spec":{"restartPolicy":"OnFailure"}}"#).expect("valid JSON").value;
+        for invalid in [
+            four(r#"{"restart":"All"}"#),
+            four(r#"{"schedulingPolicy":{"gang":{}},"restart":"all"}"#),
+            four(r#"{"schedulingPolicy":{"gang":{"minCount":2}},"restart":"All"}"#),
+            four(r#"{"schedulingPolicy":{"gang":{}},"disruptionMode":{"single":{}},"restart":"All"}"#),
+            JobSpec { completions: None, ..valid.clone() },
+            JobSpec { template: Some(template), ..valid.clone() },
+            JobSpec { backoff_limit_per_index: Some(1), ..valid.clone() },
+            JobSpec { success_policy: Some(Default::default()), ..valid.clone() },
+        ] {
+            assert_eq!(fields(|at, errors| validate(&invalid, at, errors)), "s.restart", "{invalid:?}");
+        }
+        let scaled = JobSpec { parallelism: Some(5), completions: Some(5), ..valid.clone() };
+        assert_eq!(fields(|at, errors| validate_update(&scaled, &valid, at, errors)), "s.restart");
+    }
+
+    #[test]
     fn only_min_count_can_change() {
         for (new, expected) in [
             (r#"{"schedulingPolicy":{"gang":{"minCount":2}}}"#, ""),
             ("null", "s"),
+            (r#"{"schedulingPolicy":{"gang":{}},"restart":"All"}"#, "s.restart"),
             ("{}", "s.schedulingPolicy"),
             (r#"{"schedulingPolicy":{"basic":{}}}"#, "s.schedulingPolicy"),
             (r#"{"schedulingPolicy":{"gang":{}},"disruptionMode":{"single":{}}}"#, "s.disruptionMode"),

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use chrono::SubsecRound;
-use proto::batch_v1::{Job, JobStatus};
+use proto::batch_v1::{Job, JobQueueStatus, JobStatus};
 use proto::meta_v1::Time;
 
+use super::demand::{INTERRUPTION_NODES_MAX, INTERRUPTIONS_MAX};
 use super::state::JobState;
 use crate::condition::{is_false, is_true};
 use crate::field::{Error, Errors, Omitted, Path};
@@ -16,6 +17,7 @@ use crate::time::{self, Instant};
 use crate::validate::{IMMUTABLE, non_negative};
 
 const TEXT_MAX: usize = 1024;
+const HOLD_NODES_MAX: usize = 64;
 
 /// The new status of a Job. Most rules hold only for what changes, so that a Job that breaks one by a changed spec can
 /// still be written.
@@ -40,6 +42,8 @@ fn queue(status: &JobStatus, errors: &mut Errors) {
     let at = Path::new("status.queue");
     non_negative(Some(i64::from(queue.evictions)), &at.child("evictions"), errors);
     non_negative(Some(queue.past_execution_seconds), &at.child("pastExecutionSeconds"), errors);
+    non_negative(Some(i64::from(queue.requeues)), &at.child("requeues"), errors);
+    hold_and_interruptions(queue, &at, errors);
     if let Some(eviction) = &queue.eviction {
         let texts = [("eviction.reason", &eviction.reason), ("eviction.message", &eviction.message)];
         let too_long = texts.into_iter().filter(|(_, text)| text.len() > TEXT_MAX);
@@ -50,12 +54,40 @@ fn queue(status: &JobStatus, errors: &mut Errors) {
     if admission.cluster_queue.is_empty() {
         errors.push(Error::required(&at.child("clusterQueue"), ""));
     }
-    non_negative(Some(i64::from(admission.count)), &at.child("count"), errors);
+    for (name, number) in [
+        ("count", Some(admission.count.into())),
+        ("minCount", Some(admission.min_count.into())),
+        ("pending", Some(admission.pending.into())),
+        ("granted", Some(admission.granted)),
+        ("runSeconds", admission.run_seconds),
+        ("requeueAfterSeconds", admission.requeue_after_seconds),
+        ("maxGraceSeconds", admission.max_grace_seconds),
+    ] {
+        non_negative(number, &at.child(name), errors);
+    }
     for (name, amount) in &admission.requests {
         if !Quantity::try_from(amount).is_ok_and(|amount| amount.signum() >= 0) {
             let detail = "must be greater than or equal to 0";
             errors.push(Error::invalid(&at.child("requests").key(name), &amount.string, detail));
         }
+    }
+}
+
+fn hold_and_interruptions(queue: &JobQueueStatus, at: &Path<'_>, errors: &mut Errors) {
+    let too_many = |at: &Path<'_>, count: usize, most: usize| (count > most).then(|| Error::too_many(at, count, most));
+    if let Some(hold) = &queue.hold {
+        non_negative(Some(i64::from(hold.count)), &at.child("hold.count"), errors);
+        errors.extend(too_many(&at.child("hold.nodes"), hold.nodes.len(), HOLD_NODES_MAX));
+    }
+    let at = at.child("interruptions");
+    errors.extend(too_many(&at, queue.interruptions.len(), INTERRUPTIONS_MAX));
+    for (i, it) in queue.interruptions.iter().take(INTERRUPTIONS_MAX).enumerate() {
+        let at = at.index(i);
+        non_negative(Some(i64::from(it.pods)), &at.child("pods"), errors);
+        non_negative(Some(it.run_seconds), &at.child("runSeconds"), errors);
+        errors.extend(too_many(&at.child("nodes"), it.nodes.len(), INTERRUPTION_NODES_MAX));
+        let is_long = it.nodes.iter().chain([&it.reason, &it.message]).any(|text| text.len() > TEXT_MAX);
+        errors.extend(is_long.then(|| Error::too_long(&at, TEXT_MAX)));
     }
 }
 

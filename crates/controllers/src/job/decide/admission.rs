@@ -6,12 +6,12 @@
 //!    |  ^               |                                                    |
 //!    |  |               +-- suspended or idle, and no Pod is left --> waiting |
 //!    v  |                                                                    |
-//!   parked <-----------------------------------------------------------------+  (FailedCreate, Unschedulable)
+//!   parked <-----------------------------------------------------------------+  (FailedCreate, PodsReadyTimeout)
 //! ```
 //!
 //! A parked Job asks for no quota, so it blocks nobody. It keeps its sequence, and asks again when its cause may be gone.
-
-use std::time::Duration;
+//!
+//! `lastProbeTime` of the condition `Admitted` is when a Pod last ended, or when an array without Pods began to wait for quota.
 
 use api::condition::{ADMITTED, EVICTED, QUOTA_RESERVED};
 use api::job_demand::{self, Work};
@@ -22,15 +22,15 @@ use api::quantity::Quantity;
 use api::quota::{REQUESTED_BY_GANG, Shortage};
 use api::time::{self, Instant, to_time};
 use api::why::pod::WAIT_MESSAGE_MAX;
-use api::why::reason::{FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PREEMPTED, UNSCHEDULABLE};
+use api::why::reason::{FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PODS_READY_TIMEOUT, PREEMPTED};
 use api::{condition, job_gang, resources, text};
 use chrono::TimeDelta;
 use queueing::REQUEUED;
 
 use super::fate::Pods;
 use super::room::{self, Obstacle};
-use super::turn::{Turn, exactly};
-use super::{failures, gang, waiting};
+use super::turn::{Turn, count, exactly};
+use super::{array, failures, interruptions, unstarted, waiting};
 use crate::directives::Directive;
 
 const REQUESTS_CHANGED: &str = "RequestsChanged";
@@ -40,41 +40,67 @@ const SHORTAGE_GRACE: TimeDelta = TimeDelta::seconds(3);
 /// Each retry of a parked Job takes a turn in its queue, so retries are rare.
 const REJECTED_RETRY_MIN: TimeDelta = TimeDelta::seconds(5);
 const REJECTED_RETRY_MAX: TimeDelta = TimeDelta::minutes(5);
-const UNSCHEDULABLE_RETRY: TimeDelta = TimeDelta::minutes(30);
 
 fn queue<'t>(turn: &'t mut Turn<'_>) -> &'t mut JobQueueStatus {
     turn.status.queue.as_mut().expect("only queued Jobs are reconciled here")
-}
-
-/// The admission under which the Job may create Pods.
-pub(super) fn current<'t>(turn: &'t Turn<'_>) -> Option<&'t JobAdmission> {
-    turn.status.queue.as_ref().filter(|queue| queue.eviction.is_none())?.admission.as_ref()
 }
 
 fn holds_quota(turn: &Turn<'_>) -> bool {
     turn.status.queue.as_ref().is_some_and(|queue| queue.admission.is_some())
 }
 
-/// Admits or evicts a queued Job whose end is not decided. `state` is what it would be without a queue; the result is what
-/// it is. `work` is cut to what its quota allows.
-pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &Pods<'_>, work: &mut Work) -> JobState {
+/// Admits or evicts a queued Job. `state` is what it would be without a queue; the result is what it is. Except for an array,
+/// `work` is cut to what its quota allows.
+pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Work) -> JobState {
+    unstarted::note_start(turn, *work);
+    let (snapshot, is_stored) = (turn.snapshot, turn.has_queue_policies());
+    if let Some(admission) = &mut queue(turn).admission {
+        admission.pending = 0;
+        if let Some(Directive::Grant(grant)) = snapshot.directive.as_ref().filter(|_| is_stored) {
+            admission.granted = grant.granted;
+        }
+    }
+    if matches!(state, JobState::Succeeding | JobState::Failing) {
+        update_hold(turn, false);
+        return state;
+    }
     if !holds_quota(turn) {
         ask(turn, state, *work);
-    } else if current(turn).is_some() {
+        turn.array = array::budget(turn, pods, *work);
+        update_hold(turn, work.can_start() && !holds_quota(turn) && job_demand::parked_with(&turn.status).is_none());
+    } else if turn.admission().is_some() {
         keep(turn, state, pods, work);
     }
-    let Some(admission) = current(turn) else {
+    let Some(admission) = turn.admission() else {
         return if state == JobState::Running { JobState::Waiting } else { state };
     };
-    work.runnable = work.runnable.min(admission.count);
+    if turn.array.is_none() {
+        work.runnable = work.runnable.min(admission.count);
+    }
     state
+}
+
+/// Stores what is kept for a Job that `waits` for quota. Without a directive it stays, so that a new leader finds it.
+fn update_hold(turn: &mut Turn<'_>, waits: bool) {
+    let hold = match &turn.snapshot.directive {
+        _ if !waits || !turn.has_queue_policies() => None,
+        Some(Directive::Wait(notice)) => notice.hold.clone(),
+        Some(Directive::Grant(_)) if holds_quota(turn) => None,
+        _ => return,
+    };
+    let may_defer = turn.only_informs || turn.is_unchanged();
+    let old = std::mem::replace(&mut queue(turn).hold, hold.clone());
+    if old != hold {
+        turn.only_informs =
+            may_defer && waits && !holds_quota(turn) && !old.iter().chain(&hold).any(|it| it.preempting);
+    }
 }
 
 /// A Job without quota.
 fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
     let snapshot = turn.snapshot;
     if state != JobState::Running {
-        end_retry(turn);
+        unstarted::reset(turn);
         if condition::find(&turn.status.conditions, QUOTA_RESERVED).is_some() {
             let cause = if state == JobState::Suspended { "is suspended" } else { "waits for other Jobs" };
             turn.set_condition(QUOTA_RESERVED, false, INADMISSIBLE, &format!("The Job {cause}"));
@@ -100,18 +126,10 @@ fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
 
 /// After a mere back-off the Job will probably fail again. If it preempted each time, its victims might never finish.
 fn unpark(turn: &mut Turn<'_>) {
-    if turn.status.waiting.as_ref().is_some_and(|waiting| waiting.until.is_some() && !has_other_nodes(turn, waiting)) {
+    if turn.status.waiting.as_ref().is_some_and(|waiting| waiting.until.is_some()) {
         turn.set_condition(REQUEUED, true, "BackoffFinished", "The Job is tried again, without preempting others");
     }
     await_evaluation(turn);
-}
-
-fn end_retry(turn: &mut Turn<'_>) {
-    turn.status.conditions.retain(|condition| condition.r#type != REQUEUED);
-}
-
-fn has_other_nodes(turn: &Turn<'_>, waiting: &JobWaiting) -> bool {
-    waiting.reason == UNSCHEDULABLE && turn.snapshot.nodes_changed > time::opt(&waiting.since)
 }
 
 fn await_evaluation(turn: &mut Turn<'_>) {
@@ -123,15 +141,16 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
     if grant.count < work.together || has_outgrown(turn, grant) {
         // The queue controller takes a grant back only when it sees a newer version of the Job.
         await_evaluation(turn);
-        let reserved = turn.status.conditions.iter_mut().filter(|condition| condition.r#type == QUOTA_RESERVED);
-        reserved.for_each(|condition| condition.last_probe_time = Some(exactly(now)));
-        return;
+        return turn.probe(QUOTA_RESERVED);
     }
     let grace_end = time::opt(&grant.time).map(|granted| granted + SHORTAGE_GRACE).filter(|end| *end > now);
     match (room::obstacle(turn, pods_together(work)), grace_end) {
-        (None, _) => admit(turn, JobAdmission { count: grant.count.min(work.runnable), ..grant.clone() }),
+        (None, _) => {
+            let grant = job_demand::storable(grant, turn.snapshot.cluster_version);
+            admit(turn, JobAdmission { count: grant.count.min(work.runnable), ..grant });
+        }
         (Some(Obstacle::Quota(_)), Some(end)) if room::never_fit(turn, pods_together(work)).is_none() => {
-            look_at(turn, end)
+            turn.look_at(end)
         }
         (Some(obstacle), _) => {
             if let Some(message) = obstacle.message() {
@@ -149,7 +168,6 @@ fn admit(turn: &mut Turn<'_>, admission: JobAdmission) {
     let evicted = queue(turn).eviction.take();
     queue(turn).admission = Some(JobAdmission { time: Some(exactly(now)), ..admission });
     turn.is_newly_admitted = true;
-    end_retry(turn);
     let reserved = format!("Quota reserved in ClusterQueue {name}");
     turn.set_condition(QUOTA_RESERVED, true, QUOTA_RESERVED, &reserved);
     turn.set_condition(ADMITTED, true, ADMITTED, "The Job is admitted");
@@ -163,29 +181,44 @@ fn admit(turn: &mut Turn<'_>, admission: JobAdmission) {
 }
 
 /// An admitted Job that is not being evicted.
-fn keep(turn: &mut Turn<'_>, state: JobState, pods: &Pods<'_>, work: &mut Work) {
+fn keep(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Work) {
     let snapshot = turn.snapshot;
-    if let Some(Directive::Evict(notice)) = &snapshot.directive {
+    // Pods that store their results may yet complete the Job.
+    let only_stores = !pods.active.is_empty() && pods.active.iter().all(|pod| pod.is_storing);
+    if let Some(Directive::Evict(notice)) = snapshot.directive.as_ref().filter(|_| !only_stores) {
         return evict(turn, notice.reason, &notice.message);
     }
-    if state != JobState::Running {
+    if count(pods.alive()) < turn.stored_pods() {
+        turn.probe(ADMITTED);
+    }
+    if state == JobState::Running {
+        grow(turn, pods, work);
+    }
+    turn.array = array::budget(turn, pods, *work);
+    if state != JobState::Running || turn.admission().is_none() {
         return;
     }
-    let is_placed = gang::is_placed(pods);
-    if let Some(pod) = pods.active.iter().find(|pod| pod.never_fits).filter(|_| !is_placed) {
-        return evict(turn, UNSCHEDULABLE, pod.wait.as_ref().map_or("", |wait| &wait.message));
+    if let Some((reason, message)) = unstarted::judge(turn, pods, *work) {
+        evict(turn, reason, &message);
+    } else if let Some(message) = lasting_obstacle(turn, pods, *work) {
+        evict(turn, FAILED_CREATE, &message);
     }
-    if let Some(message) = lasting_obstacle(turn, pods, *work) {
-        return evict(turn, FAILED_CREATE, &message);
-    }
-    let Some(admission) = current(turn) else { return };
-    let count = match &snapshot.directive {
+}
+
+/// Takes the further quota of a grant, if new Pods could use it.
+fn grow(turn: &mut Turn<'_>, pods: &Pods<'_>, work: &mut Work) {
+    let Some(admission) = turn.admission() else { return };
+    let granted = match &turn.snapshot.directive {
         Some(Directive::Grant(grant)) => grant.count.max(admission.count),
+        Some(Directive::Evict(_)) => {
+            work.runnable = 0;
+            return;
+        }
         _ => admission.count,
     };
-    let needs_pods = usize::try_from(work.runnable.min(count)).is_ok_and(|wanted| wanted > pods.active.len());
-    if !needs_pods || !has_outgrown(turn, admission) {
-        queue(turn).admission.iter_mut().for_each(|admission| admission.count = count);
+    let wanted = if admission.min_count > 0 { work.runnable } else { work.runnable.min(granted) };
+    if wanted <= count(pods.active.len()) || !has_outgrown(turn, admission) {
+        queue(turn).admission.iter_mut().for_each(|admission| admission.count = granted);
     } else if job_gang::min_count(turn.spec).is_some() {
         evict(turn, REQUESTS_CHANGED, "New Pods would request more than the Job was admitted with");
     } else {
@@ -199,7 +232,7 @@ fn lasting_obstacle(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option<
     let waiting = turn.status.waiting.as_ref().filter(|it| it.reason == FAILED_CREATE && pods.active.is_empty())?;
     let end = time::opt(&waiting.since)? + SHORTAGE_GRACE;
     if end > turn.snapshot.now {
-        look_at(turn, end);
+        turn.look_at(end);
         return None;
     }
     room::obstacle(turn, pods_together(work))?.message().map(str::to_owned)
@@ -222,7 +255,11 @@ fn evict(turn: &mut Turn<'_>, reason: &str, message: &str) {
     if reason == PREEMPTED {
         failures::add_preemption(turn, &format!("by its queue: {message}"));
     }
-    turn.status.start_time = None;
+    // Otherwise a Job that never starts would never reach its deadline.
+    if reason != PODS_READY_TIMEOUT {
+        turn.status.start_time = None;
+    }
+    interruptions::begin(turn, interruptions::occasion(reason, &message, time));
     let queue = queue(turn);
     queue.evictions = queue.evictions.saturating_add(1);
     queue.eviction = Some(JobEviction { reason: reason.to_owned(), message, time });
@@ -235,14 +272,32 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
     if !holds_quota(turn) {
         return;
     }
-    if alive == 0 && (current(turn).is_none() || !work.can_start()) {
-        return release(turn, work);
-    }
-    let needed = alive.max(work.runnable).max(work.together);
+    let (needed, array) = (alive.max(work.runnable).max(work.together), turn.array);
     // During an eviction the count stays, because a preempting Job waits for all of it anyway.
     if let JobQueueStatus { admission: Some(admission), eviction: None, .. } = queue(turn) {
-        admission.count = admission.count.min(needed);
+        match array {
+            Some(budget) => budget.settle(admission, pods.alive()),
+            None => admission.count = admission.count.min(needed),
+        }
     }
+    let waits = turn.admission().is_some_and(|admission| admission.pending > 0);
+    update_hold(turn, waits);
+    if alive == 0 && (turn.admission().is_none() || !work.can_start() || (waits && has_waited_too_long(turn))) {
+        release(turn, work);
+    }
+}
+
+/// An array without Pods waits for its flavor only for so long. Then it asks again, for any flavor.
+fn has_waited_too_long(turn: &mut Turn<'_>) -> bool {
+    if job_demand::held(&turn.snapshot.job).is_none_or(|stored| stored.pending == 0) {
+        turn.probe(ADMITTED);
+    }
+    let limit = turn.admission().and_then(job_demand::requeue_after);
+    let Some(end) = turn.probed(ADMITTED).zip(limit).map(|(since, limit)| time::later(since, limit)) else {
+        return false;
+    };
+    turn.look_at(end);
+    end <= turn.snapshot.now
 }
 
 fn release(turn: &mut Turn<'_>, work: Work) {
@@ -251,7 +306,7 @@ fn release(turn: &mut Turn<'_>, work: Work) {
     let admitted = queue.admission.take().and_then(|admission| time::opt(&admission.time)).unwrap_or(now);
     let seconds = ((now - admitted).num_milliseconds().max(0) + 500) / 1000;
     queue.past_execution_seconds = queue.past_execution_seconds.saturating_add(seconds);
-    let parks = |eviction: &JobEviction| [FAILED_CREATE, UNSCHEDULABLE].contains(&eviction.reason.as_str());
+    let parks = |eviction: &JobEviction| [FAILED_CREATE, PODS_READY_TIMEOUT].contains(&eviction.reason.as_str());
     match queue.eviction.clone().filter(parks) {
         Some(eviction) => park(turn, &eviction.reason, &eviction.message, admitted, work),
         None => await_evaluation(turn),
@@ -259,13 +314,13 @@ fn release(turn: &mut Turn<'_>, work: Work) {
     turn.set_condition(ADMITTED, false, "NoReservation", "The Job holds no quota");
 }
 
-/// `since`: a change of the nodes after this time may not have been considered.
 fn park(turn: &mut Turn<'_>, reason: &str, message: &str, since: Instant, work: Work) {
     let now = turn.snapshot.now;
     let age = turn.snapshot.job.created_at().map_or(TimeDelta::zero(), |created| now - created);
     let retry = match reason {
-        UNSCHEDULABLE => Some(UNSCHEDULABLE_RETRY),
-        _ if room::shortage(turn, pods_together(work)).is_some() => None,
+        PODS_READY_TIMEOUT => TimeDelta::from_std(unstarted::delay(turn)).ok(),
+        // Without its grant, the Job would not see a shortage in the scope Terminating.
+        _ if room::shortage(turn, pods_together(work)).is_some() && !turn.snapshot.limits.has_queue_deadline => None,
         _ => Some((age / 2).clamp(REJECTED_RETRY_MIN, REJECTED_RETRY_MAX)),
     };
     let waiting = JobWaiting {
@@ -274,23 +329,20 @@ fn park(turn: &mut Turn<'_>, reason: &str, message: &str, since: Instant, work: 
         until: retry.map(|retry| to_time(now + retry)),
         ..waiting::failed_create(message)
     };
-    end_retry(turn);
+    if reason == FAILED_CREATE && queue(turn).requeues == 0 {
+        unstarted::reset(turn);
+    }
     turn.set_condition(QUOTA_RESERVED, false, reason, &waiting.message);
     turn.status.waiting = Some(waiting);
 }
 
 fn stays_parked(turn: &mut Turn<'_>, work: Work) -> bool {
     let Some(waiting) = turn.status.waiting.clone() else { return false };
-    let needs_nodes = waiting.reason == UNSCHEDULABLE;
-    if has_other_nodes(turn, &waiting) {
-        return false;
-    }
     if let Some(until) = time::opt(&waiting.until).filter(|until| *until > turn.snapshot.now) {
-        turn.needs.other_nodes = needs_nodes;
-        look_at(turn, until);
+        turn.look_at(until);
         return true;
     }
-    let obstacle = if needs_nodes { None } else { room::obstacle(turn, pods_together(work)) };
+    let obstacle = if waiting.reason == PODS_READY_TIMEOUT { None } else { room::obstacle(turn, pods_together(work)) };
     let Some(Obstacle::Quota(Shortage { message, .. })) = obstacle else { return false };
     // The usage in other messages changes too often to be written. This one changes only with the quota or the Job.
     if message != waiting.message && [&message, &waiting.message].iter().any(|it| it.contains(REQUESTED_BY_GANG)) {
@@ -301,8 +353,4 @@ fn stays_parked(turn: &mut Turn<'_>, work: Work) -> bool {
 
 fn pods_together(work: Work) -> usize {
     usize::try_from(work.together).unwrap_or_default().max(1)
-}
-
-fn look_at(turn: &mut Turn<'_>, at: Instant) {
-    turn.look_again((at - turn.snapshot.now).to_std().unwrap_or(Duration::ZERO));
 }

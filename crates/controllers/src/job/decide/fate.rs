@@ -29,7 +29,12 @@ pub(super) struct Pods<'a> {
     /// Released while they ran: to be deleted.
     pub strays: Vec<&'a PodView>,
     /// Being deleted, and not ended, but counted as failed already. They are in `ended`, too.
-    deleted: usize,
+    deleted: Vec<&'a PodView>,
+    /// The active Pods that an array gives up because they do not start.
+    pub overdue: Vec<&'a PodView>,
+    /// They belong to a failed attempt of a gang that restarts whole.
+    pub is_broken: bool,
+    is_queued: bool,
 }
 
 /// A Pod that is to be counted.
@@ -44,7 +49,7 @@ pub(super) struct Ended<'a> {
 pub(super) enum Outcome {
     Succeeded,
     Failed(Failure),
-    /// The Job has no such index (any more), the Pod's result was lost in a restore, or its gang was preempted.
+    /// The Job has no such index (any more), the Pod's result was lost in a restore, or it was stopped and runs again for free.
     Void,
 }
 
@@ -60,15 +65,15 @@ pub(super) struct Failure {
 }
 
 impl<'a> Pods<'a> {
-    pub(super) fn of(pods: &'a [Arc<PodView>], spec: &JobSpec, now: Instant) -> Pods<'a> {
-        let mut sorted = Pods::default();
+    pub(super) fn of(pods: &'a [Arc<PodView>], spec: &JobSpec, is_queued: bool, now: Instant) -> Pods<'a> {
+        let mut sorted = Pods { is_queued, ..Pods::default() };
         for pod in pods {
             let leaves = pod.deletion.is_some() && !pod.is_terminal();
             match (pod.is_tracked(), pod.is_terminal()) {
-                (true, true) => sorted.ended.push(Ended::of(pod, spec)),
+                (true, true) => sorted.ended.push(Ended::of(pod, spec, is_queued)),
                 (true, false) if leaves && !only_replace_failed(spec) => {
-                    sorted.deleted += 1;
-                    sorted.ended.push(Ended::of(pod, spec));
+                    sorted.deleted.push(pod);
+                    sorted.ended.push(Ended::of(pod, spec, is_queued));
                 }
                 (true, false) if !leaves => sorted.active.push(pod),
                 (false, true) => {}
@@ -98,20 +103,30 @@ impl<'a> Pods<'a> {
     /// The Job fails, and with it whatever has not ended. Their indexes are not to blame.
     pub(super) fn fail_all(&mut self, spec: &JobSpec) {
         let (held, released): (Vec<_>, Vec<_>) = self.leaving.drain(..).partition(|pod| pod.is_tracked());
-        self.deleted += held.len();
+        self.deleted.extend(&held);
         self.leaving = released;
         for pod in self.active.drain(..).chain(held) {
-            let mut ended = Ended::of(pod, spec);
-            if let Outcome::Failed(failure) = &mut ended.outcome {
+            let mut ended = Ended::of(pod, spec, self.is_queued);
+            if self.is_broken {
+                ended.outcome = Outcome::Void;
+            } else if let Outcome::Failed(failure) = &mut ended.outcome {
                 failure.loses_index = false;
             }
             self.ended.push(ended);
         }
     }
 
+    /// The stopping Pods that are replaced only when they have ended.
+    pub(super) fn keeping_slots(&self, spec: &JobSpec) -> Vec<&'a PodView> {
+        if !self.is_queued && !only_replace_failed(spec) {
+            return Vec::new();
+        }
+        self.leaving.iter().chain(&self.strays).chain(&self.deleted).copied().collect()
+    }
+
     /// How many are being deleted and have not ended.
     pub(super) fn terminating(&self) -> usize {
-        self.leaving.len() + self.deleted
+        self.leaving.len() + self.deleted.len()
     }
 
     /// Pods that have not ended, active ones aside.
@@ -126,13 +141,14 @@ impl<'a> Pods<'a> {
 }
 
 impl<'a> Ended<'a> {
-    fn of(pod: &'a PodView, spec: &JobSpec) -> Ended<'a> {
+    fn of(pod: &'a PodView, spec: &JobSpec, is_queued: bool) -> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
-        let is_excused = pod.preempted && job_gang::min_count(spec).is_some() && failure(pod, spec).fails_job.is_none();
+        let is_excused = is_displaced(pod, spec, is_queued) && failure(pod, spec).fails_job.is_none();
         // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
         let exit_code_decides = || {
             let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
-            only_replace_failed(spec) && template.is_none_or(|pod| pod.restart_policy != "Always")
+            let is_kubernetes = !is_queued && !policy::covers_disruption(spec, pod);
+            is_kubernetes && only_replace_failed(spec) && template.is_none_or(|pod| pod.restart_policy != "Always")
         };
         let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
             Outcome::Void
@@ -158,13 +174,19 @@ impl<'a> Ended<'a> {
     }
 }
 
+/// Whether the Pod was stopped in a way that costs no retry.
+pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bool {
+    (is_queued && pod.disruption.is_some()) || (pod.preempted && job_gang::min_count(spec).is_some())
+}
+
 fn failure(pod: &PodView, spec: &JobSpec) -> Failure {
     let failure = policy::failure(spec, pod);
     let is_last = spec.backoff_limit_per_index.is_some_and(|limit| pod.index_failures.counted >= limit);
     Failure { loses_index: failure.loses_index || (is_last && !failure.ignored), ..failure }
 }
 
-/// A Pod that is being deleted is replaced only when it has ended.
-pub(super) fn only_replace_failed(spec: &JobSpec) -> bool {
-    spec.pod_failure_policy.is_some() || spec.pod_replacement_policy.as_deref() == Some("Failed")
+/// A Pod that is being deleted is counted and replaced only when it has ended. A gang that restarts whole stops at once.
+fn only_replace_failed(spec: &JobSpec) -> bool {
+    let is_requested = spec.pod_failure_policy.is_some() || spec.pod_replacement_policy.as_deref() == Some("Failed");
+    is_requested && !job_gang::restarts_whole(spec)
 }

@@ -1,7 +1,7 @@
 //! The Pods of a gang are created, replaced and restarted so that the scheduler can always place them together.
 //!
 //! ```text
-//!  a member was preempted            stop all others; create none until all have ended
+//!  a member was displaced            stop all others; create none until all have ended
 //!  not all members can be created    remove those that exist, so that they hold no ResourceQuota
 //!  fewer remain than a pending Pod's minCount    replace that Pod: its spec cannot change
 //! ```
@@ -10,13 +10,14 @@
 
 use api::job_demand::Work;
 use api::job_gang;
+use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
 
-use super::fate::{Outcome, Pods};
+use super::fate::{self, Outcome, Pods};
 use super::room::{self, Obstacle};
 use super::slots::Slots;
 use super::turn::Turn;
-use super::waiting;
+use super::{interruptions, waiting};
 use crate::cache::pod_view::PodView;
 
 /// Whether a member that has not been told to stop has a node.
@@ -24,20 +25,29 @@ pub(super) fn is_placed(pods: &Pods<'_>) -> bool {
     pods.active.iter().any(|pod| !pod.node.is_empty())
 }
 
-/// Whether the whole gang is being stopped, because the scheduler has preempted a Pod that is not counted yet.
-pub(super) fn is_preempted(turn: &Turn<'_>) -> bool {
-    job_gang::is_preempted_whole(turn.spec) && turn.snapshot.pods.iter().any(|pod| pod.preempted && pod.is_tracked())
+fn is_displaced(turn: &Turn<'_>, pod: &PodView) -> bool {
+    fate::is_displaced(pod, turn.spec, turn.status.queue.is_some())
 }
 
-/// Whether its queue is stopping the gang. The first members of a large one stop before the last are released.
-pub(super) fn is_evicted(turn: &Turn<'_>) -> bool {
-    api::job_demand::is_evicted(&turn.status) && job_gang::min_count(turn.spec).is_some()
+/// An uncounted Pod whose preemption or disruption stops the whole gang.
+fn displaced<'a>(turn: &Turn<'a>) -> Option<&'a PodView> {
+    let pods = job_gang::is_preempted_whole(turn.spec).then_some(&turn.snapshot.pods)?;
+    pods.iter().map(|pod| &**pod).find(|pod| pod.is_tracked() && is_displaced(turn, pod))
 }
 
-/// Members that fail during a preemption have probably lost their peers.
-pub(super) fn excuse_failures(pods: &mut Pods<'_>) {
+/// Members that end while their gang is being stopped have probably lost their peers, whatever their exit code. The first
+/// members of a large gang stop before the last are released.
+pub(super) fn excuse_peers(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
+    let displaced = displaced(turn);
+    turn.occasion = displaced.and_then(interruptions::of_pod);
+    let eviction = job_gang::min_count(turn.spec).and(turn.status.queue.as_ref()).and_then(|it| it.eviction.as_ref());
+    if (displaced.is_none() && eviction.is_none()) || JobState::Succeeding.condition(&turn.status).is_some() {
+        return;
+    }
+    let evicted_at = eviction.and_then(|eviction| api::time::opt(&eviction.time));
     for ended in &mut pods.ended {
-        if ended.failure().is_some_and(|failure| failure.fails_job.is_none()) {
+        let was_done = ended.pod.is_storing && ended.at() < evicted_at;
+        if ended.failure().map_or(!was_done, |failure| failure.fails_job.is_none()) {
             ended.outcome = Outcome::Void;
         }
     }
@@ -50,7 +60,7 @@ pub(super) fn adapt<'a>(
     work: Work,
     slots: &mut Slots<'a>,
 ) -> Option<JobWaiting> {
-    if is_preempted(turn) {
+    if pods.is_broken || displaced(turn).is_some() {
         restart(turn, pods, slots);
         return None;
     }
@@ -78,11 +88,11 @@ pub(super) fn adapt<'a>(
     }
 }
 
-/// The preempted Pods are counted last. Until then they tell any leader that the restart is not finished.
+/// The displaced Pods are counted last. Until then they tell any leader that the restart is not finished.
 fn restart<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, slots: &mut Slots<'a>) {
     *slots = Slots { surplus: pods.active.clone(), missing: Vec::new() };
-    if !pods.active.is_empty() {
-        pods.ended.retain(|ended| !ended.pod.preempted);
+    if turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && !is_displaced(turn, pod)) {
+        pods.ended.retain(|ended| !is_displaced(turn, ended.pod));
     } else if pods.ended.iter().any(|ended| ended.pod.preempted) {
         super::failures::add_preemption(turn, "by the scheduler, which restarted the gang");
         turn.normal("Preempted", "The scheduler preempted the gang. It restarts when all its Pods have ended");

@@ -34,6 +34,8 @@
 //! The rules are those of Kubernetes' Job controller. Where ours differ, a comment says so.
 
 mod admission;
+mod array;
+mod attempt;
 mod backoff;
 mod belong;
 mod by_index;
@@ -43,6 +45,7 @@ mod fate;
 mod gang;
 mod gate;
 mod index_failures;
+mod interruptions;
 mod ledger;
 mod placement;
 mod policy;
@@ -51,9 +54,14 @@ mod root_cause;
 mod scale;
 mod slots;
 mod turn;
+mod unstarted;
 mod verdict;
 mod waiting;
 
+#[cfg(test)]
+mod array_tests;
+#[cfg(test)]
+mod attempt_tests;
 #[cfg(test)]
 mod cause_tests;
 #[cfg(test)]
@@ -61,16 +69,21 @@ mod gang_tests;
 #[cfg(test)]
 mod golden_tests;
 #[cfg(test)]
+mod interruption_tests;
+#[cfg(test)]
 mod property_tests;
 #[cfg(test)]
 mod queue_tests;
 #[cfg(test)]
 mod result_tests;
 #[cfg(test)]
+mod time_limit_tests;
+#[cfg(test)]
 mod world;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::indexes::INDEXED;
 use api::job_demand::{self, Work};
@@ -127,8 +140,8 @@ pub struct Snapshot {
     /// What the queue controller has decided about this version of the Job.
     pub directive: Option<Directive>,
     pub limits: Limits,
-    /// When a node was last added, or changed in what it can run.
-    pub nodes_changed: Option<Instant>,
+    /// The readings of the stall clocks, by the UID of the Pod.
+    pub stalls: BTreeMap<String, Duration>,
 }
 
 pub struct Decision {
@@ -141,8 +154,6 @@ pub struct Decision {
 pub struct Needs {
     /// Room for so many Pods in a ResourceQuota.
     pub quota: Option<(Shortage, usize)>,
-    /// A node on which its Pods fit.
-    pub other_nodes: bool,
     /// It is creating a gang in several Commits, and other gangs of its namespace should wait.
     pub is_assembling: bool,
 }
@@ -161,7 +172,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if !knows_mode(spec) {
         return Decision { plan: unknown_mode(job), needs: Needs::default() };
     }
-    let mut pods = Pods::of(&snapshot.pods, spec, snapshot.now);
+    let mut pods = Pods::of(&snapshot.pods, spec, turn.status.queue.is_some(), snapshot.now);
     if api::restore::is_paused(api::meta::Object::meta(&*snapshot.job), spec.suspend) {
         pods.void_unknown_results();
     }
@@ -185,9 +196,9 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     failures::add_stopped_peak(&mut turn);
     let gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
-    if gang::is_preempted(&turn) || gang::is_evicted(&turn) {
-        gang::excuse_failures(&mut pods);
-    }
+    gang::excuse_peers(&mut turn, &mut pods);
+    pods.is_broken = attempt::judge(&mut turn, &mut pods);
+    interruptions::note_lost_worker(&mut turn);
     let mut all = turn.counted.clone();
     pods.ended.iter().for_each(|ended| all.add(ended));
     let decided = decided_end(&snapshot.job);
@@ -199,8 +210,8 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
         None => JobState::Running,
     };
     let mut work = work(&turn, state, &all);
-    if end.is_none() && turn.status.queue.is_some() {
-        state = admission::advance(&mut turn, state, &pods, &mut work);
+    if turn.status.queue.is_some() {
+        state = admission::advance(&mut turn, state, &mut pods, &mut work);
     }
     if gang::is_placed(&pods) {
         // Those that run may be waiting for a replacement.
@@ -218,23 +229,23 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     if state == JobState::Failing {
         pods.fail_all(spec);
     }
+    attempt::withhold_successes(&turn, &mut pods, end.is_some());
     let predecessors = if end.is_none() { scale::hold_predecessors(&mut pods, &all) } else { Predecessors::new() };
     scale::delete_strays(&mut turn, &pods);
     let (slots, mut unmade) = slots(&mut turn, state, &mut pods, &all, &gate, work);
     // Where both counting and creating have much to do, each gets half of the group.
-    let reserved = (slots.surplus.len() + slots.missing.len()).min(turn.room() / 2);
+    let new = slots.missing.len().min(turn.array.map_or(usize::MAX, |budget| budget.allowed));
+    let reserved = (slots.surplus.len() + new).min(turn.room() / 2);
     scale::count(&mut turn, &mut pods, reserved);
     scale::end_uncounted(&mut turn, &slots.surplus);
     if state == JobState::Succeeding {
         scale::release_leaving(&mut turn, &pods);
     }
     if !slots.missing.is_empty() {
-        match all.back_off().left(snapshot.now).filter(|_| !turn.is_newly_admitted) {
-            Some(left) => turn.back_off(left),
-            None => unmade = scale::create(&mut turn, &slots.missing, work.together, predecessors, is_taken),
-        }
+        unmade = create(&mut turn, &all, &slots, work, predecessors, is_taken);
         let is_partial = (1..work.together).contains(&turn.active_change) && !gang::is_placed(&pods);
         turn.needs.is_assembling = is_partial && !snapshot.limits.quotas.is_empty();
+        interruptions::note_new_worker(&mut turn, &pods);
     }
     if state == JobState::Running && turn.records_causes() {
         waiting::update(&mut turn, &pods.active, unmade);
@@ -246,16 +257,39 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     turn.finish(state, &pods)
 }
 
+/// Creates the missing Pods, unless the Job backs off. Returns what holds them up.
+fn create(
+    turn: &mut Turn<'_>,
+    all: &Ledger,
+    slots: &Slots<'_>,
+    work: Work,
+    predecessors: Predecessors<'_>,
+    is_taken: &dyn Fn(&str) -> bool,
+) -> Option<JobWaiting> {
+    if !turn.is_newly_admitted {
+        if let Some(left) = all.back_off().left(turn.snapshot.now) {
+            turn.back_off(left);
+            return None;
+        }
+        if let Some(waiting) = unstarted::back_off(turn) {
+            return Some(waiting);
+        }
+    }
+    scale::create(turn, &slots.missing, work.together, predecessors, is_taken)
+}
+
 /// Decides whether the Job ends, and records that before the last Pods are gone.
 fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) -> Option<JobState> {
     let (spec, job) = (turn.spec, &turn.snapshot.job);
-    let is_running = admission::current(turn).is_some() && spec.suspend != Some(true);
+    let is_running = turn.admission().is_some() && spec.suspend != Some(true);
+    let run_seconds = turn.admission().filter(|_| is_running).and_then(|admission| admission.run_seconds);
     let end = verdict::judge(&Facts {
         spec,
         now: turn.snapshot.now,
         started: turn.started(),
         stops_pods: spec.suspend == Some(true) && !turn.is_paused_by_restore(),
-        is_evicted: job_demand::is_evicted(&turn.status),
+        has_lost_workers: job_demand::has_lost_workers(&turn.status),
+        run_limit: job_demand::run_deadline(&turn.status).zip(run_seconds),
         execution_deadline: job_demand::execution_deadline(job, &turn.status).filter(|_| is_running),
         gate,
         pods,
@@ -271,6 +305,8 @@ fn work(turn: &Turn<'_>, state: JobState, all: &Ledger) -> Work {
     if state != JobState::Running || (turn.status.queue.is_none() && job_gang::min_count(turn.spec).is_none()) {
         return Work::default();
     }
+    // Ranks that have succeeded may have to run again.
+    let all = if job_gang::restarts_whole(turn.spec) { &turn.counted } else { all };
     Work::of(turn.spec, &dependency::of(&turn.snapshot.job), &turn.status, all.succeeded(), &all.settled())
 }
 
@@ -281,6 +317,7 @@ fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {
     let now = turn.snapshot.now;
     let active = time::opt(&turn.status.start_time).and_then(|started| verdict::time_left(turn.spec, started, now));
     let execution = job_demand::execution_deadline(&turn.snapshot.job, &turn.status);
+    let execution = execution.into_iter().chain(job_demand::run_deadline(&turn.status)).min();
     let execution = execution.filter(|_| state == JobState::Running).map(|at| (at - now).to_std().unwrap_or_default());
     if let Some(left) = active.into_iter().chain(execution).min() {
         turn.look_again(left);
@@ -305,23 +342,33 @@ fn slots<'a>(
     work: Work,
 ) -> (Slots<'a>, Option<JobWaiting>) {
     let (spec, is_queued) = (turn.spec, turn.status.queue.is_some());
-    let lacks_quota = is_queued && admission::current(turn).is_none();
+    let lacks_quota = is_queued && turn.admission().is_none();
     let stop_all = || Slots { surplus: slots::in_order(&pods.active), ..Slots::default() };
     let mut slots = match state {
+        JobState::Running if !pods.overdue.is_empty() => Slots { surplus: pods.overdue.clone(), ..Slots::default() },
+        JobState::Running if turn.array.is_some() => slots::judge(spec, pods, all, &gate.shut, array::PENDING_MAX),
         JobState::Running => slots::judge(spec, pods, all, &gate.shut, turn.room()),
         JobState::Suspended if turn.is_paused_by_restore() && !lacks_quota => {
             return (slots::judge(spec, pods, all, &gate.shut, 0), None);
         }
         JobState::Suspended | JobState::Succeeding => return (stop_all(), None),
-        JobState::Waiting if is_queued => return (stop_all(), None),
+        JobState::Waiting if is_queued => {
+            let mut slots = stop_all();
+            slots.surplus.retain(|pod| !pod.is_storing);
+            return (slots, None);
+        }
         _ => return (Slots::default(), None),
     };
-    if let Some(admission) = admission::current(turn) {
-        if turn.is_newly_admitted && spec.completions.is_none() {
-            // Also after a success, if an eviction has stopped the other workers.
-            slots.missing = vec![None; turn.room()];
+    if let Some(admission) = turn.admission() {
+        // Terminating Pods still use quota.
+        let free = |count: i32| usize::try_from(count).unwrap_or_default().saturating_sub(pods.alive());
+        let has_lost_workers = turn.is_newly_admitted || job_demand::has_lost_workers(&turn.status);
+        if has_lost_workers && spec.completions.is_none() {
+            // Also after a success.
+            slots.missing = vec![None; free(work.runnable).min(turn.room())];
         }
-        slots.limit(pods, admission.count, work);
+        let most = if turn.array.is_some() { array::PENDING_MAX } else { free(admission.count) };
+        slots.limit(pods, admission.count, if work.runnable > 0 { most } else { 0 });
     }
     let unmade = job_gang::min_count(spec).and_then(|_| gang::adapt(turn, pods, work, &mut slots));
     (slots, unmade)
@@ -338,6 +385,7 @@ fn clean_up(mut turn: Turn<'_>, pods: &Pods<'_>) -> Decision {
 /// A Job that is being deleted: nothing is created, ended Pods still count, all are released; the garbage collector does the
 /// rest. A Pod that was released is active as long as it runs.
 fn let_go(mut turn: Turn<'_>, mut pods: Pods<'_>) -> Decision {
+    attempt::withhold_successes(&turn, &mut pods, true);
     scale::count(&mut turn, &mut pods, 0);
     scale::release_all(&mut turn, &pods);
     turn.write_counters();

@@ -6,8 +6,8 @@ use api::time::to_time;
 use api::{job_demand, job_gang, names, queue};
 use queueing::Charge;
 
-use super::admission;
 use super::turn::Turn;
+use crate::cache::pod_view::capped_grace;
 
 const CLUSTER_QUEUE_LABEL: &str = "kueue.x-k8s.io/cluster-queue-name";
 const LOCAL_QUEUE_LABEL: &str = "kueue.x-k8s.io/local-queue-name";
@@ -18,13 +18,19 @@ pub(super) fn stamp(turn: &Turn<'_>, pod: &mut Pod, together: i32) {
         return;
     }
     let job = &*turn.snapshot.job;
+    if turn.snapshot.cluster_version >= api::accounting::SINCE && !turn.status.created_by.is_empty() {
+        pod.status.get_or_insert_default().created_by.clone_from(&turn.status.created_by);
+    }
     let (meta, spec) = (pod.metadata.get_or_insert_default(), pod.spec.get_or_insert_default());
     spec.gang = job_gang::of_pod(turn.spec, job.uid(), together);
     spec.job_deadline = job_demand::deadline_with(job, &turn.status).map(to_time);
     // The API server trusts these keys from a controller, and templates that an older release stored were not checked.
     meta.annotations.retain(|key, _| !key.starts_with(queue::POD_STATUS));
     meta.finalizers.retain(|key| !key.starts_with(queue::POD_STATUS));
-    let (Some(admission), Some(status)) = (admission::current(turn), &turn.status.queue) else { return };
+    let (Some(admission), Some(status)) = (turn.admission(), &turn.status.queue) else { return };
+    let run_seconds = admission.run_seconds.filter(|_| admission.min_count > 0);
+    spec.active_deadline_seconds = spec.active_deadline_seconds.into_iter().chain(run_seconds).min();
+    spec.termination_grace_period_seconds = capped_grace(spec, admission).or(spec.termination_grace_period_seconds);
     spec.node_selector.extend(admission.node_selector.clone());
     for toleration in &admission.tolerations {
         if !spec.tolerations.contains(toleration) {

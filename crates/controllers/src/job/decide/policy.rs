@@ -21,6 +21,13 @@ pub(super) fn failure(spec: &JobSpec, pod: &PodView) -> Failure {
     }
 }
 
+/// Whether a rule on the condition `DisruptionTarget` matches the Pod.
+pub(super) fn covers_disruption(spec: &JobSpec, pod: &PodView) -> bool {
+    let rules = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules);
+    let mut patterns = rules.flat_map(|rule| &rule.on_pod_conditions).filter(|it| it.r#type == "DisruptionTarget");
+    patterns.any(|it| pod.conditions.iter().any(|(kind, status)| (kind, status) == (&it.r#type, &it.status)))
+}
+
 /// Why the rule holds for the Pod; `None`: it doesn't. An action of a later version is no rule.
 fn matches(rule: &PodFailurePolicyRule, pod: &PodView) -> Option<String> {
     if !["FailJob", "FailIndex", "Ignore", "Count"].contains(&rule.action.as_str()) {

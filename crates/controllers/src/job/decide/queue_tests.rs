@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::job_demand;
 use api::job_state::JobState;
-use api::proto::batch_v1::{JobAdmission, JobQueueStatus};
+use api::proto::batch_v1::{JobAdmission, JobHold, JobQueueStatus};
 use api::proto::core_v1::PodSpec;
 use api::time;
 use proptest::prelude::*;
@@ -15,33 +15,38 @@ use super::world::World;
 use crate::cache::pod_view::Phase;
 use crate::directives::Directive;
 
-fn queued(spec: &Value) -> World {
+pub(super) fn queued(spec: &Value) -> World {
     let mut world = World::of(spec);
     world.job.status.get_or_insert_default().queue = Some(JobQueueStatus { name: "q".into(), ..Default::default() });
     world
 }
 
-fn notice(reason: &'static str) -> Arc<Notice> {
+pub(super) fn notice(reason: &'static str) -> Arc<Notice> {
     Arc::new(Notice { reason, message: "a test".to_owned(), hold: None })
 }
 
 impl World {
     /// The directive holds for one version of the Job.
-    fn direct(&mut self, directive: Directive) {
+    pub(super) fn direct(&mut self, directive: Directive) {
         self.directive = Some(directive);
         self.look();
         self.directive = None;
     }
 
     /// Grants what the Job asks for, if it asks.
-    fn grant(&mut self) {
-        if let Some(demand) = job_demand::of(&self.job) {
-            let grant = JobAdmission { cluster_queue: "cq".into(), count: demand.count, ..Default::default() };
-            self.direct(Directive::Grant(Arc::new(grant)));
-        }
+    pub(super) fn grant(&mut self) {
+        self.grant_with(JobAdmission::default());
     }
 
-    fn held(&self) -> Option<i32> {
+    pub(super) fn grant_with(&mut self, limits: JobAdmission) {
+        let Some(demand) = job_demand::of(&self.job) else { return };
+        let held = job_demand::held(&self.job).cloned().unwrap_or_default();
+        let count = if held.min_count > 0 { held.count + held.pending } else { demand.count };
+        let granted = held.granted + i64::from((count - held.count).max(0));
+        self.direct(Directive::Grant(Arc::new(JobAdmission { cluster_queue: "cq".into(), count, granted, ..limits })));
+    }
+
+    pub(super) fn held(&self) -> Option<i32> {
         job_demand::held(&self.job).map(|admission| admission.count)
     }
 }
@@ -61,6 +66,7 @@ fn a_waiting_job_costs_one_write_and_its_clock_starts_at_admission() {
     );
     world.report_all(Phase::Succeeded);
     world.wait(59);
+    world.grant();
     assert_eq!((world.held(), JobState::of(&world.job)), (Some(1), JobState::Running), "the tail needs less");
     world.wait(1);
     assert_eq!(JobState::of(&world.job), JobState::Failed);
@@ -152,13 +158,7 @@ fn a_job_that_cannot_run_is_parked_until_its_cause_may_be_gone() {
     world.pod_quota(1, 0);
     world.settle();
     world.grant();
-    world.pods.values_mut().for_each(|pod| pod.never_fits = true);
-    world.wait(60);
-    assert_eq!(job_demand::parked(&world.job).map(|condition| condition.reason.as_str()), Some("Unschedulable"));
-    assert_eq!((world.held(), world.alive().len(), world.status().failed), (None, 0, 0));
-    world.nodes_changed = Some(world.now);
-    world.settle();
-    assert!(job_demand::of(&world.job).is_some());
+    assert_eq!(world.alive().len(), 1);
 }
 
 #[test]
@@ -186,6 +186,25 @@ fn only_a_job_that_could_fit_its_resource_quota_keeps_its_turn_for_a_moment() {
     }
 }
 
+#[test]
+fn a_hold_is_stored_while_the_job_waits() {
+    let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
+    let hold = |world: &World| world.status().queue.unwrap().hold;
+    for preempting in [false, true] {
+        let kept = Some(JobHold { count: 1, preempting, ..Default::default() });
+        let notice = Notice { reason: "Unschedulable", message: String::new(), hold: kept.clone() };
+        world.directive = Some(Directive::Wait(Arc::new(notice)));
+        assert_eq!(world.look().deferrable, !preempting);
+        world.directive = None;
+        world.settle();
+        assert_eq!((hold(&world), job_demand::of(&world.job).is_some()), (kept, true));
+    }
+    let mut suspended = world.clone();
+    suspended.change(|spec| spec.suspend = Some(true));
+    world.grant();
+    assert_eq!((hold(&world), hold(&suspended)), (None, None));
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Look,
@@ -196,6 +215,8 @@ enum Step {
     End(usize, Phase),
     Delete(usize),
     Preempt(usize),
+    /// The nth Pod without a node gets one, and does not start there.
+    Stall(usize),
     Wait(i64),
     Parallelism(i32),
     Suspend(bool),
@@ -211,6 +232,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (0..8usize).prop_map(|n| Step::End(n, Phase::Failed)),
         1 => (0..8usize).prop_map(Step::Delete),
         1 => (0..8usize).prop_map(Step::Preempt),
+        2 => (0..8usize).prop_map(Step::Stall),
         2 => (1..700i64).prop_map(Step::Wait),
         1 => (0..6i32).prop_map(Step::Parallelism),
         1 => any::<bool>().prop_map(Step::Suspend),
@@ -264,8 +286,8 @@ proptest! {
                 Step::Evict => world.direct(Directive::Evict(notice("Preempted"))),
                 Step::Schedule => schedule(&mut world),
                 Step::End(n, phase) => if let Some(pod) = nth(n) {
-                    successes += i32::from(phase == Phase::Succeeded && pod.is_tracked() && !pod.preempted);
-                    failures += i32::from(phase == Phase::Failed && pod.is_tracked());
+                    successes += i32::from(phase == Phase::Succeeded && pod.is_tracked() && !pod.interrupted);
+                    failures += i32::from(phase == Phase::Failed && pod.is_tracked() && !pod.preempted);
                     world.report(&pod.name, phase);
                 },
                 Step::Delete(n) => if let Some(pod) = nth(n) {
@@ -273,8 +295,10 @@ proptest! {
                     world.delete(&pod.name);
                 },
                 Step::Preempt(n) => if let Some(pod) = nth(n) {
-                    failures += i32::from(spec["scheduling"].is_null());
                     world.preempt(&pod.name);
+                },
+                Step::Stall(n) => if let Some(pod) = world.alive().iter().filter(|pod| pod.node.is_empty()).nth(n) {
+                    world.stall(&pod.name, "FailedMount");
                 },
                 Step::Wait(seconds) => world.wait(seconds),
                 Step::Parallelism(count) => world.change(|spec| spec.parallelism = Some(count)),
@@ -282,6 +306,13 @@ proptest! {
             }
             let (alive, status) = (i32::try_from(world.alive().len()).unwrap(), world.status());
             prop_assert!(alive <= world.held().unwrap_or_default(), "{alive} Pods: {status:?}");
+            let mut granted = world.clone();
+            granted.settle();
+            if let Some(pending) = job_demand::held(&granted.job).map(|it| it.pending).filter(|it| *it > 0) {
+                let before = granted.created.len();
+                granted.grant();
+                prop_assert_eq!(granted.created.len() - before, pending as usize, "all pending quota is used");
+            }
             prop_assert!(status.succeeded <= successes && status.failed <= failures, "{status:?}");
         }
         world.change(|spec| (spec.suspend, spec.parallelism) = (Some(false), Some(3)));

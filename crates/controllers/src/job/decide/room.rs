@@ -23,6 +23,8 @@ pub struct Limits {
     pub quotas: Vec<Arc<ResourceQuota>>,
     /// Another gang is being created in several Commits. Two of them could each take half of a ResourceQuota.
     pub is_other_assembling: bool,
+    /// The Pods are in the quota scope `Terminating` only because of the run time limit in the Job's grant.
+    pub has_queue_deadline: bool,
 }
 
 /// Why Pods cannot be created now.

@@ -11,7 +11,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
-use super::{backoff, failures, placement, room, waiting};
+use super::{backoff, failures, interruptions, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
@@ -101,14 +101,22 @@ pub(super) fn create(
     }
     if !turn.snapshot.rejected.allows_create(Pod::INFO) {
         turn.why("waiting to retry the rejected Pods");
+        // Only a retry shows whether the rejection lasts, so an array keeps the quota for one and asks for no more.
+        turn.array.iter_mut().for_each(|budget| budget.due = budget.allowed.min(1));
         return waiting::rejected(turn);
     }
     let mut due: Vec<Option<i32>> = due.into_iter().map(|(index, _)| index).collect();
+    due.retain(|index| index.and_then(|it| predecessors.get(&it)).is_none_or(|before| turn.may_write(before.pod)));
+    let allowed = turn.array.map_or(usize::MAX, |budget| budget.allowed);
     if let Some(shortage) = room::shortage(turn, due.len()) {
         due.truncate(shortage.fit);
-        unmade = Some(waiting::failed_create(&shortage.message));
-        turn.needs.quota = Some((shortage, 1));
+        if shortage.fit <= allowed {
+            unmade = Some(waiting::failed_create(&shortage.message));
+            turn.needs.quota = Some((shortage, 1));
+        }
     }
+    turn.array.iter_mut().for_each(|budget| budget.due = due.len());
+    due.truncate(allowed);
     create_due(turn, &due, together, predecessors, is_taken);
     unmade
 }
@@ -124,9 +132,6 @@ fn create_due(
     let (mut random, mut bytes, mut names) = (turn.snapshot.seed, 0, HashSet::new());
     for (created, index) in due.iter().enumerate() {
         let before = index.and_then(|index| predecessors.remove(&index));
-        if before.as_ref().is_some_and(|before| !turn.may_write(before.pod)) {
-            continue;
-        }
         if turn.room() < 1 + usize::from(before.is_some()) || bytes > CREATED_BYTES_MAX {
             turn.why(format!("created {created} of {}", due.len()));
             return turn.more();
@@ -197,6 +202,7 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
         turn.release(pod);
         failures::release_uncounted(turn, pod);
         turn.index_failures.save(pod);
+        interruptions::add(turn, pod);
         turn.active_change -= 1;
     }
     if !surplus.is_empty() {

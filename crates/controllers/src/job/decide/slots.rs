@@ -5,10 +5,9 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use api::indexes::{Indexes, is_indexed};
-use api::job_demand::Work;
 use api::proto::batch_v1::JobSpec;
 
-use super::fate::{Pods, only_replace_failed};
+use super::fate::Pods;
 use super::ledger::Ledger;
 use crate::cache::pod_view::{Phase, PodView};
 
@@ -21,14 +20,14 @@ pub(super) struct Slots<'a> {
 }
 
 impl<'a> Slots<'a> {
-    /// Keeps a queued Job within the `count` of its admission. Terminating Pods still use quota.
-    pub(super) fn limit(&mut self, pods: &Pods<'a>, count: i32, work: Work) {
+    /// Keeps a queued Job within the `count` of its admission. `most`: how many Pods may be missing.
+    pub(super) fn limit(&mut self, pods: &Pods<'a>, count: i32, most: usize) {
         let count = usize::try_from(count).unwrap_or_default();
         if self.surplus.is_empty() && pods.active.len() > count {
             self.surplus = in_order(&pods.active);
             self.surplus.truncate(pods.active.len() - count);
         }
-        self.missing.truncate(if work.runnable > 0 { count.saturating_sub(pods.alive()) } else { 0 });
+        self.missing.truncate(most);
     }
 }
 
@@ -39,9 +38,7 @@ pub(super) fn judge<'a>(spec: &JobSpec, pods: &Pods<'a>, all: &Ledger, shut: &In
     if !surplus.is_empty() {
         return Slots { surplus, missing: Vec::new() };
     }
-    // Those that leave keep their slots where only ended Pods are replaced.
-    let kept: Vec<&PodView> =
-        if only_replace_failed(spec) { pods.leaving.iter().chain(&pods.strays).copied().collect() } else { Vec::new() };
+    let kept = pods.keeping_slots(spec);
     let count = wanted.saturating_sub(pods.active.len() + kept.len()).min(most);
     if !is_indexed(spec) {
         return Slots { surplus, missing: vec![None; count] };

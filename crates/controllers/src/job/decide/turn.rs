@@ -5,17 +5,20 @@ use std::time::Duration;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
-use api::proto::batch_v1::{Job, JobSpec, JobStatus, JobWaiting, UncountedTerminatedPods};
+use api::proto::batch_v1::{
+    Job, JobAdmission, JobInterruption, JobSpec, JobStatus, JobWaiting, UncountedTerminatedPods,
+};
 use api::proto::core_v1::Pod;
 use api::proto::meta_v1::Time;
 use api::time::{self, Instant, to_time};
 use api::why::reason;
 use api::{condition, cron_slot, dependency};
 
+use super::array::Budget;
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
-use super::{Decision, Needs, Snapshot, failures};
+use super::{Decision, Needs, Snapshot, failures, interruptions};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
 use crate::runtime::plan::{EventDraft, Plan, Write};
@@ -34,6 +37,10 @@ pub(super) struct Turn<'a> {
     pub is_newly_admitted: bool,
     /// The only change is the reason for which it waits in its queue.
     pub only_informs: bool,
+    /// Set for an admitted array.
+    pub array: Option<Budget>,
+    /// Why the Pods that this turn releases uncounted were interrupted, if not by an eviction or their own disruption.
+    pub occasion: Option<JobInterruption>,
     /// Pods that run were released; the next look deletes them.
     strays: bool,
     finalizers: Vec<String>,
@@ -53,6 +60,8 @@ impl<'a> Turn<'a> {
             needs: Needs::default(),
             is_newly_admitted: false,
             only_informs: false,
+            array: None,
+            occasion: None,
             strays: false,
             finalizers: snapshot.job.meta().finalizers.clone(),
             plan: Plan::default(),
@@ -89,6 +98,26 @@ impl<'a> Turn<'a> {
     /// Whether it also stores decisive failures, incidents, incomplete usage and the time before a suspension.
     pub(super) fn records_details(&self) -> bool {
         self.snapshot.cluster_version >= failures::DETAILS_SINCE
+    }
+
+    /// Whether it stores holds, interruptions, time limits and the quota of single Pods.
+    pub(super) fn has_queue_policies(&self) -> bool {
+        self.snapshot.cluster_version >= api::queue_policy::SINCE
+    }
+
+    /// The admission under which the Job may create Pods.
+    pub(super) fn admission(&self) -> Option<&JobAdmission> {
+        self.status.queue.as_ref().filter(|queue| queue.eviction.is_none())?.admission.as_ref()
+    }
+
+    /// The Pods that had not ended when the status was last written.
+    pub(super) fn stored_pods(&self) -> i32 {
+        self.status.active.saturating_add(self.status.terminating.unwrap_or_default())
+    }
+
+    /// The `lastProbeTime` of a condition.
+    pub(super) fn probed(&self, kind: &str) -> Option<Instant> {
+        time::opt(&condition::find(&self.status.conditions, kind)?.last_probe_time)
     }
 
     /// Nothing about the Job has changed in this turn so far.
@@ -143,6 +172,7 @@ impl<'a> Turn<'a> {
         self.report_interruption(ended);
         if ended.outcome == Outcome::Void {
             self.index_failures.save(ended.pod);
+            interruptions::add(self, ended.pod);
         }
         if !ended.pod.is_terminal() && ended.pod.deletion.is_none() {
             self.strays = true;
@@ -226,6 +256,16 @@ impl<'a> Turn<'a> {
     /// Looks again after `delay` at the latest.
     pub(super) fn look_again(&mut self, delay: Duration) {
         self.plan.look_again(delay);
+    }
+
+    pub(super) fn look_at(&mut self, at: Instant) {
+        self.look_again((at - self.snapshot.now).to_std().unwrap_or_default());
+    }
+
+    /// Sets the `lastProbeTime` of a condition to now.
+    pub(super) fn probe(&mut self, kind: &str) {
+        let now = Some(exactly(self.snapshot.now));
+        self.status.conditions.iter_mut().filter(|it| it.r#type == kind).for_each(|it| it.last_probe_time = now);
     }
 
     pub(super) fn why(&mut self, why: impl AsRef<str>) {
@@ -396,7 +436,7 @@ impl<'a> Turn<'a> {
     }
 }
 
-fn count(pods: usize) -> i32 {
+pub(super) fn count(pods: usize) -> i32 {
     i32::try_from(pods).unwrap_or(i32::MAX)
 }
 

@@ -22,8 +22,10 @@ pub(super) struct Facts<'a> {
     pub started: Option<Instant>,
     /// It is suspended in a way that ends its active Pods.
     pub stops_pods: bool,
-    /// Its queue has evicted it, and not admitted it again.
-    pub is_evicted: bool,
+    /// It is queued, and Pods that were interrupted have not been replaced.
+    pub has_lost_workers: bool,
+    /// When it reaches its queue's run time limit, and that limit in seconds.
+    pub run_limit: Option<(Instant, i64)>,
     /// When it has been admitted for as long as its label `max-exec-time-seconds` allows.
     pub execution_deadline: Option<Instant>,
     pub gate: &'a Gate,
@@ -43,12 +45,13 @@ pub(super) struct End {
 
 type Rule = fn(&Facts<'_>) -> Option<End>;
 
-const RULES: [Rule; 10] = [
+const RULES: [Rule; 11] = [
     dependency_failed,
     pod_fails_job,
     past_backoff_limit,
     past_deadline,
     past_execution_time,
+    past_run_limit,
     too_many_failed_indexes,
     failed_indexes,
     success_policy,
@@ -102,6 +105,11 @@ fn past_execution_time(facts: &Facts<'_>) -> Option<End> {
     facts.execution_deadline.filter(|deadline| *deadline <= facts.now).and_then(|_| fails("DeadlineExceeded", message))
 }
 
+fn past_run_limit(facts: &Facts<'_>) -> Option<End> {
+    let (_, seconds) = facts.run_limit.filter(|(deadline, _)| *deadline <= facts.now)?;
+    fails("DeadlineExceeded", format!("{} ({seconds}s)", api::job_demand::RUN_LIMIT_EXCEEDED))
+}
+
 /// What is left of activeDeadlineSeconds; `None`: there is no deadline. One that no clock can hold is far away.
 pub(super) fn time_left(spec: &JobSpec, started: Instant, now: Instant) -> Option<Duration> {
     let deadline = TimeDelta::try_seconds(spec.active_deadline_seconds?).unwrap_or(TimeDelta::MAX);
@@ -140,8 +148,8 @@ fn only_stranded_indexes(facts: &Facts<'_>) -> Option<End> {
 fn completions_reached(facts: &Facts<'_>) -> Option<End> {
     let is_reached = facts.all.succeeded() >= facts.spec.completions.unwrap_or(1);
     let is_busy = !facts.pods.active.is_empty() && !facts.stops_pods;
-    // The workers that an eviction has stopped may have held unfinished items.
-    let was_cut_short = facts.is_evicted && facts.spec.completions.is_none();
+    // The workers that were stopped may have held unfinished items.
+    let was_cut_short = facts.has_lost_workers && facts.spec.completions.is_none();
     let waits = facts.gate.waits || is_busy || was_cut_short;
     succeeds("CompletionsReached", "Reached expected number of succeeded pods").filter(|_| is_reached && !waits)
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::indexes::INDEXED;
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobFailure, JobSpec, JobStatus, JobUsage};
-use api::proto::core_v1::{PodSpec, PodTemplateSpec};
+use api::proto::core_v1::{PodCondition, PodSpec, PodTemplateSpec};
 use api::proto::meta_v1::{LabelSelector, ObjectMeta};
 use api::proto::raftsman_v1::object::Object as Kind;
 use api::proto::raftsman_v1::write::Op;
@@ -35,7 +35,9 @@ pub(super) struct World {
     pub cluster_version: u32,
     pub directive: Option<Directive>,
     pub limits: Limits,
-    pub nodes_changed: Option<Instant>,
+    pub stalls: BTreeMap<String, std::time::Duration>,
+    /// The spec of the latest Pod.
+    pub last_spec: PodSpec,
     /// The names of all Pods that were ever created, in order.
     pub created: Vec<String>,
     revision: u64,
@@ -74,7 +76,8 @@ impl World {
             cluster_version: api::proto::CLUSTER_VERSION,
             directive: None,
             limits: Limits::default(),
-            nodes_changed: None,
+            stalls: BTreeMap::new(),
+            last_spec: PodSpec::default(),
             created: Vec::new(),
             revision: 1,
             seed: 0,
@@ -115,6 +118,15 @@ impl World {
     /// The scheduler preempts a Pod.
     pub(super) fn preempt(&mut self, name: &str) {
         self.pods.get_mut(name).unwrap().preempted = true;
+        self.disrupt(name, api::job_gang::PREEMPTED);
+    }
+
+    /// Deletes a Pod with the condition `DisruptionTarget`.
+    pub(super) fn disrupt(&mut self, name: &str, reason: &str) {
+        let (pod, last_transition_time) = (self.pods.get_mut(name).unwrap(), Some(to_time(self.now)));
+        let condition = PodCondition { reason: reason.into(), last_transition_time, ..Default::default() };
+        pod.disruption = Some(Box::new(condition));
+        pod.conditions = Arc::new(vec![("DisruptionTarget".into(), "True".into())]);
         self.delete(name);
     }
 
@@ -146,7 +158,7 @@ impl World {
             rejected: self.rejected.clone(),
             directive: self.directive.clone(),
             limits: self.limits.clone(),
-            nodes_changed: self.nodes_changed,
+            stalls: self.stalls.clone(),
         }
     }
 
@@ -233,6 +245,7 @@ impl World {
                 meta.uid = format!("uid-{}", meta.name);
                 meta.resource_version = version;
                 meta.creation_timestamp = Some(to_time(self.now));
+                self.last_spec = pod.spec.clone().unwrap();
                 // A Pod waits only where a test says so.
                 let view = PodView { wait: None, ..PodView::of(*pod) };
                 self.created.push(view.name.clone());
@@ -278,6 +291,7 @@ impl World {
         }
         pod.node = "n1".into();
         pod.phase = phase;
+        pod.started = pod.started.or((phase != Phase::Pending).then_some(now));
         pod.wait = None;
         pod.ready = phase == Phase::Running;
         pod.ready_since = Some(now);
@@ -303,6 +317,12 @@ impl World {
         if let Some(pod) = self.pods.get_mut(name).filter(|pod| pod.node.is_empty()) {
             pod.wait = Some(Arc::new(Wait::obstacle("Unschedulable", &message)));
         }
+    }
+
+    /// A Pod waits on its node.
+    pub(super) fn stall(&mut self, name: &str, reason: &str) {
+        self.report(name, Phase::Pending);
+        self.pods.get_mut(name).unwrap().wait = Some(Arc::new(Wait::obstacle(reason, "a test")));
     }
 
     /// A Pod that is being deleted goes when it has ended (or was never bound) and nobody holds it.

@@ -1,0 +1,54 @@
+//! An array takes and returns quota Pod by Pod.
+//!
+//! ```text
+//!  a Pod ends --> count - 1, pending + 1 --> Grant --> count + 1, pending - 1, a new Pod
+//! ```
+//!
+//! `pending` counts only Pods that nothing but quota holds back, because the queue may preempt for them.
+
+use api::job_demand::{self, Work};
+use api::proto::batch_v1::JobAdmission;
+
+use super::fate::Pods;
+use super::turn::{Turn, count};
+
+/// Bounds `admission.pending`, and with it the cost of a reconcile.
+pub(super) const PENDING_MAX: usize = 100_000;
+
+/// The new Pods of an array in one reconcile.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    /// How many it has quota for.
+    pub allowed: usize,
+    /// How many it would create with unlimited quota.
+    pub due: usize,
+}
+
+/// Writes `minCount` of an admitted array, and returns its budget.
+pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option<Budget> {
+    let admission = turn.admission().filter(|_| turn.has_queue_policies())?;
+    // The run time limit means something else for an array, so an edit of the Job must not switch between the two.
+    let minimum = match job_demand::array_minimum(&turn.snapshot.job) {
+        minimum if admission.min_count > 0 => minimum.unwrap_or(admission.min_count),
+        minimum => minimum.filter(|_| turn.is_newly_admitted || admission.run_seconds.is_none())?,
+    };
+    let (stored, alive) = (turn.stored_pods(), count(pods.alive()));
+    let admission = turn.status.queue.as_mut()?.admission.as_mut()?;
+    admission.min_count = minimum.min(work.runnable).max(1);
+    let allowed = (admission.count - stored).max(floor(admission) - alive).min(admission.count - alive);
+    Some(Budget { allowed: usize::try_from(allowed).unwrap_or_default(), due: 0 })
+}
+
+/// The count that stays charged between Pods.
+fn floor(admission: &JobAdmission) -> i32 {
+    if admission.min_count > 1 { admission.min_count } else { 0 }
+}
+
+impl Budget {
+    /// Writes `count` and `pending`. `existing`: the Pods that have not ended, without those of this reconcile.
+    pub(super) fn settle(self, admission: &mut JobAdmission, existing: usize) {
+        let needed = count(existing + self.due.min(self.allowed)).max(floor(admission));
+        admission.count = admission.count.min(needed);
+        admission.pending = (count(existing + self.due) - admission.count).clamp(0, count(self.due));
+    }
+}

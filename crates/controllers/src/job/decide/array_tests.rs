@@ -1,0 +1,98 @@
+//! Arrays take and return quota Pod by Pod.
+
+use api::job_demand;
+use api::kind::Kind;
+use api::proto::batch_v1::JobAdmission;
+use api::proto::core_v1::Pod;
+use serde_json::json;
+
+use super::queue_tests::queued;
+use super::world::World;
+use crate::cache::pod_view::Phase;
+use crate::runtime::rejected::Target;
+
+fn array(parallelism: i32) -> World {
+    queued(&json!({"parallelism": parallelism, "completions": 1000, "completionMode": "Indexed"}))
+}
+
+/// `count`, `pending` and the Pods that have not ended, at rest.
+pub(super) fn quota(world: &mut World) -> (i32, i32, usize) {
+    world.settle();
+    let held = job_demand::held(&world.job).unwrap();
+    (held.count, held.pending, world.alive().len())
+}
+
+#[test]
+fn each_new_pod_needs_a_grant_also_across_several_commits() {
+    let mut world = array(250);
+    for round in 1..=2 {
+        world.grant();
+        assert_eq!(quota(&mut world), (250, 0, 250));
+        assert_eq!(job_demand::held(&world.job).unwrap().granted, 250 * round);
+        world.report_all(Phase::Succeeded);
+        assert_eq!(quota(&mut world), (0, 250, 0));
+    }
+    world.wait(299);
+    assert_eq!(world.held(), Some(0));
+    world.wait(1);
+    assert_eq!((world.held(), job_demand::of(&world.job).is_some()), (None, true), "it may change its flavor");
+}
+
+#[test]
+fn a_minimum_above_one_stays_charged() {
+    let mut world = array(4);
+    world.job.metadata.as_mut().unwrap().annotations.insert(api::queue::MIN_PARALLELISM.into(), "2".into());
+    world.grant();
+    world.report_all(Phase::Succeeded);
+    assert_eq!(quota(&mut world), (2, 2, 2));
+}
+
+#[test]
+fn only_pods_that_could_be_created_are_pending() {
+    for per_index in [None, Some(3)] {
+        let mut world = array(4);
+        world.change(|spec| spec.backoff_limit_per_index = per_index);
+        world.grant();
+        world.report(&world.created[0].clone(), Phase::Failed);
+        assert_eq!(quota(&mut world), (3, 0, 3));
+        world.wait(10);
+        assert_eq!(quota(&mut world), (3, 1, 3));
+        world.pod_quota(3, 3);
+        world.grant();
+        assert_eq!((quota(&mut world), job_demand::held(&world.job).unwrap().granted), ((3, 0, 3), 5));
+        world.pod_quota(3, 1);
+        world.report_all(Phase::Succeeded);
+        assert_eq!(quota(&mut world), (0, 2, 0));
+        world.rejected = [Target::create(Pod::INFO)].into_iter().collect();
+        world.grant();
+        assert_eq!(quota(&mut world), (1, 0, 0), "it keeps what the retry needs");
+    }
+}
+
+#[test]
+fn a_preempted_index_asks_again_when_its_pod_has_ended() {
+    let mut world = array(4);
+    world.grant();
+    world.report_all(Phase::Running);
+    let victim = world.created[3].clone();
+    world.preempt(&victim);
+    assert_eq!(quota(&mut world), (4, 0, 4));
+    world.report(&victim, Phase::Succeeded);
+    assert_eq!(quota(&mut world), (3, 1, 3));
+    world.grant();
+    assert_eq!(world.pods[&world.created[4]].index, Some(3));
+}
+
+#[test]
+fn an_array_keeps_its_count_until_the_cluster_is_upgraded() {
+    let mut world = array(4);
+    world.cluster_version = 2;
+    world.grant_with(JobAdmission { run_seconds: Some(5), min_count: 1, ..Default::default() });
+    world.report_all(Phase::Succeeded);
+    assert_eq!(quota(&mut world), (4, 0, 4));
+    let held = job_demand::held(&world.job).unwrap();
+    assert_eq!((held.min_count, held.granted, held.run_seconds), (0, 0, None));
+    world.cluster_version = 3;
+    world.report_all(Phase::Succeeded);
+    assert_eq!(quota(&mut world), (0, 4, 0));
+}
