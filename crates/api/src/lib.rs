@@ -3,11 +3,13 @@
 //! Everything here but [`clock`] and [`schedule::tzdb`] is pure and synchronous; time and randomness come in as arguments. The API server, the controllers, the
 //! scheduler and the agent all decide with these functions, so a rule is written once.
 
+pub mod accounting;
 pub mod browser;
 pub mod clock;
 pub mod cluster_dns;
 pub mod columns;
 pub mod condition;
+pub mod deadline_signal;
 mod defaults;
 pub mod dependency;
 pub mod duration;

@@ -30,6 +30,7 @@ mod select;
 mod storage_class;
 pub mod token;
 mod ui;
+mod usage;
 mod user;
 mod version;
 mod volume;
@@ -50,6 +51,7 @@ export_commands!(
     queue::QueueCommand,
     recovery_key::RecoveryKeyCommand,
     storage_class::StorageClassCommand,
+    usage::UsageArgs,
     user::UserCommand,
     version::VersionArgs,
     volume::VolumeCommand,

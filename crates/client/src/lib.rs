@@ -34,6 +34,7 @@ mod retry;
 pub mod server_cache;
 pub mod servers;
 mod token;
+mod usage;
 mod users;
 pub mod version;
 mod warnings;

@@ -24,6 +24,7 @@ mod runtime;
 mod state_metrics;
 mod storage;
 mod ttl;
+mod usage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +94,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     let informers = Arc::new(Informers::start(&config.client, &release, turn));
     let metrics = Metrics::register(&config.metrics, &informers, fence.clone());
     let mut drivers = JoinSet::new();
+    drivers.spawn(usage::run(config.client.clone(), informers.clone(), fence.clone(), config.node_grace, stop.clone()));
     // `component` signs the controller's events, and names it in logs and metrics.
     let mut drive = |component: &'static str, start: &Start<'_>| {
         let client = config.client.clone();

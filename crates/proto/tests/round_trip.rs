@@ -150,6 +150,7 @@ const NEWER: &[&str] = &[
     "JobStatus.failures",
     "JobStatus.usage",
     "JobStatus.createdBy",
+    "PodStatus.createdBy",
     "ContainerStateTerminated.peakMemoryBytes",
     "ContainerStateTerminated.cpuMilliseconds",
     "ContainerStateTerminated.peakUncertain",

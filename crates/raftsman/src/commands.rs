@@ -50,6 +50,9 @@ pub enum Command {
     /// Limit how many Jobs run at once, and share the cluster between teams
     #[command(subcommand, visible_alias = "queues")]
     Queue(cli::QueueCommand),
+    /// Report CPU-, memory- and GPU-hours by user, namespace and queue
+    #[command(after_help = "Examples:\n  raftsman usage\n  raftsman usage -A --by user --from 2026-01-01 -o csv")]
+    Usage(cli::UsageArgs),
     /// Open the web console in a browser, signed in
     #[command(after_help = cli::UI_HELP)]
     Ui(cli::UiArgs),
@@ -191,6 +194,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Cron(command) => command.run(),
         Command::Files(command) => command.run(),
         Command::Queue(command) => command.run(),
+        Command::Usage(args) => args.run(),
         Command::Node(command) => command.run(),
         Command::Member(command) => command.run(),
         Command::Snapshot(command) => command.run(),

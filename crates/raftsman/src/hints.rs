@@ -22,6 +22,7 @@ const COMMANDS: Tips = &[
     ),
     ("scancel qdel kill stop rm remove", "use `raftsman job cancel NAME`"),
     ("sacct", "use `raftsman job history`"),
+    ("sreport", "use `raftsman usage`"),
     ("sinfo", "use `raftsman node list` or `raftsman queue list`"),
     ("hold", "use `raftsman job suspend NAME`"),
     ("release unpause", "use `raftsman job resume NAME`"),

@@ -57,7 +57,7 @@ const APISERVER: Layers =
 const STORAGE: Layers = &[
     &["client", "encryption"],
     &["cache", "commit", "compactor"],
-    &["election", "job_record", "node_volumes", "records", "secrets", "webhook_event"],
+    &["election", "job_record", "node_volumes", "records", "secrets", "usage", "webhook_event"],
     &["api_servers", "network"],
     &["cluster_keys"],
     &["version"],
@@ -82,6 +82,7 @@ const SERVICES: Layers = &[
         "role_aggregation",
         "system_services",
         "token_controller",
+        "usage",
         "users",
         "webhooks",
     ],
@@ -102,7 +103,7 @@ const CONTROLLERS: Layers = &[
     &["directives", "state_metrics"],
     &["metrics"],
     &["runtime"],
-    &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace"],
+    &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace", "usage"],
 ];
 
 const RAFTSMAN: Layers =
@@ -126,6 +127,7 @@ const CLI: Layers = &[
         "storage_class",
         "token",
         "ui",
+        "usage",
         "user",
         "version",
         "volume",

@@ -11,6 +11,7 @@
 //!  /registry/raftsman.io/default-storage-class   the class `local` has been created
 //!  /registry/raftsman.io/files/...           the records of uploads and results (model::bundle)
 //!  /raftsman.io/history/...                  Job records and their templates (job_record::keys)
+//!  /raftsman.io/usage/...                    accounting (storage::usage)
 //!  /registry/raftsman.io/webhooks/NAME       a webhook
 //!  /raftsman.io/webhooks/...                 undelivered events and delivery state (webhooks::outbox)
 //!  compact_rev_key                           which API server compacts next

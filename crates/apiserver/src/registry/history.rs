@@ -6,6 +6,7 @@ use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::{cron_gaps, job_record, verdict};
 use proto::batch_v1::{CronJob, Job};
+use proto::core_v1::Pod;
 
 use super::Registry;
 use crate::auth::CONTROL_PLANE;
@@ -20,12 +21,15 @@ use crate::storage::{version, webhook_event};
 const CREATOR_MAX: usize = 256;
 
 impl Registry {
-    /// Sets `status.createdBy` of a new Job. Without authentication there is no user to name.
-    pub(super) fn set_creator(&self, identity: &Identity, new: &mut AnyObject) {
-        let Some(job) = new.downcast_mut::<Job>() else { return };
-        if version::current(&self.caches) < SINCE || *identity == Identity::internal() {
-            return;
+    /// Sets `status.createdBy` of a new Job or Pod. Without authentication there is no user to name.
+    pub(super) fn set_creator(&self, identity: &Identity, new: &mut AnyObject, sent: &AnyObject) {
+        let is_named = |since| version::current(&self.caches) >= since && *identity != Identity::internal();
+        if let Some(pod) = new.downcast_mut::<Pod>().filter(|_| is_named(api::accounting::SINCE)) {
+            // The Job controller passes on the creator of the Job.
+            let creator = if identity.in_group(CONTROL_PLANE) { pod_creator(sent) } else { &identity.name };
+            meta::cut(creator, CREATOR_MAX).clone_into(&mut pod.status.get_or_insert_default().created_by);
         }
+        let Some(job) = new.downcast_mut::<Job>().filter(|_| is_named(SINCE)) else { return };
         let cron_job = job_record::scheduled_by(job).filter(|_| identity.in_group(CONTROL_PLANE));
         job.status.get_or_insert_default().created_by =
             cron_job.unwrap_or_else(|| meta::cut(&identity.name, CREATOR_MAX).to_owned());
@@ -134,8 +138,17 @@ impl Registry {
     }
 }
 
+fn pod_creator(pod: &AnyObject) -> &str {
+    pod.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref()).map_or("", |status| &status.created_by)
+}
+
 /// No update changes `status.createdBy`, `status.changes` or `status.resultsId`.
 pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
+    if pod_creator(new) != pod_creator(old)
+        && let Some(pod) = new.downcast_mut::<Pod>()
+    {
+        pod_creator(old).clone_into(&mut pod.status.get_or_insert_default().created_by);
+    }
     let (Some(new), Some(old)) = (new.downcast_mut::<Job>(), old.downcast_ref::<Job>()) else { return };
     let (creator, changes) = old.status.as_ref().map_or(("", &[][..]), |it| (it.created_by.as_str(), &it.changes[..]));
     let results_id = api::files::results_id(old).unwrap_or_default();

@@ -181,7 +181,7 @@ impl Registry {
             return Err(status::invalid(resource.info, &name, &errors));
         }
         strategy.complete_create(&mut *object);
-        self.set_creator(&ctx.identity, &mut object);
+        self.set_creator(&ctx.identity, &mut object, sent);
         results::set_id(&mut object);
         let mut effects = admission.validate(&*object)?;
         effects.warnings.extend(strategy.warnings(&*object, None));

@@ -23,5 +23,6 @@ pub(crate) mod role_aggregation;
 pub mod status;
 pub(crate) mod system_services;
 pub(crate) mod token_controller;
+pub(crate) mod usage;
 pub(crate) mod users;
 pub(crate) mod webhooks;

@@ -13,5 +13,6 @@ pub(crate) mod network;
 pub(crate) mod node_volumes;
 pub(crate) mod records;
 pub(crate) mod secrets;
+pub(crate) mod usage;
 pub(crate) mod version;
 pub(crate) mod webhook_event;

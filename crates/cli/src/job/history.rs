@@ -177,7 +177,8 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
         table.append_column("COMPLETIONS", rows.iter().map(|row| job_state::completions(row.job).replace(" of ", "/")));
         table.append_column("UID", rows.iter().map(|row| row.job.uid().to_owned()));
     }
-    let columns: [(&str, Cell); 3] = [
+    let columns: [(&str, Cell); 4] = [
+        ("EVICTIONS", |row, _| (row.evictions() > 0).then(|| row.evictions().to_string())),
         ("SCHEDULED", |row, _| verdict::scheduled_time(row.job).map(time::rfc3339)),
         ("CAUSE", |row, now| Verdict::of(row.job, now).is_failure().then(|| api::why::of(row.job, now).reason)),
         ("CHANGES", |row, _| Some(row.changes().join(",")).filter(|changes| !changes.is_empty())),
@@ -219,6 +220,10 @@ impl Row<'_> {
 
     fn changes(&self) -> &[String] {
         self.job.status.as_ref().map_or(&[], |status| &status.changes)
+    }
+
+    fn evictions(&self) -> i32 {
+        api::queue::of_job(self.job).map_or(0, |queue| queue.evictions)
     }
 
     fn start(&self) -> Option<Instant> {
@@ -266,6 +271,7 @@ impl Row<'_> {
             "startTime": self.start().map(time::rfc3339),
             "endTime": self.end().map(time::rfc3339),
             "durationSeconds": self.duration().map(|duration| duration.num_seconds()),
+            "evictions": self.evictions(),
             "exitCodes": self.exit_codes(),
             // A script must not take a lower bound for a measurement. `job.status.usage` has it.
             "peakMemoryBytes": self.usage().filter(|usage| !usage.incomplete).map(|usage| usage.peak_memory_bytes),

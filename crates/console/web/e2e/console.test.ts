@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import type { Browser, Page } from 'playwright-core';
 import type { JobsWindow } from '../src/api/types.ts';
+import type { UsageFiles, UsageReport } from '../src/api/usage.ts';
 import { activate, launch, openPage, settled, signIn, tabTo, violations } from './browser.ts';
 import { Cluster, eventually, job, jobPath, jobSpec } from './cluster.ts';
 
@@ -242,6 +243,27 @@ test('a queue shows its Jobs in order, and can be held and resumed', async () =>
   await activate(page, link('next'));
   await text('1 of 1').waitFor();
   await text('(based on deadlines)').waitFor();
+});
+
+test('usage is grouped, limited to days, and downloaded as CSV and JSON', async () => {
+  await eventually('recorded usage', async () =>
+    (await cluster.api<UsageFiles>('GET', '/ui/api/usage')).csv.includes('team-a'),
+  );
+  await visit('/ui/usage?ns=team-a');
+  await page.getByRole('row', { name: /^team-a <none> admin/ }).waitFor();
+  assert.deepEqual(await violations(page), []);
+  await page.getByLabel('Group by').selectOption('user');
+  await page.getByRole('row', { name: /^admin/ }).waitFor();
+  const saved = async (format: string) => {
+    const [file] = await Promise.all([page.waitForEvent('download'), button(`Download ${format}`).click()]);
+    return readFile(await file.path(), 'utf8');
+  };
+  assert.match(await saved('CSV'), /^user,podHours,cpuHours,memoryGiBHours,gpuHours\nadmin,0\.\d+,/);
+  assert.equal((JSON.parse(await saved('JSON')) as UsageReport).items[0]?.user, 'admin');
+  await page.getByLabel('to', { exact: true }).fill('2020-01-01');
+  await text('No usage on these days').waitFor();
+  await page.getByLabel('From').fill('2021-01-01');
+  await text('is after the last').waitFor();
 });
 
 test('the page says when its server has died, and recovers without a reload', async () => {

@@ -6,6 +6,7 @@
 mod references;
 mod routes;
 mod rpcs;
+mod usage;
 mod victim;
 
 use std::path::PathBuf;

@@ -52,7 +52,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),
         ("HistoryService", "GetPipeline") => Denied(vec![json!({"namespace": namespace, "cron_job": "any"})]),
         ("HistoryService", "List" | "Get") => Denied(vec![named, json!({"namespace": namespace})]),
-        ("QueueService", "List") => Denied(vec![json!({"namespace": namespace})]),
+        ("QueueService", "List") | ("UsageService", "Get") => Denied(vec![json!({"namespace": namespace})]),
         ("QueueService", "Get") => Denied(vec![named]),
         ("NetworkViewService", "Watch") => Denied(vec![json!({"node": name})]),
         ("LogArchiveService", "ListRuns") => Denied(vec![json!({"namespace": namespace, "job": name})]),
@@ -82,6 +82,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("JoinTokenService", "Create" | "List" | "Revoke")
         | ("MemberService", "List" | "Remove")
         | ("StatusService", "Get")
+        | ("UsageService", "GetCursor" | "Add")
         | ("WebhookService", "Create" | "Update" | "List" | "Delete" | "Test")
         | ("UserService", "CreateToken" | "ListTokens" | "RevokeTokens" | "Tenancy") => Denied(vec![json!({})]),
         ("ReviewService", "SelfSubjectReview")

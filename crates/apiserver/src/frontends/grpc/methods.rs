@@ -46,6 +46,8 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("Member", "Remove", "delete", "members"),
     ("NetworkView", "Watch", "watch", "networkviews"),
     ("Status", "Get", "get", "clusterstatus"),
+    ("Usage", "Add", "update", "claims"),
+    ("Usage", "GetCursor", "update", "claims"),
     ("User", "CreateToken", "create", "usertokens"),
     ("User", "ListTokens", "list", "usertokens"),
     ("User", "RevokeTokens", "delete", "usertokens"),
@@ -99,7 +101,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         ("Cluster" | "Join" | "Watch", _) | ("Certificate", "Check" | "Readmit" | "Renew") => {
             return Attributes::Path { verb: "get", path };
         }
-        ("History", _) => of_kind("Job", "Get"),
+        ("History", _) | ("Usage", "Get") => of_kind("Job", "Get"),
         ("Queue", _) => of_kind("LocalQueue", method),
         ("Explain", _) => of_kind("Job", "Get"),
         ("Manifest", _) | ("CronJob", "Run" | "Backfill") => of_kind("Job", "Create"),

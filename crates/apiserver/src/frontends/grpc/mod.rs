@@ -27,6 +27,7 @@ mod queue;
 mod review;
 mod runs;
 mod unknown;
+mod usage;
 mod user;
 mod warnings;
 mod watch;
@@ -50,6 +51,7 @@ use proto::raftsman_v1::history_service_server::HistoryServiceServer;
 use proto::raftsman_v1::manifest_service_server::ManifestServiceServer;
 use proto::raftsman_v1::output_service_server::OutputServiceServer;
 use proto::raftsman_v1::review_service_server::ReviewServiceServer;
+use proto::raftsman_v1::usage_service_server::UsageServiceServer;
 use proto::raftsman_v1::status_service_server::StatusServiceServer;
 use proto::raftsman_v1::user_service_server::UserServiceServer;
 use proto::raftsman_v1::watch_service_server::WatchServiceServer;
@@ -95,6 +97,7 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
         )
         .add_service(HistoryServiceServer::new(history::Service(registry.clone())).max_decoding_message_size(QUESTION))
         .add_service(queue::server(registry))
+        .add_service(UsageServiceServer::new(usage::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX))
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let routes = add_management(routes, backends);
@@ -180,6 +183,7 @@ fn services(registry: &Registry) -> Vec<String> {
         "NetworkView",
         "Output",
         "Queue",
+        "Usage",
         "Watch",
     ]
     .into_iter()

@@ -138,7 +138,7 @@ pub(crate) fn require_get(
 }
 
 /// Like [`require_get`], where a denial only narrows the result.
-fn may_get(registry: &Registry, identity: &Identity, namespace: &str, name: &str) -> bool {
+pub(crate) fn may_get(registry: &Registry, identity: &Identity, namespace: &str, name: &str) -> bool {
     let permit = registry.authorizer.permit(identity, "get", jobs(namespace, name), "");
     permit.is_ok_and(|permit| registry.authorizer.require(&registry.caches, identity, &permit, None).is_ok())
 }

@@ -77,8 +77,12 @@ export function post<T>(url: string, body?: object): Promise<T> {
 
 /** Saves a response as a file. A plain link could not send the session key. */
 export async function download(url: string, fileName: string): Promise<void> {
+  save(await (await request(url)).blob(), fileName);
+}
+
+export function save(content: Blob, fileName: string): void {
   const link = document.createElement('a');
-  link.href = URL.createObjectURL(await (await request(url)).blob());
+  link.href = URL.createObjectURL(content);
   link.download = fileName;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);

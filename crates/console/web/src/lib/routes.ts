@@ -1,6 +1,6 @@
 // The URL is the only state of a view. This module reads and writes it.
 
-export type ListName = 'jobs' | 'history' | 'crons' | 'nodes' | 'queues';
+export type ListName = 'jobs' | 'history' | 'crons' | 'nodes' | 'queues' | 'usage';
 export type JobTab = 'overview' | 'logs' | 'graph' | 'details';
 export type Route =
   | { view: ListName | 'unknown' }
@@ -9,7 +9,7 @@ export type Route =
   | { view: 'job'; ns: string; name: string; tab: JobTab };
 export type Params = Record<string, string | number | boolean | undefined>;
 
-const LISTS = ['jobs', 'history', 'crons', 'nodes', 'queues'] as const;
+const LISTS = ['jobs', 'history', 'crons', 'nodes', 'queues', 'usage'] as const;
 const TABS = new Map<string, JobTab>([
   ['', 'overview'],
   ['logs', 'logs'],

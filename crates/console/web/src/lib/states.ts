@@ -69,7 +69,14 @@ export const RUN_STATES = [
 /** The `backoffLimit` of a Job that limits failures per index instead. */
 export const NO_BACKOFF_LIMIT = 2 ** 31 - 1;
 
-const TURNS = ['WaitingForDependencies', 'WaitingForSlot', 'WaitingForQuota', 'PendingEvaluation'];
+const TURNS = [
+  'WaitingForDependencies',
+  'WaitingForSlot',
+  'WaitingForQuota',
+  'WaitingForNodes',
+  'WaitingForPreemptedWorkloads',
+  'PendingEvaluation',
+];
 
 /** The Job waits for its turn, which needs nobody's attention. */
 export function isQueued(job: { reason: string }): boolean {

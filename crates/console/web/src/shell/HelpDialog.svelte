@@ -17,7 +17,7 @@
     [['p', 'n'], 'Previous and next problem in a pipeline'],
     [['z'], 'Switch between UTC and your time zone'],
     [['u'], 'Update the order of a list'],
-    [['1', '2', '3', '4', '5'], 'Jobs, History, Schedules, Nodes, Queues'],
+    [['1', '2', '3', '4', '5', '6'], 'Jobs, History, Schedules, Nodes, Queues, Usage'],
     [['Esc'], 'Leave a field, or close a dialog'],
     [['?'], 'Show these keys'],
   ] as const;

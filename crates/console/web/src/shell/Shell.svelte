@@ -14,6 +14,7 @@
   import PipelineView from '../views/pipeline/PipelineView.svelte';
   import QueuesView from '../views/queues/QueuesView.svelte';
   import QueueView from '../views/queues/QueueView.svelte';
+  import UsageView from '../views/usage/UsageView.svelte';
   import ActionDialog from './ActionDialog.svelte';
   import HelpDialog from './HelpDialog.svelte';
   import Toast from './Toast.svelte';
@@ -63,6 +64,8 @@
     <QueuesView />
   {:else if route.view === 'queue'}
     {#key route.name}<QueueView name={route.name} />{/key}
+  {:else if route.view === 'usage'}
+    <UsageView />
   {:else}
     <h1>Page not found</h1>
     <Notice title="The console has no page at this address"><a href="/ui/jobs">Go to the Jobs</a></Notice>

@@ -18,6 +18,7 @@
     ['crons', 'Schedules', '3'],
     ['nodes', 'Nodes', '4'],
     ['queues', 'Queues', '5'],
+    ['usage', 'Usage', '6'],
   ] as const;
   const sections = $derived(SECTIONS.filter(([list]) => (list !== 'nodes' && list !== 'queues') || session.me?.[list]));
   const view = $derived(router.route.view);

@@ -86,3 +86,25 @@ export class Live<T> extends Feed {
     });
   }
 }
+
+/** A value that is too expensive to follow. It is read once for each URL. */
+export class Once<T> extends Feed {
+  #read = $state.raw<{ url: string; value: T }>();
+  readonly #url: () => string;
+
+  constructor(url: () => string) {
+    super();
+    this.#url = url;
+    this.connect<T>({
+      url: () => (this.value ? undefined : url()),
+      message: (value) => (this.#read = { url: url(), value }),
+    });
+    $effect(() => {
+      if (!this.value) this.#read = undefined;
+    });
+  }
+
+  get value(): T | undefined {
+    return this.#read?.url === this.#url() ? this.#read.value : undefined;
+  }
+}

@@ -26,7 +26,8 @@ const ACTIONS: [&str; 14] = [
 ];
 
 pub(super) async fn walk(walk: &Walk<'_>, addresses: &[Address]) {
-    let reads = OBJECTS.iter().chain(&LISTS).chain(&["rows/nodes?"]).map(|path| ("GET", format!("/ui/{path}")));
+    let reads =
+        OBJECTS.iter().chain(&LISTS).chain(&["rows/nodes?", "api/usage?"]).map(|path| ("GET", format!("/ui/{path}")));
     let writes = ACTIONS.iter().map(|action| ("POST", format!("/ui/api/actions/{action}?")));
     for (method, path) in reads.chain(writes) {
         let mut denials = BTreeSet::new();

@@ -6,7 +6,7 @@
 //! ```
 
 use prost::Message;
-use proto::batch_v1::{Job, JobCondition, JobSpec, JobStatus};
+use proto::batch_v1::{Job, JobCondition, JobQueueStatus, JobSpec, JobStatus};
 use proto::meta_v1::ObjectMeta;
 use proto::raftsman_v1::JobRecord;
 
@@ -240,6 +240,12 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         ),
         failures,
         earlier_run_seconds: status.earlier_run_seconds,
+        queue: status.queue.as_ref().map(|queue| JobQueueStatus {
+            name: meta::cut(&queue.name, NAME_MAX).to_owned(),
+            evictions: queue.evictions,
+            past_execution_seconds: queue.past_execution_seconds,
+            ..JobQueueStatus::default()
+        }),
         waiting,
         usage: status.usage,
         root_cause: prefix(status.root_cause.as_slice(), SMALL + 256, "status.rootCause", cut).pop(),

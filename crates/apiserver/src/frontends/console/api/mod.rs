@@ -30,6 +30,7 @@ mod queues;
 mod results;
 mod runs;
 mod summaries;
+mod usage;
 mod verdicts;
 mod window;
 
@@ -71,10 +72,11 @@ const WATCHES: [(&str, &str); 10] = [
     ("/ui/rows/queue", "queue"),
     ("/ui/api/logs", "logs"),
 ];
-const GETS: [(&str, &str); 5] = [
+const GETS: [(&str, &str); 6] = [
     ("/ui/api/me", "me"),
     ("/ui/api/explain", "explain"),
     ("/ui/api/spec", "spec"),
+    ("/ui/api/usage", "usage"),
     ("/ui/api/download", "download"),
     ("/ui/api/result", "result"),
 ];
@@ -156,6 +158,7 @@ async fn serve(
         "me" => return Ok(live::single(me(&call))),
         "explain" => return explanation::get(&call).await.map(live::single),
         "spec" => return manifest::get(&call).await.map(live::single),
+        "usage" => return usage::get(&call).await.map(live::single),
         "logs" => return logs::serve(call).await,
         "download" => return download::serve(call).await,
         "result" => return results::download(call, &server.downloads).await,

@@ -38,6 +38,9 @@ pub(super) struct Params {
     pub until: Option<Instant>,
     pub scheduled_since: Option<Instant>,
     pub scheduled_until: Option<Instant>,
+    /// The first and the last day of a usage report.
+    pub days: (String, String),
+    pub group_by: Vec<String>,
     /// 0 means the default.
     pub columns: u32,
     pub from: usize,
@@ -81,6 +84,8 @@ impl Params {
             until: time("until")?,
             scheduled_since: time("scheduledSince")?,
             scheduled_until: time("scheduledUntil")?,
+            days: (text("start"), text("end")),
+            group_by: list("by"),
             columns: number("columns", &text("columns"), COLUMNS_MAX)?.unwrap_or(0),
             from: number("from", &text("from"), 1_000_000_000)?.unwrap_or(0),
             rows: number("rows", &text("rows"), ROWS_MAX)?.unwrap_or(ROWS_DEFAULT),

@@ -6,4 +6,6 @@ mod frozen_leader;
 mod job_kills;
 mod leadership;
 mod node_loss;
+mod separate_scheduler;
 mod store_failover;
+mod usage;
