@@ -17,6 +17,7 @@ use crate::log_spool::{LogSpool, Uploader};
 use crate::monitor::quota;
 use crate::monitor::watcher::Watcher;
 use crate::node::Identity;
+use crate::node::allocation::Allocation;
 use crate::node::heartbeat::Heartbeat;
 use crate::node::holder::NameInUse;
 use crate::node::residents::Residents;
@@ -74,6 +75,8 @@ pub async fn run(
     let nodes: HashMap<_, _> = identity.names.iter().map(|name| (name.clone(), facts.clone())).collect();
     let renewals = Arc::new(Renewals::resume(lease_file));
     let shared = Arc::new(Shared {
+        client: client.clone(),
+        allocation: Allocation::new(&identity.names, identity.allocatable),
         containers,
         reporter: reporter.clone(),
         logs: logs.clone(),

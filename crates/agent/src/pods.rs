@@ -109,6 +109,7 @@ impl Pods {
         let tenure = renewals.standing().tenure();
         self.tenure = tenure;
         self.listed = Some(HashSet::new());
+        self.shared.allocation.set_listed(false);
         let options = WatchOptions { field_selector: self.selector(), ..WatchOptions::default() };
         let client = self.client.clone();
         let mut watch = client.watch::<Pod>(options).await?;
@@ -164,6 +165,7 @@ impl Pods {
                 Event::Bookmark { initial_end } => {
                     if initial_end && let Some(listed) = self.listed.take() {
                         self.drop_unlisted(&listed).await;
+                        self.shared.allocation.set_listed(true);
                         self.shared.renewals.listed(self.tenure);
                         self.ports.listed();
                         self.shared.containers.sandboxes.all_observed();
@@ -185,6 +187,9 @@ impl Pods {
             metadata.managed_fields = Vec::new();
         }
         self.shared.containers.sandboxes.observe(&pod);
+        if has_ended(&pod) || api::meta::Object::is_deleting(&pod) {
+            self.shared.allocation.leave(&uid);
+        }
         let is_listed = self.listed.is_some();
         match self.entries.get(&uid) {
             Some(Entry::Working(mailbox)) if is_listed => {
@@ -212,6 +217,7 @@ impl Pods {
                 }
                 // At once, and not when the worker begins: when the list has been read, all Pods in it have their seats.
                 let seat = shared.seat(&uid, &pod);
+                shared.allocation.add(&pod);
                 if !is_new(&pod) && !has_ended(&pod) {
                     ports.hold(&pod, shared.containers.sandboxes.is_attached(&uid));
                 }
@@ -227,6 +233,7 @@ impl Pods {
                 Box::pin(async {
                     let pod = as_it_is(&client, &name, &uid).await?;
                     let seat = shared.seat(&uid, &pod);
+                    shared.allocation.add(&pod);
                     Some((Box::new(pod), seat))
                 })
             };
@@ -239,6 +246,7 @@ impl Pods {
                 Some(first) => unbroken(first, AFTER_PANIC, run, again).await.unwrap_or(Finished::Gone),
                 None => Finished::Gone,
             };
+            shared.allocation.release(&uid);
             if finished == Finished::Gone {
                 Box::pin(clear_away(&shared, &uid)).await;
             }
@@ -261,6 +269,7 @@ impl Pods {
 
     fn gone(&mut self, uid: &str) {
         self.relisted.remove(uid);
+        self.shared.allocation.leave(uid);
         match self.entries.get(uid) {
             Some(Entry::Working(mailbox)) => mailbox.put(News::Gone),
             // In a task of its own, because a volume may hang.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use client::Client;
 use proto::core_v1::Pod;
 use tokio::sync::watch;
 
@@ -10,6 +11,7 @@ use crate::containers::Containers;
 use crate::events::Teller;
 use crate::log_spool::Uploader;
 use crate::metrics::Metrics;
+use crate::node::allocation::Allocation;
 use crate::node::residents::{Residents, Seat};
 use crate::node::state::State;
 use crate::report::Reporter;
@@ -18,6 +20,8 @@ use crate::types::is_terminal;
 
 /// What all workers of a process share.
 pub struct Shared {
+    pub client: Client,
+    pub allocation: Allocation,
     pub containers: Containers,
     pub reporter: Arc<Reporter>,
     pub logs: Arc<Uploader>,

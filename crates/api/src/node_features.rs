@@ -20,12 +20,16 @@ pub const OUTPUT_STREAMS: &str = "OutputStreams";
 /// The agent enforces `spec.runDeadlineSeconds`.
 pub const RUN_DEADLINE: &str = "RunDeadline";
 
+/// The agent sends `spec.deadlineSignal`.
+pub const DEADLINE_SIGNAL: &str = "DeadlineSignal";
+
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] =
-    &[EPHEMERAL_CONTAINERS, FILES, GRACEFUL_FENCING, OUTPUT_STREAMS, PERSISTENT_VOLUMES, RUN_DEADLINE];
+    &[DEADLINE_SIGNAL, EPHEMERAL_CONTAINERS, FILES, GRACEFUL_FENCING, OUTPUT_STREAMS, PERSISTENT_VOLUMES, RUN_DEADLINE];
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
 pub const KNOWN: &[&str] = &[
+    DEADLINE_SIGNAL,
     EPHEMERAL_CONTAINERS,
     FILES,
     GRACEFUL_FENCING,
@@ -54,7 +58,8 @@ pub fn required(spec: &PodSpec) -> &[String] {
 pub fn needed(spec: &PodSpec) -> Vec<String> {
     let files = crate::files::is_used(spec).then(|| FILES.to_owned());
     let run_deadline = spec.run_deadline_seconds.map(|_| RUN_DEADLINE.to_owned());
-    required(spec).iter().cloned().chain(files).chain(run_deadline).collect()
+    let signal = spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL.to_owned());
+    required(spec).iter().cloned().chain(files).chain(run_deadline).chain(signal).collect()
 }
 
 /// The first of the `required` features that a node has not `declared`.

@@ -85,10 +85,7 @@ fn a_device_is_had_by_one_container_at_a_time() {
     cluster.kill_and_restart(&flags);
     let client = cluster.client();
     create(&client, "pushy", &script, json!({"nodeName": name}), wants());
-    let message = "not enough example.com/widget devices: 1 requested, 0 available";
-    client.wait_for("pod", "pushy", seconds(60), |pod| {
-        pod["status"]["containerStatuses"][0]["state"]["waiting"]["message"] == message
-    });
+    assert_eq!(client.wait_for_pod("pushy", "Failed")["status"]["reason"], "OutOfexample.com/widget");
     client.delete("pod", "pushy");
     fs::write(end, "").unwrap();
     for pod in ["first", "second"] {

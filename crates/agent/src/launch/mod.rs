@@ -8,7 +8,7 @@ pub mod limits;
 pub mod names;
 pub mod security;
 pub mod sharing;
-mod stop_signal;
+pub(crate) mod stop_signal;
 pub mod sysctl;
 mod user;
 

@@ -2,6 +2,7 @@
 
 pub mod address;
 pub(crate) mod address_tracker;
+pub(crate) mod allocation;
 pub mod capacity;
 pub mod eviction;
 pub(crate) mod heartbeat;

@@ -61,6 +61,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// Asks a start to end: SIGTERM, and SIGKILL after the grace. Returns at once; a start that has ended stays as it is.
     async fn stop(&self, id: &StartId, grace: Duration);
 
+    /// Sends a signal to the first process of a start.
+    fn signal(&self, _id: &StartId, _signal: i32) -> nix::Result<()> {
+        Ok(())
+    }
+
     /// Durably records why a start is about to be stopped, unless it has ended or has such a record. Where that fails, the container
     /// is killed, so that it cannot exit with 0.
     async fn interrupt(&self, _id: &StartId, _interruption: &Interruption) {}

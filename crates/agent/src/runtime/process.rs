@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use images::tree;
+use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 use proto::core_v1::Pod;
@@ -272,6 +273,11 @@ impl Runtime for ProcessRuntime {
         {
             started.kill_abandoned();
         }
+    }
+
+    fn signal(&self, id: &StartId, signal: i32) -> nix::Result<()> {
+        let started = self.records(&id.pod_uid, std::slice::from_ref(&id.container)).pop().ok_or(nix::Error::ESRCH)?;
+        kill(Pid::from_raw(started.pid), Signal::try_from(signal)?)
     }
 
     async fn interrupt(&self, id: &StartId, interruption: &record::Interruption) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::deadline_signal::SIGNALED;
 use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, Utc};
 use proto::core_v1::ContainerStateTerminated;
@@ -78,7 +79,8 @@ impl Exit {
 
     /// Whether the program finished its work: it exited with 0, and not because the node had told it to stop.
     pub fn is_success(&self) -> bool {
-        let was_stopped = [NODE_UNREACHABLE, SHUTDOWN, UNHEALTHY, EVICTED, DEADLINE_EXCEEDED].contains(&&*self.reason);
+        let was_stopped =
+            [NODE_UNREACHABLE, SHUTDOWN, UNHEALTHY, EVICTED, DEADLINE_EXCEEDED, SIGNALED].contains(&&*self.reason);
         self.code == 0 && !was_stopped
     }
 

@@ -23,6 +23,7 @@ use crate::types::{EVICTED, LAST_GRACE, Member, Role, Run, is_terminal, members,
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     Start { index: usize },
+    Warn { index: usize },
     Stop { index: usize, grace: TimeDelta },
 }
 
@@ -91,6 +92,7 @@ fn without_deadline(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> 
         return plan;
     }
     deadlines(pod, lives, circumstances.since).for_each(|(at, _)| plan.wake_before(at));
+    warn(pod, lives, circumstances, &mut plan);
     let mut ready = true;
     for member in members(spec(pod)) {
         let life = &lives[member.index];
@@ -203,6 +205,25 @@ fn run_deadline(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> Option<DateT
         Run::Exited(exit) => exit.started_at.checked_add_signed(limit).filter(|at| exit.finished_at > *at),
     };
     members(spec(pod)).filter(|member| member.role == Role::Main).filter_map(deadline).min()
+}
+
+/// Sends `spec.deadlineSignal` to each run of a main container once.
+fn warn(pod: &Pod, lives: &[Life], circumstances: Circumstances, plan: &mut Plan) {
+    let Some(signal) = &spec(pod).deadline_signal else { return };
+    let limits = deadlines(pod, lives, circumstances.since).map(|(at, _)| at);
+    let Some(limit) = limits.chain(api::time::opt(&spec(pod).job_deadline)).min() else { return };
+    let before = seconds(signal.seconds_before);
+    for Member { index, .. } in members(spec(pod)).filter(|it| it.role == Role::Main && !lives[it.index].is_warned) {
+        let Some(Run::Running { started_at }) = lives[index].current else { continue };
+        // A program that has only just started has no handler yet, and nothing to save.
+        let time = limit - started_at;
+        let at = limit - if time - before < seconds(1) { time / 2 } else { before };
+        if circumstances.now < at {
+            plan.wake_before(at);
+        } else {
+            plan.steps.push(Step::Warn { index });
+        }
+    }
 }
 
 pub fn grace_of(pod: &Pod) -> TimeDelta {

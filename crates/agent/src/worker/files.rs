@@ -140,7 +140,7 @@ impl Worker {
         condition::set(&mut self.pod.status.get_or_insert_default().conditions, stored, Utc::now());
     }
 
-    fn fail(&mut self, reason: &str, message: String) {
+    pub(super) fn fail(&mut self, reason: &str, message: String) {
         self.shared.teller.of_pod(&self.pod, reason, &message);
         self.conclude(PodStatus {
             phase: "Failed".to_owned(),

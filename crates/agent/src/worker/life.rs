@@ -43,6 +43,8 @@ pub struct Life {
     pub health: Health,
     /// It has been told to end until this moment of the boot clock; `None`: it has not been told.
     pub stop_by: Option<Duration>,
+    /// The latest start has had its deadline signal.
+    pub is_warned: bool,
 }
 
 impl Life {
@@ -107,6 +109,7 @@ impl Life {
         self.blocked = None;
         self.health = Health::default();
         self.stop_by = None;
+        self.is_warned = false;
     }
 }
 

@@ -10,6 +10,7 @@
 //! What happened before this process began comes from the runtime's records, so a worker does not know whether it is the
 //! Pod's first.
 
+mod admit;
 mod archive;
 pub mod backoff;
 pub mod conditions;
@@ -175,6 +176,7 @@ impl Worker {
                 continue;
             }
             if plan.over {
+                self.shared.allocation.release(&self.name.uid);
                 if self.exited_at.is_none() && !self.shared.containers.runtime.is_simulated() {
                     self.release_files().await;
                     Box::pin(self.drain()).await;
@@ -314,7 +316,10 @@ impl Worker {
 
     /// A node that is short of something takes no Pod that is new to it. The scheduler may not have known.
     fn check_in(&mut self) {
-        let is_new = !self.has_ended() && self.seat.is_some() && self.lives.iter().all(|life| life.starts == 0);
+        if self.lives.iter().any(|life| life.starts > 0) {
+            return self.shared.allocation.adopt(&self.name.uid);
+        }
+        let is_new = !self.has_ended() && self.seat.is_some();
         let refusal = is_new.then(|| eviction::refusal(&self.pod, &self.shared.node.borrow().pressures)).flatten();
         if let Some(why) = refusal {
             self.evict(why);
@@ -325,6 +330,7 @@ impl Worker {
     async fn carry_out(&mut self, step: &Step, plan: &Plan, tenure: u64) -> bool {
         match step {
             Step::Start { index } => return self.start(*index, plan, tenure).await,
+            Step::Warn { index } => Box::pin(self.warn(*index)).await,
             Step::Stop { index, grace } => self.stop(*index, grace.to_std().unwrap_or_default()).await,
         }
         true

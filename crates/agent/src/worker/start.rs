@@ -35,6 +35,7 @@ impl Worker {
     }
 
     async fn try_start(&mut self, index: usize, plan: &Plan, tenure: u64) -> ControlFlow<()> {
+        self.admit().await?;
         self.await_fetch(plan).await?;
         let mut files = self.set_up_sandbox().await?;
         let checked = Instant::now();

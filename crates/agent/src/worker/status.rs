@@ -1,5 +1,6 @@
 //! A Pod's status as a kubelet writes it, from its containers' lives.
 
+use api::deadline_signal::SIGNALED;
 use api::meta::Object;
 use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
@@ -58,6 +59,15 @@ pub fn status(
         Some(Overdue::Run) => (RUN_DEADLINE_EXCEEDED.to_owned(), "A container exceeded runDeadlineSeconds".to_owned()),
         Some(Overdue::Start) => ("StartDeadlineExceeded".to_owned(), never_started(lives)),
         None if is_fenced && before.reason.is_empty() => (NODE_UNREACHABLE.to_owned(), CUT_OFF.to_owned()),
+        None if over
+            && before.reason.is_empty()
+            && lives.iter().filter_map(Life::exit).any(|it| it.reason == SIGNALED) =>
+        {
+            (
+                SIGNALED.to_owned(),
+                "A container exited with 0 after its deadline signal, so it may not have finished".to_owned(),
+            )
+        }
         None => match unsynced(pod, lives).filter(|_| over && before.reason.is_empty()) {
             Some(exit) => (SYNC_FAILED.to_owned(), exit.message.clone()),
             None => (before.reason.clone(), before.message.clone()),

@@ -307,6 +307,31 @@ fn the_run_deadline_counts_only_while_a_main_container_runs() {
 }
 
 #[test]
+fn the_deadline_signal_precedes_the_earliest_limit_and_rules_out_success() {
+    use crate::worker::decide::{Step, decide};
+    let due = |active, run, job: Option<i64>, is_warned| {
+        let mut pod = pod("Never", &[], &["a"]);
+        let spec = pod.spec.as_mut().unwrap();
+        spec.deadline_signal = Some(proto::core_v1::DeadlineSignal { signal: "SIGUSR1".into(), seconds_before: 10 });
+        (spec.active_deadline_seconds, spec.run_deadline_seconds) = (active, run);
+        spec.job_deadline = job.map(|seconds| api::time::to_time(at(seconds)));
+        let plan = |now| decide(&pod, &[Life { is_warned, ..running() }], circumstances(now));
+        let due = (1..99).find(|now| plan(*now).steps == [Step::Warn { index: 0 }])?;
+        assert_eq!(plan(1).wake_at, Some(at(due)));
+        Some(due)
+    };
+    // The run starts at 1.
+    assert_eq!(due(Some(30), Some(50), Some(50), false), Some(20));
+    assert_eq!(due(Some(50), Some(30), Some(50), false), Some(21));
+    assert_eq!(due(Some(50), Some(50), Some(40), false), Some(30));
+    assert_eq!(due(None, Some(8), None, false), Some(5));
+    assert_eq!([due(None, None, None, false), due(Some(30), None, None, true)], [None, None]);
+    let life = Life { current: Some(Run::Exited(Exit { reason: SIGNALED.into(), ..exit(0) })), ..exited(0) };
+    let last = of(&pod("Never", &[], &["a"]), &[life], true);
+    assert_eq!((last.phase.as_str(), last.reason.as_str()), ("Failed", SIGNALED));
+}
+
+#[test]
 fn a_pod_that_collects_succeeds_only_with_synced_and_sealed_results() {
     let mut pod = pod("Never", &["sidecar"], &["a"]);
     let files = Some(FilesVolumeSource { collect: vec!["out".into()], ..Default::default() });

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use api::deadline_signal::SIGNALED;
 use shim::clock::boot_ns;
 use shim::record::Interruption;
 
 use super::Worker;
 use super::decide::{Overdue, overdue};
 use super::life::{DISRUPTION, TURNED_OUT};
+use crate::launch::stop_signal;
 use crate::node::residents::Notice;
-use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, UNHEALTHY};
+use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, UNHEALTHY, spec};
 
 impl Worker {
     pub(super) async fn stop(&mut self, index: usize, grace: Duration) {
@@ -37,6 +39,22 @@ impl Worker {
         }
     }
 
+    /// Sends the deadline signal. The program may answer it by exiting with 0, so it is recorded as an interruption. That
+    /// record also keeps the next agent from sending it again.
+    pub(super) async fn warn(&mut self, index: usize) {
+        self.lives[index].is_warned = true;
+        let (runtime, id) = (&self.shared.containers.runtime, self.start_id(index, self.lives[index].starts - 1));
+        let name = spec(&self.pod).deadline_signal.as_ref().map_or("", |it| &it.signal);
+        let Some(signal) = stop_signal::number(name).filter(|_| runtime.interruption(&id).is_none()) else { return };
+        let record = Interruption { reason: SIGNALED.to_owned(), message: String::new(), is_disruption: false };
+        runtime.interrupt(&id, &record).await;
+        let message = match runtime.signal(&id, signal) {
+            Ok(()) => format!("Sent {name} to container {}, because its time limit is near", id.container),
+            Err(error) => format!("Cannot send {name} to container {}: {error}", id.container),
+        };
+        self.shared.teller.of_pod(&self.pod, SIGNALED, &message);
+    }
+
     /// The node's own reason to stop a container. The API server already knows of a deletion, but not yet of these, and the agent
     /// may be killed before it has reported them.
     fn interruption(&self, index: usize) -> Option<Interruption> {
@@ -49,7 +67,9 @@ impl Worker {
             return Some(Interruption { reason: EVICTED.to_owned(), message: status.message.clone(), is_disruption });
         }
         let circumstances = self.circumstances(self.shared.renewals.standing());
-        let reason = if matches!(overdue(&self.pod, &self.lives, circumstances), Some(Overdue::End | Overdue::Run)) {
+        let is_overdue = matches!(overdue(&self.pod, &self.lives, circumstances), Some(Overdue::End | Overdue::Run));
+        let is_job_overdue = api::time::opt(&spec(&self.pod).job_deadline).is_some_and(|at| at <= circumstances.now);
+        let reason = if is_overdue || (is_job_overdue && self.is_ending()) {
             DEADLINE_EXCEEDED
         } else {
             self.lives[index].health.condemned.map(|_| UNHEALTHY)?

@@ -1,6 +1,7 @@
 //! An agent after a restore, a second agent with the same name, a disk full of logs, and directories of other releases.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod admission;
 mod disk;
 mod identity;
 mod log_spool;

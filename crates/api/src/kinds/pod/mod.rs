@@ -102,6 +102,7 @@ impl Kind for Pod {
             // Clients that are built from the Kubernetes schema drop these fields.
             spec.gang = spec.gang.take().or_else(|| old.gang.clone());
             spec.job_deadline = spec.job_deadline.or(old.job_deadline);
+            spec.deadline_signal = spec.deadline_signal.take().or_else(|| old.deadline_signal.clone());
         }
         tolerate(spec, NOT_READY, Some(TOLERATION_SECONDS));
         // An update that omits the toleration keeps the cluster's default from when the Pod was created.

@@ -127,8 +127,12 @@ fn by_resources_ports_and_taints(client: &Client, [first, second, third]: [&str;
 #[test]
 fn huge_requests_that_came_and_went_leave_no_room_behind() {
     scenario(|| {
-        let cluster = Cluster::start(&["--runtime", "simulated", "--node-name", "n1"]);
-        let client = cluster.client();
+        let mut members = tests::simulated::prepare(1);
+        members.restart(0);
+        let client = members.admin(0, "default");
+        // An agent would reject the huge Pods.
+        client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
+        client.patch("node", "n1/status", &json!({"status": {"allocatable": {"memory": "256Gi", "pods": "110"}}}));
         let asking = |memory: &str| json!([{"name": "c", "image": "i", "resources": {"requests": {"memory": memory}}}]);
         for name in ["a", "b"] {
             client.create(&pod(name, json!({"nodeName": "n1", "containers": asking("8Ei")})));
