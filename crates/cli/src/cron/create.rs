@@ -12,6 +12,7 @@ use crate::files::flags::{Extra, FileArgs};
 use crate::name;
 use crate::workload::cron_job::{PolicyArgs, Scheduled};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun};
+use crate::workload::template::without_unset;
 use crate::workload::{BareName, WorkloadArgs};
 
 const AFTER_HELP: &str = "\
@@ -64,7 +65,9 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
         time_zone: args.time_zone.as_deref(),
         job_spec: workload.job_spec(BareName::CronJob),
     };
-    let draft = Draft::<CronJob>::new(scheduled.manifest(&workload.template, args.policy), connection)?;
+    let mut manifest = scheduled.manifest(&workload.template, args.policy);
+    manifest["spec"]["jobTemplate"]["metadata"] = workload.job_metadata();
+    let draft = Draft::<CronJob>::new(without_unset(manifest), connection)?;
     let draft = args
         .files
         .attach(draft, Extra { with_stdin: false, may_exist: args.replace }, delivery.dry_run, connection)

@@ -43,6 +43,9 @@ pub struct WorkloadArgs {
     /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others
     #[arg(long, requires = "array")]
     gang: bool,
+    /// When one index of the gang fails, stop all and start them again together. Each restart uses one of the --retries
+    #[arg(long, requires = "gang")]
+    restart_all: bool,
     /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
     /// (default), Failed, Finished or IndexComplete. Repeatable
     #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
@@ -66,17 +69,31 @@ impl WorkloadArgs {
             spec["completions"] = json!(size);
             let default = if self.gang { size } else { size.min(DEFAULT_PARALLEL_MAX) };
             spec["parallelism"] = json!(self.parallel.unwrap_or(default));
+        }
+        if self.array.is_some() && !self.restart_all {
             // A failed index must not stop the others.
             spec["backoffLimitPerIndex"] = spec["backoffLimit"].take();
         }
         if self.gang {
             // Without minCount, the gang follows later changes of parallelism.
             spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
+        }
+        if self.restart_all {
+            spec["scheduling"]["restart"] = json!("All");
+            // A server that would drop the field does not know this feature either, and rejects the Job.
+            spec["template"]["spec"]["requiredNodeFeatures"] = json!([api::node_features::DEADLINE_SIGNAL]);
+        } else if self.gang {
             // Its peers would wait for a failed index forever.
             spec["maxFailedIndexes"] = json!(0);
         }
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         template::without_unset(spec)
+    }
+
+    /// The `metadata` of the Job, without its name. In a queue, the tasks of an array take quota one by one.
+    pub fn job_metadata(&self) -> Value {
+        let minimum = (!self.gang && self.array > Some(1) && self.parallel != Some(1)).then_some("1");
+        json!({"labels": self.template.job_labels(), "annotations": {api::queue::MIN_PARALLELISM: minimum}})
     }
 
     /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.

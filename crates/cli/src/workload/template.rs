@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::job_changes::{DEFAULT_GPU, escape};
+use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE};
 use serde_json::{Value, json};
 
 use super::env_file::{self, EnvFile};
@@ -52,6 +53,10 @@ pub struct TemplateArgs {
     /// Fail an attempt whose command has run this long (each task of an array separately). No waiting counts
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit)]
     task_timeout: Option<u32>,
+    /// Send the command a signal this long (default: 60s) before its time limit or that of its queue, such as USR1@5m. The
+    /// attempt then fails even if it exits with 0
+    #[arg(long, value_name = "SIGNAL[@TIME]", value_parser = values::signal)]
+    signal: Option<(&'static str, u32)>,
     /// Fail an attempt whose container has not started this long after it was assigned to a node
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     start_timeout: Option<u32>,
@@ -67,7 +72,7 @@ pub struct TemplateArgs {
     /// Wait in this queue until it has quota for the Job
     #[arg(long, value_name = "NAME")]
     queue: Option<String>,
-    /// The PriorityClass of the Pods, which also orders the Job in its queue
+    /// The PriorityClass of the Pods, which also orders the Job in its queue, or a WorkloadPriorityClass, which does only that
     #[arg(long, value_name = "NAME")]
     priority_class: Option<String>,
     /// Add a label to the created objects and their Pods. Repeatable
@@ -113,10 +118,12 @@ impl TemplateArgs {
         let secrets =
             self.secret_volumes().map(|(name, secret, _)| json!({"name": name, "secret": {"secretName": secret}}));
         let volumes: Value = self.volume.iter().enumerate().map(volume).chain(secrets).collect();
+        let features = [self.task_timeout.map(|_| RUN_DEADLINE), self.signal.map(|_| DEADLINE_SIGNAL)];
         json!({
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,
             "startDeadlineSeconds": self.start_timeout,
+            "deadlineSignal": self.signal.map(|(signal, seconds)| json!({"signal": signal, "secondsBefore": seconds})),
             "template": {
                 "metadata": {"labels": self.labels()},
                 "spec": {
@@ -124,8 +131,8 @@ impl TemplateArgs {
                     "priorityClassName": self.priority_class,
                     "nodeSelector": self.node_selector.iter().cloned().collect::<BTreeMap<_, _>>(),
                     "runDeadlineSeconds": self.task_timeout,
-                    // An older server then rejects the Job, instead of dropping the deadline.
-                    "requiredNodeFeatures": self.task_timeout.map(|_| [api::node_features::RUN_DEADLINE]),
+                    // An older server then rejects the Job, instead of dropping the field.
+                    "requiredNodeFeatures": features.iter().flatten().collect::<Vec<_>>(),
                     // Otherwise the command is PID 1, which ignores every signal that it has no handler for.
                     "shareProcessNamespace": true,
                     "containers": [self.container(process)],

@@ -1,5 +1,6 @@
 //! Parsers for the values of the workload flags.
 
+use api::deadline_signal::SIGNALS;
 use api::job_changes::MEMORY_MIN;
 use api::quantity::Quantity;
 
@@ -23,6 +24,8 @@ pub enum Error {
          directory, use --upload {0}, and --collect to get results back"
     )]
     LocalVolume(String),
+    #[error("expected SIGNAL[@TIME], such as USR1@5m, with one of {}", SIGNALS.join(", "))]
+    Signal,
     #[error("expected KEY=VALUE")]
     Label,
     #[error("expected NAME=VALUE, or the NAME of a variable that is set to UTF-8 text in this environment")]
@@ -108,9 +111,28 @@ pub fn seconds_with_unit(text: &str) -> Result<u32, Error> {
         .ok_or_else(|| Error::Duration(Some(format!("{text}m or {text}s"))))
 }
 
+/// Slurm's `[B:]SIGNAL[@TIME]`: the signal's full name, and the seconds before the limit.
+pub fn signal(text: &str) -> Result<(&'static str, u32), Error> {
+    let (name, time) = text.split_once('@').unwrap_or((text, "60s"));
+    let name = name.strip_prefix("B:").unwrap_or(name).to_ascii_uppercase();
+    let name = name.parse::<u8>().ok().and_then(|it| api::why::signal_name(128 + i32::from(it))).unwrap_or(&name);
+    let known = SIGNALS.iter().find(|known| **known == name || known.strip_prefix("SIG") == Some(name));
+    Ok((known.ok_or(Error::Signal)?, seconds(time)?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_signal_is_written_as_for_slurm() {
+        for text in ["USR1", "usr1@1m", "SIGUSR1@60", "B:10@60s"] {
+            assert_eq!(signal(text).unwrap(), ("SIGUSR1", 60), "{text}");
+        }
+        for text in ["", "@60", "KILL@60", "9", "0", "USR1@", "USR1@0", "R:USR1"] {
+            assert!(signal(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn values_of_slurm_and_docker_get_the_right_form() {

@@ -39,6 +39,15 @@ fn a_task_timeout_fails_one_index_which_a_retry_can_give_more_time() {
 }
 
 #[test]
+fn a_command_that_exits_with_0_on_its_deadline_signal_has_timed_out() {
+    let client = Cluster::shared("run-signal");
+    let text = "trap 'echo saved; exit 0' USR1; sleep 600 & wait";
+    let ran = run(&client, "job run --name s --task-timeout 1h --signal USR1@59m56s", text);
+    assert_has(&ran.stdout, &["saved"]);
+    assert_has(&ran.fails(124), &["after its deadline signal"]);
+}
+
+#[test]
 fn the_timeout_of_an_array_points_to_the_task_timeout() {
     let client = Cluster::shared("run-array-timeout");
     assert_has(

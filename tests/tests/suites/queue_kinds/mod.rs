@@ -5,6 +5,7 @@
 mod admission;
 mod guards;
 mod kinds;
+mod limits;
 mod servers;
 
 use serde_json::{Value, json};

@@ -8,6 +8,7 @@ use api::priority::{self, Classes, Resolved};
 use api::status;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodSpec};
+use proto::kueue_v1beta2::WorkloadPriorityClass;
 use proto::scheduling_v1::PriorityClass;
 
 use super::{Effects, Plugin, Request, pod_security};
@@ -78,10 +79,23 @@ pub(super) fn of_template(request: &Request<'_>, effects: &mut Effects, spec: &P
     let allows_system =
         name.starts_with(priority::SYSTEM_PREFIX) && pod_security::policy(request).enforce.level == Level::Privileged;
     let defaults = defaults(request);
-    priority::resolve(
+    let mut resolved = priority::resolve(
         spec,
         Classes { named: named.as_ref(), default: priority::global_default(&defaults), allows_system },
-    )
+    );
+    if workload_class(request, spec).is_some() {
+        resolved.warnings.retain(|warning| !warning.starts_with("priorityClassName:"));
+    }
+    resolved
+}
+
+/// The value of the WorkloadPriorityClass that `priorityClassName` names, if no PriorityClass has that name. The server
+/// resolves this, because most users may read neither kind.
+pub(super) fn workload_class(request: &Request<'_>, spec: &PodSpec) -> Option<i32> {
+    let caches = &request.registry.caches;
+    let name =
+        Some(&spec.priority_class_name).filter(|it| !it.is_empty() && caches.kind(&CLASSES).get(it).is_none())?;
+    caches.kind(resource_of::<WorkloadPriorityClass>()).get(name)?.decode().downcast::<WorkloadPriorityClass>()?.value
 }
 
 fn defaults(request: &Request<'_>) -> Vec<PriorityClass> {

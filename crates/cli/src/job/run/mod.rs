@@ -68,10 +68,12 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     let RunArgs { workload, connection, delivery, .. } = &args;
     // kubectl apply does not accept `generateName`, so the name is generated here.
     let name = args.name.clone().unwrap_or_else(|| api::meta::generate_name(&name_stem(workload), rand::random()));
+    let mut metadata = workload.job_metadata();
+    metadata["name"] = json!(name);
     let manifest = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
-        "metadata": {"name": name, "labels": workload.template.job_labels()},
+        "metadata": metadata,
         "spec": args.streams.apply(workload.job_spec(BareName::Job)),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;

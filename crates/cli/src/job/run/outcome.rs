@@ -126,7 +126,11 @@ fn of_pod(pod: &Pod) -> (u8, String) {
     }
     // The node has rejected or evicted the Pod, so an exit code is not the command's own result.
     if !status.reason.is_empty() {
-        let code = if status.reason == "StartDeadlineExceeded" { Code::CannotStart } else { Code::Other };
+        let code = match status.reason.as_str() {
+            "StartDeadlineExceeded" => Code::CannotStart,
+            api::why::reason::DEADLINE_EXCEEDED | api::deadline_signal::SIGNALED => Code::Timeout,
+            _ => Code::Other,
+        };
         return (code as u8, format!("{}: {}", status.reason, status.message));
     }
     let Some((ended, code @ 1..)) = ended.and_then(|ended| Some((ended, u8::try_from(ended.exit_code).ok()?))) else {

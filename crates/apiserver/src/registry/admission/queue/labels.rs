@@ -38,7 +38,8 @@ pub(super) fn validate(meta: &ObjectMeta, at: &str) -> Errors {
 pub(super) fn validate_min_parallelism(meta: &ObjectMeta, spec: Option<&JobSpec>, at: &str) -> Option<Error> {
     let text = meta.annotations.get(MIN_PARALLELISM)?;
     let pods = spec.map_or(1, |spec| spec.parallelism.unwrap_or(1).min(spec.completions.unwrap_or(i32::MAX)));
-    if queue::min_parallelism(meta).is_some_and(|least| least < pods) {
+    // An array that was scaled down to one Pod can still be retried.
+    if queue::min_parallelism(meta).is_some_and(|least| least < pods || least == 1) {
         return None;
     }
     let detail = format!("must be a positive integer below {pods}, the number of Pods that the Job runs at once");

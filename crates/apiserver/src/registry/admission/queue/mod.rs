@@ -12,6 +12,7 @@
 mod job;
 mod labels;
 mod length;
+mod limits;
 mod placement;
 mod pod;
 mod references;
@@ -51,6 +52,7 @@ impl Plugin for Queue {
     }
 
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        limits::check(request, object, effects)?;
         references::check(request, object, effects)
     }
 }

@@ -108,7 +108,9 @@ pub(super) fn prioritize(
     place: &mut JobQueueStatus,
     effects: &mut Effects,
 ) {
-    (place.priority, place.priority_from_class) = match class_value(request, meta, "metadata", effects) {
+    let labelled = class_value(request, meta, "metadata", effects);
+    let value = labelled.or_else(|| super::super::priority::workload_class(request, spec?));
+    (place.priority, place.priority_from_class) = match value {
         Some(value) => (value, true),
         None => spec.map_or((0, false), |spec| {
             let resolved = super::super::priority::of_template(request, effects, spec);

@@ -88,6 +88,13 @@ fn update(
                 let detail = format!("{GATE} is removed when the queue {} admits the Pod", place.name);
                 return labels::reject(request, &[Error::forbidden(&Path::new("spec.schedulingGates"), &detail)]);
             }
+            // The user may have added to the selector since the flavor was chosen.
+            let selects =
+                |(key, value)| pod.spec.as_ref().and_then(|spec| spec.node_selector.get::<String>(key)) == Some(value);
+            if !admission.iter().flat_map(|admission| &admission.node_selector).all(selects) {
+                let cause = "its nodeSelector excludes the flavor in which it was admitted";
+                return Err(status::conflict(request.target.resource.info, request.target.name, cause));
+            }
             place.admission = admission;
         }
     } else {
