@@ -4,7 +4,8 @@
 #   needs.sh demo    perl with a big-number library that computes pi(2000), for deploy/examples/pi.yaml
 #   needs.sh test    python with venv, for the suite of the Python client; docker, for that of the containers; ip, to cut
 #                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark;
-#                    jq and curl, for the guides; musl-gcc, for its resolver; the system's Python, for Pods; and what demo needs
+#                    jq and curl, for the guides; musl-gcc, for its resolver; the system's Python, for Pods;
+#                    MPICH, for its guide; and what demo needs
 #   needs.sh browser Chromium, and python with venv to get Node, for the console; part of test
 #   needs.sh python  python with venv, for scripts/run_tests.py
 #   needs.sh verify  shellcheck, and python with venv for the other linters
@@ -73,7 +74,7 @@ case "${1:-}" in
   browser) browser; venv ;;
   build) build ;;
   demo) build; demo ;;
-  test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
+  test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; has_library libmpich.so || want libmpich-dev; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
   ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
   python) venv ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
