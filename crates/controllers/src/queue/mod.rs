@@ -32,6 +32,7 @@ use self::keys::Key;
 use self::metrics::Metrics;
 use self::reports::Reports;
 use crate::cache::informers::Informers;
+use crate::cache::stall_clocks::StallClocks;
 use crate::directives::Directives;
 use crate::runtime::driver::Controller;
 use crate::runtime::plan::Plan;
@@ -53,10 +54,17 @@ pub struct Queues {
     informers: Arc<Informers>,
     directives: Directives,
     reports: Arc<Reports>,
+    stalls: StallClocks,
 }
 
 impl Queues {
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue, config: &Config<'_>) -> Queues {
+        let (stalls, stalled) = (StallClocks::follow(&informers.pods, |pod| pod.admission.is_some()), queue.clone());
+        informers.pods.on_change(move |delta| {
+            if delta.new.as_ref().is_some_and(|pod| pod.admission.is_some() && pod.stall().is_some()) {
+                stalled.add(Key::Pod(&delta.key).to_string());
+            }
+        });
         let reports = Arc::new(Reports::default());
         let context = Context {
             client: config.client.clone(),
@@ -71,7 +79,7 @@ impl Queues {
         };
         let (stop, fence) = (config.stop.clone(), config.fence.clone());
         tokio::spawn(async move { stop.run_until_cancelled(leader::run(context, fence)).await });
-        Queues { informers: informers.clone(), directives: config.directives.clone(), reports }
+        Queues { informers: informers.clone(), directives: config.directives.clone(), reports, stalls }
     }
 }
 
@@ -81,9 +89,9 @@ impl Controller for Queues {
         let plan = Key::parse(key).and_then(|key| match key {
             Key::Pod(key) => {
                 let pod = informers.pods.get_key(key)?;
-                let directive =
-                    self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version)?;
-                pods::decide(&pod, &directive)
+                let directive = self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version);
+                let directed = directive.and_then(|it| pods::decide(&pod, &it, informers.cluster_version.get()));
+                directed.or_else(|| pods::end_unstarted(&pod, self.stalls.read(&pod), now))
             }
             Key::ClusterQueue(name) => {
                 let (queue, report) = (informers.queues.cluster_queues.get_key(name)?, self.reports.get(key)?);
