@@ -12,7 +12,8 @@ use nix::sys::time::TimeValLike;
 use tests::process::binary;
 use tests::sim::{self, Summary};
 
-use crate::plan::Plan;
+use crate::checkers::queues;
+use crate::plan::{FIRST_QUEUE_SEED, Plan};
 use crate::record::Violation;
 use crate::run::{Counts, Report};
 use crate::shrink::{groups, shrink};
@@ -41,12 +42,15 @@ pub struct Replay {
 
 #[derive(Args)]
 pub struct Campaign {
-    /// The first seed
+    /// The first seed. Those from 1000000 on stress queues
     #[arg(long, default_value_t = 1)]
     from: u64,
     /// The number of seeds [default: unlimited]
     #[arg(long)]
     count: Option<u64>,
+    /// Run these seeds too, after --count others
+    #[arg(long, value_name = "SEEDS", value_delimiter = ',', requires = "count")]
+    also: Vec<u64>,
     /// Start no seed after this many minutes
     #[arg(long)]
     minutes: Option<u64>,
@@ -99,9 +103,19 @@ impl fmt::Display for Outcome {
         let faults: u64 = report.faults.values().sum();
         write!(f, "seed {seed}: trace {trace}, {} s, {faults} faults: ", simulated.as_secs())?;
         match report.violations.first() {
-            Some(first) => write!(f, "FAILED (1 of {}) {first}", report.violations.len()),
-            None => write!(f, "ok"),
+            Some(first) => write!(f, "FAILED (1 of {}) {first}", report.violations.len())?,
+            None => write!(f, "ok")?,
         }
+        if *seed < FIRST_QUEUE_SEED {
+            return Ok(());
+        }
+        let count = |name: &str| {
+            let (checked, failed) =
+                (report.checked.get(name)?, report.violations.iter().filter(|it| it.checker == name).count());
+            Some(if failed > 0 { format!("{name} {checked} ({failed} failed)") } else { format!("{name} {checked}") })
+        };
+        let names = ["quotas", "placement", "usage"].into_iter().chain(queues::names());
+        write!(f, "\n  checked: {}", Vec::from_iter(names.filter_map(count)).join(", "))
     }
 }
 
@@ -175,10 +189,13 @@ impl Campaign {
         let (next, has_failed, started) = (AtomicU64::new(0), AtomicBool::new(false), Instant::now());
         let run_next = || {
             let index = next.fetch_add(1, Ordering::SeqCst);
-            let is_over = self.count.is_some_and(|count| index >= count)
-                || self.minutes.is_some_and(|minutes| started.elapsed().as_secs() / 60 >= minutes)
+            let seed = match self.count.and_then(|count| index.checked_sub(count)) {
+                Some(beyond) => *self.also.get(beyond as usize)?,
+                None => self.from.wrapping_add(index),
+            };
+            let is_over = self.minutes.is_some_and(|minutes| started.elapsed().as_secs() / 60 >= minutes)
                 || (self.fail_fast && has_failed.load(Ordering::SeqCst));
-            let plan = (!is_over).then(|| Plan::generate(self.from.wrapping_add(index)))?;
+            let plan = (!is_over).then(|| Plan::generate(seed))?;
             let outcome = Outcome::checked(&plan, index < self.twice);
             has_failed.fetch_or(!outcome.report.violations.is_empty(), Ordering::SeqCst);
             println!("{outcome}");

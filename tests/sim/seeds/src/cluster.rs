@@ -16,6 +16,7 @@ use crate::host::{Host, Role};
 use crate::observe::LOG_FILTER;
 use crate::plan::Settings;
 use crate::record::{Event, Journal};
+use crate::workload::contention::NODES;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long after the last fault a daemon may take to be ready, or a command to succeed.
@@ -148,6 +149,11 @@ impl Cluster {
         let mut host = self.host(index);
         let (name, ip) = (&host.name, &host.address);
         let line = match role {
+            Role::Node if self.settings.queues.is_some() => {
+                let (.., cpus) = NODES.iter().find(|node| node.0 == name).expect("the table has every node");
+                // A simulated node has 64 CPUs.
+                format!("agent --runtime simulated --node-name {name} --node-ip {ip} --reserve cpu={}", 64 - cpus)
+            }
             Role::Node => {
                 format!("agent --runtime simulated --node-name {name} --node-ip {ip}")
             }

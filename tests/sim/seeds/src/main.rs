@@ -29,7 +29,12 @@ enum Command {
     /// Run consecutive seeds
     Run(campaign::Campaign),
     /// Print the numbered steps of a seed without running it
-    Plan { seed: u64 },
+    Plan {
+        seed: u64,
+        /// Print it as JSON, with the objects that users create
+        #[arg(long)]
+        json: bool,
+    },
     /// Execute the plan on stdin, and write the report to stdout
     #[command(hide = true)]
     Inside,
@@ -44,7 +49,10 @@ fn main() -> ExitCode {
     let has_passed = match Command::parse() {
         Command::Replay(replay) => replay.run(),
         Command::Run(campaign) => campaign.run(),
-        Command::Plan { seed } => write!(std::io::stdout(), "{}", plan::Plan::generate(seed)).is_ok(),
+        Command::Plan { seed, json: true } => {
+            serde_json::to_writer(std::io::stdout(), &plan::Plan::generate(seed)).is_ok()
+        }
+        Command::Plan { seed, .. } => write!(std::io::stdout(), "{}", plan::Plan::generate(seed)).is_ok(),
         Command::Inside => inside().is_ok(),
     };
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -129,6 +129,74 @@ pub trait Object {
     fn cpus(&self) -> i64 {
         self.list("spec.containers").iter().map(|container| container.number("resources.requests.cpu")).sum()
     }
+
+    fn node(&self) -> &str {
+        self.text("spec.nodeName")
+    }
+
+    fn is_preempted(&self) -> bool {
+        self.condition("DisruptionTarget").is_some_and(|it| it["reason"] == "PreemptionByScheduler")
+    }
+
+    fn is_gang(&self) -> bool {
+        self.has("spec.scheduling.schedulingPolicy.gang")
+    }
+
+    fn restarts_whole(&self) -> bool {
+        self.text("spec.scheduling.restart") == "All"
+    }
+
+    /// The fewest Pods of a Job that takes quota Pod by Pod.
+    fn array_minimum(&self) -> Option<i64> {
+        let stated = Some(self.annotation("kueue.x-k8s.io/job-min-parallelism").number("")).filter(|pods| *pods > 0);
+        let implied = (self.number("spec.completions") > self.number("spec.parallelism")).then_some(1);
+        stated.or(implied).filter(|_| !self.is_gang())
+    }
+
+    fn admitted_pods(&self) -> i64 {
+        self.number("status.queue.admission.count")
+    }
+
+    fn flavor(&self) -> &str {
+        self.text("status.queue.admission.flavors.cpu")
+    }
+
+    fn hold(&self) -> &Value {
+        self.at("status.queue.hold")
+    }
+
+    /// Whether the Job stops all its Pods, and starts no more.
+    fn is_stopping(&self) -> bool {
+        (self.has("status.queue.eviction") && self.has("status.queue.admission"))
+            || self.is_suspended()
+            || self.is_deleting()
+            || ["FailureTarget", "SuccessCriteriaMet"].iter().any(|end| self.condition(end).is_some())
+    }
+
+    /// Of a ClusterQueue: its entry for the CPUs of this flavor.
+    fn quota(&self, flavor: &str) -> &Value {
+        let mut flavors = self.at("spec.resourceGroups")[0].list("flavors").iter();
+        flavors.find(|it| it.text("name") == flavor).map_or(&Value::Null, |it| &it["resources"][0])
+    }
+
+    fn shares_quota_with(&self, other: &Value) -> bool {
+        let cohort = "spec.cohortName";
+        self.name() == other.name() || (self.has(cohort) && self.at(cohort) == other.at(cohort))
+    }
+
+    fn weight(&self) -> i64 {
+        self.number("spec.fairSharing.weight").max(1)
+    }
+
+    fn is_held(&self) -> bool {
+        self.text("spec.stopPolicy").starts_with("Hold")
+    }
+
+    /// Of a ClusterQueue: the annotation `raftsman.io/NAME`. The workloads write it in seconds.
+    fn setting(&self, name: &str) -> Option<Duration> {
+        let seconds = self.annotation(&format!("raftsman.io/{name}")).as_str()?.strip_suffix('s')?;
+        seconds.parse().ok().map(Duration::from_secs)
+    }
 }
 
 impl Object for Value {

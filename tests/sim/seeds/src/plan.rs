@@ -7,7 +7,10 @@ use ::tests::dice::Dice;
 use ::tests::patience::seconds;
 use serde::{Deserialize, Serialize};
 
-use crate::workload::{self, Action};
+use crate::workload::{self, Action, contention};
+
+/// The seeds from this one on stress queues.
+pub const FIRST_QUEUE_SEED: u64 = 1_000_000;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
@@ -28,6 +31,22 @@ pub struct Settings {
     pub certificate_lifetime: Option<Duration>,
     /// Until then, the cluster version is held at 1.
     pub upgrade_at: Option<Duration>,
+    pub queues: Option<QueueSeed>,
+}
+
+/// Several invariants of queues are exact only without faults or outside changes, so most queue seeds lack one or both.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum QueueSeed {
+    /// Users only submit Jobs.
+    Undisturbed,
+    /// The same, but the only server restarts soon after Jobs have arrived.
+    Failover,
+    /// Users also drain and cordon nodes, hold queues, and interfere with Jobs.
+    Changes,
+    /// The same on three servers, with the faults of the other seeds.
+    Faults,
+    /// Queues of different weights are busy throughout.
+    Weights,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -87,6 +106,7 @@ pub enum Kind {
 }
 
 use Kind::*;
+use QueueSeed::*;
 use Target::*;
 
 /// Each of these causes an election if it hits the leader.
@@ -104,20 +124,22 @@ impl Plan {
     pub fn generate(seed: u64) -> Plan {
         // Hashed, because the sequences of consecutive seeds are correlated.
         let rng = &mut Dice::seeded(Dice::seeded(seed).roll(1 << 31) ^ seed);
-        let settings = Settings::generate(rng);
-        let (mut faults, singles) = (bursts(rng, &settings), single_faults(rng, &settings));
-        // A member can fall behind only while the others have a quorum.
-        for (start, _) in singles.iter().filter(|(_, fault)| fault.kind == Lag) {
-            faults.retain(|(at, fault)| *at + fault.lasts < *start || *at > *start + seconds(1));
+        let settings = if seed < FIRST_QUEUE_SEED { Settings::generate(rng) } else { Settings::of_queue_seed(seed) };
+        let Settings { duration, nodes, queues, .. } = settings;
+        let mut faults = if matches!(queues, None | Some(Faults)) { all_faults(rng, &settings) } else { Vec::new() };
+        // The registration of an old API server outlasts it by 15 s.
+        let upgraded = settings.upgrade_at.map_or(Duration::ZERO, |at| at + seconds(20));
+        let actions = match queues {
+            None if nodes == 0 => Vec::new(),
+            None => workload::generate(rng, duration, nodes, upgraded),
+            Some(Weights) => contention::weighted(rng, duration),
+            Some(kind) => contention::mixed(rng, duration, matches!(kind, Changes | Faults)),
+        };
+        if queues == Some(Failover) {
+            faults = failovers(rng, &actions);
         }
-        faults.extend(singles);
         let mut steps: Vec<_> = faults.into_iter().map(|(at, fault)| (at, Step::Fault(fault))).collect();
-        if settings.nodes > 0 {
-            // The registration of an old API server outlasts it by 15 s.
-            let upgraded = settings.upgrade_at.map_or(Duration::ZERO, |at| at + seconds(20));
-            let actions = workload::generate(rng, settings.duration, settings.nodes, upgraded);
-            steps.extend(actions.into_iter().map(|(at, action)| (at, Step::Action(action))));
-        }
+        steps.extend(actions.into_iter().map(|(at, action)| (at, Step::Action(action))));
         steps.sort_by_key(|(at, _)| *at);
         Plan { seed, settings, steps }
     }
@@ -156,8 +178,47 @@ impl Settings {
             worker_threads: pick(rng, &[1, 2]),
             certificate_lifetime: (nodes > 0 && rng.roll(6) == 0).then_some(duration),
             upgrade_at: (rng.roll(8) == 0).then(|| rng.millis(3_000..12_000)),
+            queues: None,
         }
     }
+
+    /// The last digit decides the kind.
+    fn of_queue_seed(seed: u64) -> Settings {
+        let kinds =
+            [Undisturbed, Failover, Changes, Weights, Faults, Undisturbed, Failover, Changes, Undisturbed, Faults];
+        let kind = kinds[(seed % 10) as usize];
+        Settings {
+            duration: seconds(40),
+            servers: if kind == Faults { 3 } else { 1 },
+            nodes: contention::NODES.len(),
+            snapshot_count: 500,
+            worker_threads: 1 + seed / 10 % 2,
+            certificate_lifetime: None,
+            upgrade_at: None,
+            queues: Some(kind),
+        }
+    }
+}
+
+fn all_faults(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
+    let (mut faults, singles) = (bursts(rng, settings), single_faults(rng, settings));
+    // A member can fall behind only while the others have a quorum.
+    for (start, _) in singles.iter().filter(|(_, fault)| fault.kind == Lag) {
+        faults.retain(|(at, fault)| *at + fault.lasts < *start || *at > *start + seconds(1));
+    }
+    faults.extend(singles);
+    faults
+}
+
+/// Two restarts, each while the victims of a new Job may be being chosen, or stopping.
+fn failovers(rng: &mut Dice, actions: &[(Duration, Action)]) -> Vec<(Duration, Fault)> {
+    let restart = |period: std::ops::Range<u64>| {
+        let arrivals: Vec<Duration> =
+            actions.iter().map(|(at, _)| *at).filter(|at| period.contains(&at.as_secs())).collect();
+        let (kind, delay) = (pick(rng, &[Kill, Restart]), pick(rng, &[60, 1_000]));
+        (pick(rng, &arrivals) + rng.millis(0..delay), fault(rng, kind, Servers, 10..500))
+    };
+    [4..12, 22..34].map(restart).to_vec()
 }
 
 fn fault(rng: &mut Dice, kind: Kind, target: Target, millis: std::ops::Range<u64>) -> Fault {

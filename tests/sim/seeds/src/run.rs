@@ -62,7 +62,7 @@ pub fn run(plan: &Plan) -> Report {
     let logged = LOGGED.map(|(name, text)| (name, logs.matches(text).count() - startup.matches(text).count()));
     let effects = logged.into_iter().chain(node_outages(&record));
     report.effects = effects.map(|(name, count)| (name.to_owned(), count as u64)).collect();
-    report.timeline = timeline::lines(&record, report.violations.first());
+    report.timeline = timeline::lines(&record, &report.violations, plan.settings.queues.is_some());
     report
 }
 
@@ -103,6 +103,9 @@ fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
     journal.add(Event::Healed);
     if let (Ok(()), Some(workload)) = (recover(cluster), &workload) {
         workload.settle();
+        if settings.queues.is_some() {
+            sleep(checkers::RECORDED_WITHIN);
+        }
     }
     let mut record = observer.finish();
     let observed = record.journal.len();

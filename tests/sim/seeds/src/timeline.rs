@@ -1,10 +1,15 @@
 //! A run as a person reads it: faults, actions, elections, and the last writes of the object in the first violation.
+//! A queue seed also shows admissions, holds, evictions and Pods.
 
+use serde_json::Value;
+
+use crate::checkers::{Write, replay};
+use crate::object::Object;
 use crate::record::{Event, Record, Violation};
 
 const WRITES_SHOWN: usize = 6;
 
-pub fn lines(record: &Record, violation: Option<&Violation>) -> Vec<String> {
+pub fn lines(record: &Record, violations: &[Violation], shows_queues: bool) -> Vec<String> {
     let mut lines = Vec::new();
     for entry in &record.journal {
         lines.push(match &entry.event {
@@ -25,15 +30,55 @@ pub fn lines(record: &Record, violation: Option<&Violation>) -> Vec<String> {
             }
         }
     }
-    if let Some(Violation { checker, at, object, message }) = violation {
+    for branch in record.branches.iter().filter(|_| shows_queues) {
+        replay(branch, |step| {
+            let jobs = step.writes("Job").filter_map(|job| change("job", job, describe_job));
+            let pods = step.writes("Pod").filter_map(|pod| change("pod", pod, describe_pod));
+            lines.extend(jobs.chain(pods).map(|text| (step.at, text)));
+        });
+    }
+    if let Some(Violation { at, object, .. }) = violations.first() {
         let changes = record.branches.iter().flat_map(|branch| branch.changes());
         let writes: Vec<_> = changes.filter(|(revision, change)| revision.at <= *at && change.key == *object).collect();
         for (revision, change) in &writes[writes.len().saturating_sub(WRITES_SHOWN)..] {
             let verb = if change.after.is_some() { "writes" } else { "deletes" };
             lines.push((revision.at, format!("store   revision {} {verb} {object}", revision.number)));
         }
+    }
+    for Violation { checker, at, object, message } in violations.iter().take(if shows_queues { usize::MAX } else { 1 })
+    {
         lines.push((*at, format!("FAILED  {checker}: {object}: {message}")));
     }
     lines.sort_by_key(|(at, _)| *at);
     lines.into_iter().map(|(at, text)| format!("{:9.3}  {text}", at.as_secs_f64())).collect()
+}
+
+fn change(kind: &str, write: Write, describe: fn(&Value) -> String) -> Option<String> {
+    let (old, new, name) = (describe(write.old), describe(write.new), write.key.rsplit('/').next()?);
+    (old != new).then(|| format!("{kind:8}{name}: {new}"))
+}
+
+fn describe_job(job: &Value) -> String {
+    let refusal = job.list("status.conditions").iter().find(|it| it["type"] == "QuotaReserved");
+    let state = match (job.result().and_then(|result| job.condition(result)), job.admitted_pods()) {
+        _ if job.is_null() => return "removed".to_owned(),
+        (Some(result), _) => result.text("reason").to_owned(),
+        (None, 0) => refusal.map_or("created", |it| it.text("reason")).to_owned(),
+        (None, _) if job.is_stopping() => format!("stopping {}", job.text("status.queue.eviction.message")),
+        (None, pods) => format!("admitted with {pods} in {}", job.flavor()),
+    };
+    let hold = if job.hold().is_null() { String::new() } else { format!(", holds {}", job.hold()) };
+    let (pods, cpus) = (job.number("spec.parallelism"), job.at("spec.template").cpus());
+    format!("{pods} x {cpus} CPUs in {:?}, {state}{hold}", job.text("status.queue.name"))
+}
+
+fn describe_pod(pod: &Value) -> String {
+    match pod.node() {
+        _ if pod.is_null() || !pod.is_live() => "ended".to_owned(),
+        _ if pod.is_deleting() => {
+            format!("stopping {}", pod.condition("DisruptionTarget").map_or("", |it| it.text("reason")))
+        }
+        "" => "created".to_owned(),
+        node => format!("on {node}"),
+    }
 }

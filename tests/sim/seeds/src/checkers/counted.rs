@@ -49,7 +49,9 @@ fn failure(pod: &Value, job: &Value) -> [bool; 2] {
         has_ended && is_in_range(pod, job) && !success(pod, job)[0] && rule.is_none_or(|it| it["action"] != "Ignore");
     // Failures during the preemption of a gang, and results that a restore has lost, do not count.
     let is_excused = job.has("spec.scheduling") || job.annotation("raftsman.io/paused-by-restore") == "true";
-    [may && pod.text("status.phase") == "Failed" && !is_excused, may]
+    // `interrupted` checks that a preempted or drained Pod is not counted.
+    let is_displaced = job.has("status.queue") && pod.condition("DisruptionTarget").is_some();
+    [may && pod.text("status.phase") == "Failed" && !is_excused && !is_displaced, may]
 }
 
 fn is_in_range(pod: &Value, job: &Value) -> bool {
@@ -58,6 +60,18 @@ fn is_in_range(pod: &Value, job: &Value) -> bool {
 
 fn termination(pod: &Value) -> &Value {
     pod.at("status.containerStatuses")[0].at("state.terminated")
+}
+
+/// Whether the Job is a gang that may run again whole, and so discard successes. `attempts` checks those of `restart: All`.
+fn may_restart(step: &Step, job: Write, released: &[&Value]) -> bool {
+    let mut members = step
+        .all("Pod")
+        .filter(|pod| pod.owner() == job.new.uid() && pod.is_uncounted())
+        .chain(released.iter().copied());
+    job.new.is_gang()
+        && (job.new.restarts_whole()
+            || job.new.has("status.queue.eviction")
+            || members.any(|pod| pod.condition("DisruptionTarget").is_some()))
 }
 
 fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findings) {
@@ -73,7 +87,8 @@ fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findi
     let is_within =
         |field, [must, may]: &[Vec<&Value>; 2]| (must.len() as i64..=may.len() as i64).contains(&job.increase(field));
     require(is_within("status.failed", &bounds(failure)), "status.failed");
-    let (successes, completions) = (bounds(success), job.new.number("spec.completions"));
+    let (mut successes, completions) = (bounds(success), job.new.number("spec.completions"));
+    successes[0].retain(|_| !may_restart(step, job, pods));
     let is_indexed = job.new.text("spec.completionMode") == "Indexed";
     if is_indexed {
         let [old, new] = [job.old, job.new].map(|job| job.indexes("status.completedIndexes"));

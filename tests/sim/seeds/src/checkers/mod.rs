@@ -15,6 +15,7 @@ mod linearizable;
 mod members;
 mod night;
 mod placement;
+pub mod queues;
 mod quiescence;
 mod quotas;
 mod replay;
@@ -23,11 +24,14 @@ mod schedules;
 mod starts;
 #[cfg(test)]
 mod test_records;
+mod usage;
 mod views;
 mod watches;
 
 pub use deserved::{REPORTED_WITHIN, is_about, never_starts};
 pub use quiescence::leftover;
+pub use replay::{Write, replay};
+pub use usage::RECORDED_WITHIN;
 
 use crate::record::{Findings, Record};
 
@@ -52,6 +56,7 @@ const CHECKERS: &[(&str, Checker)] = &[
     ("dependencies", dependencies::check),
     ("schedules", schedules::check),
     ("quotas", quotas::check),
+    ("usage", usage::check),
     ("history", history::check),
     ("alerts", alerts::check),
     ("deserved", deserved::check),
@@ -65,7 +70,7 @@ pub fn check(record: &Record) -> Vec<Findings> {
         check(record, &mut findings);
         findings
     };
-    CHECKERS.iter().map(run).collect()
+    CHECKERS.iter().map(run).chain(queues::check(record)).collect()
 }
 
 /// The record is complete.

@@ -36,6 +36,7 @@ pub fn leftover(object: &Value, all: &[&Value], now: i64) -> Option<&'static str
         "CronJob" if !object.list("status.active").is_empty() => "has active runs",
         "ResourceQuota" if !is_unused() => "is still in use",
         "ClusterQueue" if !is_zero(&["status.reservingWorkloads", "status.pendingWorkloads"]) => "is still in use",
+        "PersistentVolumeClaim" => return None,
         _ if !object.list("metadata.finalizers").is_empty() => "still has a finalizer",
         _ if !owner.is_empty() && all.iter().all(|other| other.uid() != owner) => "has outlived its owner",
         _ => return None,

@@ -12,19 +12,19 @@ const COUNT: &str = "status.queue.admission.count";
 const QUEUE: &str = "status.queue.admission.clusterQueue";
 
 pub fn check(record: &Record, findings: &mut Findings) {
-    // The ClusterQueue of each Pod, which stays charged after its Job is deleted.
+    // The ClusterQueue and flavor of each Pod, which stays charged after its Job is deleted.
     let mut charged = BTreeMap::new();
     for branch in &record.branches {
         replay(branch, |step| {
             for pod in step.created("Pod") {
-                charged.extend(step.job_of(pod.new).map(|job| (pod.new.uid(), job.text(QUEUE))));
+                charged.extend(step.job_of(pod.new).map(|job| (pod.new.uid(), [job.text(QUEUE), job.flavor()])));
                 check_namespace(step, pod, findings);
             }
             for job in step.writes("Job").filter(|job| job.new.has("status.queue") && !job.new.is_deleting()) {
                 let pods = step.live_pods().filter(|pod| pod.owner() == job.new.uid()).count() as i64;
                 let count = job.new.number(COUNT);
                 findings.require(pods <= count, step.at, job.key, || format!("has {pods} Pods, but quota for {count}"));
-                if job.increase(COUNT) > 0 {
+                if job.increase(COUNT) > 0 || job.increase("status.queue.admission.granted") > 0 {
                     check_admission(step, job, &charged, findings);
                 }
             }
@@ -44,29 +44,26 @@ fn check_namespace(step: &Step, pod: Write, findings: &mut Findings) {
     }
 }
 
-fn check_admission(step: &Step, job: Write, charged: &BTreeMap<&str, &str>, findings: &mut Findings) {
-    let holds_quota = |job: &Value| job.result().is_none() && !job.is_deleting();
+fn check_admission(step: &Step, job: Write, charged: &BTreeMap<&str, [&str; 2]>, findings: &mut Findings) {
+    let (holds_quota, flavor) = (|job: &Value| job.result().is_none() && !job.is_deleting(), job.new.flavor());
     let used = |queue: &Value| -> i64 {
-        let jobs = step.all("Job").filter(|job| job.text(QUEUE) == queue.name() && holds_quota(job));
-        let pods = step.live_pods().filter(|pod| charged.get(pod.uid()) == Some(&queue.name()));
+        let account = [queue.name(), flavor];
+        let jobs = step.all("Job").filter(|job| [job.text(QUEUE), job.flavor()] == account && holds_quota(job));
+        let pods = step.live_pods().filter(|pod| charged.get(pod.uid()) == Some(&account));
         let orphans = pods.filter(|pod| !step.job_of(pod).is_some_and(holds_quota));
         jobs.map(|job| job.number(COUNT) * job.at("spec.template").cpus()).chain(orphans.map(Object::cpus)).sum()
     };
+    let unused = |queue: &Value| queue.quota(flavor).number("nominalQuota") - used(queue);
     let own = step.all("ClusterQueue").find(|queue| queue.name() == job.new.text(QUEUE)).unwrap_or(&Value::Null);
-    let cohort = own.at("spec.cohortName");
-    let shares =
-        |queue: &&Value| queue.name() == own.name() || (cohort.is_string() && queue.at("spec.cohortName") == cohort);
-    let mut free =
-        step.all("ClusterQueue").filter(shares).map(|it| cpu(it).number("nominalQuota") - used(it)).sum::<i64>();
-    if cpu(own).has("borrowingLimit") {
-        free = free.min(cpu(own).number("nominalQuota") + cpu(own).number("borrowingLimit") - used(own));
+    let mut free: i64 = step.all("ClusterQueue").filter(|queue| queue.shares_quota_with(own)).map(unused).sum();
+    if flavor == "cluster-capacity" {
+        free += step.all("Node").map(|node| node.number("status.allocatable.cpu")).sum::<i64>();
+    }
+    if own.quota(flavor).has("borrowingLimit") {
+        free = free.min(unused(own) + own.quota(flavor).number("borrowingLimit"));
     }
     findings
         .require(free >= 0, step.at, job.key, || format!("its admission overdraws {} by {} CPUs", own.name(), -free));
-}
-
-fn cpu(queue: &Value) -> &Value {
-    &queue["spec"]["resourceGroups"][0]["flavors"][0]["resources"][0]
 }
 
 #[cfg(test)]

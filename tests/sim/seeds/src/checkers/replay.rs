@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::batch_v1::{CronJob, Job};
-use proto::core_v1::{Namespace, Node, Pod, ResourceQuota};
-use proto::kueue_v1beta2::ClusterQueue;
+use proto::core_v1::{Namespace, Node, PersistentVolumeClaim, Pod, ResourceQuota};
+use proto::kueue_v1beta2::{ClusterQueue, ResourceFlavor};
+use proto::scheduling_v1::PriorityClass;
 use serde_json::Value;
 
 use crate::object::Object;
@@ -20,8 +21,18 @@ pub fn json(stored: &Stored) -> &Value {
         object["kind"] = T::KIND.into();
         Some(object)
     }
-    let kinds =
-        [of::<Pod>, of::<Job>, of::<CronJob>, of::<Node>, of::<Namespace>, of::<ResourceQuota>, of::<ClusterQueue>];
+    let kinds = [
+        of::<Pod>,
+        of::<Job>,
+        of::<CronJob>,
+        of::<Node>,
+        of::<Namespace>,
+        of::<ResourceQuota>,
+        of::<ClusterQueue>,
+        of::<ResourceFlavor>,
+        of::<PriorityClass>,
+        of::<PersistentVolumeClaim>,
+    ];
     stored.json.get_or_init(|| kinds.iter().find_map(|of| of(stored)).unwrap_or_default())
 }
 

@@ -62,7 +62,10 @@ fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, rea
         (_, "DeadlineExceeded") => {
             let latest = unix_time(at) + clock_errors(record, at).1;
             let limit = job.at("spec.activeDeadlineSeconds").as_i64();
-            job.time("status.startTime").zip(limit).is_some_and(|(start, limit)| start + limit <= latest)
+            let admission = job.at("status.queue.admission");
+            let of_queue = admission["runSeconds"].as_i64().filter(|_| !admission.has("minCount"));
+            let limits = [job.time("status.startTime").zip(limit), admission.time("time").zip(of_queue)];
+            limits.into_iter().flatten().any(|(start, limit)| start + limit <= latest)
         }
         (_, "Cancelled") => record.journal.iter().any(|entry| cancels(&entry.event, job.name(), at)),
         // `dependencies` checks it.

@@ -13,6 +13,8 @@ pub enum Action {
     Create(Vec<Value>),
     /// Merges the value into the spec.
     Patch(Target, Value),
+    /// Adds these labels.
+    Label(Target, Value),
     Cancel(Target),
     Retry(Target),
     /// With this propagation policy.
@@ -36,7 +38,11 @@ impl Action {
             Action::Patch(it, _) | Action::Cancel(it) | Action::Retry(it) | Action::Delete(it, _) | Action::Run(it) => {
                 it
             }
-            Action::Drain(_) | Action::Backfill(..) | Action::AddWebhook(..) | Action::Respond(_) => return None,
+            Action::Label(..)
+            | Action::Drain(_)
+            | Action::Backfill(..)
+            | Action::AddWebhook(..)
+            | Action::Respond(_) => return None,
         };
         matches!(&*target.kind, "Job" | "CronJob" | "Pod").then(|| target.name.trim_end_matches("-*").to_owned())
     }
@@ -91,6 +97,7 @@ impl fmt::Display for Action {
                 write!(f, "create {}", names.join(", "))
             }
             Action::Patch(target, spec) => write!(f, "patch {target} {spec}"),
+            Action::Label(target, labels) => write!(f, "label {target} {labels}"),
             Action::Cancel(target) => write!(f, "cancel {target}"),
             Action::Retry(target) => write!(f, "retry {target}"),
             Action::Delete(target, propagation) => write!(f, "delete {target} ({propagation})"),

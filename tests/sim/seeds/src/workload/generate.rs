@@ -20,7 +20,7 @@ pub fn generate(
     nodes: usize,
     full_version_at: Duration,
 ) -> Vec<(Duration, Action)> {
-    let mut generator = Generator { rng, duration, actions: Vec::new(), pods: 0, has_queues: false };
+    let mut generator = Generator::new(rng, duration);
     generator.policies(full_version_at);
     let all: [fn(&mut _, Duration, &str); 4] =
         [Generator::burst, Generator::dag, Generator::cron_jobs, Generator::gangs];
@@ -35,9 +35,7 @@ pub fn generate(
     generator.long_job(nodes);
     generator.maintenance(nodes);
     generator.pipeline(full_version_at);
-    generator.actions.retain(|(at, _)| *at <= duration);
-    generator.actions.sort_by_key(|(at, _)| *at);
-    generator.actions
+    generator.finish()
 }
 
 pub fn manifest(kind: &str, namespace: &str, name: &str, mut fields: Value) -> Value {
@@ -47,29 +45,39 @@ pub fn manifest(kind: &str, namespace: &str, name: &str, mut fields: Value) -> V
 }
 
 /// Each Pod's output is its name.
-fn template(behaviour: &str) -> Value {
+pub fn template(behaviour: &str) -> Value {
     tests::simulated::template(&format!("record=true,output={{pod}},{behaviour}"))
 }
 
-struct Generator<'a> {
-    rng: &'a mut Dice,
+pub struct Generator<'a> {
+    pub rng: &'a mut Dice,
     duration: Duration,
-    actions: Vec<(Duration, Action)>,
+    pub actions: Vec<(Duration, Action)>,
     /// An estimate, without replacements.
     pods: i64,
     has_queues: bool,
 }
 
 impl Generator<'_> {
-    fn chance(&mut self, percent: u64) -> bool {
+    pub fn new(rng: &mut Dice, duration: Duration) -> Generator<'_> {
+        Generator { rng, duration, actions: Vec::new(), pods: 0, has_queues: false }
+    }
+
+    pub fn finish(mut self) -> Vec<(Duration, Action)> {
+        self.actions.retain(|(at, _)| *at <= self.duration);
+        self.actions.sort_by_key(|(at, _)| *at);
+        self.actions
+    }
+
+    pub fn chance(&mut self, percent: u64) -> bool {
         self.rng.roll(100) < percent
     }
 
-    fn pick<T: Clone, const N: usize>(&mut self, choices: [T; N]) -> T {
+    pub fn pick<T: Clone, const N: usize>(&mut self, choices: [T; N]) -> T {
         choices[self.rng.roll(N as u64) as usize].clone()
     }
 
-    fn maybe<T: Clone + Into<Value>, const N: usize>(
+    pub fn maybe<T: Clone + Into<Value>, const N: usize>(
         &mut self,
         percent: u64,
         spec: &mut Value,
@@ -81,15 +89,15 @@ impl Generator<'_> {
         }
     }
 
-    fn moment(&mut self) -> Duration {
+    pub fn moment(&mut self) -> Duration {
         self.rng.millis(0..self.duration.as_millis() as u64)
     }
 
-    fn create(&mut self, at: Duration, object: &Value) {
+    pub fn create(&mut self, at: Duration, object: &Value) {
         self.actions.push((at, Action::Create(vec![object.clone()])));
     }
 
-    fn temporarily(&mut self, at: Duration, [change, undo]: [Action; 2]) {
+    pub fn temporarily(&mut self, at: Duration, [change, undo]: [Action; 2]) {
         let longest = self.pick([1_000, 20_000]);
         self.actions.extend([(at, change), (at + self.rng.millis(50..longest), undo)]);
     }
@@ -240,7 +248,7 @@ impl Generator<'_> {
         name
     }
 
-    fn interfere(&mut self, at: Duration, job: &Target, spec: &Value) {
+    pub fn interfere(&mut self, at: Duration, job: &Target, spec: &Value) {
         let size = self.pick([2, 3, 4]);
         let action = match self.rng.roll(6) {
             0 => return self.suspend(at, job),

@@ -1,6 +1,7 @@
 //! The users of the cluster: what they submit, and how they interfere with it.
 
 mod action;
+pub mod contention;
 mod generate;
 mod receiver;
 mod settle;

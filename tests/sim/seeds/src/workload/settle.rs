@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::action::{Action, Target};
 use super::user::{Failure, User};
+use crate::checkers::queues::State;
 use crate::checkers::{REPORTED_WITHIN, is_about, leftover, never_starts};
 use crate::object::{Object, unix_time};
 use crate::record::Event;
@@ -49,12 +50,31 @@ fn poll(user: &User, is_stalled: bool, awaits_alerts: bool) -> Result<Vec<i64>, 
     if objects.iter().all(|object| object["kind"] != "Job" || object.result().is_some()) {
         objects.extend(user.list("Pod")?);
     }
+    cancel_infeasible(user, &objects)?;
     let all: Vec<&Value> = objects.iter().collect();
     let is_unreported = |object: &Value| object["kind"] == "Job" && never_starts(object) && !has_alert(user, object);
     let due = all.iter().filter(|object| !(awaits_alerts && is_unreported(object)));
     due.filter_map(|object| remedy(object, &all, now)).for_each(|action| user.perform(&action));
     let pending = all.iter().filter(|object| leftover(object, &all, now).is_some());
     Ok(pending.map(|object| object.number("metadata.resourceVersion")).collect())
+}
+
+/// Cancels the Jobs that could not run even alone, but only when all others have finished, because they must block none.
+fn cancel_infeasible(user: &User, objects: &[Value]) -> Result<(), Failure> {
+    let jobs = || objects.iter().filter(|it| it["kind"] == "Job" && it.result().is_none());
+    let has_flavors = objects.iter().any(|it| it["kind"] == "Node" && it.has("metadata.labels.model"));
+    if !has_flavors || jobs().any(|job| job.number("status.ready") > 0) {
+        return Ok(());
+    }
+    let further = [user.list("ResourceFlavor")?, user.list("PersistentVolumeClaim")?].concat();
+    let mut state = State::default();
+    for kind in State::KINDS {
+        state.set(kind, objects.iter().chain(&further).filter(|it| it["kind"] == kind));
+    }
+    if !jobs().any(|job| state.is_feasible(job)) {
+        jobs().for_each(|job| user.perform(&Action::Cancel(Target::of(job))));
+    }
+    Ok(())
 }
 
 fn has_alert(user: &User, job: &Value) -> bool {
@@ -75,7 +95,7 @@ fn is_delivered(user: &User) -> bool {
 fn remedy(object: &Value, all: &[&Value], now: i64) -> Option<Action> {
     let spec = match object.text("kind") {
         "Node" if object.at("spec.unschedulable") == true => json!({"unschedulable": false}),
-        "ClusterQueue" if object.text("spec.stopPolicy").starts_with("Hold") => json!({"stopPolicy": "None"}),
+        "ClusterQueue" if object.is_held() => json!({"stopPolicy": "None"}),
         "ResourceQuota" if object.name() == "no-jobs" => {
             return Some(Action::Delete(Target::of(object), "Background".to_owned()));
         }

@@ -51,6 +51,9 @@ impl User {
                 self.write("POST", &format!("{}?fieldValidation=Strict", Target::of(object).collection()), object)
             }),
             Action::Patch(target, spec) => self.write("PATCH", &self.path(target)?, &json!({"spec": spec})),
+            Action::Label(target, labels) => {
+                self.write("PATCH", &self.path(target)?, &json!({"metadata": {"labels": labels}}))
+            }
             Action::Cancel(job) => self.write("POST", &format!("{}/cancel", self.path(job)?), &json!({})),
             Action::Retry(job) => self.write("POST", &format!("{}/retry", self.path(job)?), &json!({})),
             Action::Delete(target, how) => {

@@ -1,0 +1,210 @@
+//! A branch as the checkers of queues read it: its states, the times of each Pod, the victims, and what disturbed it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::state::{Gone, State};
+use crate::checkers::replay::{Step, Write, replay};
+use crate::object::Object;
+use crate::record::{Branch, Event, Record};
+
+/// Without faults, a decision is based on a state that is at most this old, and its writes are at most this far apart.
+pub const LAG: Duration = Duration::from_millis(300);
+/// Without faults, the cluster reacts within this time. It includes timers that round to seconds.
+pub const REACTION: Duration = Duration::from_secs(3);
+/// How long after a server's restart its new leaders and the agents may take to work again.
+const FAILOVER: Duration = Duration::from_secs(20);
+
+pub struct Trace<'a> {
+    pub record: &'a Record,
+    pub branch: &'a Branch,
+    /// Never empty.
+    pub states: Vec<State<'a>>,
+    /// By UID.
+    pub pods: BTreeMap<&'a str, PodTimes<'a>>,
+    pub victims: Vec<Victim<'a>>,
+    /// There is no fault other than restarts of the only server, so no informer lags.
+    pub is_exact: bool,
+    restarts: Vec<Duration>,
+}
+
+pub struct PodTimes<'a> {
+    pub key: &'a str,
+    /// Its last version.
+    pub pod: &'a Value,
+    /// As of the Pod's creation.
+    pub job: &'a Value,
+    pub created: Duration,
+    pub bound: Option<Duration>,
+    pub started: Option<Duration>,
+    pub deleted: Option<Duration>,
+    /// At the latest, the end of the branch.
+    pub ended: Duration,
+    /// The scheduler's first message that it does not fit.
+    pub unschedulable: Option<(Duration, &'a str)>,
+}
+
+/// What can only be preempted together: a Job, a gang, or else one Pod.
+pub struct Victim<'a> {
+    pub key: &'a str,
+    pub at: Duration,
+    /// As it was before.
+    pub job: &'a Value,
+    pub pods: Vec<&'a Value>,
+    loses_admission: bool,
+    /// The number of states before it.
+    states: usize,
+}
+
+impl<'a> Victim<'a> {
+    pub fn uids(&self) -> impl Iterator<Item = &'a str> {
+        self.pods.iter().copied().chain(self.loses_admission.then_some(self.job)).map(Object::uid)
+    }
+}
+
+impl<'a> Trace<'a> {
+    pub fn of(record: &'a Record, branch: &'a Branch) -> Trace<'a> {
+        let (mut restarts, mut is_exact) = (Vec::new(), branch.contents.len() <= 1 && record.branches.len() == 1);
+        for entry in &record.journal {
+            if let Event::Fault { kind, detail } = &entry.event {
+                is_exact &= matches!(*kind, "kill" | "graceful restart") && detail.starts_with("a ");
+                restarts.push(entry.at);
+            }
+        }
+        let (states, pods, victims) = (vec![State::default()], BTreeMap::new(), Vec::new());
+        let mut trace = Trace { record, branch, states, pods, victims, is_exact, restarts };
+        replay(branch, |step| {
+            if step.all("ClusterQueue").next().is_some() {
+                trace.follow(step);
+            }
+        });
+        trace
+    }
+
+    fn follow(&mut self, step: &Step<'a>) {
+        let is_first = self.states.len() == 1;
+        let kinds: Vec<_> =
+            State::KINDS.into_iter().filter(|it| is_first || step.writes(it).next().is_some()).collect();
+        if kinds.is_empty() {
+            return;
+        }
+        let mut state = self.state_at(Duration::MAX).clone();
+        step.writes("Job").for_each(|job| self.follow_job(step, &state, job));
+        step.writes("Pod").for_each(|pod| self.follow_pod(step, pod));
+        state.at = step.at;
+        kinds.into_iter().for_each(|kind| state.set(kind, step.all(kind)));
+        self.states.push(state);
+    }
+
+    fn follow_job(&mut self, step: &Step<'a>, before: &State<'a>, write: Write<'a>) {
+        if write.increase("status.queue.evictions") <= 0
+            || write.new.text("status.queue.eviction.reason") != "Preempted"
+        {
+            return;
+        }
+        let (key, at, job, states) = (write.key, step.at, write.old, self.states.len());
+        let victim = |pods, loses_admission| Victim { key, at, job, pods, loses_admission, states };
+        let pods = before.pods_of(job).filter(|pod| !pod.is_deleting());
+        if job.array_minimum() == Some(1) {
+            self.victims.extend(pods.map(|pod| victim(vec![pod], false)));
+        } else {
+            self.victims.push(victim(pods.collect(), true));
+        }
+    }
+
+    fn follow_pod(&mut self, step: &Step<'a>, Write { key, old, new, .. }: Write<'a>) {
+        let (at, pod) = (step.at, if new.is_null() { old } else { new });
+        let job = || step.job_of(pod).unwrap_or(&Value::Null);
+        let times = self.pods.entry(pod.uid()).or_insert_with(|| {
+            let (bound, started, deleted, unschedulable) = Default::default();
+            PodTimes {
+                key,
+                pod,
+                job: job(),
+                created: at,
+                bound,
+                started,
+                deleted,
+                ended: self.branch.ended,
+                unschedulable,
+            }
+        });
+        times.pod = pod;
+        times.bound = times.bound.or((!pod.node().is_empty()).then_some(at));
+        times.started = times.started.or((pod.text("status.phase") == "Running").then_some(at));
+        times.deleted = times.deleted.or(pod.is_deleting().then_some(at));
+        let refusal = pod.list("status.conditions").iter().find(|it| it["reason"] == "Unschedulable");
+        times.unschedulable = times.unschedulable.or(refusal.map(|it| (at, it.text("message"))));
+        if new.is_null() || !new.is_live() {
+            times.ended = times.ended.min(at);
+        }
+        // The scheduler gives the same reason when it stops an incomplete gang.
+        let has_preemptor = |it: &Value| !it.text("message").contains("cannot be placed");
+        if !new.is_preempted() || old.is_preempted() || !new.condition("DisruptionTarget").is_some_and(has_preemptor) {
+            return;
+        }
+        let job = job();
+        let is_same = |it: &&mut Victim| it.job.uid() == job.uid() && job.is_gang() && it.at + LAG >= at;
+        match self.victims.iter_mut().rfind(is_same) {
+            Some(gang) => gang.pods.push(pod),
+            None if job.is_stopping() => {}
+            None => {
+                let states = self.states.len();
+                self.victims.push(Victim { key, at, job, pods: vec![pod], loses_admission: false, states });
+            }
+        }
+    }
+
+    fn index_at(&self, at: Duration) -> usize {
+        self.states.partition_point(|state| state.at <= at) - 1
+    }
+
+    pub fn state_at(&self, at: Duration) -> &State<'a> {
+        &self.states[self.index_at(at)]
+    }
+
+    pub fn during(&self, from: Duration, to: Duration) -> &[State<'a>] {
+        &self.states[self.index_at(from)..=self.index_at(to)]
+    }
+
+    /// The whole seconds of the branch.
+    pub fn seconds(&self) -> impl Iterator<Item = Duration> {
+        (self.branch.started.as_secs()..self.branch.ended.as_secs()).map(Duration::from_secs)
+    }
+
+    /// The states in which the victim may have been chosen, newest first. Under faults, that is any earlier one.
+    pub fn before(&self, victim: &Victim) -> impl Iterator<Item = &State<'a>> {
+        let first = if self.is_exact { self.index_at(victim.at.saturating_sub(LAG)) } else { 0 };
+        self.states[first..victim.states].iter().rev()
+    }
+
+    /// The victims that may have been chosen together with this one, which is among them.
+    pub fn chosen_with(&self, victim: &Victim) -> impl Iterator<Item = &Victim<'a>> {
+        self.victims.iter().filter(|other| other.at.abs_diff(victim.at) <= LAG)
+    }
+
+    /// Those victims, and all else that is stopping.
+    pub fn gone_with(&self, victim: &Victim, state: &State<'a>) -> Gone<'a> {
+        self.chosen_with(victim).flat_map(Victim::uids).chain(state.stopping()).collect()
+    }
+
+    /// By when the cluster has reacted to something at this time.
+    pub fn deadline(&self, at: Duration) -> Duration {
+        let delay = |by: Duration, restart: &Duration| if *restart <= by { by.max(*restart + FAILOVER) } else { by };
+        self.restarts.iter().fold(at + REACTION, delay)
+    }
+
+    pub fn has_restart(&self, from: Duration, to: Duration) -> bool {
+        self.restarts.iter().any(|at| (from..=to).contains(at))
+    }
+
+    /// Whether a user did anything but create objects.
+    pub fn has_outside_change(&self, from: Duration, to: Duration) -> bool {
+        self.record.journal.iter().any(|entry| match &entry.event {
+            Event::Action { verb, started, .. } => verb != "create" && *started <= to && entry.at + LAG >= from,
+            _ => false,
+        })
+    }
+}
