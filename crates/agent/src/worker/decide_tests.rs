@@ -38,6 +38,7 @@ const NEW: Life = Life {
     image_id: String::new(),
     health: Health { is_started: false, is_ready: false, condemned: None },
     stop_by: None,
+    is_warned: false,
 };
 
 fn running() -> Life {

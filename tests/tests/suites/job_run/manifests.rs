@@ -25,7 +25,7 @@ fn a_dry_run_needs_no_cluster_and_kubectl_applies_its_yaml() {
     let expected = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
-        "metadata": {"name": "x", "labels": {"team": "007"}},
+        "metadata": {"name": "x", "labels": {"team": "007"}, "annotations": {"kueue.x-k8s.io/job-min-parallelism": "1"}},
         "spec": {
             "activeDeadlineSeconds": 5400,
             "backoffLimitPerIndex": 3,
