@@ -250,16 +250,16 @@ test('usage is grouped, limited to days, and downloaded as CSV and JSON', async 
     (await cluster.api<UsageFiles>('GET', '/ui/api/usage')).csv.includes('team-a'),
   );
   await visit('/ui/usage?ns=team-a');
-  await page.getByRole('row', { name: /^team-a <none> admin/ }).waitFor();
+  await page.getByRole('row', { name: /^team-a <none> alice/ }).waitFor();
   assert.deepEqual(await violations(page), []);
   await page.getByLabel('Group by').selectOption('user');
-  await page.getByRole('row', { name: /^admin/ }).waitFor();
+  await page.getByRole('row', { name: /^alice/ }).waitFor();
   const saved = async (format: string) => {
     const [file] = await Promise.all([page.waitForEvent('download'), button(`Download ${format}`).click()]);
     return readFile(await file.path(), 'utf8');
   };
-  assert.match(await saved('CSV'), /^user,podHours,cpuHours,memoryGiBHours,gpuHours\nadmin,0\.\d+,/);
-  assert.equal((JSON.parse(await saved('JSON')) as UsageReport).items[0]?.user, 'admin');
+  assert.match(await saved('CSV'), /^user,podHours,cpuHours,memoryGiBHours,gpuHours\nalice,0\.\d+,/);
+  assert.equal((JSON.parse(await saved('JSON')) as UsageReport).items[0]?.user, 'alice');
   await page.getByLabel('to', { exact: true }).fill('2020-01-01');
   await text('No usage on these days').waitFor();
   await page.getByLabel('From').fill('2021-01-01');

@@ -79,6 +79,7 @@
     --accent: var(--timber);
     display: flex;
     align-items: center;
+    flex-wrap: wrap;
     gap: 0 var(--s4);
     padding: 0 max(var(--gutter), (100% - 1680px) / 2 + var(--gutter));
     background: var(--bar);
