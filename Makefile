@@ -18,6 +18,7 @@
 # make peers           build the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make bench-queues    measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
+# make bench-week      simulate a week of a shared GPU cluster; part of make bench
 # make bench-kubernetes  measure Jobs against tuned Kubernetes; needs micromamba
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
@@ -57,7 +58,7 @@ LAST_RELEASE := 5b3836f
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-queues bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo build dist test test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-queues bench-week bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -231,10 +232,13 @@ bench-queues: build
 	scripts/bench_queue.sh "$(TARGET)/release/raftsman"
 	scripts/bench_processes.sh "$(TARGET)/release/raftsman"
 
+bench-week: rocksdb
+	cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --ignored --nocapture
+
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"
 
-bench: build peers bench-queues
+bench: build peers bench-queues bench-week
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
 	scripts/bench_dns.sh "$(TARGET)/release/raftsman"

@@ -20,14 +20,17 @@ use crate::nodes::Nodes;
 use crate::pass::Pass;
 use crate::rank;
 use crate::room::{self, Rooms};
-use crate::search::{Findings, Search, Start};
+use crate::search::{Findings, Search};
 use crate::spec::Policy;
 use crate::state::{Decision, Engine, PoolId, Tier};
+use crate::unplaced::REVIEWS_MAX;
 
-/// After searches for victims that have examined more Pods than this, the pool makes none for a time that grows with it.
-const FREE_WORK: usize = 5_000;
-const PAUSE_PER_WORK: Duration = Duration::from_micros(10);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A queue whose searches for victims have examined more Pods than this in vain pauses, so that other queues get to search.
+const FREE_WORK: u32 = 5_000;
+const PAUSE_PER_WORK: Duration = Duration::from_micros(200);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Each examined Pod delays the later searches of all queues by this.
+const DELAY_PER_WORK: Duration = Duration::from_micros(5);
 /// The pause between the steps of a search through more classes than one pass tries.
 const SWEEP_PAUSE: Duration = Duration::from_millis(50);
 
@@ -44,13 +47,19 @@ impl Engine {
     /// Admits and preempts what the changes since the last call allow.
     pub fn decide(&mut self, nodes: &mut dyn Nodes, now: Instant) -> Vec<Decision> {
         self.refresh();
+        if std::mem::replace(&mut self.now, now) > now {
+            // The clock has been set back.
+            (self.searches_paid_until, self.review_from) = (now, now);
+            self.queues.values_mut().for_each(|queue| queue.searches_from = now);
+            self.timers.clone().iter().for_each(|(_, name)| self.wake_at(name, now));
+        }
         self.tell(nodes);
         self.review_parked(nodes, now);
         self.restore_holds(nodes, now);
         let (mut turns, mut served) = (BTreeMap::new(), 0);
         let mut ready: Vec<Pass> = Vec::new();
         for (pool, dirty) in self.changed_pools(nodes, now) {
-            ready.push(self.begin(Pass::new(pool, dirty, now), nodes));
+            ready.push(self.begin(Pass { pool, dirty, now, ..Pass::default() }, nodes));
         }
         loop {
             for mut pass in ready.drain(..) {
@@ -79,6 +88,7 @@ impl Engine {
             ready.push(pass);
         }
         self.dirty.clear();
+        self.tell(nodes);
         for id in std::mem::take(&mut self.unannounced) {
             if let Some(notice) = self.notice(&id).filter(|_| !self.holders.contains_key(&id)) {
                 self.decisions.push(Decision::Wait { id, notice });
@@ -130,10 +140,7 @@ impl Engine {
         if pass.reserver.is_none() {
             pool.reservation.end();
         }
-        if pass.work > FREE_WORK {
-            let pause = PAUSE_PER_WORK.saturating_mul(u32::try_from(pass.work).unwrap_or(u32::MAX));
-            pool.searches_from = Some(pass.now + pause.min(PAUSE_MAX));
-        }
+
         pool.lacks_nodes_since = pass.lacks_nodes.then(|| pool.lacks_nodes_since.unwrap_or(pass.now));
         (pool.reserver, pool.is_freed) = (pass.reserver, false);
     }
@@ -158,8 +165,14 @@ impl Engine {
         self.leave_line(&name);
         let mut findings = Findings::default();
         let outcome = self.serve(&name, pass, nodes, &mut findings);
-        pass.work += findings.effort.work;
-        if self.park(&findings.blocked, nodes, pass.now) || matches!(outcome, Outcome::Advanced) {
+        let (work, parked) =
+            (u32::try_from(findings.effort.work).unwrap_or(u32::MAX), self.park(&findings.blocked, nodes, pass.now));
+        self.searches_paid_until = self.searches_paid_until.max(pass.now) + (DELAY_PER_WORK * work).min(PAUSE_MAX);
+        pass.parked += parked;
+        if parked > 0 && pass.parked > REVIEWS_MAX {
+            return self.wake_at(&name, pass.now + SWEEP_PAUSE);
+        }
+        if parked > 0 || matches!(outcome, Outcome::Advanced) {
             self.tell(nodes);
             self.join_line(&name, pass.now);
             pass.dirty.insert(name);
@@ -168,6 +181,9 @@ impl Engine {
         self.note_waits(&name, &findings.blocked, nodes, pass.now);
         findings.effort.retry_at.into_iter().for_each(|at| self.wake_at(&name, at));
         let (queue, _) = self.queue_mut(&name);
+        if work > FREE_WORK {
+            queue.searches_from = pass.now + (PAUSE_PER_WORK * work).min(PAUSE_MAX);
+        }
         let awaits_nodes = findings.lacks_nodes || findings.lacks_victims || queue.reserver.is_some();
         if let Some(resume) = findings.resume {
             let ((from, began), version) = (queue.sweep, nodes.versions().all);
@@ -198,7 +214,8 @@ impl Engine {
         let is_behind = strict && self.promised(name).any(|id| self.waiting[id].order < head.0.0);
         if let Some(start) = first.filter(|start| !is_behind || start.way.is_err()) {
             self.end_reservations(name, &start.ask.id);
-            return self.advance(start, pass, nodes);
+            self.start(start, pass, nodes);
+            return Outcome::Advanced;
         }
         let Some(blocked) = findings.blocked.first().filter(|_| !is_behind) else { return Outcome::Parked };
         if blocked.possible.is_empty() {
@@ -216,7 +233,8 @@ impl Engine {
         let queue = &self.queues[name];
         let mut search = Search { engine: self, queue, rooms: &rooms, hold, nodes, findings, is_contended, now };
         if let Some(start) = (!strict).then(|| search.later()).flatten() {
-            return self.advance(start, pass, nodes);
+            self.start(start, pass, nodes);
+            return Outcome::Advanced;
         }
         if claim.is_first {
             pass.reserver = Some((name.clone(), head));
@@ -225,10 +243,5 @@ impl Engine {
         let could_preempt = queue.spec.within_queue != Policy::Never && !queue.holders.is_empty();
         let is_full = claim.is_capped && (strict || below_ceiling.excludes_all(&queue.layout, &queue.minima));
         if is_full && !could_preempt { Outcome::Parked } else { Outcome::Blocked }
-    }
-
-    fn advance(&mut self, start: Start, pass: &mut Pass, nodes: &mut dyn Nodes) -> Outcome {
-        self.start(start, pass, nodes);
-        Outcome::Advanced
     }
 }

@@ -20,6 +20,8 @@ const USUAL_GRACE_SECONDS: i64 = 30;
 pub(crate) struct Victim {
     pub candidate: Candidate,
     pub ground: Ground,
+    /// The seconds that it may take to stop.
+    pub grace: i64,
     /// `None` for unqueued Pods.
     pub workload: Option<Id>,
     /// One Pod of an array, or `None` for the whole workload.
@@ -45,6 +47,8 @@ pub(crate) struct Occupants<'a> {
     engine: &'a Engine,
     groups: BTreeMap<Id, Vec<Occupant>>,
     pub count: usize,
+    /// The Pods of an array that are charged but on no node are taken to have ended. A new leader has not seen them end.
+    pub trusts_absence: bool,
 }
 
 /// The Pods that end without a further eviction, and the quota once they have.
@@ -65,7 +69,7 @@ impl<'a> Occupants<'a> {
         for occupant in all {
             groups.entry(occupant.group.clone()).or_default().push(occupant);
         }
-        Occupants { engine, groups, count }
+        Occupants { engine, groups, count, trusts_absence: false }
     }
 
     /// Pods that may take longer than `patience` seconds are not counted on.
@@ -78,18 +82,21 @@ impl<'a> Occupants<'a> {
             if !is_stopping && holder.is_some_and(|holder| holder.admitted.min_count == 0) {
                 continue;
             }
-            let mut staying = 0;
-            for pod in pods {
-                let leaves = pod.state == Occupancy::Leaving || (is_stopping && pod.state != Occupancy::Stuck);
-                if leaves && pod.grace <= patience {
-                    leaving.pods.push(pod.uid.clone());
-                    leaving.grace = leaving.grace.max(pod.grace);
-                } else {
-                    staying += 1;
-                }
+            let leaves = |pod: &&Occupant| {
+                pod.grace <= patience
+                    && (pod.state == Occupancy::Leaving || (is_stopping && pod.state != Occupancy::Stuck))
+            };
+            let mut going = Vec::from_iter(pods.iter().filter(leaves));
+            let staying = (pods.len() - going.len()) as i32;
+            if let Some(holder) = holder.filter(|_| !is_stopping) {
+                // An array replaces the Pods that it needs for its minimum.
+                going.truncate(pods.len().saturating_sub(holder.admitted.kept() as usize));
             }
+            leaving.grace = going.iter().map(|pod| pod.grace).fold(leaving.grace, i64::max);
+            leaving.pods.extend(going.iter().map(|pod| pod.uid.clone()));
             let Some(holder) = holder else { continue };
-            let returned = holder.admitted.count - holder.admitted.kept().max(staying);
+            let absent = if self.trusts_absence { i32::MAX } else { going.len() as i32 };
+            let returned = absent.min(holder.admitted.count - holder.admitted.kept().max(staying));
             if if is_stopping { staying == 0 } else { returned > 0 } {
                 let pods = (!is_stopping).then_some(returned);
                 leaving.balance.credit(holder, pods);
@@ -101,11 +108,8 @@ impl<'a> Occupants<'a> {
 
     /// How many Pods an array can lose without falling below its minimum.
     pub fn spare(&self, id: &Id) -> i32 {
-        self.staying(id) - self.engine.holders[id].admitted.kept()
-    }
-
-    pub fn staying(&self, id: &Id) -> i32 {
-        self.groups[id].iter().map(|pod| i32::from(pod.state != Occupancy::Leaving)).sum()
+        let staying = self.groups[id].iter().filter(|pod| pod.state != Occupancy::Leaving);
+        staying.count() as i32 - self.engine.holders[id].admitted.kept()
     }
 
     /// The possible victims of a workload of `queue`, in the order in which they are taken, and when there may be more.
@@ -129,10 +133,11 @@ impl<'a> Occupants<'a> {
                     more_at = more_at.into_iter().chain([until]).min();
                     return;
                 }
-                let grace = unit.iter().map(|pod| pod.grace).fold(USUAL_GRACE_SECONDS, i64::max);
+                let grace = unit.iter().map(|pod| pod.grace).max().unwrap_or_default();
                 let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
-                let candidate = Candidate { pods: uids, rank: (ground as u8, priority, grace), since };
-                victims.push(Victim { candidate, ground, workload: holder.map(|_| id.clone()), pods });
+                let candidate =
+                    Candidate { pods: uids, rank: (ground as u8, priority, grace.max(USUAL_GRACE_SECONDS)), since };
+                victims.push(Victim { candidate, ground, grace, workload: holder.map(|_| id.clone()), pods });
             };
             if admitted.is_some_and(|it| it.min_count > 0 && !is_whole(it)) {
                 pods.chunks(1).rev().filter(|pod| pod[0].state == Occupancy::Running).for_each(|pod| add(pod, Some(1)));

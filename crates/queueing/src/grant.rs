@@ -39,13 +39,15 @@ impl Engine {
             Ok(placement) => return self.grant(&ask, (&fit, &flavors), &placement, nodes, pass.now),
             Err(preemption) => preemption,
         };
-        let start = Some(time::later(pass.now, preemption.grace));
+        let earlier =
+            self.promised(&fit.queue).filter(|_| self.queues[&fit.queue].spec.strict).map(|id| self.promises[id].due);
+        let start = earlier.chain([time::later(pass.now, preemption.grace)]).max();
         let hold =
             notice::hold(fit.flavor_names(&flavors, &self.queues[&fit.queue].layout), &preemption.placement, start);
         let promise = Promise::new(fit.clone(), flavors, preemption.placement, hold, pass.now);
         self.set_aside(&promise, pass);
         self.promise(&ask, promise, nodes);
-        for Victim { candidate, ground, workload, pods } in preemption.victims {
+        for Victim { candidate, ground, workload, pods, .. } in preemption.victims {
             let preemptor = (fit.queue.clone(), ground);
             match workload {
                 Some(id) if pods.is_none() => {
@@ -70,11 +72,14 @@ impl Engine {
         self.promises.insert(ask.id.clone(), promise);
     }
 
-    /// Admits the preemptors whose victims have stopped, in the order of their promises, and gives up those that never will.
+    /// Admits the preemptors whose victims have stopped, and gives up those whose victims never will. The one with the earliest expected
+    /// start goes first, so that a slow victim delays only its own preemptor.
     pub(crate) fn keep_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
         let own = self.promises.iter().filter(|(_, promise)| self.queues[&promise.fit.queue].pool == pass.pool);
         let mut own: Vec<(Id, Promise)> = own.map(|(id, promise)| (id.clone(), promise.clone())).collect();
-        own.sort_by_key(|(id, promise)| (promise.made, self.waiting[id].order));
+        own.sort_by_key(|(id, promise)| (promise.due, self.waiting[id].order));
+        // Each review visits all Pods.
+        let interval = REVIEW_SECONDS + self.promises.len() as i64 / 4;
         for (id, mut promise) in own {
             let (Promise { fit, flavors, .. }, count) = (&promise, promise.placement.count);
             let ask = self.ask(&id, fit, flavors, nodes, pass.now);
@@ -83,7 +88,7 @@ impl Engine {
                 self.grant(&ask, (fit, flavors), &placement, nodes, pass.now);
                 continue;
             }
-            if !(0..REVIEW_SECONDS).contains(&(pass.now - promise.reviewed).num_seconds()) {
+            if !(0..interval).contains(&(pass.now - promise.reviewed).num_seconds()) {
                 let Some(placement) = self.fit_when_left(&ask, (fit, flavors), count, nodes) else {
                     self.requeue(&id);
                     self.tell(nodes);
@@ -95,7 +100,7 @@ impl Engine {
                 }
                 (promise.placement, promise.reviewed) = (placement, pass.now);
             }
-            self.wake_at(&promise.fit.queue, time::later(promise.reviewed, REVIEW_SECONDS));
+            self.wake_at(&promise.fit.queue, time::later(promise.reviewed, interval));
             self.set_aside(&promise, pass);
             self.promises.insert(id, promise);
         }
@@ -109,7 +114,9 @@ impl Engine {
         count: i32,
         nodes: &mut dyn Nodes,
     ) -> Option<Placement> {
-        let leaving = Occupants::of(self, nodes).leaving(Balance::new(self, &fit.queue, None), i64::MAX);
+        let mut occupants = Occupants::of(self, nodes);
+        occupants.trusts_absence = true;
+        let leaving = occupants.leaving(Balance::new(self, &fit.queue, None), i64::MAX);
         leaving.balance.fits(&fit.amounts(flavors, count)).then(|| nodes.fit(ask, (count, count), &leaving.pods))?
     }
 
@@ -135,7 +142,7 @@ impl Engine {
             let flavors = fit.flavorings().into_iter().find(|it| fit.flavor_names(it, layout) == hold.flavors);
             let Some(flavors) = flavors else { continue };
             let (ask, count) =
-                (self.ask(&id, &fit, &flavors, nodes, now), hold.count.min(fit.shape.count).max(fit.shape.min_count));
+                (self.ask(&id, &fit, &flavors, nodes, now), hold.count.min(self.wanted(&id)).max(fit.shape.min_count));
             if !hold.preempting {
                 nodes.reserve(&Ask { since: ask.waiting.since, ..ask }, true);
                 self.set_reserver(&fit.queue.clone(), Some(Reserver { id, fit, flavors }));

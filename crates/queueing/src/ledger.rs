@@ -296,10 +296,7 @@ impl Ledger {
                 }
                 record.eviction = Some(notice);
             }
-            Decision::Wait { notice, .. } if matches!(record.stored, Some(Workload::Waiting(_))) => {
-                record.wait = Some(notice)
-            }
-            Decision::Wait { .. } => {}
+            Decision::Wait { notice, .. } => record.wait = Some(notice),
         }
         id
     }

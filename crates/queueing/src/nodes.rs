@@ -109,13 +109,18 @@ pub trait Nodes {
         true
     }
 
-    /// The most of a resource that is free on any one node.
+    /// The most of a resource that is free on any one node that is ready and not cordoned.
     fn headroom(&mut self, resource: &str) -> i128 {
         i128::MAX
     }
 
     fn obstacle(&mut self, ask: &Ask) -> Option<Obstacle> {
         None
+    }
+
+    /// Whether these nodes could never take all its Pods at once, so that it would start with only some.
+    fn runs_in_waves(&mut self, ask: &Ask) -> bool {
+        false
     }
 
     /// Finds nodes for as many Pods as possible from `least` to `most`, as if the Pods `without` were gone.

@@ -9,6 +9,7 @@ use crate::room::Hold;
 use crate::state::PoolId;
 use crate::workload::Id;
 
+#[derive(Default)]
 pub(crate) struct Pass {
     pub pool: PoolId,
     pub now: Instant,
@@ -27,13 +28,6 @@ pub(crate) struct Pass {
     pub is_contended: bool,
     /// Some workload had quota, but no nodes.
     pub lacks_nodes: bool,
-    /// The Pods that searches for victims have examined.
-    pub work: usize,
-}
-
-impl Pass {
-    pub fn new(pool: PoolId, dirty: BTreeSet<Name>, now: Instant) -> Pass {
-        let (blocked, reserver, hold, set_aside, is_for_nodes, is_contended, lacks_nodes, work) = Default::default();
-        Pass { pool, now, dirty, blocked, reserver, hold, set_aside, is_for_nodes, is_contended, lacks_nodes, work }
-    }
+    /// The classes that were found to fit no usable node.
+    pub parked: usize,
 }

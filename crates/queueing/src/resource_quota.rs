@@ -1,11 +1,12 @@
 //! A preemptor's Pods must fit the ResourceQuotas of its namespace, or its victims would stop for nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::meta::split_key;
 use api::proto::core_v1::ResourceQuota;
 use api::quota::{self, Usage};
-use api::resources::{Amounts, add_amounts};
+use api::resources::parse_amounts;
 
 use crate::amount::Name;
 use crate::nodes::{Ask, Nodes};
@@ -25,40 +26,44 @@ impl Engine {
     /// Whether the namespace takes `count` more Pods once those that are `gone` have ended, beside the Pods of other
     /// preemptors and those that have been granted but are not on nodes yet.
     pub(crate) fn fits_namespace<'a>(
-        &self,
-        ask: &Ask,
+        &'a self,
+        ask: &'a Ask,
         count: i32,
         gone: impl Iterator<Item = (&'a Holder, Option<i32>)>,
         nodes: &dyn Nodes,
     ) -> bool {
         let namespace = ask.waiting.shape.namespace();
         let Some(quotas) = self.resource_quotas.get(namespace) else { return true };
-        let mut changes: Vec<(Option<&Arc<Shape>>, i64)> = Vec::new();
-        changes
-            .extend(gone.map(|(it, pods)| (it.admitted.shape.as_ref(), -i64::from(pods.unwrap_or(it.admitted.count)))));
-        changes.extend(self.promises.values().map(|it| (Some(&it.fit.shape), it.placement.count.into())));
-        for id in self.locals_in(namespace).flat_map(|(_, local)| &local.holders) {
-            let admitted = &self.holders[id].admitted;
-            changes.push((admitted.shape.as_ref(), i64::from(admitted.count) - nodes.pods(id) as i64));
-        }
-        let usage = |shape: &Shape| Usage::of_pod(&shape.pod().spec.unwrap_or_default(), false);
-        let own = usage(&ask.waiting.shape);
-        let changes = changes.into_iter().filter_map(|(shape, pods)| {
-            shape.filter(|shape| pods != 0 && shape.namespace() == namespace).map(|shape| (usage(shape), pods))
-        });
-        let changes: Vec<(Usage, i64)> = changes.chain([(own.clone(), count.into())]).collect();
-        quotas.iter().filter_map(|quota| Some((quota, quota.spec.as_ref()?))).all(|(quota, spec)| {
-            let mut added = Amounts::new();
-            for (usage, pods) in &changes {
-                let amounts = usage.charged_to(spec).into_iter().map(|(name, each)| (name, each.times(*pods)));
-                add_amounts(&mut added, &amounts.collect());
+        let gone = gone.map(|(it, pods)| (it.admitted.shape.as_ref(), -pods.unwrap_or(it.admitted.count), 0));
+        let promised = self.promises.values().map(|it| (Some(&it.fit.shape), it.placement.count, 0));
+        let holders = self.locals_in(namespace).flat_map(|(_, local)| &local.holders);
+        let held = holders
+            .map(|id| (self.holders[id].admitted.shape.as_ref(), self.holders[id].admitted.count, nodes.pods(id)));
+        // By shape: the Pods that there will be, and those that are on nodes now.
+        let mut pods = BTreeMap::from([(&ask.waiting.shape, (i64::from(count), 0))]);
+        for (shape, future, placed) in gone.chain(promised).chain(held) {
+            if let Some(shape) = shape.filter(|shape| shape.namespace() == namespace) {
+                let sum = pods.entry(shape).or_default();
+                *sum = (sum.0 + i64::from(future), sum.1 + placed as i64);
             }
-            let is_free = |name: &String| {
-                quota::free(quota, name)
-                    .zip(added.get(name))
-                    .is_none_or(|(free, added)| free.minus(*added).signum() >= 0)
-            };
-            own.charged_to(spec).keys().all(is_free)
+        }
+        quotas.iter().filter_map(|quota| Some((quota, quota.spec.as_ref()?))).all(|(quota, spec)| {
+            let charged = |shape: &Shape| Usage::of_pod(&shape.pod().spec.unwrap_or_default(), false).charged_to(spec);
+            let each = Vec::from_iter(pods.iter().map(|(shape, pods)| (charged(shape), *pods)));
+            let hard = parse_amounts(&spec.hard);
+            charged(&ask.waiting.shape).keys().all(|name| {
+                // The status includes unqueued Pods, but may not show the latest queued ones yet.
+                let Some((mut by_status, mut by_grants)) = quota::free(quota, name).zip(hard.get(name).copied()) else {
+                    return true;
+                };
+                for (amount, (future, placed)) in
+                    each.iter().filter_map(|(amounts, pods)| Some((amounts.get(name)?, pods)))
+                {
+                    (by_status, by_grants) =
+                        (by_status.minus(amount.times(future - placed)), by_grants.minus(amount.times(*future)));
+                }
+                by_status.signum() >= 0 && by_grants.signum() >= 0
+            })
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::time::Instant;
 
@@ -20,6 +21,10 @@ const PREEMPTORS_MAX: usize = 8;
 const TRIALS_MAX: usize = 64;
 /// The most Pods of an array that one step grants.
 const BATCH_MAX: i32 = 1024;
+/// The same for one preemption, whose cost is quadratic.
+const PREEMPTING_MAX: i32 = 256;
+/// Searches for victims may use this much of their delay without waiting.
+const SEARCH_BURST: Duration = Duration::from_millis(250);
 /// While others wait, an array grows by at most this part of its size before they are ranked again.
 const BATCH_DIVISOR: i32 = 32;
 
@@ -119,11 +124,14 @@ impl Search<'_> {
         let ask = |flavors: Flavoring| (self.engine.ask(id, fit, &flavors, self.nodes, self.now), flavors);
         let mut options: Vec<(Ask, Flavoring)> = fit.flavorings().into_iter().map(ask).collect();
         options.retain(|(ask, _)| self.nodes.obstacle(ask).is_none());
+        if options.iter().any(|(ask, _)| !self.nodes.runs_in_waves(ask)) {
+            options.retain(|(ask, _)| !self.nodes.runs_in_waves(ask));
+        }
         if self.queue.spec.avoids_borrowing {
             options.sort_by_key(|(_, flavors)| fit.most(flavors, |index| rooms[index].own) < shape.min_count);
         }
         let held = self.engine.holders.get(id).map(|holder| &holder.admitted);
-        let wanted = held.map_or(shape.count, |held| held.wanted - held.count);
+        let wanted = self.engine.wanted(id);
         let wanted = if shape.is_array { wanted.min(BATCH_MAX.max(shape.min_count)) } else { wanted };
         let step = held.map_or(0, |held| held.count / BATCH_DIVISOR).max(shape.min_count);
         let batch = if shape.is_array && self.is_contended { step.min(wanted) } else { wanted };
@@ -202,7 +210,9 @@ impl Search<'_> {
         if free >= least && fit.most(flavors, |index| self.rooms.for_limit(fit.time_limit)[index].all) < least {
             return None;
         }
-        let not_before = fit.shape.preempts_from.max(engine.pools[&self.queue.pool].searches_from);
+        let not_before =
+            fit.shape.preempts_from.max(Some(self.queue.searches_from.max(engine.searches_paid_until - SEARCH_BURST)));
+        let most = if fit.shape.is_array { most.min(PREEMPTING_MAX.max(least)) } else { most };
         let occupants = OnceCell::new();
         let mut search = |count: i32| {
             let needs = &fit.amounts(flavors, count);
@@ -229,15 +239,28 @@ impl Search<'_> {
 }
 
 impl Engine {
+    /// The Pods for which a waiting workload asks.
+    pub(crate) fn wanted(&self, id: &Id) -> i32 {
+        self.holders.get(id).map_or(self.waiting[id].shape.count, |it| it.admitted.wanted - it.admitted.count)
+    }
+
     /// Describes a waiting workload to the scheduler.
     pub(crate) fn ask(&self, id: &Id, fit: &Fit, flavors: &[usize], nodes: &dyn Nodes, now: Instant) -> Ask {
         let (queue, waiting) = (&self.queues[&fit.queue], &self.waiting[id]);
+        let pool = &self.pools[&queue.pool];
         let rival = |other: Id| {
             let (other_queue, reserver) = self.reserver(&other).filter(|(it, _)| it.pool == queue.pool)?;
-            let may_take = if std::ptr::eq(other_queue, queue) {
-                waiting.order < self.waiting[&other].order
+            let size = |fit: &Fit| rank::fraction(fit.least.iter().map(|(resource, amount)| (resource, *amount)), pool);
+            let may_take = if !std::ptr::eq(other_queue, queue) {
+                // Small Jobs of a queue that is only just ahead in line would keep a large Job from ever getting its nodes.
+                let deserves = 2.0 * size(fit) > size(&reserver.fit)
+                    || 2.0 * rank::share(queue, pool, now) < rank::share(other_queue, pool, now);
+                !other_queue.owns(&reserver.fit, &reserver.flavors)
+                    && (queue.owns(fit, flavors) || (other_queue.rank.is_some() && deserves))
+            } else if queue.users.len() > 1 {
+                rank::heads(queue, pool, now).next().is_some_and(|((_, first), _)| first == id)
             } else {
-                queue.owns(fit, flavors) && !other_queue.owns(&reserver.fit, &reserver.flavors)
+                waiting.order < self.waiting[&other].order
             };
             Some((other, may_take))
         };
@@ -247,7 +270,7 @@ impl Engine {
             waiting: waiting.clone(),
             flavors: flavors.iter().filter_map(spec).collect(),
             time_limit: fit.time_limit,
-            since: self.pools[&queue.pool].lacks_nodes_since.map_or(now, |since| since.max(waiting.since)),
+            since: pool.lacks_nodes_since.map_or(now, |since| since.max(waiting.since)),
             rivals: nodes.reservers().into_iter().filter_map(rival).collect(),
         }
     }

@@ -10,7 +10,6 @@
 //! A Queue or Local also exists while workloads refer to one that is missing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Range;
 use std::sync::Arc;
 
 use api::proto::batch_v1::{JobAdmission, JobHold};
@@ -76,7 +75,13 @@ pub struct Engine {
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
     /// The classes that fit no usable node, with their queue and whether they have claims.
     pub(crate) parked: BTreeMap<Arc<Shape>, (Name, bool)>,
-    pub(crate) review_pause: Range<Instant>,
+    /// Those of them that must be tried again, from `review_from` on.
+    pub(crate) unreviewed: Vec<Arc<Shape>>,
+    pub(crate) review_from: Instant,
+    /// Until then, earlier searches for victims have used up the share of the time that all searches may take.
+    pub(crate) searches_paid_until: Instant,
+    /// The time of the latest round.
+    pub(crate) now: Instant,
     /// The queues that a change of the nodes or their Pods may help.
     pub(crate) awaiting_nodes: BTreeSet<Name>,
     pub(crate) seen: Versions,
@@ -101,6 +106,12 @@ pub struct Engine {
 pub(crate) enum PoolId {
     Cohort(Name),
     Queue(Name),
+}
+
+impl Default for PoolId {
+    fn default() -> PoolId {
+        PoolId::Queue(Name::default())
+    }
 }
 
 impl PoolId {
@@ -129,8 +140,7 @@ pub(crate) struct Pool {
     pub ranked: Instant,
     /// Since when it has waited for nodes without getting any.
     pub lacks_nodes_since: Option<Instant>,
-    /// The end of the pause after an expensive search for victims.
-    pub searches_from: Option<Instant>,
+
     pub borrowers: BTreeSet<Name>,
     pub ending: BTreeSet<(Instant, Id)>,
     /// The holders whose Pods end one by one, and which are therefore not in `ending`.
@@ -161,16 +171,17 @@ pub(crate) struct Promise {
     pub flavors: Flavoring,
     pub placement: Placement,
     pub notice: Arc<Notice>,
-    pub made: Instant,
+    pub due: Instant,
     pub reviewed: Instant,
 }
 
 impl Promise {
     pub fn new(fit: Arc<Fit>, flavors: Flavoring, placement: Placement, hold: JobHold, now: Instant) -> Promise {
+        let due = api::time::opt(&hold.expected_start).unwrap_or(now);
         let (message, hold) =
             ("waiting for preempted workloads to stop".to_owned(), Some(JobHold { preempting: true, ..hold }));
         let notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message, hold });
-        Promise { fit, flavors, placement, notice, made: now, reviewed: now }
+        Promise { fit, flavors, placement, notice, due, reviewed: now }
     }
 }
 
@@ -231,7 +242,7 @@ pub(crate) struct User {
     pub heads: BTreeSet<Place>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Queue {
     pub exists: bool,
     pub spec: QueueSpec,
@@ -254,6 +265,8 @@ pub(crate) struct Queue {
     pub node_waits: BTreeMap<Id, NodeWait>,
     /// Where the search through its classes continues, and the version of the nodes when that began.
     pub sweep: (usize, u64),
+    /// The end of the pause after an expensive search for victims has failed.
+    pub searches_from: Instant,
     pub reservation: Reservation,
     /// The timeouts of its reservations in the queue and in the cohort.
     pub queue_timeout: Timeout,
@@ -265,33 +278,6 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    fn missing(name: &Name) -> Queue {
-        Queue {
-            exists: false,
-            spec: QueueSpec::default(),
-            layout: Layout::default(),
-            inactive: None,
-            pool: PoolId::Queue(name.clone()),
-            locals: BTreeSet::new(),
-            used: Totals::default(),
-            holders: BTreeSet::new(),
-            heads: BTreeMap::new(),
-            minima: Minima::default(),
-            users: BTreeMap::new(),
-            average: Average::default(),
-            reserver: None,
-            extension: None,
-            node_waits: BTreeMap::new(),
-            sweep: (0, 0),
-            reservation: Reservation::default(),
-            queue_timeout: Timeout::default(),
-            cohort_timeout: Timeout::default(),
-            rank: None,
-            service: Service::default(),
-            timer: None,
-        }
-    }
-
     /// What is left of the nominal quota, by index into the layout.
     pub fn unused(&self, index: usize) -> i128 {
         let (slot, quota) = &self.layout.quotas[index];
@@ -378,7 +364,10 @@ impl Engine {
 
     /// A queue and its pool, which are created if necessary.
     pub(crate) fn queue_mut(&mut self, name: &Name) -> (&mut Queue, &mut Pool) {
-        let queue = self.queues.entry(name.clone()).or_insert_with(|| Queue::missing(name));
+        let queue = self
+            .queues
+            .entry(name.clone())
+            .or_insert_with(|| Queue { pool: PoolId::Queue(name.clone()), ..Queue::default() });
         let pool = self.pools.entry(queue.pool.clone());
         (queue, pool.or_insert_with(|| Pool { members: [name.clone()].into(), ..Default::default() }))
     }

@@ -9,7 +9,7 @@ use api::queue::StopPolicy;
 use crate::amount::{self, Name, Totals};
 use crate::fit::{self, Fit};
 use crate::notice::{Notice, reason};
-use crate::spec::Ground;
+use crate::spec::{Ground, Policy};
 use crate::state::{Class, Decision, Engine, Holder, Place};
 use crate::workload::{Admitted, Id, Shape, Waiting, Workload};
 
@@ -155,12 +155,19 @@ impl Engine {
     fn add_waiting(&mut self, id: Id, waiting: Waiting) {
         let (key, priority) = (waiting.shape.local_queue.clone(), waiting.preemption_priority());
         let is_new = waiting.shape.held.is_none();
+        let may_preempt = is_new && !waiting.shape.never_preempts;
         self.local_mut(&key).pending += usize::from(is_new);
         self.touch_local(&key);
         self.waiting.insert(id.clone(), waiting);
         self.enlist(&id);
         // A preemptor of lower priority would be admitted only to be preempted by this one.
-        let Some(spec) = self.locals[&key].spec.as_ref().filter(|_| is_new) else { return };
+        let Some(spec) = self.locals[&key]
+            .spec
+            .as_ref()
+            .filter(|spec| may_preempt && self.queues[&spec.cluster_queue].spec.within_queue != Policy::Never)
+        else {
+            return;
+        };
         let outranked =
             self.promised(&spec.cluster_queue).filter(|other| self.waiting[*other].preemption_priority() < priority);
         for other in outranked.cloned().collect::<Vec<Id>>() {

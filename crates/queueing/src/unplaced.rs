@@ -21,6 +21,8 @@ const CLAIM_GRACE_SECONDS: i64 = 2;
 const REPORT_AFTER_SECONDS: i64 = 1;
 /// The scheduler's counts in a message are renewed at most this often.
 const REPORT_AGAIN_SECONDS: i64 = 30;
+/// About this many classes are parked or tried again in one round.
+pub(crate) const REVIEWS_MAX: usize = 128;
 /// The pause after a review of parked classes, for each of them.
 const PAUSE_PER_CLASS: Duration = Duration::from_millis(1);
 
@@ -55,34 +57,45 @@ impl Engine {
         if names.is_empty() { text.to_owned() } else { format!("flavor {}: {text}", names.join(" and ")) }
     }
 
-    /// Takes the classes that fit no usable node out of line. Returns whether there were any.
-    pub(crate) fn park(&mut self, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) -> bool {
+    /// Takes the classes that fit no usable node out of line. Returns their number.
+    pub(crate) fn park(&mut self, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) -> usize {
         let hopeless = blocked.iter().filter(|blocked| blocked.possible.is_empty());
-        hopeless.filter(|blocked| self.review(&blocked.fit.shape, nodes, now)).count() > 0
+        hopeless.filter(|blocked| self.review(&blocked.fit.shape, nodes, now)).count()
     }
 
     /// Evaluates the parked classes again if the nodes, the volumes or the queues have changed.
     pub(crate) fn review_parked(&mut self, nodes: &mut dyn Nodes, now: Instant) {
         let (versions, seen) = (nodes.versions(), self.seen);
-        if (versions.nodes, versions.storage) == (seen.nodes, seen.storage) {
-            return;
+        let mut has_changed = (versions.nodes, versions.storage) != (seen.nodes, seen.storage);
+        if has_changed && self.unreviewed.is_empty() && (now >= self.review_from || self.parked.is_empty()) {
+            let affected =
+                self.parked.iter().filter(|(_, (_, has_claims))| *has_claims || versions.nodes != seen.nodes);
+            self.unreviewed = affected.map(|(shape, _)| shape.clone()).collect();
+            let first =
+                |shape: &Arc<Shape>| self.locals[&shape.local_queue].classes[shape].members.first().map(|it| it.0);
+            self.unreviewed.sort_by_cached_key(|shape| std::cmp::Reverse(first(shape)));
+            (self.seen.nodes, self.seen.storage, has_changed) = (versions.nodes, versions.storage, false);
         }
-        if let Some((name, _)) = self.parked.values().next().filter(|_| self.review_pause.contains(&now)).cloned() {
-            return self.wake_at(&name, self.review_pause.end);
+        if now >= self.review_from {
+            self.review_from = now;
+            for shape in self.unreviewed.split_off(self.unreviewed.len().saturating_sub(REVIEWS_MAX)) {
+                self.review(&shape, nodes, now);
+                self.review_from += PAUSE_PER_CLASS;
+            }
         }
-        let affected = self.parked.iter().filter(|(_, (_, has_claims))| *has_claims || versions.nodes != seen.nodes);
-        self.review_pause = now..now;
-        for shape in affected.map(|(shape, _)| shape.clone()).collect::<Vec<_>>() {
-            self.review(&shape, nodes, now);
-            self.review_pause.end += PAUSE_PER_CLASS;
+        if let Some((name, _)) =
+            self.parked.values().next().filter(|_| has_changed || !self.unreviewed.is_empty()).cloned()
+        {
+            self.wake_at(&name, self.review_from);
         }
-        (self.seen.nodes, self.seen.storage) = (versions.nodes, versions.storage);
     }
 
     /// Parks a class or returns it to the line. Returns whether it is parked.
     fn review(&mut self, shape: &Arc<Shape>, nodes: &mut dyn Nodes, now: Instant) -> bool {
         self.parked.remove(shape);
-        let Some(mut class) = self.local_mut(&shape.local_queue).classes.remove(shape) else { return false };
+        let Some(mut class) = self.locals.get_mut(&shape.local_queue).and_then(|it| it.classes.remove(shape)) else {
+            return false;
+        };
         self.list(&class, -1);
         let (mut fit, mut notice) = self.evaluate(shape);
         if let Some((found, (_, id))) = fit.clone().zip(class.members.first())

@@ -100,19 +100,22 @@ impl<'a> Preemptor<'a> {
         let balance = || Balance::new(self.engine, self.name, self.reserved);
         let all = occupants.leaving(balance(), i64::MAX);
         // Another preemptor may be waiting for the slow ones, and this one must not evict on its behalf.
-        let is_impatient = all.grace > PATIENCE_SECONDS && self.engine.promises.is_empty();
+        let is_impatient = all.grace > PATIENCE_SECONDS
+            && self.engine.promises.values().all(|it| self.engine.queues[&it.fit.queue].pool != self.queue().pool);
         let prompt = is_impatient.then(|| occupants.leaving(balance(), PATIENCE_SECONDS));
         let lacks_job = self.needs.iter().any(|it| &*self.slot(it.0).resource == JOBS && all.balance.surplus(*it) < 0);
         let must_go_whole = |it: &Admitted| it.min_count > i32::from(!lacks_job);
         let has_whole = self.engine.holders.values().any(|holder| must_go_whole(&holder.admitted));
-        for leaving in prompt.iter().chain([&all]) {
+        for (leaving, patience) in prompt.iter().map(|it| (it, PATIENCE_SECONDS)).chain([(&all, i64::MAX)]) {
             for across in self.grounds(nodes) {
                 for whole in [false, true].into_iter().take(1 + usize::from(has_whole)) {
                     let is_whole = |it: &Admitted| whole && must_go_whole(it);
-                    let (victims, more_at) = occupants.victims((self.name, self.ask), across, &is_whole, self.now);
+                    let (mut victims, more_at) = occupants.victims((self.name, self.ask), across, &is_whole, self.now);
+                    victims.retain(|victim| victim.grace <= patience);
                     effort.work += occupants.count;
                     effort.retry_at = effort.retry_at.into_iter().chain(more_at).min();
-                    let found = Choice::new(*self, occupants, leaving, across, victims).and_then(|it| it.choose(nodes));
+                    let found =
+                        Choice::new(*self, occupants, (leaving, &all), across, victims).and_then(|it| it.choose(nodes));
                     if found.is_some() {
                         return found;
                     }
@@ -127,7 +130,9 @@ impl<'a> Preemptor<'a> {
 struct Choice<'a, 'c> {
     preemptor: Preemptor<'a>,
     occupants: &'c Occupants<'a>,
+    /// The Pods that it waits for, and all that are leaving. A queue does not borrow for the latter.
     leaving: &'c Leaving<'a>,
+    all_leaving: &'c Leaving<'a>,
     across: Option<Ground>,
     victims: Vec<Victim>,
     /// When reclaiming: the needs that the queue's nominal quota covers, and for which it may therefore evict borrowers.
@@ -139,15 +144,15 @@ impl<'a, 'c> Choice<'a, 'c> {
     fn new(
         preemptor: Preemptor<'a>,
         occupants: &'c Occupants<'a>,
-        leaving: &'c Leaving<'a>,
+        (leaving, all_leaving): (&'c Leaving<'a>, &'c Leaving<'a>),
         across: Option<Ground>,
         victims: Vec<Victim>,
     ) -> Option<Self> {
-        let mut choice = Choice { preemptor, occupants, leaving, across, victims, owned: Vec::new() };
+        let mut choice = Choice { preemptor, occupants, leaving, all_leaving, across, victims, owned: Vec::new() };
         let all = Vec::from_iter(0..choice.victims.len());
         if across == Some(Ground::Reclaim) {
             let (Preemptor { name, needs, .. }, now) = (preemptor, &leaving.balance);
-            let without_own = choice.balance(&all, |ground| ground == Ground::InQueue);
+            let without_own = choice.balance(leaving, &all, |ground| ground == Ground::InQueue);
             let is_owned = |(index, need): &(usize, i128)| {
                 let slot = preemptor.slot(*index);
                 now.borrowed(name, slot) < 0 && without_own.borrowed(name, slot) + need <= 0
@@ -168,13 +173,13 @@ impl<'a, 'c> Choice<'a, 'c> {
         victim.workload.as_ref().map(|id| &self.preemptor.engine.holders[id])
     }
 
-    fn balance(&self, set: &[usize], counts: impl Fn(Ground) -> bool) -> Balance<'a> {
-        let mut balance = self.leaving.balance.clone();
+    fn balance(&self, leaving: &Leaving<'a>, set: &[usize], counts: impl Fn(Ground) -> bool) -> Balance<'a> {
+        let mut balance = leaving.balance.clone();
         for victim in set.iter().map(|index| &self.victims[*index]).filter(|victim| counts(victim.ground)) {
             let Some(holder) = self.holder(victim) else { continue };
             if victim.pods.is_none() && holder.admitted.min_count > 0 {
                 // Its leaving Pods have been credited already.
-                let credited = self.leaving.holders.iter().filter(|(other, _)| std::ptr::eq(*other, holder));
+                let credited = leaving.holders.iter().filter(|(other, _)| std::ptr::eq(*other, holder));
                 credited.for_each(|(_, pods)| balance.credit(holder, pods.map(|pods| -pods)));
             }
             balance.credit(holder, victim.pods);
@@ -184,8 +189,8 @@ impl<'a, 'c> Choice<'a, 'c> {
 
     /// The slots in which quota lacks without these victims, and whether victims in other queues would help.
     fn lacking(&self, set: &[usize], across: Option<Ground>) -> Vec<(&'a Slot, bool)> {
-        let all = self.balance(set, |ground| ground != Ground::PodPriority);
-        let own = self.balance(set, |ground| ground == Ground::InQueue);
+        let all = self.balance(self.leaving, set, |ground| ground != Ground::PodPriority);
+        let own = self.balance(self.leaving, set, |ground| ground == Ground::InQueue);
         let lack = |need: &(usize, i128)| {
             let slot = self.preemptor.slot(need.0);
             match across {
@@ -201,7 +206,7 @@ impl<'a, 'c> Choice<'a, 'c> {
 
     /// Whether each array keeps its minimum, and each other queue is still over its entitlement before its last eviction.
     fn permits(&self, set: &[usize]) -> bool {
-        let after = self.balance(set, |ground| Some(ground) == self.across);
+        let after = self.balance(self.all_leaving, set, |ground| Some(ground) == self.across);
         let (mut arrays, mut queues) = (BTreeMap::<&Id, i32>::new(), BTreeMap::<&Name, bool>::new());
         for victim in set.iter().map(|index| &self.victims[*index]) {
             let Some((id, holder)) = victim.workload.as_ref().zip(self.holder(victim)) else { continue };
@@ -215,7 +220,7 @@ impl<'a, 'c> Choice<'a, 'c> {
             let held = |slot: &Slot| holder.part(victim.pods).find(|it| it.0 == slot).map_or(0, |it| it.1);
             let contested = if victim.ground == Ground::Reclaim { &self.owned } else { self.preemptor.needs };
             let slots = || contested.iter().map(|need| self.preemptor.slot(need.0)).filter(|slot| held(slot) > 0);
-            if !slots().any(|slot| self.leaving.balance.borrowed(name, slot) > 0) {
+            if !slots().any(|slot| self.all_leaving.balance.borrowed(name, slot) > 0) {
                 return false;
             }
             let before = |slot: &Slot| after.borrowed(name, slot) + held(slot);
@@ -273,7 +278,7 @@ impl<'a, 'c> Choice<'a, 'c> {
                 }
             }
         }
-        let grace = set.iter().map(|index| self.victims[*index].candidate.rank.2).fold(self.leaving.grace, i64::max);
+        let grace = set.iter().map(|index| self.victims[*index].grace).max().unwrap_or(self.leaving.grace);
         (!set.is_empty() || self.may_await()).then(|| Preemption { victims: self.finish(&set), placement, grace })
     }
 

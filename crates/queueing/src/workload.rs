@@ -305,7 +305,9 @@ impl Workload {
         };
         let admitted = Admitted::of(job.namespace(), status)?;
         let is_ending = matches!(JobState::of(job), JobState::Failing | JobState::Succeeding);
-        let stopping = admitted.stopping || spec.suspend == Some(true) || is_ending;
+        // The Pods of a Job that a restore has paused keep running.
+        let is_suspended = spec.suspend == Some(true) && !api::restore::is_paused(job.meta(), spec.suspend);
+        let stopping = admitted.stopping || is_suspended || is_ending;
         let wanted = match job_demand::of(job).filter(|_| !stopping) {
             Some(_) if admission.min_count > 0 => admission.count.saturating_add(admission.pending),
             // A gang or work queue that was admitted with fewer Pods than it asked for keeps that size, as in Kueue.

@@ -107,6 +107,8 @@ impl Scheduler {
             (Stage::Placed(node), known) => {
                 self.stop_waiting(&pod.uid);
                 self.cluster.place(&pod, node, now);
+                let has_stand_ins = |workload: &Uid| known.is_none() && self.cluster.stand_ins_of(workload).len() > 0;
+                self.state.bound_workloads.extend(pod.workload.clone().filter(has_stand_ins));
                 let state = |pod: &SeenPod| (pod.stored().is_some(), pod.marks.leaving, pod.is_preempted);
                 if known.is_none_or(|known| state(&known.pod) != state(&pod)) {
                     self.activate_gang(&pod);

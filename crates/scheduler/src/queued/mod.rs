@@ -168,7 +168,7 @@ impl Nodes for View<'_, '_> {
         self.headroom.take_if(|(version, _)| *version != cluster.version());
         let (_, most) = self.headroom.get_or_insert_with(|| {
             let mut most = Resources::default();
-            for (_, node, offer) in cluster.offers() {
+            for (_, node, offer) in cluster.offers().filter(|(.., offer)| !offer.unschedulable && !offer.is_unready) {
                 let mut free = offer.allocatable.clone();
                 free.subtract(&node.load.requested);
                 most.raise_to(&free);
@@ -180,6 +180,11 @@ impl Nodes for View<'_, '_> {
 
     fn obstacle(&mut self, ask: &Ask) -> Option<Obstacle> {
         self.stand_in(ask)?.together.err()
+    }
+
+    fn runs_in_waves(&mut self, ask: &Ask) -> bool {
+        let shape = &ask.waiting.shape;
+        shape.together == 0 && shape.min_count > 1 && self.stand_in(ask).is_some_and(|it| matches!(it.together, Ok(1)))
     }
 
     fn fit(&mut self, ask: &Ask, (least, most): (i32, i32), without: &[Id]) -> Option<Placement> {

@@ -181,8 +181,7 @@ impl StandIn {
     fn screen(&self, ask: &Ask, round: &mut Round) -> Result<usize, Obstacle> {
         let Shape { together, min_count, count, is_array, .. } = *self.shape;
         let all = usize::try_from(if together > 0 { together } else { min_count }).unwrap_or(1);
-        // A Job that has not asked for its Pods to start together runs in waves if they never could.
-        let least = if together == 0 && min_count == count && !is_array { 1 } else { all };
+
         let (cluster, class) = (&*round.trial, &self.pod.class);
         let (volumes, has_claims) = (VolumeNeeds::of(&class.claims, cluster), !class.claims.is_empty());
         if let Err(Blocked::Because(problem)) = &volumes {
@@ -201,14 +200,17 @@ impl StandIn {
             return Ok(1);
         }
         let domains = domains.unwrap_or_else(|| vec![all_nodes(cluster).collect()]);
+        let mut claims = class.claims.iter().filter_map(|used| cluster.storage().claim(&used.key));
+        let most = if claims.any(|claim| volumes::sharing(claim) == volumes::Sharing::OnePod) { 1 } else { usize::MAX };
         let capacity = |now: bool| {
             let usable =
                 domains.iter().map(|nodes| Vec::from_iter(nodes.iter().copied().filter(|it| is_usable(it, now))));
-            usable.map(|nodes| diagnosis::capacity(&self.pod, &nodes, cluster)).max().unwrap_or_default()
+            usable.map(|nodes| diagnosis::capacity(&self.pod, &nodes, cluster)).max().unwrap_or_default().min(most)
         };
-        let open = capacity(true);
-        if let Some(together) = [all, least].into_iter().find(|pods| *pods <= open) {
-            return Ok(together);
+        // A Job that has not asked for its Pods to start together runs in waves if they never could.
+        let least = if together == 0 && min_count == count && !is_array && capacity(false) < all { 1 } else { all };
+        if capacity(true) >= least {
+            return Ok(least);
         }
         let is_temporary = capacity(false) >= least || !diagnosis::is_known(cluster);
         let text = self.explain(ask, least, round);

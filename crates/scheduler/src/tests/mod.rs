@@ -2,6 +2,7 @@
 
 mod passes;
 mod properties;
+mod queues;
 mod reservations;
 mod rules;
 pub mod simulation;
