@@ -134,7 +134,10 @@ impl Engine {
     }
 
     fn end(&mut self, pass: Pass) {
-        pass.set_aside.iter().for_each(|(name, totals)| self.charge(name, totals, -1));
+        for name in &pass.set_aside {
+            let promised = std::mem::take(&mut self.queue_mut(name).0.promised);
+            self.charge(name, &promised, -1);
+        }
         pass.blocked.iter().for_each(|name| self.join_line(name, pass.now));
         let pool = self.pool_mut(&pass.pool);
         if pass.reserver.is_none() {

@@ -31,9 +31,11 @@ impl<'a> Balance<'a> {
         self.engine.queues[queue].used.get(slot) - self.returned.get(queue).map_or(0, |returned| returned.get(slot))
     }
 
-    /// Negative while the queue has nominal quota left.
-    pub fn borrowed(&self, queue: &Name, slot: &Slot) -> i128 {
-        self.used(queue, slot) - self.engine.queues[queue].layout.quota(slot).limits.nominal
+    /// Negative while the queue has nominal quota left. The Pods of another queue are not evicted for what it is only promised.
+    pub fn borrowed(&self, name: &Name, slot: &Slot) -> i128 {
+        let queue = &self.engine.queues[name];
+        let promised = if name == self.queue { 0 } else { queue.promised.get(slot) };
+        self.used(name, slot) - promised - queue.layout.quota(slot).limits.nominal
     }
 
     /// Returns the quota of some Pods of a holder, or all that it holds. One of another pool is ignored.

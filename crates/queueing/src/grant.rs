@@ -126,7 +126,8 @@ impl Engine {
             totals.add(&self.queues[name].layout.quotas[index].0, amount);
         }
         self.charge(name, &totals, 1);
-        pass.set_aside.push((name.clone(), totals));
+        totals.iter().for_each(|(slot, amount)| self.queue_mut(name).0.promised.add(slot, amount));
+        pass.set_aside.push(name.clone());
     }
 
     /// An earlier leader has stored this hold. The next round renews it before anybody else can take its quota or nodes.
@@ -135,14 +136,15 @@ impl Engine {
     }
 
     pub(crate) fn restore_holds(&mut self, nodes: &mut dyn Nodes, now: Instant) {
+        self.stored_holds.sort_by_key(|(_, hold)| !hold.preempting);
         for (id, hold) in std::mem::take(&mut self.stored_holds) {
             let waiting = self.waiting.get(&id).filter(|_| !self.promises.contains_key(&id));
             let Some(fit) = waiting.and_then(|waiting| self.evaluate(&waiting.shape).0) else { continue };
             let layout = &self.queues[&fit.queue].layout;
             let flavors = fit.flavorings().into_iter().find(|it| fit.flavor_names(it, layout) == hold.flavors);
             let Some(flavors) = flavors else { continue };
-            let (ask, count) =
-                (self.ask(&id, &fit, &flavors, nodes, now), hold.count.min(self.wanted(&id)).max(fit.shape.min_count));
+            let ask = Ask { preferred: hold.nodes.clone(), ..self.ask(&id, &fit, &flavors, nodes, now) };
+            let count = hold.count.min(self.wanted(&id)).max(fit.shape.min_count);
             if !hold.preempting {
                 nodes.reserve(&Ask { since: ask.waiting.since, ..ask }, true);
                 self.set_reserver(&fit.queue.clone(), Some(Reserver { id, fit, flavors }));

@@ -19,6 +19,8 @@ pub struct Ask {
     pub since: Instant,
     /// The workloads of its pool that have reserved nodes, and whether it may take those nodes if no others have room.
     pub rivals: Vec<(Id, bool)>,
+    /// The nodes that an earlier leader has kept for it.
+    pub preferred: Vec<String>,
 }
 
 /// Why the end of other Pods cannot make a workload fit.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::time::Instant;
 
-use crate::amount::{Name, Totals};
+use crate::amount::Name;
 use crate::room::Hold;
 use crate::state::PoolId;
 use crate::workload::Id;
@@ -20,8 +20,8 @@ pub(crate) struct Pass {
     /// The queue and workload that have the pool's reservation, even if it has yielded.
     pub reserver: Option<(Name, Id)>,
     pub hold: Option<Hold>,
-    /// The quota that is charged for promises until the pass ends.
-    pub set_aside: Vec<(Name, Totals)>,
+    /// The queues that are charged for promises until the pass ends.
+    pub set_aside: Vec<Name>,
     /// Only the nodes have changed, and no queue has been served yet.
     pub is_for_nodes: bool,
     /// Other pools are waiting for their turn.

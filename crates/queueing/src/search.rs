@@ -271,6 +271,7 @@ impl Engine {
             flavors: flavors.iter().filter_map(spec).collect(),
             time_limit: fit.time_limit,
             since: pool.lacks_nodes_since.map_or(now, |since| since.max(waiting.since)),
+            preferred: Vec::new(),
             rivals: nodes.reservers().into_iter().filter_map(rival).collect(),
         }
     }

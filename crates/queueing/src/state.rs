@@ -251,6 +251,8 @@ pub(crate) struct Queue {
     pub pool: PoolId,
     pub locals: BTreeSet<Name>,
     pub used: Totals,
+    /// The part of `used` that is set aside for preemptors during a pass.
+    pub promised: Totals,
     /// By their priority as victims.
     pub holders: BTreeSet<(i32, Id)>,
     /// The first workload of each class that can be admitted.

@@ -304,9 +304,12 @@ impl<'a, 'c> Choice<'a, 'c> {
                 None => victims.push(victim.clone()),
             }
         }
+        let engine = self.preemptor.engine;
         for Victim { workload, pods, .. } in &mut victims {
             pods.take_if(|pods| {
-                workload.as_ref().is_some_and(|id| *pods >= self.preemptor.engine.holders[id].admitted.count)
+                workload
+                    .as_ref()
+                    .is_some_and(|id| *pods >= engine.holders[id].admitted.count && !engine.promises.contains_key(id))
             });
         }
         victims

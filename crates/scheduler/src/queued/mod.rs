@@ -127,7 +127,9 @@ impl<'a, 'r> View<'a, 'r> {
 fn place(round: &mut Round, stand_in: &StandIn, ask: &Ask, most: usize) -> Vec<NodeIndex> {
     let domains = topology::domains(&round.trial, &stand_in.quorum(ask, most.min(2), round));
     let (start, mut best) = (round.trial.savepoint(), Vec::new());
-    for domain in domains.map_or(vec![None], |domains| domains.into_iter().map(Some).collect()) {
+    let preferred = Vec::from_iter(ask.preferred.iter().filter_map(|name| round.trial.index_of(name)));
+    let domains = domains.map_or(vec![None], |domains| domains.into_iter().map(Some).collect());
+    for domain in (!preferred.is_empty()).then_some(Some(preferred)).into_iter().chain(domains) {
         let mut nodes = Vec::new();
         for pod in stand_in.pods(ask, most, round).take(most) {
             let Some(node) = fit::find(&mut round.trial, &pod, domain.as_deref()) else {

@@ -321,6 +321,7 @@ impl Lab {
                 self.reconcile(id, Some(&grant));
             }
             Directive::Evict(notice) if run.place().eviction.is_none() => {
+                self.preemptors.remove(id);
                 run.place_mut().eviction =
                     Some(JobEviction { reason: notice.reason.into(), message: notice.message.clone(), time });
                 run.place_mut().evictions += 1;
