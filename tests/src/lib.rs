@@ -24,6 +24,7 @@ pub mod placement;
 pub mod pod_network;
 pub mod process;
 pub mod queue_audit;
+pub mod queue_fixture;
 pub mod queues;
 pub mod quotas;
 pub mod registry;

@@ -10,7 +10,15 @@ use tests::queues::{create_queue, queued, resources, wait_held};
 fn stopped_pods_keep_their_quota_and_do_not_succeed() {
     let cluster = Cluster::start(&[]);
     create_class(&cluster.client(), "high", 100);
-    run_cases(&cluster, &[("deleted", deleted), ("preempted", preempted), ("scheduler", preempted_by_the_scheduler)]);
+    run_cases(
+        &cluster,
+        &[
+            ("deleted", deleted),
+            ("preempted", preempted),
+            ("scheduler", preempted_by_the_scheduler),
+            ("unstartable", unstartable),
+        ],
+    );
 }
 
 fn job(name: &str, script: &str, spec: &str) -> Value {
@@ -98,4 +106,17 @@ fn preempted_by_the_scheduler(client: &Client) {
     assert_eq!(low["status"]["succeeded"], Value::Null);
     wait_complete(client, "high");
     client.start_delete("job", "low");
+}
+
+/// Simulated nodes do not read Secrets.
+fn unstartable(client: &Client) {
+    create_queue(client, &["--jobs", "1", "--requeue-after", "5s"]);
+    let mut early = job("early", "true", r#""backoffLimit": 0"#);
+    early["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"secretRef": {"name": "late"}}]);
+    client.create(&queued(client, early));
+    client.create(&queued(client, job("next", "true", "")));
+    wait_held(client, "early", "PodsReadyTimeout");
+    wait_complete(client, "next");
+    client.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "late"}}));
+    wait_complete(client, "early");
 }

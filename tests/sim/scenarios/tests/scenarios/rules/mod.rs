@@ -11,6 +11,7 @@ mod job_timers;
 mod placement;
 mod queue_answers;
 mod queue_jobs;
+mod queue_nodes;
 mod queue_sharing;
 mod quotas;
 mod rejected_writes;

@@ -64,7 +64,7 @@ pub fn idle_quota_is_lent_and_comes_back(client: &Client) {
 
     client.create(&job("firm", "firm", "1"));
     wait_running(client, &["busy1", "busy2", "firm"]);
-    assert_has(&wait_reason(client, "busy3", "Evicted", "Preempted"), &["ClusterQueue firm reclaims the quota"]);
+    assert_has(&wait_reason(client, "busy3", "Evicted", "Preempted"), &["another queue of the cohort reclaims"]);
 
     client.create(&job("patient", "patient", "1"));
     wait_reason(client, "patient", "QuotaReserved", "WaitingForQuota");
