@@ -66,7 +66,10 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
         objects.dry_run(&session).await.map_err(rejection)?;
         return delivery::print(&objects.manifests(), args.delivery.output.unwrap_or(Format::Yaml));
     }
+    // A Commit returns no warnings to its caller, but it does report any error of this dry run.
+    let warnings = objects.warnings(&session).await.unwrap_or_default();
     objects.store(&session).await?;
+    delivery::warn(&warnings);
     match args.delivery.output {
         Some(format) => delivery::print(&objects.manifests(), format)?,
         None => objects.manifests().iter().for_each(|object| println!("{} created", delivery::reference(object))),
@@ -155,16 +158,18 @@ impl Objects {
         manifests
     }
 
+    /// The server's warnings about the ClusterQueue, except that its flavor is yet to be created.
+    async fn warnings(&self, session: &Session) -> Result<Vec<String>, client::Error> {
+        let Some(cluster) = &self.cluster else { return Ok(Vec::new()) };
+        let (_, warnings) = session.client.create_with_warnings(cluster.clone(), true).await?;
+        Ok(warnings.into_iter().filter(|warning| !warning.contains(FLAVOR)).collect())
+    }
+
     async fn dry_run(&self, session: &Session) -> Result<(), client::Error> {
         if let Some(flavor) = &self.flavor {
             session.client.create_with_warnings(flavor.clone(), true).await?;
         }
-        if let Some(cluster) = &self.cluster {
-            let (_, mut warnings) = session.client.create_with_warnings(cluster.clone(), true).await?;
-            // A real run would have created the flavor.
-            warnings.retain(|warning| !warning.contains(FLAVOR));
-            delivery::warn(&warnings);
-        }
+        delivery::warn(&self.warnings(session).await?);
         session.client.create_with_warnings(self.local.clone(), true).await.map(drop)
     }
 

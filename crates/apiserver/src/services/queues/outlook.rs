@@ -1,6 +1,6 @@
 //! One cohort as it is now and as it is expected to drain, and the entries that describe its workloads.
 //!
-//! The engine runs without nodes here. Where they matter, the condition and the hold that are stored in a Job overrule it.
+//! The engine runs without nodes here, so it preempts nothing, and a Job's stored condition and hold overrule it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -132,15 +132,13 @@ impl<'a> Outlook<'a> {
             }
             None => Workload::of_pod(object.downcast_ref::<Pod>()?),
         };
-        if let Workload::Waiting(waiting) = workload? { Some(waiting) } else { None }
+        let Workload::Waiting(mut waiting) = workload? else { return None };
+        Arc::make_mut(&mut waiting.shape).never_preempts = true;
+        Some(waiting)
     }
 
     fn add_waiting(&mut self, object: &AnyObject) -> Option<Waiting> {
-        let mut waiting = self.demand(object)?;
-        // It would have preempted already if that gave it a node.
-        if matches!(stored_refusal(object), Some((reason::WAITING_FOR_QUOTA, _))) {
-            Arc::make_mut(&mut waiting.shape).never_preempts = true;
-        }
+        let waiting = self.demand(object)?;
         self.engine.set(id(object), Some(Workload::Waiting(waiting.clone())));
         Some(waiting)
     }
@@ -175,14 +173,16 @@ impl<'a> Outlook<'a> {
         let created = time::opt(&object.metadata().creation_timestamp)?;
         let is_new = stored_refusal(object).is_none() && self.now < time::later(created, CONSIDERED_SECONDS);
         let forecast = self.starts.get(&id(object)).filter(|start| is_new || !start.bases.is_empty());
-        let held = hold(object).and_then(|hold| {
-            let basis = if hold.preempting { Basis::Preemption } else { Basis::Deadlines };
-            Some(Estimate { at: time::opt(&hold.expected_start)?, bases: BTreeSet::from([basis]) })
-        });
-        // A hold has the latest start, whereas earlier runs give a likely one.
-        let likely = forecast
-            .filter(|it| it.bases.contains(&Basis::EarlierRuns) && held.as_ref().is_none_or(|held| it.at < held.at));
-        likely.or(held.as_ref()).or(forecast).filter(|_| self.stuck_node(object).is_none()).map(Estimate::to_message)
+        let Some(hold) = hold(object) else { return forecast.map(Estimate::to_message) };
+        let bases = BTreeSet::from([if hold.preempting { Basis::Preemption } else { Basis::Deadlines }]);
+        let held = time::opt(&hold.expected_start).map(|at| Estimate { at, bases });
+        let start = match stored_refusal(object)?.0 {
+            // The hold tells only when its nodes are free at the latest.
+            reason::WAITING_FOR_QUOTA if forecast?.bases.contains(&Basis::EarlierRuns) => forecast?,
+            reason::WAITING_FOR_QUOTA => std::cmp::max_by_key(forecast?, held.as_ref()?, |start| start.at),
+            _ => held.as_ref()?,
+        };
+        self.stuck_node(object).is_none().then(|| start.to_message())
     }
 
     /// `position` counts from 1.

@@ -188,7 +188,10 @@ impl Snapshot {
         let locals = self.local_queues.values().filter(is_wanted).map(|local| &local.queue);
         let mut engine = queue_engine(caches, &queues, locals);
         for holder in cluster_queues.iter().flat_map(|name| self.holders(name)) {
-            engine.set(holder.id.clone(), Some(Workload::Admitted(holder.admitted.clone())));
+            let mut admitted = holder.admitted.clone();
+            // Victims cannot be chosen without nodes.
+            admitted.shape.iter_mut().for_each(|shape| Arc::make_mut(shape).never_preempts = true);
+            engine.set(holder.id.clone(), Some(Workload::Admitted(admitted)));
         }
         engine
     }

@@ -105,7 +105,7 @@ fn end_of_sharing(request: &Request<'_>, name: &str, spec: &ClusterQueueSpec) ->
     for queue in cache::<ClusterQueue>(request).view("", 0).objects {
         match queue.decode().downcast::<ClusterQueue>()?.spec.filter(|it| it.cohort_name == *cohort) {
             Some(member) if node_resources(&member.resource_groups).next().is_some() => return None,
-            Some(_) if queue.name() != name => other = Some(queue),
+            Some(member) if member.resource_groups.is_empty() && queue.name() != name => other = Some(queue),
             _ => {}
         }
     }
