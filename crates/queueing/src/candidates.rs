@@ -97,7 +97,7 @@ impl<'a> Occupants<'a> {
             let Some(holder) = holder else { continue };
             let absent = if self.trusts_absence { i32::MAX } else { going.len() as i32 };
             let returned = absent.min(holder.admitted.count - holder.admitted.kept().max(staying));
-            if if is_stopping { staying == 0 } else { returned > 0 } {
+            if (is_stopping && staying == 0) || (!is_stopping && returned > 0) {
                 let pods = (!is_stopping).then_some(returned);
                 leaving.balance.credit(holder, pods);
                 leaving.holders.push((holder, pods));

@@ -138,18 +138,25 @@ impl Engine {
     pub(crate) fn restore_holds(&mut self, nodes: &mut dyn Nodes, now: Instant) {
         self.stored_holds.sort_by_key(|(_, hold)| !hold.preempting);
         for (id, hold) in std::mem::take(&mut self.stored_holds) {
-            let waiting = self.waiting.get(&id).filter(|_| !self.promises.contains_key(&id));
-            let Some(fit) = waiting.and_then(|waiting| self.evaluate(&waiting.shape).0) else { continue };
-            let layout = &self.queues[&fit.queue].layout;
-            let flavors = fit.flavorings().into_iter().find(|it| fit.flavor_names(it, layout) == hold.flavors);
-            let Some(flavors) = flavors else { continue };
-            let ask = Ask { preferred: hold.nodes.clone(), ..self.ask(&id, &fit, &flavors, nodes, now) };
+            let Some(waiting) = self.waiting.get(&id).filter(|_| !self.promises.contains_key(&id)) else { continue };
+            let (Some(fit), since) = (self.evaluate(&waiting.shape).0, waiting.since) else { continue };
             let count = hold.count.min(self.wanted(&id)).max(fit.shape.min_count);
-            if !hold.preempting {
-                nodes.reserve(&Ask { since: ask.waiting.since, ..ask }, true);
-                self.set_reserver(&fit.queue.clone(), Some(Reserver { id, fit, flavors }));
-            } else if let Some(placement) = self.fit_when_left(&ask, (&fit, &flavors), count, nodes) {
-                self.promise(&ask, Promise::new(fit, flavors, placement, hold, now), nodes);
+            for flavors in fit.flavorings() {
+                let names = fit.flavor_names(&flavors, &self.queues[&fit.queue].layout);
+                if !hold.flavors.is_empty() && names != hold.flavors {
+                    continue;
+                }
+                let ask = Ask { since, preferred: hold.nodes.clone(), ..self.ask(&id, &fit, &flavors, nodes, now) };
+                if !hold.preempting {
+                    nodes.reserve(&ask, true);
+                    self.set_reserver(&fit.queue.clone(), Some(Reserver { id, fit, flavors }));
+                    break;
+                }
+                if let Some(placement) = self.fit_when_left(&ask, (&fit, &flavors), count, nodes) {
+                    let hold = notice::hold(names, &placement, time::opt(&hold.expected_start));
+                    self.promise(&ask, Promise::new(fit, flavors, placement, hold, now), nodes);
+                    break;
+                }
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Connects the queue controller with the scheduler of its process.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use tokio::sync::{Mutex, Notify, watch};
@@ -14,12 +15,26 @@ pub type Shared = Arc<Mutex<dyn Admission + Send>>;
 pub struct Link {
     pub(crate) admission: watch::Sender<Option<Shared>>,
     pub(crate) changed: Arc<Notify>,
+    queues: Arc<parking_lot::Mutex<HashSet<Arc<str>>>>,
 }
 
 impl Link {
     /// While an admission is attached, the scheduler takes the leader lock from any other, and runs it in each pass.
     pub fn attach(&self, admission: Option<Shared>) {
         self.admission.send_if_modified(|old| std::mem::replace(old, admission).is_some() || old.is_some());
+    }
+
+    /// Records whether a ClusterQueue exists, also while the controllers do not lead.
+    pub fn note_queue(&self, name: &Arc<str>, exists: bool) {
+        let mut queues = self.queues.lock();
+        let has_changed = if exists { queues.insert(Arc::clone(name)) } else { queues.remove(name) };
+        if has_changed {
+            self.wake();
+        }
+    }
+
+    pub(crate) fn has_queues(&self) -> bool {
+        !self.queues.lock().is_empty()
     }
 
     /// Asks for a pass.

@@ -1,6 +1,6 @@
 //! The loop: feeds the informers' changes to the [`Scheduler`], runs its passes while it leads, and hands them to `act`.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::proto::core_v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::proto::storage_v1::StorageClass;
@@ -58,6 +58,9 @@ const IN_FLIGHT_MAX: usize = 6;
 /// How long the leader lock outlives a scheduler that has vanished.
 const LEASE_SECONDS: i32 = 10;
 
+/// How long a leader waits for the queue controller, whose holds other Pods would otherwise take.
+const ADMISSION_WAIT: Duration = Duration::from_secs(12);
+
 /// A change that an informer has seen.
 enum Change {
     Pod(Delta<SeenPod>),
@@ -84,6 +87,7 @@ pub(crate) struct Service {
     settings: watch::Receiver<Settings>,
     link: Link,
     admission: watch::Receiver<Option<Shared>>,
+    lacks_admission_since: Option<Instant>,
     shutdown: CancellationToken,
     scheduler: Scheduler,
     passes: JoinSet<Outcome>,
@@ -134,6 +138,7 @@ impl Service {
             changes,
             settings,
             admission: link.admission.subscribe(),
+            lacks_admission_since: None,
             link,
             shutdown,
             scheduler: Scheduler::new(Settings::default()),
@@ -202,6 +207,11 @@ impl Service {
             }
             attached.clone()
         };
+        let lacks = shared.is_none() && self.link.has_queues();
+        self.lacks_admission_since = lacks.then(|| self.lacks_admission_since.unwrap_or_else(Instant::now));
+        if let Some(left) = self.lacks_admission_since.and_then(|since| ADMISSION_WAIT.checked_sub(since.elapsed())) {
+            return (Pass { wake_at: Some(Utc::now() + left), ..Pass::default() }, Utc::now());
+        }
         let mut admission = OptionFuture::from(shared.map(|shared| shared.lock_owned())).await;
         self.catch_up();
         self.scheduler.configure(*self.settings.borrow());
@@ -225,6 +235,7 @@ impl Service {
         self.passes.detach_all();
         self.catch_up();
         self.scheduler.take_over();
+        self.lacks_admission_since = None;
         Some(fence)
     }
 

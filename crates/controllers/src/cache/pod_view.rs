@@ -365,7 +365,7 @@ fn disruption(status: &PodStatus, was_deleted: bool) -> Option<Box<PodCondition>
     let found = condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True")?;
     let is_blameless = match status.reason.as_str() {
         NODE_LOST | NODE_UNREACHABLE => true,
-        reason if found.reason == "TerminationByKubelet" => reason.is_empty(),
+        reason if found.reason == "TerminationByKubelet" => reason.is_empty() || reason.starts_with("OutOf"),
         _ => was_deleted,
     };
     is_blameless.then(|| Box::new(found.clone()))
@@ -475,6 +475,19 @@ mod tests {
             let status = PodStatus { container_statuses: vec![restarted(), restarted()], ..Default::default() };
             let pod = PodView::of(Pod { metadata: Some(metadata), status: Some(status), ..Default::default() });
             assert_eq!((pod.finished, pod.restarts, pod.failed_restarts), (pod.deletion, i32::MAX, i32::MAX));
+        }
+    }
+
+    #[test]
+    fn a_pod_is_blamed_for_its_own_excess_but_not_for_a_node_that_has_shrunk() {
+        for (reason, is_blameless) in [("Evicted", false), ("OutOfcpu", true)] {
+            let condition =
+                serde_json::json!({"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet"});
+            let status = serde_json::json!({"reason": reason, "conditions": [condition]}).to_string();
+            assert_eq!(
+                disruption(&api::proto::json::decode(status.as_bytes()).unwrap().value, false).is_some(),
+                is_blameless
+            );
         }
     }
 }

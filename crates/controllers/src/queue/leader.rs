@@ -5,9 +5,10 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::condition;
 use api::kind::Kind;
 use api::meta::{Object, key_of, split_key};
-use api::proto::batch_v1::Job;
+use api::proto::batch_v1::{Job, JobHold};
 use client::Fence;
 use futures::FutureExt;
 use futures::future::OptionFuture;
@@ -226,8 +227,8 @@ impl<'a> Leader<'a> {
             return self.ledger.remove_job(&id, version);
         }
         let job = (!job.state.is_finished()).then(|| job.read());
-        let hold = job.as_ref().and_then(|job| api::queue::of_job(job)?.hold.clone());
-        if let Some(hold) = hold.filter(|_| self.ledger.version(&id).is_none()) {
+        if let Some(hold) = job.as_ref().filter(|_| self.ledger.version(&id).is_none()).and_then(|job| stored_hold(job))
+        {
             self.ledger.engine.restore(id.clone(), hold);
         }
         let workload = job.and_then(|job| self.workload(&job));
@@ -276,4 +277,11 @@ impl<'a> Leader<'a> {
             None => self.ledger.remove_pod(id, &key),
         }
     }
+}
+
+/// Below cluster version 3, only a condition shows that a Job has preempted.
+fn stored_hold(job: &Job) -> Option<JobHold> {
+    let reserved = condition::find(&job.status.as_ref()?.conditions, condition::QUOTA_RESERVED)?;
+    let preempting = reserved.reason == queueing::reason::WAITING_FOR_PREEMPTED;
+    api::queue::of_job(job)?.hold.clone().or(preempting.then(|| JobHold { preempting, ..Default::default() }))
 }

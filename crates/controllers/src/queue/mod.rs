@@ -65,6 +65,8 @@ impl Queues {
                 stalled.add(Key::Pod(&delta.key).to_string());
             }
         });
+        let link = config.link.clone();
+        informers.queues.cluster_queues.on_change(move |delta| link.note_queue(&delta.key, delta.new.is_some()));
         let reports = Arc::new(Reports::default());
         let context = Context {
             client: config.client.clone(),

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::world::{FOREVER, Job, World, cpus, group, job};
+use super::world::{FOREVER, Job, World, cpus, group, job, object};
 use crate::reason::*;
 
 fn member(nominal: i64, weight: &str) -> Value {
@@ -16,8 +16,8 @@ fn saturate(world: &mut World, queue: &str, jobs: i64, cpu: i64, seconds: i64) {
 /// The CPU seconds of `a` for each of `b`, over this much time.
 fn ratio(world: &mut World, seconds: i64) -> f64 {
     let (mut a, mut b) = (0.0, 0.0);
-    for _ in 0..100 {
-        world.advance(seconds / 100);
+    for _ in 0..seconds {
+        world.advance(1);
         let used = |name| world.engine.queue_report(name).unwrap().usage[0].used as f64;
         (a, b) = (a + used("a"), b + used("b"));
     }
@@ -59,16 +59,18 @@ fn weights_divide_a_cohort_of_any_size() {
         [(1, 1, 1), (2, 1, 1), (4, 1, 1), (10, 1, 1), (11, 1, 1), (12, 1, 1), (24, 4, 1), (24, 1, 4)]
     {
         let mut world = World::new();
-        world.cohort("c", slots);
+        // Usage is forgotten faster than the Jobs run.
+        let metadata = json!({"annotations": {api::queue_policy::USAGE_HALF_LIFE: "3s"}});
+        let cohort = json!({"metadata": metadata, "spec": {"resourceGroups": [group("cpu", slots, json!({}))]}});
+        world.engine.set_cohort("c", Some(&object(&cohort)));
         world.queue("a", member(0, "2"));
         world.queue("b", member(0, "1"));
         // One team has had the cohort to itself for a while.
         saturate(&mut world, "b", 70 * slots / b_size, b_size, 10);
         world.advance(100);
         saturate(&mut world, "a", 70 * slots / a_size, a_size, 20);
-        // The other team catches up first.
-        world.advance(250);
-        let ratio = ratio(&mut world, 900);
+        world.advance(30);
+        let ratio = ratio(&mut world, 1100);
         assert!((1.8..=2.2).contains(&ratio), "{slots} slots, sizes {a_size} and {b_size}: {ratio}");
     }
 }
