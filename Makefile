@@ -119,7 +119,7 @@ test-upgrade: rocksdb peers
 	scripts/released.sh $(LAST_RELEASE)
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
-	  cargo test --locked --workspace --test suites -- --nocapture three_servers_and_an_agent_are_upgraded old_and_new_members
+	  cargo test --locked --workspace --test suites -- --nocapture are_upgraded old_and_new_members
 
 audit:
 	scripts/audit.sh
