@@ -106,7 +106,7 @@ impl fmt::Display for Outcome {
             Some(first) => write!(f, "FAILED (1 of {}) {first}", report.violations.len())?,
             None => write!(f, "ok")?,
         }
-        if *seed < FIRST_QUEUE_SEED {
+        if *seed < FIRST_QUEUE_SEED || report.checked.is_empty() {
             return Ok(());
         }
         let count = |name: &str| {

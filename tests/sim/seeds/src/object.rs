@@ -150,7 +150,8 @@ pub trait Object {
     fn array_minimum(&self) -> Option<i64> {
         let stated = Some(self.annotation("kueue.x-k8s.io/job-min-parallelism").number("")).filter(|pods| *pods > 0);
         let implied = (self.number("spec.completions") > self.number("spec.parallelism")).then_some(1);
-        stated.or(implied).filter(|_| !self.is_gang())
+        // A resized array stays one until its admission ends.
+        stated.or(implied).or(self.at("status.queue.admission.minCount").as_i64()).filter(|_| !self.is_gang())
     }
 
     fn admitted_pods(&self) -> i64 {

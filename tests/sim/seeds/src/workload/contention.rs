@@ -26,8 +26,9 @@ pub fn mixed(rng: &mut Dice, duration: Duration, has_outside_changes: bool) -> V
         let job = if borrows { generator.borrower() } else { generator.arrival() };
         cpus += job.number("spec.parallelism") * job.at("spec.template").cpus();
         generator.create(at, &job);
-        // A Job may not shrink to its stated minimum.
-        if has_outside_changes && !job.has("metadata.annotations") && generator.chance(15) {
+        // The API server would reject a new size for the others.
+        let is_resizable = !job.has("metadata.annotations") && !job.restarts_whole();
+        if has_outside_changes && is_resizable && generator.chance(15) {
             let at = at + generator.rng.millis(200..5_000);
             generator.interfere(at, &Target::of(&job), &job["spec"]);
         }

@@ -62,7 +62,9 @@ impl Case<'_, '_> {
     fn backs_off(&self) -> bool {
         let job = self.demand.job;
         let is_recent = |evicted: i64| unix_time(self.victim.at) + 1 < evicted + FIRST_BACK_OFF_SECONDS;
-        let is_evicted = self.trace.is_exact && job.time("status.queue.eviction.time").is_some_and(is_recent);
+        let eviction = job.at("status.queue.eviction");
+        let is_evicted =
+            self.trace.is_exact && eviction["reason"] == "Preempted" && eviction.time("time").is_some_and(is_recent);
         !self.demand.queue.is_null() && (is_evicted || job.condition("Requeued").is_some())
     }
 
@@ -83,14 +85,16 @@ impl Case<'_, '_> {
         if self.demand.flavors() == [""] { "" } else { self.victim.job.flavor() }
     }
 
-    /// Negative if nominal quota is unused.
+    /// The most that the victim's queue borrows, with what is held for its own preemptors.
     fn borrowed(&self, queue: &Value, flavor: &str, gone: &Gone) -> i64 {
-        self.state.used(queue, flavor, gone) - queue.quota(flavor).number("nominalQuota")
+        self.state.used(queue, flavor, gone) + self.state.held_quota(queue, flavor, &self.demand)
+            - queue.quota(flavor).number("nominalQuota")
     }
 
     /// What the preemptor's queue borrows once the preemptor runs.
     fn borrowed_afterwards(&self, own: &Value) -> i64 {
-        self.borrowed(own, self.flavor(), &self.trace.gone_with(self.victim, self.state))
+        self.state.used_at_least(own, self.flavor(), &self.trace.gone_with(self.victim, self.state))
+            - own.quota(self.flavor()).number("nominalQuota")
             + self.demand.min * self.demand.pod.cpus()
     }
 

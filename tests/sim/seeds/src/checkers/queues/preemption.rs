@@ -60,7 +60,11 @@ fn has_rival(trace: &Trace, victim: &Victim, state: &State, demand: &Demand) -> 
 
 fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: &Demand) -> bool {
     let gone = trace.gone_with(victim, state);
-    let others: Gone = &gone - &victim.uids().collect();
+    let mut others: Gone = &gone - &victim.uids().collect();
+    if demand.queue.is_null() {
+        // As in Kubernetes, a Pod need not wait for Pods that others have stopped.
+        others = &others & &trace.chosen_with(victim).flat_map(Victim::uids).collect();
+    }
     let is_own = |job: &Value| job.text("status.queue.name") == demand.queue.name();
     // To reclaim, it must also make room within its nominal quota.
     let reclaims = is_own(victim.job) && trace.chosen_with(victim).any(|other| !is_own(other.job));
@@ -77,7 +81,7 @@ pub fn check_starts(trace: &Trace, findings: &mut Findings) {
         let (waiting, state) = (names(beneficiaries(trace, victim)), trace.state_at(victim.at));
         let ends = trace.gone_with(victim, state).into_iter().filter_map(|uid| Some(trace.pods.get(uid)?.ended));
         let deadline = trace.deadline(ends.fold(victim.at, Ord::max));
-        if waiting.is_empty() || deadline > trace.branch.ended || trace.has_outside_change(victim.at, deadline) {
+        if waiting.is_empty() {
             continue;
         }
         // A more urgent Job that has arrived since may take the room.
@@ -88,6 +92,16 @@ pub fn check_starts(trace: &Trace, findings: &mut Findings) {
         let mut bound =
             trace.pods.values().filter(|it| it.bound.is_some_and(|at| (victim.at..=deadline).contains(&at)));
         let has_started = bound.any(|it| waiting.contains(it.job.name()) || overtakes(it.job));
+        let has_stopped = |state: &State| {
+            waiting.iter().map(|name| state.named("Job", name)).any(|job| job.is_null() || job.is_stopping())
+        };
+        // Its own time limit, or its own eviction, may have come first.
+        let is_excused = trace.during(victim.at, deadline).iter().any(has_stopped);
+        if !has_started
+            && (is_excused || deadline > trace.branch.ended || trace.has_outside_change(victim.at, deadline))
+        {
+            continue;
+        }
         findings.require(has_started, victim.at, victim.key, || {
             format!("it was preempted, but none of {waiting:?} has started by {deadline:.1?}")
         });

@@ -121,7 +121,7 @@ impl<'a> State<'a> {
         if !whole.queue.is_null() && whole.max > count && !job.is_stopping() {
             return Some(Demand {
                 flavor: job.flavor(),
-                min: (whole.min - count).max(1),
+                min: if count > 0 { 1 } else { whole.min },
                 max: whole.max - count,
                 ..whole
             });
@@ -165,12 +165,24 @@ impl<'a> State<'a> {
 
     /// The CPUs that a queue has granted in a flavor.
     pub fn used(&self, queue: &Value, flavor: &str, gone: &Gone) -> i64 {
-        let jobs = self.all("Job").filter(|job| job.text("status.queue.name") == queue.name());
         let charge = |job: &Value| {
             let returned = self.pods_of(job).filter(|pod| gone.contains(pod.uid()) && job.array_minimum().is_some());
             (job.admitted_pods() - returned.count() as i64) * job.at("spec.template").cpus()
         };
-        jobs.filter(|job| (flavor.is_empty() || job.flavor() == flavor) && !gone.contains(job.uid())).map(charge).sum()
+        self.holders(queue, flavor, gone).map(charge).sum()
+    }
+
+    /// The same without the Pods of arrays that have ended, whose quota is about to be returned.
+    pub fn used_at_least(&self, queue: &Value, flavor: &str, gone: &Gone) -> i64 {
+        let arrays = self.holders(queue, flavor, gone).filter(|job| job.array_minimum().is_some());
+        let ended =
+            |job: &Value| (job.admitted_pods() - self.pods_of(job).count() as i64) * job.at("spec.template").cpus();
+        self.used(queue, flavor, gone) - arrays.map(ended).sum::<i64>()
+    }
+
+    fn holders(&self, queue: &Value, flavor: &str, gone: &Gone) -> impl Iterator<Item = &'a Value> {
+        let jobs = self.all("Job").filter(move |job| job.text("status.queue.name") == queue.name());
+        jobs.filter(move |job| (flavor.is_empty() || job.flavor() == flavor) && !gone.contains(job.uid()))
     }
 
     fn free_quota(&self, demand: &Demand, flavor: &str, room: Room) -> i64 {
@@ -182,14 +194,9 @@ impl<'a> State<'a> {
             let nominal = queue.quota(flavor).number("nominalQuota");
             match room {
                 Room::Empty => nominal,
-                Room::AtMost(gone) => nominal - self.used(queue, flavor, gone),
+                Room::AtMost(gone) => nominal - self.used_at_least(queue, flavor, gone),
                 Room::AtLeast(gone) => {
-                    let holders = self.others(demand).filter(|job| {
-                        job.text("status.queue.name") == queue.name() && job.hold().text("flavors.cpu") == flavor
-                    });
-                    let held: i64 =
-                        holders.map(|job| job.hold().number("count") * job.at("spec.template").cpus()).sum();
-                    let unused = nominal - self.used(queue, flavor, gone) - held;
+                    let unused = nominal - self.used(queue, flavor, gone) - self.held_quota(queue, flavor, demand);
                     if queue.is_held() { unused.min(0) } else { unused }
                 }
             }
@@ -207,9 +214,7 @@ impl<'a> State<'a> {
         let mut reserved = [0, 0];
         for other in self.others(demand).filter_map(|job| self.demand(job)) {
             let is_foreign = other.queue.name() != demand.queue.name();
-            let is_old =
-                other.job.time("metadata.creationTimestamp").is_some_and(|it| it + RESERVE_AFTER <= unix_time(self.at));
-            if (is_foreign || is_old)
+            if (is_foreign || self.may_reserve(other.job))
                 && other.job.hold().is_null()
                 && other.queue.shares_quota_with(demand.queue)
                 && other.flavors().contains(&flavor)
@@ -220,6 +225,25 @@ impl<'a> State<'a> {
             }
         }
         reserved
+    }
+
+    fn may_reserve(&self, job: &Value) -> bool {
+        job.time("metadata.creationTimestamp").is_some_and(|created| created + RESERVE_AFTER <= unix_time(self.at))
+    }
+
+    /// The most CPUs of a queue's quota that are held for other workloads than this one.
+    pub fn held_quota(&self, queue: &Value, flavor: &str, demand: &Demand) -> i64 {
+        let held = |job: &'a Value| {
+            let stored = job.hold().number("count") * i64::from(job.hold().text("flavors.cpu") == flavor);
+            (stored + self.unstored_hold(job) * i64::from(job.flavor() == flavor)) * job.at("spec.template").cpus()
+        };
+        self.others(demand).filter(|job| job.text("status.queue.name") == queue.name()).map(held).sum()
+    }
+
+    /// An admitted Job does not store its reservation for a further Pod.
+    fn unstored_hold(&self, job: &'a Value) -> i64 {
+        let pods = job.admitted_pods();
+        i64::from(pods > 0 && self.may_reserve(job) && self.whole(job).max > pods && !job.is_stopping())
     }
 
     fn others(&self, demand: &Demand) -> impl Iterator<Item = &'a Value> {
@@ -234,12 +258,13 @@ impl<'a> State<'a> {
     }
 
     /// The CPUs that another Job may hold without a bound Pod: for its admission, and for its `status.queue.hold`.
-    fn held(&self, job: &Value, room: Room) -> [i64; 2] {
+    fn held(&self, job: &'a Value, room: Room) -> [i64; 2] {
         let Room::AtLeast(gone) = room else { return [0, 0] };
         let is_array = job.array_minimum() == Some(1);
         let bound = self.pods_of(job).filter(|pod| !pod.node().is_empty() && (is_array || !gone.contains(pod.uid())));
         let missing = if gone.contains(job.uid()) { 0 } else { (job.admitted_pods() - bound.count() as i64).max(0) };
-        [missing, job.hold().number("count")].map(|pods| pods * job.at("spec.template").cpus())
+        [missing + self.unstored_hold(job), job.hold().number("count")]
+            .map(|pods| pods * job.at("spec.template").cpus())
     }
 
     fn fitting_namespace(&self, demand: &Demand, room: Room) -> i64 {
