@@ -233,7 +233,7 @@ bench-queues: build
 	scripts/bench_processes.sh "$(TARGET)/release/raftsman"
 
 bench-week: rocksdb
-	cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --ignored --nocapture
+	RAFTSMAN_WEEK_HOURS=168 cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --nocapture
 
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"

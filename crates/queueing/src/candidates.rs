@@ -15,6 +15,8 @@ use crate::workload::{Admitted, Id, Waiting};
 
 /// Kubernetes' default. A workload that stops even faster is not preferred as a victim for it.
 const USUAL_GRACE_SECONDS: i64 = 30;
+/// A Pod that has been granted is expected on its node within this time.
+pub(crate) const DUE_SECONDS: i64 = 5;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Victim {
@@ -22,6 +24,8 @@ pub(crate) struct Victim {
     pub ground: Ground,
     /// The seconds that it may take to stop.
     pub grace: i64,
+    /// It includes Pods of an array that are about to be created, and can only then be preempted one by one.
+    pub is_premature: bool,
     /// `None` for unqueued Pods.
     pub workload: Option<Id>,
     /// One Pod of an array, or `None` for the whole workload.
@@ -78,7 +82,7 @@ impl<'a> Occupants<'a> {
         for (id, pods) in &self.groups {
             let holder = self.engine.holders.get(id);
             let is_stopping = holder.is_some_and(Holder::is_stopping);
-            // A Job that is no array replaces its Pods in the same place.
+            // A Job that is not an array replaces its Pods in the same place.
             if !is_stopping && holder.is_some_and(|holder| holder.admitted.min_count == 0) {
                 continue;
             }
@@ -122,6 +126,7 @@ impl<'a> Occupants<'a> {
         now: Instant,
     ) -> (Vec<Victim>, Option<Instant>) {
         let (mut victims, mut more_at) = (Vec::new(), None);
+        let is_due = |pod: &Occupant| pod.state == Occupancy::Expected && now < time::later(pod.since, DUE_SECONDS);
         for (id, pods) in self.groups.iter().filter(|(id, _)| **id != ask.id) {
             let holder = self.engine.holders.get(id);
             let Some((ground, priority)) = self.ground((queue, &ask.waiting), across, holder, pods) else { continue };
@@ -134,13 +139,26 @@ impl<'a> Occupants<'a> {
                     return;
                 }
                 let grace = unit.iter().map(|pod| pod.grace).max().unwrap_or_default();
+                let is_array =
+                    admitted.is_some_and(|it| it.min_count > 0 || it.shape.as_ref().is_some_and(|it| it.is_array));
+                let is_premature = is_array && unit.iter().any(is_due);
                 let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
                 let candidate =
                     Candidate { pods: uids, rank: (ground as u8, priority, grace.max(USUAL_GRACE_SECONDS)), since };
-                victims.push(Victim { candidate, ground, grace, workload: holder.map(|_| id.clone()), pods });
+                victims.push(Victim {
+                    candidate,
+                    ground,
+                    is_premature,
+                    grace,
+                    workload: holder.map(|_| id.clone()),
+                    pods,
+                });
             };
             if admitted.is_some_and(|it| it.min_count > 0 && !is_whole(it)) {
-                pods.chunks(1).rev().filter(|pod| pod[0].state == Occupancy::Running).for_each(|pod| add(pod, Some(1)));
+                pods.chunks(1)
+                    .rev()
+                    .filter(|pod| pod[0].state == Occupancy::Running || is_due(&pod[0]))
+                    .for_each(|pod| add(pod, Some(1)));
             } else if pods.iter().all(|pod| !matches!(pod.state, Occupancy::Storing | Occupancy::Stuck)) {
                 add(pods, None);
             }

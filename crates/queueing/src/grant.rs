@@ -48,17 +48,14 @@ impl Engine {
         self.set_aside(&promise, pass);
         self.promise(&ask, promise, nodes);
         for Victim { candidate, ground, workload, pods, .. } in preemption.victims {
+            let notice = preempted(ground, workload.as_ref().map_or("", |id| &self.holders[id].admitted.cluster_queue));
             let preemptor = (fit.queue.clone(), ground);
             match workload {
-                Some(id) if pods.is_none() => {
-                    let notice = preempted(ground, &self.holders[&id].admitted);
-                    self.evict(&id, notice, Some(preemptor));
+                Some(id) if pods.is_none() => self.evict(&id, notice, Some(preemptor)),
+                array => {
+                    nodes.preempt(&ask, &candidate.pods, &notice.message);
+                    self.decisions.extend(array.map(|id| Decision::Shrink { id, preemptor }));
                 }
-                Some(id) => {
-                    nodes.preempt(&ask, &candidate.pods);
-                    self.decisions.push(Decision::Shrink { id, preemptor });
-                }
-                None => nodes.preempt(&ask, &candidate.pods),
             }
         }
     }
@@ -212,8 +209,7 @@ impl Engine {
 }
 
 /// The preemptor may belong to another tenant, so neither it nor its queue is named.
-fn preempted(ground: Ground, victim: &Admitted) -> Arc<Notice> {
-    let queue = &victim.cluster_queue;
+fn preempted(ground: Ground, queue: &str) -> Arc<Notice> {
     let message = match ground {
         Ground::Reclaim => "another queue of the cohort reclaims the quota that it has lent".to_owned(),
         Ground::FairShare => format!("ClusterQueue {queue} uses more than its fair share of the cohort"),

@@ -194,7 +194,7 @@ pub trait Nodes {
     }
 
     /// Deletes Pods for a preemptor.
-    fn preempt(&mut self, ask: &Ask, pods: &[Id]) {}
+    fn preempt(&mut self, ask: &Ask, pods: &[Id], why: &str) {}
 }
 
 /// For decisions about quota alone, such as forecasts.

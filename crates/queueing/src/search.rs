@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::time::Instant;
 
-use crate::candidates::Occupants;
+use crate::candidates::{DUE_SECONDS, Occupants};
 use crate::fit::{Fit, Flavoring};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
@@ -154,6 +154,12 @@ impl Search<'_> {
                     Some(_) => continue,
                 };
                 match self.preempt(fit, option, (least, wanted)) {
+                    Some(found) if found.victims.iter().any(|victim| victim.is_premature) => {
+                        let effort = &mut self.findings.effort;
+                        effort.retry_at =
+                            effort.retry_at.into_iter().chain([api::time::later(self.now, DUE_SECONDS)]).min();
+                        break;
+                    }
                     Some(found) if is_next || !found.victims.is_empty() => return Ok(start(option, Err(found))),
                     Some(_) => break,
                     None => {}

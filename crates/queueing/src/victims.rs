@@ -299,6 +299,7 @@ impl<'a, 'c> Choice<'a, 'c> {
             match victims.iter_mut().find(|known| known.pods.is_some() && known.workload == victim.workload) {
                 Some(known) => {
                     known.candidate.pods.extend_from_slice(&victim.candidate.pods);
+                    known.is_premature |= victim.is_premature;
                     known.pods = known.pods.map(|pods| pods + 1);
                 }
                 None => victims.push(victim.clone()),

@@ -64,7 +64,7 @@ pub struct Shape {
     /// The Pods that it wants, and the fewest with which it can start.
     pub count: i32,
     pub min_count: i32,
-    /// The Pods of a gang that need nodes together; 0 if it is no gang.
+    /// The Pods of a gang that need nodes together; 0 if it is not a gang.
     pub together: i32,
     /// It takes and returns quota Pod by Pod.
     pub is_array: bool,

@@ -194,7 +194,7 @@ impl Reporter {
             return Some(self.step_pace.due(round.now));
         }
         let changed = (self.swept_version != round.trial.version()).then_some(round.now);
-        let wanted = earliest(changed, self.sweep_again_at).filter(|_| round.pending.len() > 0)?;
+        let wanted = earliest(changed, self.sweep_again_at).filter(|_| !round.pending.is_empty())?;
         Some(wanted.max(self.sweep_pace.due(round.now)))
     }
 

@@ -64,8 +64,13 @@ fn next_step(job: &Job, queue: &str, reason: &str, message: &str) -> String {
     let (name, namespace) = (job.name(), job.namespace());
     let show = format!("`raftsman queue show {queue} -n {namespace}`");
     let relabel = format!("`kubectl label job {name} -n {namespace} --overwrite {}=QUEUE`", queue::QUEUE_LABEL);
+    let is_requeued = job.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Requeued"));
     match reason {
-        reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
+reason::WAITING_FOR_QUOTA | reason::WAITING_FOR_NODES if is_requeued => format!(
+            "Its Pods did not start last time, so it preempts nothing and waits for free room; see {show}. Once that cause \
+             is fixed, `raftsman job suspend {name} -n {namespace}` and then `raftsman job resume` let it preempt again."
+),
+reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
         reason::WAITING_FOR_NODES => format!(
             "The quota is free. It starts when its turn comes and enough running Pods have ended; see {show}. To start it \
              sooner, add a node.{}", partial_start(job).unwrap_or_default()
@@ -104,7 +109,7 @@ fn next_step(job: &Job, queue: &str, reason: &str, message: &str) -> String {
     }
 }
 
-/// Advice for a Job that waits for room for several Pods although it is no gang.
+/// Advice for a Job that waits for room for several Pods although it is not a gang.
 fn partial_start(job: &Job) -> Option<String> {
     let pods = job_demand::of(job)?.min_count;
     (pods > 1 && job_gang::min_count(job.spec.as_ref()?).is_none()).then(|| {

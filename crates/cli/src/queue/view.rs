@@ -159,8 +159,7 @@ fn header(queue: &QueueSummary) -> String {
 fn entries(queue: &QueueSummary, details: &QueueDetails, namespace: &str, now: Instant) -> String {
     let name = |entry: &QueueEntry| {
         let prefix = if entry.namespace == namespace { String::new() } else { format!("{}/", entry.namespace) };
-        let kind = if entry.kind == "Job" { "" } else { " (Pod)" };
-        format!("{prefix}{}{kind}", entry.name)
+        format!("{prefix}{}{}", entry.name, if entry.kind == "Job" { "" } else { " (Pod)" })
     };
     let age = |entry: &QueueEntry| time::opt(&entry.since).map(|since| human(now - since)).unwrap_or_default();
     let cells = |entry: &QueueEntry| {

@@ -19,9 +19,9 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
-use super::decider::{Context, Decider};
 use super::inbox::{self, Changes, JobChange, Setting};
 use super::keys::Key;
+use super::term::{Context, Term};
 use crate::cache::informers::NAMESPACE;
 use crate::cache::job_view::JobView;
 use crate::cache::pod_queue::PodQueue;
@@ -69,16 +69,16 @@ async fn lead(context: &Arc<Context>, epoch: i64) {
     informers.reached(epoch).await;
     context.directives.reset(epoch);
     inbox.set_open(true);
-    let (mut decider, mut nodes, mut is_attached) = (Decider::new(context.clone(), epoch), Capacity::default(), false);
-    Leader::new(context, &mut decider, &mut nodes).load().await;
-    let (broken, shared) = (decider.broken.clone(), Arc::new(Mutex::new(decider)));
+    let (mut term, mut nodes, mut is_attached) = (Term::new(context.clone(), epoch), Capacity::default(), false);
+    Leader::new(context, &mut term, &mut nodes).load().await;
+    let (broken, shared) = (term.broken.clone(), Arc::new(Mutex::new(term)));
     loop {
-        let mut decider = shared.lock().await;
+        let mut term = shared.lock().await;
         let pods_revision = informers.pods.progress().revision();
         let (changes, next_job) = inbox.take(informers.jobs.progress().revision());
-        Leader::new(context, &mut decider, &mut nodes).record(changes).await;
-        decider.ledger.pods_reached(pods_revision);
-        if decider.ledger.engine.has_queues() != is_attached {
+        Leader::new(context, &mut term, &mut nodes).record(changes).await;
+        term.ledger.pods_reached(pods_revision);
+        if term.ledger.engine.has_queues() != is_attached {
             is_attached = !is_attached;
             context.link.attach(is_attached.then(|| shared.clone() as _));
         }
@@ -88,10 +88,10 @@ async fn lead(context: &Arc<Context>, epoch: i64) {
             context.link.wake();
             None
         } else {
-            decider.decide(&mut Unlimited, now)
+            term.decide(&mut Unlimited, now)
         };
-        let pods = decider.ledger.awaited_pods_revision().map(|revision| informers.pods.progress().caught_up(revision));
-        drop(decider);
+        let pods = term.ledger.awaited_pods_revision().map(|revision| informers.pods.progress().caught_up(revision));
+        drop(term);
         tokio::task::yield_now().await;
 
         let jobs = OptionFuture::from(next_job.map(|revision| informers.jobs.reached(revision)));
@@ -121,8 +121,8 @@ struct Leader<'a> {
 }
 
 impl<'a> Leader<'a> {
-    fn new(context: &'a Context, decider: &'a mut Decider, nodes: &'a mut Capacity) -> Leader<'a> {
-        Leader { context, ledger: &mut decider.ledger, reconfigured: &mut decider.reconfigured, nodes }
+    fn new(context: &'a Context, term: &'a mut Term, nodes: &'a mut Capacity) -> Leader<'a> {
+        Leader { context, ledger: &mut term.ledger, reconfigured: &mut term.reconfigured, nodes }
     }
 
     async fn load(&mut self) {

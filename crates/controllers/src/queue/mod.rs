@@ -8,7 +8,6 @@
 //!
 //! A new leader derives the quota in use from the Jobs and Pods.
 
-mod decider;
 mod inbox;
 mod keys;
 mod leader;
@@ -16,6 +15,7 @@ mod metrics;
 mod pods;
 mod reports;
 mod status;
+mod term;
 
 use std::sync::Arc;
 
@@ -26,11 +26,11 @@ use client::{Client, Fence, SharedRegistry, WorkQueue};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::decider::Context;
 use self::inbox::Inbox;
 use self::keys::Key;
 use self::metrics::Metrics;
 use self::reports::Reports;
+use self::term::Context;
 use crate::cache::informers::Informers;
 use crate::cache::stall_clocks::StallClocks;
 use crate::directives::Directives;

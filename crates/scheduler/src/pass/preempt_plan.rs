@@ -24,8 +24,8 @@ pub struct Victim {
 pub enum Cause {
     /// The preemptor is identified by its UID only, because it may be in another tenant's namespace.
     Preemptor { uid: Uid, node: Arc<str> },
-    /// A queued workload needs its quota or its node.
-    Queue,
+    /// A queued workload needs its quota or its node, for this reason.
+    Queue(Arc<str>),
     /// Another Pod of its gang was preempted.
     Gang,
     /// The rest of its gang cannot be placed.
@@ -34,12 +34,10 @@ pub enum Cause {
 
 impl Cause {
     /// The message of the `DisruptionTarget` condition.
-    pub fn condition(&self) -> &'static str {
+    pub fn condition(&self) -> &str {
         match self {
             Cause::Preemptor { .. } => "default-scheduler: preempting to accommodate a higher priority pod",
-            Cause::Queue => {
-                "default-scheduler: preempting for a queued workload that is entitled to the quota or the node"
-            }
+            Cause::Queue(why) => why,
             Cause::Gang => "default-scheduler: preempting the whole gang to accommodate a higher priority pod",
             Cause::IncompleteGang => "default-scheduler: stopping the gang because its other Pods cannot be placed",
         }
@@ -49,7 +47,7 @@ impl Cause {
     pub fn event(&self) -> String {
         match self {
             Cause::Preemptor { uid, node } => format!("Preempted by pod {uid} on node {node}"),
-            Cause::Queue => "Preempted for a queued workload that is entitled to the quota or the node".to_owned(),
+            Cause::Queue(why) => format!("Preempted: {why}"),
             Cause::Gang => "Preempted together with another Pod of its gang".to_owned(),
             Cause::IncompleteGang => "Stopped because the other Pods of its gang cannot be placed".to_owned(),
         }

@@ -22,12 +22,15 @@ use crate::state::cluster::{Cluster, NodeIndex, Placed};
 use crate::state::holds::HoldKind;
 use crate::state::pending::{QueueId, WaitingPod};
 
+/// A Pod's creation time and name.
+type Arrival = (DateTime<Utc>, Box<str>);
+
 #[derive(Debug, Default)]
 pub struct Admitted {
     /// The Pods for which each workload is charged.
     counts: HashMap<Uid, usize>,
     /// The Pods that may still be pending, by workload.
-    arrived: BTreeMap<Uid, BTreeMap<(DateTime<Utc>, Box<str>), Uid>>,
+    arrived: BTreeMap<Uid, BTreeMap<Arrival, Uid>>,
 }
 
 /// A stand-in to keep on a node. It is in no gang, so gang scheduling does not count it.

@@ -160,7 +160,7 @@ impl Nodes for View<'_, '_> {
 
     fn take_turn(&mut self, priority: i32, since: Instant) -> bool {
         let rank = Some((Reverse(priority), since.timestamp(), u64::MAX));
-        let is_done = self.round.pending.len() == 0 || rank <= self.tried || crate::decide::place_all(self.round, rank);
+        let is_done = self.round.pending.is_empty() || rank <= self.tried || crate::decide::place_all(self.round, rank);
         self.tried = self.tried.max(rank.filter(|_| is_done));
         is_done
     }
@@ -312,10 +312,10 @@ impl Nodes for View<'_, '_> {
         })
     }
 
-    fn preempt(&mut self, ask: &Ask, pods: &[Id]) {
+    fn preempt(&mut self, ask: &Ask, pods: &[Id], why: &str) {
         let (preemptor, mut victims) = (self.stand_in(ask).map(|stand_in| stand_in.pod), Vec::new());
         for placed in Vec::from_iter(pods.iter().filter_map(|uid| self.round.trial.placed(uid)).cloned()) {
-            victims.extend(preempt::evict(self.round, &placed, &Cause::Queue));
+            victims.extend(preempt::evict(self.round, &placed, &Cause::Queue(why.into())));
         }
         self.round.pass.preemptions.push(Preemption { preemptor, victims });
     }

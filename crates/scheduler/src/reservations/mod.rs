@@ -164,7 +164,7 @@ impl Reservations {
                 self.grant(round, delay);
             }
         }
-        if !round.pending.is_empty() || !self.granted.is_empty() {
+        if round.pending.heads(None).next().is_some() || !self.granted.is_empty() {
             round.pass.wake_by(self.pace.due(round.now));
         }
     }

@@ -185,7 +185,7 @@ impl Pending {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.positions.is_empty()
+        self.len() == 0
     }
 
     pub fn get(&self, uid: &str) -> Option<&WaitingPod> {

@@ -122,9 +122,8 @@ impl Member {
         };
         controllers::start(components, config).await?;
         let client = remote::connect(&remote::within(&remote, &inside)?)?;
-        let mode = ::scheduler::Mode::Member(self.scheduler);
-        let config =
-            ::scheduler::Config { client, holder, prefer, mode, link, metrics: metrics.plane.clone(), ready: None };
+        let (mode, plane) = (::scheduler::Mode::Member(self.scheduler), metrics.plane.clone());
+        let config = ::scheduler::Config { client, holder, prefer, mode, link, metrics: plane, ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
             snapshots::start(components, settings, &name, home, clock, &metrics.plane).await?;

@@ -188,6 +188,13 @@ fn keep(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Wo
     if let Some(Directive::Evict(notice)) = snapshot.directive.as_ref().filter(|_| !only_stores) {
         return evict(turn, notice.reason, &notice.message);
     }
+    // A Job that starts over needs its whole time limit again, as after a preemption by its queue.
+    let has_limit = turn.spec.active_deadline_seconds.is_some() || job_demand::run_deadline(&turn.status).is_some();
+    let starts_over = pods.active.is_empty() || job_gang::is_preempted_whole(turn.spec) || pods.is_broken;
+    let disruption = snapshot.pods.iter().filter(|pod| pod.is_tracked()).find_map(|pod| pod.disruption.as_ref());
+    if let Some(cause) = disruption.filter(|_| has_limit && starts_over && state == JobState::Running) {
+        return evict(turn, &cause.reason, &cause.message);
+    }
     if count(pods.alive()) < turn.stored_pods() {
         turn.probe(ADMITTED);
     }

@@ -86,3 +86,14 @@ proptest! {
         prop_assert_eq!(JobState::of(&world.job), JobState::Complete);
     }
 }
+
+#[test]
+fn a_rank_that_exits_on_the_deadline_signal_lets_the_others_finish_saving() {
+    let (mut world, names) = running(queued(&spec(2, 1)));
+    for (name, expected) in names.iter().zip([(0, 0, 2), (0, 1, 0)]) {
+        world.exit(name, 1);
+        world.pods.get_mut(name).unwrap().failure.as_mut().unwrap().cause.reason =
+            api::deadline_signal::SIGNALED.into();
+        assert_eq!(counters(&mut world), expected);
+    }
+}

@@ -67,9 +67,16 @@ pub(super) struct Failure {
 impl<'a> Pods<'a> {
     pub(super) fn of(pods: &'a [Arc<PodView>], spec: &JobSpec, is_queued: bool, now: Instant) -> Pods<'a> {
         let mut sorted = Pods { is_queued, ..Pods::default() };
+        // A rank that has saved its state before a time limit must not get the others stopped while they save theirs.
+        let has_peers = job_gang::min_count(spec).is_some()
+            && pods.iter().any(|pod| pod.is_tracked() && pod.phase == Phase::Running && pod.deletion.is_none());
+        let awaits_peers = |pod: &PodView| {
+            has_peers && pod.failure.as_ref().is_some_and(|it| it.cause.reason == api::deadline_signal::SIGNALED)
+        };
         for pod in pods {
             let leaves = pod.deletion.is_some() && !pod.is_terminal();
             match (pod.is_tracked(), pod.is_terminal()) {
+                (true, true) if awaits_peers(pod) => sorted.active.push(pod),
                 (true, true) => sorted.ended.push(Ended::of(pod, spec, is_queued)),
                 (true, false) if leaves && !only_replace_failed(spec) => {
                     sorted.deleted.push(pod);

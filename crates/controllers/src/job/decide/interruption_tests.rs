@@ -116,3 +116,15 @@ fn only_the_latest_interruptions_are_kept() {
     let queue = world.status().queue.unwrap();
     assert_eq!((queue.evictions, queue.interruptions.iter().map(|it| it.pods).collect()), (40, vec![1; 32]));
 }
+
+#[test]
+fn a_drained_job_gets_its_whole_deadline_again() {
+    let (mut world, names) = running(queued(&json!({"parallelism": 1, "completions": 1, "activeDeadlineSeconds": 30})));
+    world.disrupt(&names[0], DRAINED);
+    world.delete(&names[0]);
+    world.settle();
+    world.report(&names[0], Phase::Failed);
+    world.settle();
+    let (mut world, _) = running(world);
+    assert_eq!((counters(&mut world), JobState::of(&world.job)), ((0, 0, 1), JobState::Running));
+}

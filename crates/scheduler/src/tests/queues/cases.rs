@@ -157,6 +157,23 @@ fn an_array_shrinks_to_its_minimum_and_then_goes_whole() {
 }
 
 #[test]
+fn an_array_that_is_admitted_past_a_waiting_owner_loses_only_the_pods_in_its_way() {
+    let mut lab = lab(3, &[("owner", 8), ("guest", 16)]);
+    (0..3).for_each(|node| lab.run(&format!("small{node}"), job("guest", 1, FOREVER)));
+    lab.run("whole", job("owner", 8, FOREVER));
+    lab.submit("array", job("guest", 1, FOREVER).pods(99, 21));
+    let now = lab.instant();
+    // The Job controller is slow to write the grant.
+    let evictions = (0..3).map(|_| {
+        lab.world.pass_with(Some(&mut lab.queues), now);
+        lab.world.cluster.stand_ins_of("whole").len()
+    });
+    assert_eq!(evictions.sum::<usize>(), 0);
+    lab.advance(40);
+    assert_eq!((lab.running("whole"), lab.running("array"), lab.victims().len()), (1, 14, 8));
+}
+
+#[test]
 fn an_array_reclaims_for_its_further_pods() {
     let mut lab = lab(1, &[("owner", 6), ("guest", 2)]);
     lab.run("theirs", job("guest", 1, FOREVER).pods(99, 7));

@@ -129,7 +129,7 @@ pub struct Queues {
 
 impl Admission for Queues {
     fn decide(&mut self, nodes: &mut dyn Nodes, now: Instant) -> Option<Instant> {
-        self.updates = self.ledger.decide(nodes, now).0;
+        self.updates.extend(self.ledger.decide(nodes, now).0);
         None
     }
 }

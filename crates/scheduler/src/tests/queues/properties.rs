@@ -70,7 +70,11 @@ fn every_job_finishes_within_quota_and_nodes_and_nothing_stays_held() {
     for seed in 0..std::env::var("QUEUEING_SEEDS").map_or(8, |seeds| seeds.parse().unwrap()) {
         let (mut rng, mut lab) = (StdRng::seed_from_u64(seed), Lab::new(4, Settings::default()));
         let quota = configure(&mut lab, &mut rng);
-        let check = |lab: &Lab, seconds| (seconds > 0).then(|| check(lab, quota, seed)).unwrap_or_default();
+        let check = |lab: &Lab, seconds| {
+            if seconds > 0 {
+                check(lab, quota, seed)
+            }
+        };
         for number in 0..30 {
             lab.submit(&format!("job{number}"), draw(&mut rng));
             if rng.random_bool(0.05) {
@@ -86,7 +90,9 @@ fn every_job_finishes_within_quota_and_nodes_and_nothing_stays_held() {
         );
         let cluster = &lab.world.cluster;
         assert!(
-            cluster.placed_count() == 0 && cluster.holds().iter().count() == 0 && lab.world.pending.is_empty(),
+            cluster.placed_count() == 0
+                && cluster.holds().iter().count() == 0
+                && lab.world.pending.heads(None).count() == 0,
             "seed {seed}"
         );
         assert_eq!(lab.in_vain, [], "seed {seed}");

@@ -124,5 +124,17 @@ pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Ef
     if request.old.is_none() {
         new.warn(request, effects);
     }
-    labels::reject(request, &new.errors(request, request.old.and_then(Subject::of).as_ref(), effects))
+    let old = request.old.and_then(Subject::of);
+    if let Some(granted) =
+        new.job.and_then(api::job_demand::held).filter(|it| it.min_count == 0).and_then(|it| it.run_seconds)
+    {
+        let raised =
+            new.limits().filter(|it| it.1 > granted && old.iter().flat_map(Subject::limits).all(|old| old != *it));
+        effects.warnings.extend(raised.map(|(field, ..)| {
+            format!(
+                "{field}: applies from the Job's next admission; its queue has limited this run to {granted} seconds"
+            )
+        }));
+    }
+    labels::reject(request, &new.errors(request, old.as_ref(), effects))
 }

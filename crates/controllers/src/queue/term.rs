@@ -42,7 +42,7 @@ pub struct Context {
 }
 
 /// The state of one term.
-pub struct Decider {
+pub struct Term {
     context: Arc<Context>,
     epoch: i64,
     pub ledger: Ledger,
@@ -54,7 +54,7 @@ pub struct Decider {
     pub broken: CancellationToken,
 }
 
-impl scheduler::Admission for Decider {
+impl scheduler::Admission for Term {
     fn decide(&mut self, nodes: &mut dyn Nodes, now: api::time::Instant) -> Option<api::time::Instant> {
         if self.broken.is_cancelled() || !self.context.directives.is_current(self.epoch) {
             return None;
@@ -68,10 +68,10 @@ impl scheduler::Admission for Decider {
     }
 }
 
-impl Decider {
-    pub fn new(context: Arc<Context>, epoch: i64) -> Decider {
+impl Term {
+    pub fn new(context: Arc<Context>, epoch: i64) -> Term {
         let (ledger, reconfigured, report_at, broken) = Default::default();
-        Decider { context, epoch, ledger, reconfigured, report_at, broken }
+        Term { context, epoch, ledger, reconfigured, report_at, broken }
     }
 
     fn direct(&mut self, nodes: &mut dyn Nodes, now: api::time::Instant) {
