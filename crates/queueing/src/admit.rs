@@ -56,6 +56,7 @@ impl Engine {
         self.tell(nodes);
         self.review_parked(nodes, now);
         self.restore_holds(nodes, now);
+        self.restore_room(nodes);
         let (mut turns, mut served) = (BTreeMap::new(), 0);
         let mut ready: Vec<Pass> = Vec::new();
         for (pool, dirty) in self.changed_pools(nodes, now) {

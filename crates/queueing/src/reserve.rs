@@ -43,6 +43,9 @@ impl Engine {
         nodes: &mut dyn Nodes,
     ) -> Claim {
         let (Blocked { id, fit, possible, with_quota }, name) = (blocked, &blocked.fit.queue);
+        if fit.shape.is_forbidden {
+            return Claim::default();
+        }
         let current = self.reserver(id).map(|(_, it)| &it.flavors).filter(|it| possible.contains(it));
         let current = current.filter(|_| nodes.reserved(id).is_some()).or(with_quota.first()).cloned();
         let flavors = current.unwrap_or_else(|| room::nearest(fit, possible, &rooms.free, &below_ceiling.free));

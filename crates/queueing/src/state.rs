@@ -73,6 +73,8 @@ pub struct Engine {
     /// The waiting workloads that have preempted, and so are in no class.
     pub(crate) promises: BTreeMap<Id, Promise>,
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
+    /// Whether the workloads that an earlier leader has admitted have got their stand-ins.
+    pub(crate) has_restored_room: bool,
     /// The classes that fit no usable node, with their queue and whether they have claims.
     pub(crate) parked: BTreeMap<Arc<Shape>, (Name, bool)>,
     /// Those of them that must be tried again, from `review_from` on.

@@ -56,7 +56,10 @@ impl Engine {
     /// The further Pods that a holder wants wait at its place in line.
     fn ask_for_more(&mut self, id: Id) {
         let holder = &self.holders[&id];
-        let more = holder.admitted.more().filter(|_| !holder.is_stopping());
+        let more = holder
+            .admitted
+            .next_pod()
+            .filter(|_| holder.admitted.wanted > holder.admitted.count && !holder.is_stopping());
         let is_promised =
             more.is_some() && self.promises.get(&id).is_some_and(|promise| promise.fit.shape.held.is_some());
         if !is_promised && self.waiting.get(&id) != more.as_ref() {

@@ -94,6 +94,8 @@ pub struct Shape {
     pub priority_from_class: bool,
     /// Its policy forbids evicting others, or its Pods will probably not start.
     pub never_preempts: bool,
+    /// Its namespace would reject its Pods even if it were empty, so nothing is reserved for it.
+    pub is_forbidden: bool,
 }
 
 impl Shape {
@@ -249,9 +251,9 @@ impl Admitted {
         if self.min_count > 1 { self.min_count } else { 0 }
     }
 
-    /// Its demand for further Pods.
-    pub(crate) fn more(&self) -> Option<Waiting> {
-        let shape = self.shape.clone().filter(|_| self.wanted > self.count)?;
+    /// The demand of one more Pod.
+    pub(crate) fn next_pod(&self) -> Option<Waiting> {
+        let shape = self.shape.clone()?;
         Some(Waiting { name: self.name.clone(), order: self.order, since: self.since, shape })
     }
 

@@ -186,6 +186,7 @@ impl Scheduler {
             // It may have panicked in the middle of a trial.
             round.trial.rollback(start);
             round.trial.cluster.holds.overrides.clear();
+            self.queued.admitted.adopt(&mut round);
         }
         let is_complete = decide::place_all(&mut round, None);
         self.queued.admitted.trim_all(&mut round);

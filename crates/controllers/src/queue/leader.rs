@@ -240,9 +240,13 @@ impl<'a> Leader<'a> {
         let (policies, namespace) = (&self.context.informers.policies, job.namespace());
         let limit_ranges = policies.limit_ranges(namespace);
         let mut workload = Workload::of_job(job, &limit_ranges)?;
+        // A new leader needs the shapes of all admitted Jobs, to keep room for their missing Pods.
+        let is_new = self.ledger.version(job.uid()).is_none();
         let shape = match &mut workload {
             Workload::Waiting(waiting) => &mut waiting.shape,
-            Workload::Admitted(admitted) if admitted.shape.is_none() && policies.quotas(namespace).is_empty() => {
+            Workload::Admitted(admitted)
+                if admitted.shape.is_none() && !is_new && policies.quotas(namespace).is_empty() =>
+            {
                 return Some(workload);
             }
             Workload::Admitted(admitted) => {
@@ -254,8 +258,8 @@ impl<'a> Leader<'a> {
         pod.prepare_create();
         let spec = pod.spec.get_or_insert_default();
         // A Job must not preempt with a priority class, or for a size, that its namespace may not use.
-        shape.never_preempts |=
-            policies.never_allow(namespace, spec, usize::try_from(shape.together).unwrap_or(0).max(1));
+        shape.is_forbidden = policies.never_allow(namespace, spec, usize::try_from(shape.together).unwrap_or(0).max(1));
+        shape.never_preempts |= shape.is_forbidden;
         policies.apply(namespace, spec);
         scheduler::describe(shape, pod);
         Some(workload)

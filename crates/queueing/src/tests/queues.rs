@@ -203,3 +203,13 @@ fn a_reservation_without_a_known_start_yields_to_anything() {
     world.advance(2000);
     assert_eq!(["executor", "large"].map(|name| world.started_at(name)), [121, 1000].map(Some));
 }
+
+#[test]
+fn nothing_is_reserved_for_a_job_that_its_namespace_forbids() {
+    let mut world = one_queue(cpus(4, json!({})));
+    world.run("first", job("q", 2, 1000));
+    world.run("large", Job { is_forbidden: true, ..job("q", 4, 1) });
+    world.advance(61);
+    world.run("small", job("q", 1, 5));
+    assert_eq!(world.running(), ["first", "small"]);
+}

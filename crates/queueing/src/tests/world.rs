@@ -40,13 +40,24 @@ pub struct Job {
     pub pods: (i32, i32),
     pub priority: i32,
     pub from_class: bool,
+    pub is_forbidden: bool,
     pub time_limit: Option<i64>,
     pub spec: Option<Box<PodSpec>>,
 }
 
 pub fn job(queue: &str, cpu: i64, seconds: i64) -> Job {
     let (queue, requests) = (queue.to_owned(), vec![("cpu", cpu)]);
-    Job { queue, requests, seconds, pods: (1, 1), priority: 0, from_class: false, time_limit: None, spec: None }
+    Job {
+        queue,
+        requests,
+        seconds,
+        pods: (1, 1),
+        priority: 0,
+        from_class: false,
+        is_forbidden: false,
+        time_limit: None,
+        spec: None,
+    }
 }
 
 impl Job {
@@ -113,6 +124,7 @@ impl World {
                 count: job.pods.1,
                 time_limit: job.time_limit,
                 priority_from_class: job.from_class,
+                is_forbidden: job.is_forbidden,
                 ..shape
             }),
         };

@@ -31,6 +31,8 @@ pub struct Admitted {
     counts: HashMap<Uid, usize>,
     /// The Pods that may still be pending, by workload.
     arrived: BTreeMap<Uid, BTreeMap<Arrival, Uid>>,
+    /// Whether `arrived` includes the Pods that were pending before the engine was attached.
+    has_adopted: bool,
 }
 
 /// A stand-in to keep on a node. It is in no gang, so gang scheduling does not count it.
@@ -97,6 +99,15 @@ impl Admitted {
         if let Some(workload) = pod.workload.as_ref().filter(|workload| self.counts.contains_key(*workload)) {
             let pods = self.arrived.entry(Arc::clone(workload)).or_default();
             pods.insert((pod.created, pod.name.clone()), Arc::clone(&pod.uid));
+        }
+    }
+
+    /// Places those earlier Pods, once the engine has restored their stand-ins.
+    pub fn adopt(&mut self, round: &mut Round) {
+        if !std::mem::replace(&mut self.has_adopted, true) {
+            let pods = round.pending.heads(None).flat_map(|(queue, _)| round.pending.pods(queue));
+            pods.filter(|pod| pod.role().is_none()).for_each(|pod| self.pod_waits(pod));
+            self.place(round);
         }
     }
 

@@ -31,6 +31,16 @@ fn victims_free_one_node_and_a_new_leader_takes_no_more() {
 }
 
 #[test]
+fn a_new_leader_keeps_the_nodes_of_a_gang_between_its_attempts() {
+    let mut lab = lab(2, &[("q", 99)]);
+    lab.run("gang", job("q", 8, FOREVER).gang(2));
+    lab.jobs.get_mut("gang").unwrap().tasks.clear();
+    lab.change_leader();
+    lab.run("later", job("q", 8, FOREVER));
+    assert_eq!((lab.running("later"), lab.world.cluster.stand_ins_of("gang").len()), (0, 2));
+}
+
+#[test]
 fn a_queue_loses_no_more_than_it_borrows_and_the_owner_reserves_instead() {
     let mut lab = lab(2, &[("owner", 8), ("guest", 8)]);
     (0..5).for_each(|number| {
