@@ -124,9 +124,9 @@ impl Walk<'_> {
         }
     }
 
-    /// A REST client that sends an extension handles it as plain JSON. A gRPC client may have an older definition of it.
+    /// A REST client that sends a Raftsman field handles it as plain JSON. A gRPC client may have an older definition of it.
     fn may_lack_parts_of(&self, field: &FieldSchema) -> bool {
-        !is_extension(field) || matches!(self.evidence, Evidence::Schema(_))
+        field.number < FIRST_EXTENSION || !is_extension(field) || matches!(self.evidence, Evidence::Schema(_))
     }
 
     /// Decides about an extension that the new object lacks, and notes what to warn of.
