@@ -49,6 +49,10 @@ fn labels(queue: &str, reason: &str, class: &str) -> Vec<Label> {
     all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.to_owned())).collect()
 }
 
+fn result_label(has_admitted: bool) -> Vec<Label> {
+    vec![("result", if has_admitted { "success" } else { "inadmissible" }.to_owned())]
+}
+
 fn preemption_labels(queue: &str, reason: &str) -> [Label; 2] {
     [("preempting_cluster_queue", queue.to_owned()), ("reason", reason.to_owned())]
 }
@@ -90,13 +94,18 @@ impl Metrics {
         let help = "Time from the creation or latest eviction of a Job or bare Pod until it was granted quota";
         registry.register("kueue_quota_reserved_wait_time_seconds", help, metrics.waited_for_quota.clone());
         registry.register_collector(Box::new(Gauges(reports)));
+        // A family without series is not exported, and a cluster without queues has no rounds.
+        for result in [true, false].map(result_label) {
+            drop(metrics.attempts.get_or_create(&result));
+            metrics.rounds.get_or_create(&result).inc_by(0);
+        }
         metrics
     }
 
     /// Counts one round of decisions.
     pub fn count(&self, counted: Vec<Counted>, informers: &Informers, now: Instant, took: Duration) {
         let has_admitted = counted.iter().any(|one| matches!(one, Counted::Granted { .. }));
-        let result = vec![("result", if has_admitted { "success" } else { "inadmissible" }.to_owned())];
+        let result = result_label(has_admitted);
         self.attempts.get_or_create(&result).observe(took.as_secs_f64());
         self.rounds.get_or_create(&result).inc();
         let waited = |since: Instant| (now - since).as_seconds_f64().max(0.0);
