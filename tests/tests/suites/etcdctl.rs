@@ -141,9 +141,10 @@ put k2 2
 put k3 3
 del k1 k3
 del k3 --from-key
+lease grant 600
+lease list
 lease grant 0
 lease grant 9000000001
-lease list
 lease revoke 7b
 lease timetolive 7b
 lease timetolive 7b --keys -w fields

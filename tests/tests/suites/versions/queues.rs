@@ -100,9 +100,11 @@ fn queues_are_upgraded_without_restarting_a_job() {
     wait_until(&lab, "array", |status| status["queue"]["admission"]["minCount"] == 1);
     lab.start(lasting(shared, "owner", "lender"));
     fs::remove_file(shared.join("victim")).unwrap();
+    lab.runs(&["array", "array", "owner", "spared", "urgent"]);
+    // Before the parked Job runs, because the last release has evicted it each time that it found no node.
+    assert_eq!(lab.victims(), ["array", "victim"]);
     lab.patch("node", "n1", &json!({"metadata": {"labels": {"disk": "fast"}}}));
     lab.runs(&["array", "array", "owner", "parked", "spared", "urgent"]);
-    assert_eq!(lab.victims(), ["array", "victim"]);
 
     let (findings, steps) = (audit.findings(), busy.get("job", "steps")["status"].take());
     assert_eq!(findings.violations, [""; 0]);
