@@ -103,7 +103,9 @@ impl Case<'_, '_> {
         let is_alike = |it: &&Victim| {
             it.job.text("status.queue.name") == queue.name() && it.job.flavor() == self.victim.job.flavor()
         };
-        let victims: Vec<&Victim> = self.trace.chosen_with(self.victim).filter(is_alike).collect();
+        // A later victim may belong to another decision. If it does not, its own check covers this one.
+        let earlier = self.trace.chosen_with(self.victim).filter(|it| it.at <= self.victim.at);
+        let victims: Vec<&Victim> = earlier.filter(is_alike).collect();
         victims.iter().any(|last| {
             let earlier = victims.iter().filter(|it| !std::ptr::eq(**it, *last)).flat_map(|it| it.uids());
             self.borrowed(queue, self.flavor(), &earlier.collect()) > 0

@@ -1,10 +1,15 @@
 //! The real Pods of an admitted Job are like the stand-ins for which it was admitted: they request what is charged, run in
 //! its flavor, and without outside changes get a node at once.
 
+use std::time::Duration;
+
 use super::state::State;
 use super::trace::{PodTimes, Trace};
 use crate::object::Object;
 use crate::record::Findings;
+
+/// A grant is not stored for up to this long while a ResourceQuota is full.
+const SHORTAGE_GRACE: Duration = Duration::from_secs(3);
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
     for times in trace.pods.values().filter(|it| it.job.admitted_pods() > 0) {
@@ -28,6 +33,9 @@ fn problem(trace: &Trace, times: &PodTimes) -> Option<String> {
     let is_peer = |it: &&PodTimes| it.job.uid() == job.uid() && it.job.at(time) == job.at(time);
     let first = trace.pods.values().filter(is_peer).min_by_key(|it| it.created)?;
     let granted = if job.array_minimum() == Some(1) { created } else { first.created };
+    let has_quota =
+        state.all("ResourceQuota").any(|it| it.text("metadata.namespace") == pod.text("metadata.namespace"));
+    let granted = if has_quota { granted.saturating_sub(SHORTAGE_GRACE) } else { granted };
     let decided = times.unschedulable.map_or(placed, |(at, _)| at);
     // A Pod without a queue may take that room if it has a higher priority.
     let is_overtaken = trace.pods.values().any(|it| {
