@@ -61,6 +61,8 @@ impl Metrics {
         registry.register("raftsman_scheduler_reserved_nodes", help, metrics.reserved_nodes.clone());
         let help = "Reservations that have yielded, because they kept Pods waiting without making progress";
         registry.register("raftsman_scheduler_reservation_yields", help, metrics.yields.clone());
+        // A standby exports the family too.
+        metrics.attempts.get_or_create(&[("result", "scheduled")]).inc_by(0);
         metrics
     }
 
