@@ -25,7 +25,7 @@ use crate::spec::Policy;
 use crate::state::{Decision, Engine, PoolId, Tier};
 use crate::unplaced::REVIEWS_MAX;
 
-/// A queue whose searches for victims have examined more Pods than this in vain pauses, so that other queues get to search.
+/// A queue pauses its search for victims after examining more Pods than this without success, so that others can search.
 const FREE_WORK: u32 = 5_000;
 const PAUSE_PER_WORK: Duration = Duration::from_micros(200);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
