@@ -16,7 +16,7 @@ use crate::workload::{Admitted, Id, Waiting};
 /// Kubernetes' default. A workload that stops even faster is not preferred as a victim for it.
 const USUAL_GRACE_SECONDS: i64 = 30;
 /// A Pod that has been granted is expected on its node within this time.
-pub(crate) const DUE_SECONDS: i64 = 5;
+const DUE_SECONDS: i64 = 5;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Victim {
@@ -44,6 +44,14 @@ pub(crate) fn allows(policy: Policy, preemptor: &Waiting, victim: &Admitted) -> 
         }
         Policy::Any => true,
     }
+}
+
+/// A recent grant without Pods: its workload, for how many Pods or `None` for all, and until when they are expected.
+pub(crate) type UnusedGrant<'a> = (&'a Id, Option<i32>, Instant);
+
+/// Until when a Pod that has just been granted is expected.
+fn due_until(pod: &Occupant, now: Instant) -> Option<Instant> {
+    Some(time::later(pod.since, DUE_SECONDS)).filter(|until| pod.state == Occupancy::Expected && now < *until)
 }
 
 /// The occupants of all nodes, by group.
@@ -110,6 +118,15 @@ impl<'a> Occupants<'a> {
         leaving
     }
 
+    pub fn unused_grants(&self, now: Instant) -> Vec<UnusedGrant<'a>> {
+        let unused = |(id, holder): (&'a Id, &Holder)| {
+            let due = Vec::from_iter(self.groups[id].iter().filter_map(|pod| due_until(pod, now)));
+            let until = due.iter().min().filter(|_| !holder.is_stopping())?;
+            Some((id, (due.len() < self.groups[id].len()).then_some(due.len() as i32), *until))
+        };
+        self.engine.holders.iter().filter_map(unused).collect()
+    }
+
     /// How many Pods an array can lose without falling below its minimum.
     pub fn spare(&self, id: &Id) -> i32 {
         let staying = self.groups[id].iter().filter(|pod| pod.state != Occupancy::Leaving);
@@ -126,7 +143,7 @@ impl<'a> Occupants<'a> {
         now: Instant,
     ) -> (Vec<Victim>, Option<Instant>) {
         let (mut victims, mut more_at) = (Vec::new(), None);
-        let is_due = |pod: &Occupant| pod.state == Occupancy::Expected && now < time::later(pod.since, DUE_SECONDS);
+        let is_due = |pod: &Occupant| due_until(pod, now).is_some();
         for (id, pods) in self.groups.iter().filter(|(id, _)| **id != ask.id) {
             let holder = self.engine.holders.get(id);
             let Some((ground, priority)) = self.ground((queue, &ask.waiting), across, holder, pods) else { continue };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::time::Instant;
 
-use crate::candidates::{DUE_SECONDS, Occupants};
+use crate::candidates::Occupants;
 use crate::fit::{Fit, Flavoring};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
@@ -155,9 +155,6 @@ impl Search<'_> {
                 };
                 match self.preempt(fit, option, (least, wanted)) {
                     Some(found) if found.victims.iter().any(|victim| victim.is_premature) => {
-                        let effort = &mut self.findings.effort;
-                        effort.retry_at =
-                            effort.retry_at.into_iter().chain([api::time::later(self.now, DUE_SECONDS)]).min();
                         break;
                     }
                     Some(found) if is_next || !found.victims.is_empty() => return Ok(start(option, Err(found))),
@@ -227,7 +224,7 @@ impl Search<'_> {
             self.findings.lacks_victims = true;
             let effort = &mut self.findings.effort;
             if not_before > Some(now) {
-                effort.retry_at = effort.retry_at.into_iter().chain(not_before).min();
+                effort.retry_by(not_before);
                 return None;
             }
             preemptor.search(occupants.get_or_init(|| Occupants::of(engine, self.nodes)), self.nodes, effort)

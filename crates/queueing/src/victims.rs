@@ -13,7 +13,7 @@ use api::time::Instant;
 
 use crate::amount::{Name, Slot, Totals};
 use crate::balance::{Balance, Needs};
-use crate::candidates::{Leaving, Occupants, Victim, allows};
+use crate::candidates::{Leaving, Occupants, UnusedGrant, Victim, allows};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank;
 use crate::spec::{Ground, Policy};
@@ -40,6 +40,12 @@ pub(crate) struct Effort {
     pub work: usize,
     /// When a search may succeed although nothing has changed.
     pub retry_at: Option<Instant>,
+}
+
+impl Effort {
+    pub fn retry_by(&mut self, at: Option<Instant>) {
+        self.retry_at = self.retry_at.into_iter().chain(at).min();
+    }
 }
 
 /// A workload that does not fit, in one combination of flavors and with one number of Pods.
@@ -106,6 +112,8 @@ impl<'a> Preemptor<'a> {
         let lacks_job = self.needs.iter().any(|it| &*self.slot(it.0).resource == JOBS && all.balance.surplus(*it) < 0);
         let must_go_whole = |it: &Admitted| it.min_count > i32::from(!lacks_job);
         let has_whole = self.engine.holders.values().any(|holder| must_go_whole(&holder.admitted));
+        let unused = occupants.unused_grants(self.now);
+        effort.retry_by(unused.iter().map(|(.., until)| *until).min());
         for (leaving, patience) in prompt.iter().map(|it| (it, PATIENCE_SECONDS)).chain([(&all, i64::MAX)]) {
             for across in self.grounds(nodes) {
                 for whole in [false, true].into_iter().take(1 + usize::from(has_whole)) {
@@ -113,9 +121,9 @@ impl<'a> Preemptor<'a> {
                     let (mut victims, more_at) = occupants.victims((self.name, self.ask), across, &is_whole, self.now);
                     victims.retain(|victim| victim.grace <= patience);
                     effort.work += occupants.count;
-                    effort.retry_at = effort.retry_at.into_iter().chain(more_at).min();
-                    let found =
-                        Choice::new(*self, occupants, (leaving, &all), across, victims).and_then(|it| it.choose(nodes));
+                    effort.retry_by(more_at);
+                    let found = Choice::new(*self, occupants, (leaving, &all), &unused, across, victims)
+                        .and_then(|it| it.choose(nodes));
                     if found.is_some() {
                         return found;
                     }
@@ -133,6 +141,8 @@ struct Choice<'a, 'c> {
     /// The Pods that it waits for, and all that are leaving. A queue does not borrow for the latter.
     leaving: &'c Leaving<'a>,
     all_leaving: &'c Leaving<'a>,
+    /// Their Jobs may still refuse these grants, so no other workload is evicted because its queue borrows for them.
+    unused: &'c [UnusedGrant<'a>],
     across: Option<Ground>,
     victims: Vec<Victim>,
     /// When reclaiming: the needs that the queue's nominal quota covers, and for which it may therefore evict borrowers.
@@ -145,10 +155,12 @@ impl<'a, 'c> Choice<'a, 'c> {
         preemptor: Preemptor<'a>,
         occupants: &'c Occupants<'a>,
         (leaving, all_leaving): (&'c Leaving<'a>, &'c Leaving<'a>),
+        unused: &'c [UnusedGrant<'a>],
         across: Option<Ground>,
         victims: Vec<Victim>,
     ) -> Option<Self> {
-        let mut choice = Choice { preemptor, occupants, leaving, all_leaving, across, victims, owned: Vec::new() };
+        let mut choice =
+            Choice { preemptor, occupants, leaving, all_leaving, unused, across, victims, owned: Vec::new() };
         let all = Vec::from_iter(0..choice.victims.len());
         if across == Some(Ground::Reclaim) {
             let (Preemptor { name, needs, .. }, now) = (preemptor, &leaving.balance);
@@ -206,7 +218,13 @@ impl<'a, 'c> Choice<'a, 'c> {
 
     /// Whether each array keeps its minimum, and each other queue is still over its entitlement before its last eviction.
     fn permits(&self, set: &[usize]) -> bool {
-        let after = self.balance(self.all_leaving, set, |ground| Some(ground) == self.across);
+        let mut after = self.balance(self.all_leaving, set, |ground| Some(ground) == self.across);
+        for (id, pods, _) in self.unused {
+            let revokes = |it: &Victim| it.workload.as_ref() == Some(id) && (it.pods.is_none() || it.is_premature);
+            if !set.iter().any(|index| revokes(&self.victims[*index])) {
+                after.credit(&self.preemptor.engine.holders[*id], *pods);
+            }
+        }
         let (mut arrays, mut queues) = (BTreeMap::<&Id, i32>::new(), BTreeMap::<&Name, bool>::new());
         for victim in set.iter().map(|index| &self.victims[*index]) {
             let Some((id, holder)) = victim.workload.as_ref().zip(self.holder(victim)) else { continue };

@@ -59,6 +59,18 @@ fn a_queue_loses_no_more_than_it_borrows_and_the_owner_reserves_instead() {
 }
 
 #[test]
+fn a_grant_without_pods_makes_no_borrower_while_it_may_be_refused() {
+    let mut lab = lab(2, &[("owner", 8), ("guest", 8)]);
+    lab.run("within", job("guest", 8, FOREVER).on(0));
+    lab.stall("beyond", job("guest", 8, FOREVER));
+    lab.run("train", job("owner", 8, FOREVER).on(0));
+    lab.advance(3);
+    assert!(lab.victims().is_empty());
+    lab.advance(2);
+    assert_eq!(lab.victims(), ["within"]);
+}
+
+#[test]
 fn the_victims_on_a_node_come_from_queues_that_borrow_enough() {
     let mut lab = lab(1, &[("owner", 4), ("greedy", 0), ("modest", 3), ("common", 1)]);
     lab.run("old", job("greedy", 4, FOREVER));

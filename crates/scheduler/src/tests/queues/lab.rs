@@ -232,6 +232,14 @@ impl Lab {
         self.advance(1);
     }
 
+    /// Submits a Job whose controller does not act on its grant.
+    pub fn stall(&mut self, name: &str, draft: Draft) {
+        self.submit(name, draft);
+        let now = self.instant();
+        self.world.pass_with(Some(&mut self.queues), now);
+        self.queues.updates.clear();
+    }
+
     fn observe(&mut self, id: &Id) {
         let run = self.jobs.get_mut(id).unwrap();
         run.version += 1;
