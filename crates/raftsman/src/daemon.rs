@@ -19,7 +19,12 @@ pub fn run(config: Config, warnings: &[String]) -> Result<(), Failure> {
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     raise_open_files();
     config.keep_owner().unwrap_or_else(|error| tracing::warn!("{error}"));
-    tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::failed)?.block_on(async {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if cfg!(debug_assertions) {
+        // Unoptimized code keeps many copies of each future in its frames.
+        runtime.thread_stack_size(4 << 20);
+    }
+    runtime.enable_all().build().map_err(Failure::failed)?.block_on(async {
         let shutdown = shutdown::on_signals().map_err(Failure::failed)?;
         match server::run(config, Hooks { on_ready: Box::new(print_ready), prepare_node }, shutdown).await? {
             Exit::Shutdown => Ok(()),

@@ -5,13 +5,13 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use api::status::StatusError;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use serde_json::Value;
@@ -41,7 +41,7 @@ struct Live<V> {
 
 /// Computes the first line before the response begins, so that an error has a status code.
 pub(super) async fn serve<V: View>(call: Call, mut view: V) -> Result<Response, StatusError> {
-    let first = line(measured(view.compute(&call)).await.0?);
+    let first = line(measured(Box::pin(view.compute(&call))).await.0?);
     if !call.params.follow {
         return Ok(response(Body::from(first)));
     }
@@ -66,7 +66,7 @@ impl<V: View> Live<V> {
             let begun = Instant::now();
             self.call.ctx.now = self.call.registry().now();
             self.call.as_of = begun.checked_sub(SNAPSHOT_AGE_MAX).unwrap_or(begun);
-            let (line, cpu) = measured(async { self.view.compute(&self.call).await.map(line) }).await;
+            let (line, cpu) = measured(Box::pin(async { self.view.compute(&self.call).await.map(line) })).await;
             (self.seen, self.pause) = (before, pause_after(cpu, begun.elapsed()));
             let line = line.inspect_err(|error| tracing::debug!(%error, "a console stream has ended")).ok()?;
             let has_changed = line != self.last_line;
@@ -85,8 +85,9 @@ fn pause_after(cpu: Duration, elapsed: Duration) -> Duration {
 }
 
 /// Runs `work` outside the runtime's worker threads, where it would delay Raft, and returns its CPU time.
-async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
-    let (mut work, mut spent) = (pin!(work), Duration::ZERO);
+/// It is boxed, because each enclosing future and stream would otherwise copy it on the stack.
+async fn measured<T>(mut work: BoxFuture<'_, T>) -> (T, Duration) {
+    let mut spent = Duration::ZERO;
     let output = poll_fn(|context| {
         threads::in_place(|| {
             let before = cpu_time();
