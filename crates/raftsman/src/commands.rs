@@ -10,6 +10,7 @@ use server::needs::Needs;
 
 use crate::{daemon, embedded, shutdown};
 
+const HELP_WIDTH: usize = 100;
 const GETTING_STARTED: &str = "\
 Examples:
   # Check this machine, then start a local cluster
@@ -23,7 +24,7 @@ Run `raftsman COMMAND --help` for the options and examples of a command.";
 
 /// Run Kubernetes Jobs and CronJobs without Kubernetes
 #[derive(Debug, Parser)]
-#[command(name = "raftsman", version, max_term_width = 100, after_help = GETTING_STARTED)]
+#[command(name = "raftsman", version, max_term_width = HELP_WIDTH, after_help = GETTING_STARTED)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -149,7 +150,18 @@ pub fn command() -> clap::Command {
     Cli::command().mut_subcommands(add).args(globals())
 }
 
-/// The same without hidden commands, which the generators would include.
+/// Only the part that parses these arguments, if they begin with `job VERB`. Building all of it takes longer than submitting a Job.
+pub fn command_for(args: &[OsString]) -> clap::Command {
+    match args {
+        [_, noun, verb, ..] if noun == "job" && verb.to_str().is_some_and(cli::JobCommand::has_subcommand) => {
+            let job = cli::JobCommand::augment_subcommands(clap::Command::new("job"));
+            clap::Command::new("raftsman").max_term_width(HELP_WIDTH).subcommand(job)
+        }
+        _ => command(),
+    }
+}
+
+/// The definition without hidden commands, which the generators would include.
 fn documented() -> clap::Command {
     let all = command();
     clap::Command::new("raftsman")
@@ -222,6 +234,18 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_verb_of_job_needs_no_other_command() {
+        for verb in command().find_subcommand("job").unwrap().get_subcommands() {
+            for flag in ["--help", "--namespac"] {
+                let args = ["raftsman", "job", verb.get_name(), flag].map(OsString::from);
+                let message = |command: clap::Command| command.try_get_matches_from(&args).unwrap_err().to_string();
+                assert_eq!(command_for(&args).get_subcommands().count(), 1);
+                assert_eq!(message(command_for(&args)), message(command()));
+            }
+        }
+    }
 
     #[test]
     fn the_help_of_each_verb_has_an_example() {

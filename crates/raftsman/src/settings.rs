@@ -34,7 +34,7 @@ mod tests;
 /// Parses the command line over the environment, the file of `--config` and the defaults.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let mut command = path::expand_in(hide_environment(commands::command()));
+    let mut command = path::expand_in(hide_environment(commands::command_for(&args)));
     let args = leading::move_behind_verb(&command, &args).map_err(|error| Failure::Usage(error.to_string()))?;
     let mut warnings = Vec::new();
     // This parse only looks for the file. The real one reports the errors. Clients must skip it, because it would consume an
