@@ -12,11 +12,13 @@ use std::time::{Duration, Instant};
 
 use api::kind::Kind;
 use client::{Client, Group, GroupResult, Write};
-use pacing::Backoff;
+use pacing::{Backoff, Rate, TokenBucket};
 use parking_lot::Mutex;
 use proto::core_v1::{Pod, PodStatus};
 use proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use tokio::sync::{Notify, oneshot};
+
+use crate::types::is_terminal;
 
 /// Pods of one group: one that is refused makes all of them go alone.
 const GROUP_PODS: usize = 8;
@@ -24,6 +26,8 @@ const GROUP_PODS: usize = 8;
 const COMMIT_PODS: usize = GROUP_PODS * client::commit::COMMIT_GROUPS_MAX;
 /// A moment for more statuses to come together; far below what a person notices.
 const LINGER: Duration = Duration::from_millis(8);
+/// Other work waits for a final status, so it does not linger, unless Pods end so often that there is something to batch.
+const PROMPT: Rate = Rate { per_second: 10.0, burst: 20.0 };
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// After a server has refused fields that need a higher cluster version, they are left out for this long.
 const OMIT_FOR: Duration = Duration::from_secs(10);
@@ -100,10 +104,12 @@ impl Reporter {
 
     /// Sends until it is dropped.
     pub async fn run(self: Arc<Self>, client: Client) {
-        let mut backoff = RETRY;
+        let (mut backoff, mut prompt) = (RETRY, TokenBucket::default());
         loop {
             self.wake.notified().await;
-            tokio::time::sleep(LINGER).await;
+            if !(self.has_final_status() && prompt.take(PROMPT, 1.0, Instant::now())) {
+                tokio::time::sleep(LINGER).await;
+            }
             loop {
                 let batch = self.take();
                 if batch.is_empty() {
@@ -117,6 +123,13 @@ impl Reporter {
                 tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
             }
         }
+    }
+
+    fn has_final_status(&self) -> bool {
+        self.pending
+            .lock()
+            .values()
+            .any(|it| matches!(&it.report, Report::Status(status) if is_terminal(&status.phase)))
     }
 
     fn take(&self) -> Vec<Pending> {

@@ -205,7 +205,13 @@ fn pod_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<PodVie
         return;
     }
     let keys = [old, new].into_iter().flatten().flat_map(pods_by_job);
-    keys.for_each(|key| queue.add_paced(key, POD_PACE));
+    // After a Job's only Pod, no other change can join the batch.
+    let has_ended = new.is_some_and(PodView::is_terminal) && !old.is_some_and(PodView::is_terminal);
+    let active = |key: &str| Some(jobs.get_key(key)?.decoded()?.status.as_ref()?.active);
+    for key in keys {
+        let pace = if has_ended && active(&key) == Some(1) { Duration::ZERO } else { POD_PACE };
+        queue.add_paced(key, pace);
+    }
     if let Some(pod) = new.filter(|pod| pod.controller().is_none()) {
         // Those that may adopt it.
         if let Some(name) = pod.labels.get(JOB_NAME) {
