@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures how fast Raftsman, Slurm, HyperQueue and xargs run real processes on one node.
+"""Measures how fast Raftsman, Slurm, HyperQueue, crun and the kernel alone run real processes on one node.
 
 Each task is a bash that sends its number in a datagram to this script, so every system is timed alike: from the submission until
 the last task has run. The run fails unless every task ran exactly once and its system reports success.
@@ -7,6 +7,7 @@ the last task has run. The run fails unless every task ran exactly once and its 
 Run it through bench_processes.sh, which provides Slurm, HyperQueue and a network namespace.
 """
 import argparse
+import hashlib
 import importlib
 import json
 import os
@@ -14,6 +15,7 @@ import socket
 import statistics
 import subprocess
 import sys
+import tarfile
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -23,9 +25,12 @@ from pathlib import Path
 from typing import Any, Protocol
 
 TIMEOUT = 300
+IMAGE = "localhost/bash:1"
 # The first step of a chain sleeps for this many seconds, while the others are submitted.
 CHAIN_DELAY = 1
 SO_RCVBUFFORCE = 33
+# The address that netns.sh gives to this network namespace. Pods reach it too.
+ADDRESS = "192.0.2.1"
 
 
 @dataclass
@@ -80,13 +85,13 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
 class Raftsman:
     """`raftsman dev` with Job manifests. Each task is a container on the host's root filesystem and network."""
 
-    def __init__(self, setup: Setup) -> None:
+    def __init__(self, setup: Setup, node: tuple[str, ...] = ("--pod-network=false", "--image-root=*=/")) -> None:
         self.options = setup.options
         self.manifest = setup.directory / "job.json"
         self.jobs = 0
         data = setup.directory / "data"
         self.env = {"PATH": os.environ["PATH"], "HOME": str(setup.directory)}
-        flags = ["--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", "--pod-network=false", "--image-root=*=/"]
+        flags = ["--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", *node]
         flags += [f"--data-dir={data}", f"--max-pods={self.options.parallel + 10}", "--eviction-hard=memory.available<100Mi"]
         output = setup.start("raftsman", [self.options.raftsman, "dev", *flags], self.env)
         wait_until("Raftsman", lambda: any(line.startswith("ready ") for line in output().splitlines()))
@@ -95,7 +100,7 @@ class Raftsman:
     def submit(self, script: str, **spec: object) -> str:
         self.jobs += 1
         name = f"job-{self.jobs}"
-        container = {"name": "main", "image": "host", "command": ["bash", "-c", script]}
+        container = {"name": "main", "image": IMAGE, "command": ["bash", "-c", script]}
         template = {"spec": {"restartPolicy": "Never", "containers": [container]}}
         job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {"template": template, **spec}}
         self.manifest.write_text(json.dumps(job))
@@ -115,11 +120,27 @@ class Raftsman:
         run([self.options.raftsman, "job", "watch", "--all"], self.env)
 
 
+def with_image(setup: Setup, has_network: bool) -> Raftsman:
+    """Each task has an overlay over an imported image, which contains bash and its libraries."""
+    layer, archive = setup.directory / "layer.tar", setup.directory / "image.tar"
+    with tarfile.open(layer, "w", dereference=True) as files:
+        for path in ["/bin/bash", "/bin/sleep", *(word for word in run(["ldd", "/bin/bash"]).split() if word.startswith("/"))]:
+            files.add(path)
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer.read_bytes()).hexdigest()}"]}
+    config = {"os": "linux", "architecture": run(["dpkg", "--print-architecture"]), "config": {}, "rootfs": rootfs}
+    layer.with_name("config.json").write_text(json.dumps(config))
+    layer.with_name("manifest.json").write_text(json.dumps([{"Config": "config.json", "RepoTags": [IMAGE], "Layers": [layer.name]}]))
+    run(["tar", "-cf", str(archive), "-C", str(setup.directory), "manifest.json", "config.json", layer.name])
+    system = Raftsman(setup, (f"--pod-network={str(has_network).lower()}",))
+    run([setup.options.raftsman, "image", "import", f"--data-dir={setup.directory / 'data'}", str(archive)], system.env)
+    return system
+
+
 class JobRun(Raftsman):
-    """With `raftsman job run`, whose Pods share their PID namespace and therefore also have a pause container."""
+    """With `raftsman job run`, whose containers also have an init process."""
 
     def job_run(self, script: str, *flags: str) -> str:
-        command = [self.options.raftsman, "job", "run", "--detach", "--image=host", *flags, "--", "bash", "-c", script]
+        command = [self.options.raftsman, "job", "run", "--detach", f"--image={IMAGE}", *flags, "--", "bash", "-c", script]
         return run(command, self.env).rpartition("/")[2]
 
     def array(self, script: str, tasks: int) -> None:
@@ -245,11 +266,16 @@ class Xargs:
     def __init__(self, setup: Setup) -> None:
         self.setup = setup
 
-    def submit(self, scripts: list[str], parallel: int) -> None:
+    def for_each(self, words: list[str], parallel: int) -> list[str]:
         file = self.setup.directory / "tasks"
-        file.write_text("\0".join(scripts))
-        command = ["xargs", "--null", f"--arg-file={file}", f"--max-procs={parallel}", "--max-args=1", "bash", "-c"]
-        self.process = self.setup.stack.enter_context(subprocess.Popen(command))
+        file.write_text("\0".join(words))
+        return ["xargs", "--null", f"--arg-file={file}", f"--max-procs={parallel}", "--replace=WORD"]
+
+    def command(self, scripts: list[str], parallel: int) -> list[str]:
+        return [*self.for_each(scripts, parallel), "bash", "-c", "WORD"]
+
+    def submit(self, scripts: list[str], parallel: int) -> None:
+        self.process = self.setup.stack.enter_context(subprocess.Popen(self.command(scripts, parallel), stdin=subprocess.DEVNULL))
 
     def array(self, script: str, tasks: int) -> None:
         self.submit([script.replace("INDEX", str(index)) for index in range(tasks)], self.setup.options.parallel)
@@ -259,14 +285,54 @@ class Xargs:
 
     def finish(self) -> None:
         if self.process.wait(TIMEOUT) != 0:
-            sys.exit("a task of xargs failed")
+            sys.exit(f"a task of {type(self).__name__} failed")
+
+
+class Floor(Xargs):
+    """Only what the kernel does for a container."""
+
+    def __init__(self, setup: Setup) -> None:
+        super().__init__(setup)
+        run(["cc", "-O2", "-o", str(setup.directory / "floor"), str(Path(__file__).with_name("bench_floor.c"))])
+
+    def command(self, scripts: list[str], parallel: int) -> list[str]:
+        return [str(self.setup.directory / "floor"), tempfile.mkdtemp(dir=self.setup.directory), str(parallel), *scripts]
+
+
+class Crun(Xargs):
+    """crun's default container, which has no seccomp filter, on the host's /usr and network."""
+
+    def __init__(self, setup: Setup) -> None:
+        super().__init__(setup)
+        run(["crun", "spec", f"--bundle={setup.directory}"])
+        self.config = json.loads((setup.directory / "config.json").read_text())
+        self.config["linux"]["namespaces"].remove({"type": "network"})
+        self.config["mounts"].append({"destination": "/usr", "source": "/usr", "type": "bind", "options": ["rbind", "ro"]})
+        (setup.directory / "rootfs").mkdir()
+        for name in ["bin", "lib", "lib64"]:
+            (setup.directory / "rootfs" / name).symlink_to(f"usr/{name}")
+
+    def command(self, scripts: list[str], parallel: int) -> list[str]:
+        bundle, names = self.setup.directory, [f"bench-{os.getpid()}-{index}" for index in range(len(scripts))]
+        for name, script in zip(names, scripts):
+            self.config["process"].update(terminal=False, args=["bash", "-c", script])
+            (bundle / name).write_text(json.dumps(self.config))
+        # crun refuses a host that has both versions of cgroups, so there it sees only version 1, and creates no cgroup.
+        hybrid = Path("/sys/fs/cgroup/unified")
+        view = ["unshare", "--mount", "sh", "-ec", f'umount {hybrid}; exec "$@"', "sh"] if hybrid.is_mount() else []
+        crun = ["crun", f"--cgroup-manager={'disabled' if view else 'cgroupfs'}", "run"]
+        return [*view, *self.for_each(names, parallel), *crun, f"--bundle={bundle}", f"--config={bundle}/WORD", "WORD"]
 
 
 SYSTEMS: dict[str, Callable[[Setup], System]] = {
     "raftsman": Raftsman,
     "job-run": JobRun,
+    "image": lambda setup: with_image(setup, has_network=False),
+    "pod-network": lambda setup: with_image(setup, has_network=True),
     "slurm": Slurm,
     "hyperqueue": HyperQueue,
+    "crun": Crun,
+    "floor": Floor,
     "xargs": Xargs,
 }
 
@@ -276,12 +342,12 @@ def tasks_of(system: System, count: int) -> Iterator[tuple[str, list[float]]]:
     """Yields the script of a task. After the block has submitted `count` of them, the list has their times since its start."""
     with socket.socket(type=socket.SOCK_DGRAM) as receiver:
         receiver.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 64 << 20)
-        receiver.bind(("127.0.0.1", 0))
+        receiver.bind((ADDRESS, 0))
         receiver.settimeout(TIMEOUT)
         times: list[float] = []
         numbers = []
         start = time.monotonic()
-        yield f"echo INDEX >/dev/udp/127.0.0.1/{receiver.getsockname()[1]}", times
+        yield f"echo INDEX >/dev/udp/{ADDRESS}/{receiver.getsockname()[1]}", times
         try:
             while len(times) < count:
                 numbers.append(int(receiver.recv(32)))

@@ -16,6 +16,8 @@ if [ "$(cat "$venv/pin" 2>/dev/null)" != "$pin" ]; then
   echo "$pin" >"$venv/pin"
 fi
 
+command -v crun >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends crun; }
+
 slurm="$RAFTSMAN_CACHE/slurm"
 if [ ! -d "$slurm" ]; then
   wanted=(slurmctld slurmd slurm-client slurm-wlm-basic-plugins)

@@ -26,6 +26,7 @@ fi
 
 checked() { find crates deploy scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
 checked sh | xargs shellcheck --external-sources deploy/debian/*
+cc -Wall -Wextra -Werror -fsyntax-only scripts/*.c
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet
 checked py | grep -vE '(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
 # The ecosystem checks are typed too. The tools that they import are not installed here.

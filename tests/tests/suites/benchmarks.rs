@@ -43,8 +43,16 @@ fn real_processes_are_timed() {
     let _turn = LIGHT.take();
     let mut command = Command::new(top().join("scripts/netns.sh"));
     command.arg(top().join("scripts/bench_processes.py")).arg(binary("raftsman"));
-    let report =
-        Ran::run(command.args(["--tasks=4", "--parallel=2", "--rounds=1", "--steps=1", "--systems", "raftsman"])).ok();
+    let report = Ran::run(command.args([
+        "--tasks=4",
+        "--parallel=2",
+        "--rounds=1",
+        "--steps=1",
+        "--systems",
+        "raftsman",
+        "floor",
+    ]))
+    .ok();
     let figures = report.lines().find(|line| line.starts_with("raftsman: "));
     assert!(figures.is_some_and(|line| line.contains("tasks/s") && line.contains("in a chain")), "{report}");
 }
