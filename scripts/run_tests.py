@@ -31,8 +31,8 @@ NOT_QUICK = {
     "agent/lib": ["it_is_mounted_while", "the_group_gets_every_file", "a_folder_in_memory_has_a_size"],
     "images/lib": ["removal_stops_at_a_mount_point"],
     "manifest/kubectl": [""],
+    "runtime/shim": [""],
     "runtime/unpack": [""],
-    "shim/container": [""],
     "store/suite": ["peer::", "a_disk_that_others_fill"],
 }
 SUITES = "tests/suites"

@@ -108,7 +108,8 @@ pub struct Config {
     /// Folders in which vendors describe devices.
     pub descriptions: Vec<PathBuf>,
     pub images: images::Settings,
-    pub helpers: runtime::Helpers,
+    /// `raftsman-runtime`.
+    pub runtime_program: PathBuf,
     /// The Kubernetes version to report.
     pub version: String,
     /// Whether containers end with this process, as they do in `raftsman dev`.
@@ -236,13 +237,13 @@ fn sandboxes(
         max_pods: config.max_pods,
         network: config.network,
         dns: config.dns.clone(),
-        runtime_program: config.helpers.runtime.clone(),
+        runtime_program: config.runtime_program.clone(),
     };
     Sandboxes::open(config, runtime, client)
 }
 
 fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
-    let runtime = ProcessRuntime::open(&config.data_dir, config.helpers.clone())?;
+    let runtime = ProcessRuntime::open(&config.data_dir, config.runtime_program.clone())?;
     if config.needs_overlay {
         runtime.check_overlay(&config.data_dir)?;
     }

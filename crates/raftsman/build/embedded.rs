@@ -1,4 +1,4 @@
-//! Builds the shim and the runtime, which `src/embedded.rs` embeds.
+//! Builds the runtime, which `src/embedded.rs` embeds.
 //!
 //! Stable Cargo cannot depend on another package's binary, so this runs Cargo a second time.
 
@@ -11,7 +11,7 @@ use crate::{cargo_var, find_library};
 const INPUTS: [&str; 6] =
     ["../atomic_file", "../file_tree", "../shim", "../runtime", "../../Cargo.toml", "../../Cargo.lock"];
 
-/// Sets `RAFTSMAN_HELPERS`, for the compilation of this package, to the directory that has both binaries.
+/// Sets `RAFTSMAN_HELPERS`, for the compilation of this package, to the directory that has the binary.
 pub fn build() {
     for input in INPUTS {
         println!("cargo::rerun-if-changed={input}");
@@ -21,13 +21,13 @@ pub fn build() {
     flags.extend(cargo_var("CARGO_ENCODED_RUSTFLAGS").split_terminator('\x1f').map(str::to_owned));
 
     let mut cargo = Command::new(cargo_var("CARGO"));
-    cargo.args(["build", "--locked", "--bins", "--package=shim", "--package=runtime", "--target", &target]);
+    cargo.args(["build", "--locked", "--bins", "--package=runtime", "--target", &target]);
     cargo.args((profile == "release").then_some("--release"));
     // The outer Cargo holds the locks of its own directories.
     cargo.env("CARGO_TARGET_DIR", &directory).env("CARGO_BUILD_BUILD_DIR", &directory);
     // Under `cargo clippy` this names the linter.
     cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
-    // Both run at every container start, which takes half as long again with shared libraries.
+    // Shared libraries would slow every fork, and the image `raftsman.io/tools` has none.
     match (find_library("libc.a"), find_library("libseccomp.a").as_deref().and_then(Path::parent)) {
         (Some(_), Some(seccomp)) => {
             flags.push("-Ctarget-feature=+crt-static".to_owned());
@@ -41,7 +41,7 @@ pub fn build() {
     cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     // Cargo would read the inner build's stdout as instructions.
     let status = cargo.stdout(std::io::stderr()).status().unwrap_or_else(|error| panic!("cannot run cargo: {error}"));
-    assert!(status.success(), "cannot build the shim and the runtime; is libseccomp's development package installed?");
+    assert!(status.success(), "cannot build the runtime; is libseccomp's development package installed?");
     println!("cargo::rustc-env=RAFTSMAN_HELPERS={}", directory.join(target).join(profile).display());
 }
 

@@ -5,7 +5,6 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use agent::runtime::Helpers;
 use exit_code::Failure;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
@@ -41,11 +40,11 @@ fn print_ready(ready: Ready) -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("cannot write to stdout: {error}")))
 }
 
-fn prepare_node() -> Result<Helpers, Failure> {
+fn prepare_node() -> Result<PathBuf, Failure> {
     // Containers run as any user, and must be able to read the files and directories that the agent creates for them. Everything
     // private has an explicit mode.
     umask(Mode::from_bits_truncate(0o022));
-    Ok(Helpers { shim: embedded::shim()?, runtime: embedded::runtime()? })
+    Ok(embedded::runtime()?)
 }
 
 /// Replaces the process with a new one that has the same arguments. Returns only if that fails.

@@ -1,20 +1,20 @@
 //! `create` makes a container up to its program, which waits at a gate.
 //!
 //! ```text
-//!   shim                         this program                    the container's first process
-//!   starts ────────────────────▶ makes the first process ──────▶ its limits, namespaces, root, mounts, user, filters
+//!   shim                         its fork                        the container's first process
+//!   forks ─────────────────────▶ makes the first process ──────▶ its limits, namespaces, root, mounts, user, filters
 //!   reads the pid ◀───────────── tells it, and ends              reads the gate ...
 //!   start record: durable
 //!   opens the gate ────────────────────────────────────────────▶ becomes the program: closes `told` empty
 //!   reads `told` to its end ◀─────────────────────────────────── failure: writes it there
 //! ```
 //!
-//! The first process is a child of the shim, not of this program. A shim that dies closes the gate; then the program never runs.
+//! The first process is a child of the shim, not of its fork. A shim that dies closes the gate; then the program never runs.
 
 use std::cell::Cell;
 use std::error::Error;
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -23,6 +23,7 @@ use std::rc::Rc;
 use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 
+use crate::init::{self, Init};
 use crate::mounts::DevVolume;
 use crate::program::{self, CannotRun};
 use crate::terminal::{self, own_stream};
@@ -35,22 +36,17 @@ pub const RUN: &str = "run";
 /// Where libcontainer keeps what it knows of the container, in that part.
 pub const STATE: &str = "state";
 
-/// Makes the container whose `config.json` lies in `dir/run`. Tells the pid of its first process, or why there is none.
-/// Returns the exit code.
-pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> Result<u8, String> {
+/// Makes the container whose `config.json` lies in `dir/run`. Tells the PIDs of its first process and, if it has one, of its
+/// init process, or why there is no container.
+pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> io::Result<()> {
     // SAFETY: the shim opened it for this program alone.
     let mut answer = unsafe { File::from_raw_fd(told) };
-    let made = make(dir, AtTheGate { gate, told, terminal: None, is_rootless: false, dev: Rc::default() });
-    let text = match &made {
-        Ok(pid) => format!("{pid}\n"),
-        Err(error) => error.clone(),
-    };
-    answer.write_all(text.as_bytes()).map_err(|error| format!("cannot report to the shim: {error}"))?;
-    Ok(u8::from(made.is_err()))
+    let made = make(dir, AtTheGate { gate, told, terminal: None, is_rootless: false, dev: Rc::default(), init: None });
+    answer.write_all(made.unwrap_or_else(|why| why).as_bytes())
 }
 
-fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<i32, String> {
-    let spec = load(dir)?;
+fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<String, String> {
+    let mut spec = load(dir)?;
     match annotation(&spec, USER_NAMESPACE) {
         Some(namespace) => user::join_root(namespace)?,
         None => user::become_root()?,
@@ -58,6 +54,9 @@ fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<i32, String> {
     at_the_gate.is_rootless = program::is_none(&spec) && user::is_in_user_namespace();
     let owner = spec.process().as_ref().map_or(0, |process| process.user().uid());
     (0..3).for_each(|stream| own_stream(stream, owner));
+    if annotation(&spec, init::ANNOTATION).is_some() {
+        at_the_gate.init = Some(Rc::new(Init::start(&mut spec, at_the_gate.gate)?));
+    }
     let with_terminal = spec.process().as_ref().is_some_and(|process| process.terminal() == Some(true));
     let terminal = with_terminal.then(UnixStream::pair).transpose().map_err(|error| error.to_string())?;
     at_the_gate.terminal = terminal.as_ref().map(|(own_end, its_end)| [own_end, its_end].map(AsRawFd::as_raw_fd));
@@ -66,7 +65,7 @@ fn make(dir: &Path, mut at_the_gate: AtTheGate) -> Result<i32, String> {
         drop(its_end);
         terminal::attend(dir, pid, owner, own_end, &[at_the_gate.gate, at_the_gate.told])?;
     }
-    Ok(pid)
+    Ok(at_the_gate.init.map_or(pid.to_string(), |init| format!("{pid} {}", init.pid)))
 }
 
 /// Reads what the container of `dir` is.
@@ -114,6 +113,7 @@ pub struct AtTheGate {
     /// Of a pause container: it is in a user namespace. It has no `/proc` in which to look that up.
     is_rootless: bool,
     pub dev: Rc<Cell<Option<DevVolume>>>,
+    init: Option<Rc<Init>>,
 }
 
 impl Executor for AtTheGate {
@@ -150,7 +150,8 @@ impl Executor for AtTheGate {
         self.dev.take().map_or(Ok(()), |dev| dev.attach(spec)).map_err(|error| {
             ExecutorValidationError::ArgValidationError(format!("cannot mount a volume at /dev: {}", whole(&*error)))
         })?;
-        filter::load(spec).map_err(ExecutorValidationError::ArgValidationError)
+        let confined = self.init.as_ref().map_or(Ok(()), |init| init.confine());
+        confined.and_then(|()| filter::load(spec)).map_err(ExecutorValidationError::ArgValidationError)
     }
 
     /// The program gets its variables when it is begun, in their order.

@@ -5,21 +5,13 @@
 
 use libseccomp::{ScmpArch, ScmpSyscall};
 
-/// The architectures that Raftsman runs on, with the kernel's `AUDIT_ARCH_*` numbers.
-const ARCHITECTURES: [(ScmpArch, u32); 4] = [
-    (ScmpArch::X8664, 0xc000_003e),
-    (ScmpArch::X86, 0x4000_0003),
-    (ScmpArch::Aarch64, 0xc000_00b7),
-    (ScmpArch::Arm, 0x4000_0028),
-];
+use crate::bpf::{ARCHITECTURE, ARCHITECTURES, IF_AT_LEAST, IF_EQUAL, IF_GREATER, Instruction, LOAD, NUMBER, RETURN};
+
 /// Numbers from here on are not new calls: they are x32's, or Arm's private ones.
 const NUMBERS_END: u32 = 4096;
-/// Offsets in `struct seccomp_data`.
-const NUMBER: u32 = 0;
-const ARCHITECTURE: u32 = 4;
 
 /// The BPF instructions for a filter of these architectures whose profile names these calls.
-pub fn prelude(architectures: &[ScmpArch], names: &[&str]) -> Vec<u8> {
+pub fn prelude(architectures: &[ScmpArch], names: &[&str]) -> Vec<Instruction> {
     let mut program = Vec::new();
     for (architecture, audit) in ARCHITECTURES.into_iter().filter(|(known, _)| architectures.contains(known)) {
         let number =
@@ -27,20 +19,15 @@ pub fn prelude(architectures: &[ScmpArch], names: &[&str]) -> Vec<u8> {
         let Some(newest) = names.iter().filter_map(number).filter(|number| *number < NUMBERS_END).max() else {
             continue;
         };
-        let load = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
         // Each jump that skips instructions leads to the end of this list.
-        for (code, skip_if_true, skip_if_false, value) in [
-            (load, 0, 0, ARCHITECTURE),
-            (libc::BPF_JMP | libc::BPF_JEQ, 0, 4, audit),
-            (load, 0, 0, NUMBER),
-            (libc::BPF_JMP | libc::BPF_JGT, 0, 2, newest),
-            (libc::BPF_JMP | libc::BPF_JGE, 1, 0, NUMBERS_END),
-            (libc::BPF_RET, 0, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()),
-        ] {
-            program.extend(u16::try_from(code).expect("an opcode has 16 bits").to_ne_bytes());
-            program.extend([skip_if_true, skip_if_false]);
-            program.extend(value.to_ne_bytes());
-        }
+        program.extend([
+            Instruction(LOAD, 0, 0, ARCHITECTURE),
+            Instruction(IF_EQUAL, 0, 4, audit),
+            Instruction(LOAD, 0, 0, NUMBER),
+            Instruction(IF_GREATER, 0, 2, newest),
+            Instruction(IF_AT_LEAST, 1, 0, NUMBERS_END),
+            Instruction(RETURN, 0, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()),
+        ]);
     }
     program
 }

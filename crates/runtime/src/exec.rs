@@ -116,6 +116,7 @@ fn join(dir: &Path, with_terminal: bool, args: &[&str]) -> Result<(i32, Option<T
     let scratch = Scratch::new(dir)?;
     user::join_root(&format!("/proc/{}/ns/user", first_process(dir)?))?;
     user::hide_old_groups()?;
+    user::drop_groups();
     let mut builder = ContainerBuilder::new(STATE.to_owned(), SyscallType::default())
         .with_root_path(&scratch.0)
         .map_err(|error| whole(&error))?

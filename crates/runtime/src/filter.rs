@@ -15,6 +15,7 @@ use libseccomp::{ScmpAction, ScmpArch, ScmpArgCompare, ScmpCompareOp, ScmpFilter
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde::Deserialize;
 
+use crate::bpf::{self, Instruction};
 use crate::create::annotation;
 use crate::enosys;
 
@@ -57,16 +58,19 @@ struct Condition {
 pub fn work_out(profile: &str) -> Result<String, String> {
     let profile: Profile = serde_json::from_str(profile).map_err(|error| error.to_string())?;
     let flags = profile.flags.iter().flatten().try_fold(0, |all, flag| Ok::<_, String>(all | flag_of(flag)?))?;
-    let program = program(&profile).map_err(|error| error.to_string())?;
-    let mut file = File::from(memfd_create("filter", MFdFlags::MFD_CLOEXEC).map_err(|error| error.to_string())?);
-    program.export_bpf(&file).map_err(|error| error.to_string())?;
-    let mut bytes = for_newer_calls(&profile);
-    file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(|error| error.to_string())?;
-    Ok(format!("{flags} {}", BASE64_STANDARD.encode(bytes)))
+    let program = bpf::ranges::shorten(&instructions(&profile).map_err(|error| error.to_string())?);
+    Ok(format!("{flags} {}", BASE64_STANDARD.encode(bpf::encode(&program))))
+}
+
+fn instructions(profile: &Profile) -> Result<Vec<Instruction>, Box<dyn Error>> {
+    let (mut file, mut bytes) = (File::from(memfd_create("filter", MFdFlags::MFD_CLOEXEC)?), Vec::new());
+    program(profile)?.export_bpf(&file)?;
+    file.rewind().and_then(|()| file.read_to_end(&mut bytes))?;
+    Ok([for_newer_calls(profile), bpf::decode(&bytes)].concat())
 }
 
 /// A profile that allows calls by default allows the newer ones too.
-fn for_newer_calls(profile: &Profile) -> Vec<u8> {
+fn for_newer_calls(profile: &Profile) -> Vec<Instruction> {
     if matches!(profile.default_action.as_str(), "SCMP_ACT_ALLOW" | "SCMP_ACT_LOG" | "SCMP_ACT_TRACE") {
         return Vec::new();
     }
@@ -152,15 +156,8 @@ fn load_one(filter: &str) -> io::Result<()> {
     let read = filter.split_once(' ').and_then(|(flags, program)| {
         Some((flags.parse::<libc::c_ulong>().ok()?, BASE64_STANDARD.decode(program).ok()?))
     });
-    let (flags, mut program) = read.ok_or(io::ErrorKind::InvalidData)?;
-    let length = program.len() / size_of::<libc::sock_filter>();
-    let length = u16::try_from(length).map_err(|_| io::ErrorKind::InvalidData)?;
-    let program = libc::sock_fprog { len: length, filter: program.as_mut_ptr().cast() };
-    // SAFETY: the kernel copies the program, which is as long as it says.
-    match unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+    let (flags, program) = read.ok_or(io::ErrorKind::InvalidData)?;
+    bpf::install(&bpf::decode(&program), flags)
 }
 
 #[cfg(test)]
@@ -199,6 +196,58 @@ mod tests {
         })
         .join()
         .unwrap();
+    }
+
+    /// Runs a program on a call whose arguments all have these two words.
+    fn action_of(program: &[Instruction], architecture: u32, number: u32, words: [u32; 2]) -> u32 {
+        let (mut at, mut value) = (0, 0);
+        loop {
+            let Instruction(code, if_true, if_false, operand) = program[at];
+            let skip = |holds| usize::from(if holds { if_true } else { if_false });
+            match (code, operand) {
+                (bpf::LOAD, bpf::NUMBER) => value = number,
+                (bpf::LOAD, bpf::ARCHITECTURE) => value = architecture,
+                (bpf::LOAD, _) => value = words[operand as usize / 4 % 2],
+                (bpf::AND, _) => value &= operand,
+                (bpf::JUMP, _) => at += operand as usize,
+                (bpf::IF_EQUAL, _) => at += skip(value == operand),
+                (bpf::IF_GREATER, _) => at += skip(value > operand),
+                (bpf::IF_AT_LEAST, _) => at += skip(value >= operand),
+                (bpf::RETURN, _) => return operand,
+                _ => panic!("unknown opcode {code}"),
+            }
+            at += 1;
+        }
+    }
+
+    /// Runs of calls with the same rule. Short runs give a program with long jumps.
+    #[test]
+    fn a_shortened_program_decides_every_call_alike() {
+        let condition =
+            |op: &str, value: u64| serde_json::json!([{"index": 0, "op": op, "value": value, "valueTwo": 8}]);
+        let conditions =
+            [condition("SCMP_CMP_MASKED_EQ", 12), condition("SCMP_CMP_GT", 1 << 32), condition("SCMP_CMP_NE", 40)];
+        for (default, run) in [("SCMP_ACT_ERRNO", 5), ("SCMP_ACT_ALLOW", 9), ("SCMP_ACT_KILL", 60)] {
+            let rule = |number: usize| {
+                let name = ScmpSyscall::from(number as i32).get_name().ok()?;
+                let action = ["SCMP_ACT_ALLOW", "SCMP_ACT_ERRNO", "SCMP_ACT_LOG"][number / run % 3];
+                Some(serde_json::json!({"names": [name], "action": action, "args": conditions.get(number % 100)}))
+            };
+            let profile = serde_json::json!({"defaultAction": default, "architectures": ["SCMP_ARCH_X86", "SCMP_ARCH_ARM"],
+                "syscalls": Vec::from_iter((0..440).filter_map(rule))});
+            let original = instructions(&serde_json::from_value(profile).unwrap()).unwrap();
+            let short = bpf::ranges::shorten(&original);
+            assert!(short.len() < original.len(), "{default}: {} instructions", short.len());
+            let numbers =
+                (0..600).chain([4095, 4096, 0xf0002, 0x3fff_ffff, 0x4000_0000, 0x4000_0001, u32::MAX - 1, u32::MAX]);
+            let architectures = bpf::ARCHITECTURES.into_iter().flat_map(|(_, audit)| [audit - 1, audit, audit + 1]);
+            for (architecture, number) in architectures.flat_map(|it| numbers.clone().map(move |number| (it, number))) {
+                for words in [[0, 0], [1, 0], [9, 0], [12, 0], [40, 0], [0, 1], [40, 1]] {
+                    let [before, after] = [&original, &short].map(|it| action_of(it, architecture, number, words));
+                    assert_eq!(before, after, "{default}: {architecture:x} {number} {words:?}");
+                }
+            }
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ use libcontainer::validator::Validator;
 
 use crate::create::{AtTheGate, RUN, STATE, annotation, whole};
 use crate::mounts::Mounts;
-use crate::{groups, hooks, process, root};
+use crate::{groups, hooks, process, root, user};
 
 /// The annotation of `config.json` with the folders that the root consists of, the topmost first, one a line.
 const LAYERS: &str = "raftsman.io/layers";
@@ -119,6 +119,7 @@ fn become_container(
     for limit in spec.process().iter().flat_map(|process| process.rlimits().iter().flatten()) {
         create_syscall().set_rlimit(limit).map_err(|error| whole(&error))?;
     }
+    user::drop_groups();
     // libcontainer waits for a start message. We send it in advance, because our own gate follows.
     let socket = container.root.join(NOTIFY_FILE);
     let notify_listener = NotifyListener::new(&socket).map_err(|error| whole(&error))?;

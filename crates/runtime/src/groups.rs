@@ -60,6 +60,18 @@ pub fn join(spec: &Spec) -> Result<(), String> {
     files.try_for_each(|(file, value)| fs::write(&file, value).map_err(|error| format!("{}: {error}", file.display())))
 }
 
+/// Puts this process into the group that [`join`] has created.
+pub fn enter(spec: &Spec) -> io::Result<()> {
+    let group = config(spec).cgroup_path;
+    let group = group.strip_prefix("/").unwrap_or(&group);
+    let entered = if Path::new(TREES).join("cgroup.controllers").exists() {
+        fs::write(Path::new(TREES).join(group).join("cgroup.procs"), "0")
+    } else {
+        OLD.iter().try_for_each(|tree| fs::write(Path::new(TREES).join(tree).join(group).join("tasks"), "0"))
+    };
+    entered.or_else(|error| if user::is_in_user_namespace() { Ok(()) } else { Err(error) })
+}
+
 /// The cgroup v1 directories in which the container in `group` finds its limits, each with its name in `/sys/fs/cgroup`.
 pub fn visible(group: &Path) -> Vec<(&'static str, PathBuf)> {
     let directory =

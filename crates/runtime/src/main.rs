@@ -1,5 +1,5 @@
-//! raftsman-runtime makes containers of the kernel's parts: namespaces, mounts, cgroups and filters of system calls. Each call
-//! does one thing and ends; what runs on is the container.
+//! raftsman-runtime makes containers of the kernel's parts: namespaces, mounts, cgroups and filters of system calls. The fork
+//! server and the shims that it forks keep running. Every other call does one thing and ends.
 //!
 //! It is a program of its own for two reasons. The kernel gives a new process only the thread that made it, so the maker must
 //! have one thread. And a container could overwrite the program that it was made by, so the program runs from a copy of itself
@@ -7,18 +7,23 @@
 
 #![allow(clippy::disallowed_methods, reason = "`threads` would link tokio into this small executable")]
 
+mod bpf;
 mod create;
 mod enosys;
 mod exec;
 mod files;
 mod filter;
 mod first;
+mod fork_server;
+mod forked;
 mod groups;
 mod hooks;
+mod init;
 mod mounts;
 mod process;
 mod program;
 mod root;
+mod supervisor;
 mod terminal;
 mod tools;
 mod unpack;
@@ -30,7 +35,7 @@ use std::process::ExitCode;
 
 use file_tree::Overwrite;
 
-const USAGE: &str = "usage: raftsman-runtime create DIRECTORY GATE TOLD (run by raftsman-shim)
+const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the agent)
        raftsman-runtime exec DIRECTORY LINE pipes|input|terminal COMMAND... (run by the agent)
        raftsman-runtime poststop DIRECTORY (run by the agent)
        raftsman-runtime check [DIRECTORY] (run by the agent)
@@ -48,10 +53,9 @@ fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(|word| word.to_str().unwrap_or_default()).collect();
     let done = match words[..] {
-        ["create", dir, gate, told] => match (gate.parse(), told.parse()) {
-            (Ok(gate), Ok(told)) => sealed().and_then(|()| create::create(Path::new(dir), gate, told)),
-            _ => Err(USAGE.to_owned()),
-        },
+        ["fork-server", _] => {
+            sealed().and_then(|()| fork_server::serve().map_err(|error| error.to_string())).map(|()| 0)
+        }
         // The agent asks before it takes Pods.
         ["check"] => user::check().map(|()| 0),
         ["check", dir] => user::become_root().and_then(|()| root::check(Path::new(dir))).map(|()| 0),

@@ -28,7 +28,7 @@ pub fn make(spec: &Spec, work: impl FnOnce()) -> Result<i32, String> {
 }
 
 /// As `fork`, but the new process is a child of this one's parent.
-fn sibling(flags: i32, work: impl FnOnce()) -> io::Result<i32> {
+pub fn sibling(flags: i32, work: impl FnOnce()) -> io::Result<i32> {
     // SAFETY: no pointers. This program has one thread, so the new process may do anything.
     match unsafe { libc::syscall(libc::SYS_clone, flags | libc::CLONE_PARENT, 0, 0, 0, 0) } {
         -1 => Err(io::Error::last_os_error()),

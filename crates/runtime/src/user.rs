@@ -7,7 +7,7 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
-use nix::unistd::{getegid, geteuid};
+use nix::unistd::{getegid, geteuid, setgroups};
 
 /// Makes such a namespace and goes on in it. Root needs none.
 pub fn become_root() -> Result<(), String> {
@@ -70,6 +70,12 @@ pub fn hide_old_groups() -> Result<(), String> {
         false => Ok(()),
     });
     hidden.map_err(|error| format!("cannot hide the cgroup v1 hierarchies: {}", error.desc()))
+}
+
+/// libcontainer leaves the agent's supplementary groups to a container that has none of its own.
+pub fn drop_groups() {
+    // The kernel refuses this in a rootless agent's user namespace.
+    let _ = setgroups(&[]);
 }
 
 pub fn is_in_user_namespace() -> bool {

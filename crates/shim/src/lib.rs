@@ -1,4 +1,4 @@
-//! The files by which an agent and a container's shim know each other. The agent and the program `raftsman-shim` (in `bin/`)
+//! The files by which an agent and a container's shim know each other. The agent and the shim (`supervisor` in the crate `runtime`)
 //! both write and read them with this library. It uses std and libc only, for there is a shim in memory for each container.
 //!
 //! Each start of a container has a folder of its own:
@@ -6,7 +6,7 @@
 //! | file | written by | when |
 //! |---|---|---|
 //! | `lock` | agent | locked before the shim exists; the shim inherits the lock and holds it while it lives |
-//! | `spec` | agent | before the shim is started; what the shim holds its container to |
+//! | `run/spec` | agent | before the shim is started; what the shim holds its container to |
 //! | `run` | agent | before the shim is started; a link into memory, to `config.json`: what the container is, as an OCI runtime reads it |
 //! | `control` | shim | a FIFO, before `start`; takes lines `stop MILLISECONDS` and `end-input` |
 //! | `stdin` | agent | a FIFO, where the container has a stdin: who attaches writes to it |
@@ -28,12 +28,14 @@
 pub mod clock;
 pub mod control;
 pub mod disk;
+pub mod fork_server;
 pub mod oom;
 pub mod output;
 pub mod peak;
 pub mod process;
 pub mod record;
 pub mod renewal;
+pub mod socket;
 pub mod spec;
 
 use std::fs::{File, OpenOptions, TryLockError};

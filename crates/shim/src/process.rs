@@ -1,16 +1,18 @@
 //! What tells one process from another that has the same pid later.
 
-use std::fs;
 use std::io;
+use std::path::Path;
+
+use crate::disk::read_text;
 
 /// Names this boot of the machine: a pid and start time mean a process only together with it.
 pub fn boot_id() -> io::Result<String> {
-    Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
+    Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
 
 /// When a process started, in clock ticks since boot; `None`: there is none of that pid.
 pub fn start_of(pid: i32) -> Option<u64> {
-    field(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, 22)
+    field(&read_text(Path::new(&format!("/proc/{pid}/stat"))).ok()?, 22)
 }
 
 /// Field `number` (from 1) of a stat line. The name in field 2 may itself hold blanks and

@@ -10,8 +10,6 @@ use std::path::{Path, PathBuf};
 /// As the agent has fully worked it out: nothing is defaulted in the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spec {
-    /// The program `raftsman-runtime`, which makes the container.
-    pub runtime: PathBuf,
     pub output_bytes_max: u64,
     pub output_files_max: u64,
     /// How long the container may take to begin, and then its program.
@@ -47,10 +45,9 @@ pub struct Silence {
     pub tenure: Option<u64>,
 }
 
-impl Spec {
-    pub fn new(runtime: PathBuf) -> Spec {
+impl Default for Spec {
+    fn default() -> Spec {
         Spec {
-            runtime,
             output_bytes_max: 10 * 1024 * 1024,
             output_files_max: 5,
             // A kubelet gives its runtime as long.
@@ -65,7 +62,9 @@ impl Spec {
             stdin_file: None,
         }
     }
+}
 
+impl Spec {
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         fs::write(dir.join("spec"), self.bytes())
     }
@@ -83,7 +82,6 @@ impl Spec {
         };
         let silence = self.silence.as_ref();
         let paths = [
-            ("runtime", Some(&self.runtime)),
             ("memory_events", self.memory_events.as_ref()),
             ("cpu_usage", self.cpu_usage.as_ref()),
             ("stdin_file", self.stdin_file.as_ref()),
@@ -115,7 +113,7 @@ impl Spec {
 
     /// Errors are one line that names the field.
     fn parse(bytes: &[u8]) -> Result<Spec, String> {
-        let mut spec = Spec::new(PathBuf::new());
+        let mut spec = Spec::default();
         let mut lease = None;
         let mut after_ms = None;
         // An agent that does not send it would count an exit code of 0 after the stop signal as success.
@@ -128,7 +126,8 @@ impl Spec {
                 .ok_or_else(|| format!("spec: no '=' in {:?}", String::from_utf8_lossy(field)))?;
             let (key, value) = (&field[..equals], &field[equals + 1..]);
             match key {
-                b"runtime" => spec.runtime = path(value),
+                // Shims up to 0.2.0 executed this program.
+                b"runtime" => {}
                 b"output_bytes_max" => spec.output_bytes_max = number("output_bytes_max", value)?,
                 b"output_files_max" => spec.output_files_max = number("output_files_max", value)?,
                 b"begin_within_ms" => spec.begin_within_ms = number("begin_within_ms", value)?,
@@ -147,9 +146,6 @@ impl Spec {
                     return Err(format!("spec: unknown field {:?}", String::from_utf8_lossy(key)));
                 }
             }
-        }
-        if spec.runtime.as_os_str().is_empty() {
-            return Err("spec: no runtime".to_owned());
         }
         spec.silence = lease.zip(after_ms).map(|(lease, after_ms)| Silence { lease, after_ms, grace_ms, tenure });
         Ok(spec)
@@ -171,10 +167,9 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read() {
-        let plain = Spec::new("/r".into());
+        let plain = Spec::default();
         let silence = Silence { lease: path(b"/l\xff\n="), after_ms: u64::MAX, grace_ms: 5, tenure: Some(7) };
         let full = Spec {
-            runtime: "/r".into(),
             output_bytes_max: 1,
             output_files_max: 2,
             begin_within_ms: 3,
@@ -195,8 +190,7 @@ mod tests {
     #[test]
     fn what_cannot_be_meant_is_refused_by_name() {
         for (bytes, error) in [
-            (b"grace_ms=1\0".as_slice(), "spec: no runtime"),
-            (b"runtime=a\0grace_ms=x\0", "spec: grace_ms is not a number: \"x\""),
+            (b"runtime=a\0grace_ms=x\0".as_slice(), "spec: grace_ms is not a number: \"x\""),
             (b"runtime=a\0colour=red\0", "spec: unknown field \"colour\""),
             (b"runtime\0", "spec: no '=' in \"runtime\""),
         ] {

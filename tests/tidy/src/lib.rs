@@ -42,7 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("agent", &["proto", "api", "client", "shim", "images", "container_log", "transfer"]),
     ("shim", &[]),
     ("images", &[]),
-    ("runtime", &["file_tree"]),
+    ("runtime", &["file_tree", "shim"]),
     ("exit_code", &["api", "client"]),
     ("data_dir", &["proto", "api", "manifest", "pki", "client", "exit_code"]),
     ("console_proxy", &["proto", "api", "client", "exit_code"]),

@@ -58,6 +58,8 @@ pub struct Launch {
     pub sharing: Sharing,
     /// The container whose PID namespace it joins, instead of the pause container's.
     pub pid_target: Option<String>,
+    /// It is the only container of its Pod, and is never restarted.
+    pub is_whole_pod: bool,
     pub namespaces: Pinned,
     /// Parameters of the kernel that hold for the container alone.
     pub sysctls: BTreeMap<String, String>,
@@ -165,6 +167,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         security,
         sharing,
         pid_target,
+        is_whole_pod: sharing::runs_once_alone(spec),
         namespaces: Pinned::default(),
         sysctls: sysctl::of_ipc(spec),
         limits: limits::in_pod(spec, container),

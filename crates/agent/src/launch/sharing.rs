@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use proto::core_v1::PodSpec;
 
+use crate::types::{Restart, members};
+
 /// Who is in one namespace of the kernel with a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Circle {
@@ -41,6 +43,12 @@ pub fn sharing(spec: &PodSpec) -> Sharing {
         processes: circle(spec.host_pid, spec.share_process_namespace == Some(true)),
         ipc: circle(spec.host_ipc, has_company(spec)),
     }
+}
+
+/// Whether the Pod ends with the first exit of its only container.
+pub fn runs_once_alone(spec: &PodSpec) -> bool {
+    !has_company(spec)
+        && members(spec).all(|it| it.restart == Restart::Never && it.container.restart_policy_rules.is_empty())
 }
 
 /// Whether a container of the Pod may meet another.

@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use shim::fork_server::{ERRORS, SHIM};
 use shim::spec::Spec;
 use shim::{clock, disk, record, try_lock};
 
@@ -17,7 +18,6 @@ use super::leftovers::{RUN, Trash, clear, prune, remove_empty, undo};
 use super::namespaces::Joined;
 use super::programs::Programs;
 use super::settings::Settings;
-use super::spawn::{SHIM, Shim};
 use crate::cdi::Devices;
 use crate::launch::Launch;
 use crate::memory::Memory;
@@ -76,12 +76,17 @@ impl Beginning {
         let has_little_memory = launch.limits.memory_bytes.is_some_and(|bytes| bytes < MEMORY_NEEDED);
         let made_from = self.memory.take(&id.pod_uid, &format!("{}.{}", id.container, id.number));
         made_from.and_then(|folder| symlink(folder, dir.join(RUN))).map_err(&failed)?;
-        self.spec.write(dir).map_err(&failed)?;
+        self.spec.write(&dir.join(RUN)).map_err(&failed)?;
         let edits = self.devices.hand_out(dir, &launch.limits.devices).map_err(RuntimeError::Devices)?;
         fill(dir, id, launch, &self.joined, &edits, &self.programs, self.settings).map_err(&failed)?;
-        let mut shim = self.shim(lock)?;
+        let shim = self.programs.shims.spawn(dir, lock, &self.joined.descriptors());
+        let mut shim = shim.map_err(RuntimeError::at(Path::new(SHIM)))?;
         let mut word = String::new();
-        shim.stdout.read_to_string(&mut word).map_err(&failed)?;
+        match shim.stdout.read_to_string(&mut word) {
+            // A reset means that the shim has died before it read its request.
+            Err(error) if error.kind() != io::ErrorKind::ConnectionReset => return Err(failed(error)),
+            _ => {}
+        }
         if word.trim() == "exited"
             && let Some(exit) = record::Exit::read(dir).map_err(&failed)?
         {
@@ -101,20 +106,12 @@ impl Beginning {
             clear(dir, id, trash);
             return Ok(Run::Exited(exit));
         }
-        let said = disk::read_text(&dir.join("shim.err")).unwrap_or_default();
+        let said = disk::read_text(&dir.join(ERRORS)).unwrap_or_default();
         let problem = match said.trim() {
-            // On a full disk it can't say more.
             "" => format!("the shim exited without an error message ({ended})"),
             said => said.trim_start_matches("raftsman-shim: ").to_owned(),
         };
         Err(RuntimeError::Shim { path: SHIM.into(), problem })
-    }
-
-    /// Starts the shim. Its stdin is the lock, which is held from then on for as long as the shim lives.
-    fn shim(&self, lock: File) -> Result<Shim, RuntimeError> {
-        let errors = File::create(self.dir.join("shim.err")).map_err(RuntimeError::at(&self.dir))?;
-        Shim::spawn(self.programs.shim(), &self.dir, lock, errors, &self.joined.descriptors())
-            .map_err(RuntimeError::at(Path::new(SHIM)))
     }
 }
 

@@ -46,7 +46,7 @@ mod tests {
         let (dir, events) = (dir.path(), dir.path().join("memory.events"));
         fs::write(&events, "oom 1\noom_kill 1\n").unwrap();
         let code = |oom_group, single_process_oom_kill| {
-            Spec { oom_group, memory_events: Some(events.clone()), ..Spec::new("/r".into()) }.write(dir).unwrap();
+            Spec { oom_group, memory_events: Some(events.clone()), ..Spec::default() }.write(dir).unwrap();
             Exit { reason: "Completed".to_owned(), ..Exit::default() }.write(dir).unwrap();
             read(dir, Settings { single_process_oom_kill, ..Settings::DEFAULT }).unwrap().unwrap().code
         };

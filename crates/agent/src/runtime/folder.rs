@@ -68,7 +68,7 @@ pub fn fill(
         is_root,
         cgroup: cgroup::path(id),
         has_unified_cgroups: cgroup::is_unified(),
-        limits_swap: cgroup::limits_swap(),
+        limits_swap: launch.limits.memory_bytes.is_some() && cgroup::limits_swap(),
         open_files_max,
         settings,
         devices: if launch.security.privileged { devices::all() } else { Vec::new() },
@@ -80,6 +80,9 @@ pub fn fill(
     config["annotations"]["raftsman.io/volatile"] = is_volatile.to_string().into();
     if let Some(filter) = programs.filter(&launch.security)? {
         config["annotations"]["raftsman.io/filter"] = filter.into();
+    }
+    if launch.sharing.processes == Circle::Pod && joined.path("pid").is_none() {
+        config["annotations"]["raftsman.io/init"] = "true".into();
     }
     if let Some(namespace) = joined.path("user") {
         config["annotations"]["raftsman.io/user-namespace"] = namespace.into();

@@ -21,12 +21,10 @@ mod seccomp;
 mod settings;
 mod shutdown;
 pub mod simulated;
-mod spawn;
 
 pub use cgroup::Usage;
 pub use error::RuntimeError;
 pub use interface::{Deadline, Runtime, Start};
 pub(crate) use leftovers::{LOG_RUN, LOG_RUN_DONE};
-pub use programs::Helpers;
 pub use settings::Settings;
 pub use shutdown::{end, shut_down};

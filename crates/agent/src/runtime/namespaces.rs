@@ -4,19 +4,27 @@
 //! Where there is none, it joins the namespace that its sandbox has pinned, or begins a new one.
 //!
 //! A namespace of processes ends with its first process, which must outlive all others. So a Pod whose containers see each other's
-//! processes has one that only waits: the holder, a container without a program.
+//! processes has one that only waits: the holder, a container without a program. A Pod that ends with its only container needs
+//! none: that container gets an init process instead.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 
 use nix::unistd::geteuid;
+use shim::fork_server::FIRST_NAMESPACE;
 use shim::record;
 
+use crate::launch::Launch;
 use crate::launch::sharing::{Circle, Sharing};
 
 /// The holder's name among the Pod's containers, none of which can be called so.
 pub const HOLDER: &str = "Holder";
+
+/// A rootless init process could not join its container's namespaces. With devices, it would have their hooks in its memory.
+pub fn may_have_init(launch: &Launch) -> bool {
+    launch.is_whole_pod && launch.limits.devices.is_empty() && geteuid().is_root()
+}
 
 /// Open namespaces by their kinds, as an OCI runtime calls them.
 #[derive(Default)]
@@ -47,10 +55,10 @@ impl Joined {
         }
     }
 
-    /// By this path whoever inherits the descriptors finds a namespace.
+    /// The path at which the runtime finds a namespace.
     pub fn path(&self, kind: &str) -> Option<String> {
-        let (_, file) = self.0.iter().find(|(own, _)| *own == kind)?;
-        Some(format!("/proc/self/fd/{}", file.as_raw_fd()))
+        let (_, descriptor) = self.0.iter().zip(FIRST_NAMESPACE..).find(|((own, _), _)| *own == kind)?;
+        Some(format!("/proc/self/fd/{descriptor}"))
     }
 
     pub fn descriptors(&self) -> Vec<RawFd> {

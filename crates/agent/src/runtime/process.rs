@@ -26,8 +26,8 @@ use super::folder::SIDECAR;
 use super::leftovers::{self, Trash};
 use super::listing::{is_plain, names};
 use super::mount_points::MountPoints;
-use super::namespaces::{HOLDER, Joined};
-use super::programs::{Helpers, Programs};
+use super::namespaces::{HOLDER, Joined, may_have_init};
+use super::programs::Programs;
 use super::{Deadline, Runtime, RuntimeError, Settings, Start, Usage, cgroup, exec, exits, own_files};
 use crate::cdi::Devices;
 use crate::complaint::Complaint;
@@ -59,11 +59,11 @@ pub struct ProcessRuntime {
 }
 
 impl ProcessRuntime {
-    /// `data` is the agent's data directory.
-    pub fn open(data: &Path, helpers: Helpers) -> Result<ProcessRuntime, RuntimeError> {
+    /// `data` is the agent's data directory, and `runtime` is `raftsman-runtime`.
+    pub fn open(data: &Path, runtime: PathBuf) -> Result<ProcessRuntime, RuntimeError> {
         let pods = data.join("pods");
         folders::make(&pods).map_err(RuntimeError::at(&pods))?;
-        let programs = Arc::new(Programs::check(helpers)?);
+        let programs = Arc::new(Programs::check(runtime)?);
         cgroup::give_weight();
         let memory = Memory::open(data).map_err(RuntimeError::at(data))?;
         let trash = data.join("trash");
@@ -149,14 +149,27 @@ impl ProcessRuntime {
         self.make(&id, launch, None).await.map(drop)
     }
 
+    /// The running containers of a Pod, its pause container first.
+    fn running_in(&self, pod_uid: &str) -> Vec<String> {
+        let mut containers = self.pod_dir(pod_uid).and_then(|dir| names(&dir)).unwrap_or_default();
+        containers.retain(|name| self.running(pod_uid, name).is_some());
+        containers.sort_by_key(|name| name != HOLDER);
+        containers
+    }
+
     /// What a container joins of its Pod.
     fn join(&self, id: &StartId, launch: &Launch) -> Result<Joined, RuntimeError> {
         let dir = self.pod_dir(&id.pod_uid)?;
-        let others = match launch.sharing {
-            Sharing { processes: Circle::Pod, .. } => vec![launch.pid_target.as_deref().unwrap_or(HOLDER).to_owned()],
-            Sharing { ipc: Circle::Pod, .. } => names(&dir)?,
+        let others = match (&launch.pid_target, launch.sharing) {
+            (Some(target), _) => vec![target.clone()],
+            (_, Sharing { processes: Circle::Pod, .. } | Sharing { ipc: Circle::Pod, .. }) => {
+                self.running_in(&id.pod_uid)
+            }
             _ => return Ok(Joined::default()),
         };
+        if others.is_empty() && may_have_init(launch) {
+            return Ok(Joined::default());
+        }
         Joined::open(launch.sharing, &self.records(&id.pod_uid, &others)).map_err(|error| match &launch.pid_target {
             Some(target) => RuntimeError::Target(target.clone()),
             None => RuntimeError::at(&dir)(error),
@@ -183,7 +196,7 @@ impl ProcessRuntime {
             stop_signal: launch.stop_signal,
             sync: launch.sync.clone(),
             stdin_file: launch.stdin_file.clone(),
-            ..Spec::new(self.programs.runtime())
+            ..Spec::default()
         };
         let place = self.starts.acquire().await.expect("the semaphore is never closed");
         let beginning = Beginning {
@@ -230,7 +243,8 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn start(&self, start: Start<'_>) -> Result<Run, RuntimeError> {
-        if start.launch.sharing.processes == Circle::Pod && start.launch.pid_target.is_none() {
+        let is_shared = start.launch.sharing.processes == Circle::Pod && start.launch.pid_target.is_none();
+        if is_shared && !may_have_init(start.launch) && self.running_in(&start.id.pod_uid).is_empty() {
             self.hold(&start.id.pod_uid, start.launch.namespaces.clone()).await?;
         }
         self.make(start.id, start.launch.clone(), start.deadline).await

@@ -1,9 +1,11 @@
-//! The two binaries that run containers, and the runtime's commands that the agent calls itself.
+//! The binary that runs containers, and its commands that the agent calls itself.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
+
+use shim::fork_server::ForkServer;
 
 use super::error::RuntimeError;
 use super::seccomp;
@@ -13,25 +15,18 @@ use crate::types::architecture;
 /// Filters of system calls that are remembered. Nearly all containers have the same one.
 const FILTERS_MAX: usize = 50;
 
-/// The paths of the two binaries.
-#[derive(Clone, Debug)]
-pub struct Helpers {
-    /// `raftsman-shim`, which owns a container.
-    pub shim: PathBuf,
-    /// `raftsman-runtime`. Unless this is a sealed memory file, the runtime copies itself into one at each start.
-    pub runtime: PathBuf,
-}
-
 pub struct Programs {
-    helpers: Helpers,
+    /// Unless this is a sealed memory file, the runtime copies itself into one.
+    runtime: PathBuf,
+    pub shims: ForkServer,
     /// Those that containers have had. It takes a process to work one out.
     filters: Mutex<Vec<(Security, String)>>,
 }
 
 impl Programs {
     /// Asks the runtime whether this machine lets it create containers.
-    pub fn check(helpers: Helpers) -> Result<Programs, RuntimeError> {
-        let programs = Programs { helpers, filters: Mutex::default() };
+    pub fn check(runtime: PathBuf) -> Result<Programs, RuntimeError> {
+        let programs = Programs { shims: ForkServer::new(runtime.clone()), runtime, filters: Mutex::default() };
         programs.run("check", None).map_err(|error| RuntimeError::Unfit(error.to_string()))?;
         Ok(programs)
     }
@@ -58,11 +53,7 @@ impl Programs {
 
     /// `raftsman-runtime`, which makes containers and enters them, for as long as this agent lives.
     pub fn runtime(&self) -> PathBuf {
-        self.helpers.runtime.clone()
-    }
-
-    pub fn shim(&self) -> &Path {
-        &self.helpers.shim
+        self.runtime.clone()
     }
 
     /// The filter of system calls for a container, as `raftsman-runtime` loads it. `None`: it may make all.

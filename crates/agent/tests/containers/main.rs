@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // in a test a panic is the report
 
 mod commands;
+mod forks;
 mod hostile;
 mod isolation;
 mod power;
@@ -39,7 +40,7 @@ impl Scene {
 
     /// As a new agent sees it.
     fn agent(&self) -> ProcessRuntime {
-        ProcessRuntime::open(&self.data, helpers()).unwrap()
+        ProcessRuntime::open(&self.data, runtime()).unwrap()
     }
 
     async fn start(&self, number: u32, script: &str) -> Run {
@@ -96,25 +97,21 @@ fn id(number: u32) -> StartId {
     StartId { pod_uid: uid(), container: "main".into(), number }
 }
 
-/// The shim of this build, beside the tests' folder, with the program that makes containers.
-fn helpers() -> agent::runtime::Helpers {
+/// The runtime of this build, beside the tests' folder.
+fn runtime() -> PathBuf {
     static BUILT: Once = Once::new();
     let test = std::env::current_exe().unwrap();
     let folder = test.parent().and_then(Path::parent).unwrap();
     // `make test` has built it before; a build of its own would wait for every other one on the machine.
     BUILT.call_once(|| {
-        if folder.join("raftsman-shim").exists() && folder.join("raftsman-runtime").exists() {
+        if folder.join("raftsman-runtime").exists() {
             return;
         }
         let release = folder.ends_with("release").then_some("--release");
-        let status = Command::new(env!("CARGO"))
-            .args(["build", "-q", "-p", "shim", "-p", "runtime"])
-            .args(release)
-            .status()
-            .unwrap();
+        let status = Command::new(env!("CARGO")).args(["build", "-q", "-p", "runtime"]).args(release).status().unwrap();
         assert!(status.success());
     });
-    agent::runtime::Helpers { shim: folder.join("raftsman-shim"), runtime: folder.join("raftsman-runtime") }
+    folder.join("raftsman-runtime")
 }
 
 async fn ended(agent: &ProcessRuntime, number: u32) -> Exit {

@@ -275,8 +275,8 @@ impl AgentArgs {
     }
 }
 
-/// Prepares the process to run containers, and returns the paths of the shim and the runtime.
-pub type PrepareNode = fn() -> Result<agent::runtime::Helpers, Failure>;
+/// Prepares the process to run containers, and returns the path of `raftsman-runtime`.
+pub type PrepareNode = fn() -> Result<PathBuf, Failure>;
 
 pub async fn run(mut args: AgentArgs, prepare: PrepareNode, components: &mut Components) -> Result<Ready, Failure> {
     args.node.check()?;
@@ -346,13 +346,13 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
     let network = node.args.network.options(node.args.is_simulated())?;
     // Shims don't run where the agent was started.
     let data_dir = std::path::absolute(node.data_dir).map_err(Failure::failed)?;
-    let helpers = (node.prepare)().map_err(|error| Failure::Failed(format!("{error}; {DOCTOR}")))?;
+    let runtime_program = (node.prepare)().map_err(|error| Failure::Failed(format!("{error}; {DOCTOR}")))?;
     let config = agent::Config {
         client,
         images: node.args.registries.clone().settings(
             &data_dir,
             node.args.image_root.clone(),
-            helpers.runtime.clone(),
+            runtime_program.clone(),
         )?,
         data_dir,
         nodes: node.args.names()?,
@@ -371,7 +371,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         reserved: node.args.reserve,
         thresholds: node.args.eviction_hard,
         descriptions: node.args.cdi_spec_dir,
-        helpers,
+        runtime_program,
         metrics: node.metrics,
         end_containers: node.end_containers,
         lease_failed: node.lease_failed,

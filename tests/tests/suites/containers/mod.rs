@@ -5,7 +5,9 @@ mod devices;
 mod image_config;
 mod limits;
 mod process;
+mod recording;
 mod settings;
+mod short_tasks;
 mod stopping;
 mod usage;
 

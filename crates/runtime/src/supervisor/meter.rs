@@ -5,12 +5,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use shim::clock;
 use shim::peak::{Counters, Peak, Sample};
 use shim::record::{Progress, Usage};
 use shim::spec::Spec;
+use shim::{clock, disk};
 
-use crate::reaper::Ended;
+use super::reaper::Ended;
 
 /// Most short containers have exited before the first sample.
 const FIRST_INTERVAL_NS: u64 = 100_000_000;
@@ -117,7 +117,7 @@ impl<'a> Meter<'a> {
     fn sample_cgroup(&self) -> Option<Sample> {
         let events = self.spec.memory_events.as_deref()?;
         let names = if events.ends_with("memory.events") { &V2 } else { &V1 };
-        let read = |name: &str| fs::read_to_string(events.with_file_name(name)).ok();
+        let read = |name: &str| disk::read_text(&events.with_file_name(name)).ok();
         let number = |name: &str| read(name)?.trim().parse().ok();
         // In this order, so that cache which is added during the reads is not taken for a spike.
         let peak = number(names.peak);

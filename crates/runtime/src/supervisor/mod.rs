@@ -2,13 +2,11 @@
 //! ends it when it is told to or when the node has been cut off for too long. It needs no agent
 //! while it runs, so an agent may be killed or upgraded and loses nothing.
 //!
-//! `raftsman-shim DIR`: DIR is the folder of one container start; the library says which files are in it. An agent hands over the
+//! The fork server starts it. DIR is the folder of one container start; the library says which files are in it. An agent hands over the
 //! locked file `DIR/lock` as stdin. The shim never reads it, and keeps it open as long as it lives. On stdout the shim prints one
 //! line, `started` or `exited`, when that is durable; then it has nothing more to say to its parent.
 //!
 //! Everything that the agent knows of a container it reads from these files, never from memory.
-
-#![allow(clippy::disallowed_methods, reason = "`threads` would link tokio into this small executable")]
 
 mod launch;
 mod meter;
@@ -21,9 +19,8 @@ mod sync;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::os::fd::{AsRawFd, RawFd};
+use std::path::Path;
 use std::time::Duration;
 
 use shim::output::Files;
@@ -31,40 +28,33 @@ use shim::record::{Exit, FENCED, SHUTDOWN, Start};
 use shim::spec::Spec;
 use shim::{clock, control, oom};
 
+use crate::create::RUN;
 use launch::Waiting;
 use meter::Meter;
+use oom_watch::OomWatch;
 use silence::Deadline;
 use supervise::{Rules, Sources};
 
 /// Between two attempts to store how the container ended.
 const WRITE_AGAIN: Duration = Duration::from_secs(1);
 
-fn main() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1);
-    let (Some(dir), None) = (arguments.next(), arguments.next()) else {
-        eprintln!("usage: raftsman-shim DIRECTORY (started by the agent; see raftsman agent)");
-        return ExitCode::from(2);
-    };
-    // The kernel names a process after its file, which here is a descriptor's number.
-    // SAFETY: the name is a C string.
-    unsafe { libc::prctl(libc::PR_SET_NAME, c"raftsman-shim".as_ptr()) };
-    match own(&PathBuf::from(dir)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            log(&error);
-            // Who was to make the container may still be at it. He is in the group that this process leads.
-            // SAFETY: no pointers.
-            unsafe { libc::kill(0, libc::SIGKILL) };
-            ExitCode::FAILURE
-        }
+/// `namespaces` are the descriptors of those that the container joins.
+pub fn run(dir: &Path, namespaces: &[RawFd]) -> ! {
+    if let Err(error) = own(dir, namespaces) {
+        log(&error);
+        // The process that creates the container may still be running. It is in the group that this process leads.
+        // SAFETY: no pointers.
+        unsafe { libc::kill(0, libc::SIGKILL) };
     }
+    // SAFETY: nothing is buffered.
+    unsafe { libc::_exit(0) }
 }
 
 /// The container's whole life.
-fn own(dir: &Path) -> Result<(), String> {
+fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
     let during = |what: &'static str| move |error: io::Error| format!("{what}: {error}");
     leave_the_agent();
-    let spec = Spec::read(dir)?;
+    let spec = Spec::read(&dir.join(RUN))?;
     let volumes = sync::Volumes::open(&spec.sync)?;
     // Nothing is on record yet, so the agent may try again.
     let mut deadline = spec.silence.as_ref().map(Deadline::new);
@@ -76,28 +66,27 @@ fn own(dir: &Path) -> Result<(), String> {
 
     let (stdin, input) = launch::input(dir).map_err(during("stdin"))?.unzip();
     let stdin = spec.stdin_file.as_ref().map(File::open).transpose().map_err(during("stdin"))?.or(stdin);
-    let waiting = launch::make(&spec, dir, stdin).map_err(|error| error.to_string())?;
+    let waiting = launch::make(&spec, dir, stdin, namespaces).map_err(|error| error.to_string())?;
     // Making the container took a while. Nothing is on record still.
     if let Err(why) = permit_start(&mut deadline) {
         waiting.abandon();
         return Err(why);
     }
-    let first_pid = waiting.pid;
+    let (first_pid, init_pid) = (waiting.pid, waiting.init_pid);
     let start = Start::now(first_pid).map_err(during("start"))?;
     start.write(dir).map_err(during("start"))?;
     let exit = match open_gate(waiting, &mut deadline).map_err(during("start"))? {
         Err(never) => Exit { started_ns: start.started_ns, ..never },
         Ok((stdout, stderr)) => {
             tell("started");
-            // First, so that the thread keeps SIGTERM blocked.
-            watch_memory(dir, &spec);
             shutdown::handle(&signals, &control, spec.grace_ms).map_err(during("signals"))?;
             let stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
-            let rules = Rules { first_pid, stop_signal, deadline };
+            let rules = Rules { first_pid, stop_signal, deadline, oom: OomWatch::start(&spec) };
             let orders = control.try_clone().map_err(during("control"))?;
             let sources = Sources { stdout, stderr, input, control, signals };
             let mut meter = Meter::new(dir, &spec, first_pid);
             let outcome = supervise::supervise(sources, rules, &mut files, &mut meter).map_err(during("supervise"))?;
+            init_pid.into_iter().for_each(reaper::end_namespace);
             let exit = exit_of(&outcome, start.started_ns, &spec, files.lost_bytes);
             volumes.sync(Exit { usage: meter.finish(&outcome.ended), ..exit }, outcome.kill_at, orders)
         }
@@ -109,15 +98,6 @@ fn own(dir: &Path) -> Result<(), String> {
     keep_exit(dir, &exit).map_err(during("exit"))?;
     tell("exited");
     Ok(())
-}
-
-fn watch_memory(dir: &Path, spec: &Spec) {
-    // Without the watch, the container still fails when it exits.
-    if let (Some(true), Some(events)) = (spec.oom_group, &spec.memory_events)
-        && let Err(error) = oom_watch::start(dir, events)
-    {
-        log(&format!("cannot watch for OOM kills: {error}"));
-    }
 }
 
 /// Into a file beside the records. Where the disk is full it is lost. `eprintln!` would end the shim then, and all that it knows.
@@ -145,7 +125,7 @@ fn keep_exit(dir: &Path, exit: &Exit) -> io::Result<()> {
 }
 
 /// No signal, terminal or working directory of the agent's may reach into a container's life.
-fn leave_the_agent() {
+pub fn leave_the_agent() {
     // SAFETY: plain calls; the path is a C string.
     unsafe {
         libc::setsid();

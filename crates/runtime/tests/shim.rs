@@ -5,16 +5,27 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
+use shim::fork_server::{ERRORS, ForkServer, Shim};
+
+static SERVER: LazyLock<ForkServer> = LazyLock::new(|| {
+    // As under sudo, the agent has a supplementary group.
+    nix::unistd::setgroups(&[4242.into()]).unwrap();
+    ForkServer::new(env!("CARGO_BIN_EXE_raftsman-runtime").into())
+});
 
 struct Container {
     dir: PathBuf,
-    shim: Child,
-    words: BufReader<std::process::ChildStdout>,
+    shim: Shim,
+    words: BufReader<UnixStream>,
 }
 
 impl Container {
@@ -31,16 +42,7 @@ impl Container {
     fn start_config(name: &str, mut process: Value, parts: Value, more: &[&str]) -> Container {
         let dir = std::env::temp_dir().join(format!("raftsman-shim-{}-{name}", std::process::id()));
         fs::create_dir_all(dir.join("run")).unwrap();
-        let shim = Path::new(env!("CARGO_BIN_EXE_raftsman-shim"));
-        let runtime = shim.with_file_name("raftsman-runtime");
-        assert!(runtime.exists(), "`make test` builds it first (cargo build --workspace --bins)");
-        let mut spec = Vec::new();
-        for field in [format!("runtime={}", runtime.display())].into_iter().chain(more.iter().map(ToString::to_string))
-        {
-            spec.extend_from_slice(field.as_bytes());
-            spec.push(0);
-        }
-        fs::write(dir.join("spec"), spec).unwrap();
+        fs::write(dir.join("run/spec"), more.join("\0")).unwrap();
         let defaults = [("cwd", json!("/")), ("user", json!({ "uid": 0, "gid": 0 })), ("env", json!(["HOME=/"]))];
         for (key, value) in defaults {
             process.as_object_mut().unwrap().entry(key).or_insert(value);
@@ -63,10 +65,17 @@ impl Container {
         });
         config.as_object_mut().unwrap().extend(parts.as_object().unwrap().clone());
         fs::write(dir.join("run/config.json"), config.to_string()).unwrap();
-        let errors = fs::File::create(dir.join("shim.err")).unwrap();
-        let mut shim = Command::new(shim).arg(&dir).stdout(Stdio::piped()).stderr(errors).spawn().unwrap();
-        let words = BufReader::new(shim.stdout.take().unwrap());
+        let shim = SERVER.spawn(&dir, shim::try_lock(&dir).unwrap().unwrap(), &[]).unwrap();
+        let words = BufReader::new(shim.stdout.try_clone().unwrap());
         Container { dir, shim, words }
+    }
+
+    fn kill_shim(&self) {
+        let pid = Pid::from_raw(self.shim.pid);
+        if waitpid(pid, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
+            kill(pid, Signal::SIGKILL).unwrap();
+            self.shim.wait().unwrap();
+        }
     }
 
     fn word(&mut self) -> String {
@@ -108,8 +117,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        let _ = self.shim.kill();
-        let _ = self.shim.wait();
+        self.kill_shim();
         let _ = fs::remove_dir_all(&self.dir);
         // The agent removes a container's control groups.
         let name = self.dir.file_name().unwrap().to_str().unwrap().replace("raftsman-shim-", "test-");
@@ -164,6 +172,13 @@ fn output_exit_code_and_times_are_kept() {
 }
 
 #[test]
+fn a_container_has_none_of_the_agents_groups() {
+    let mut container = Container::start("groups", "id -G", &[]);
+    assert_eq!(container.end(), ok("0", "Completed"));
+    assert_eq!(container.output(), ["stdout F 0"]);
+}
+
+#[test]
 fn much_output_is_kept_to_the_last_line() {
     let mut container = Container::start("much", "seq 1 200000", &["output_bytes_max=100000000"]);
     assert_eq!(container.end(), ok("0", "Completed"));
@@ -197,7 +212,7 @@ fn a_container_that_takes_too_long_is_given_up() {
     eventually("the hook runs", || runs_with("1000.75"));
     assert_eq!(container.word(), "");
     assert!(!container.shim.wait().unwrap().success());
-    let said = fs::read_to_string(container.dir.join("shim.err")).unwrap();
+    let said = fs::read_to_string(container.dir.join(ERRORS)).unwrap();
     assert_eq!(said, "raftsman-shim: context deadline exceeded: the container was not created within 1 s\n");
     assert!(!container.dir.join("start").exists(), "nothing is on record, so it may be tried again");
     eventually("the hook is ended", || !runs_with("1000.75"));
@@ -220,7 +235,7 @@ fn a_container_whose_terminal_cannot_be_made_never_began() {
     let mut container = Container::start_process("no-terminal", process, &[]);
     assert_eq!(container.word(), "");
     assert!(!container.shim.wait().unwrap().success());
-    let said = fs::read_to_string(container.dir.join("shim.err")).unwrap();
+    let said = fs::read_to_string(container.dir.join(ERRORS)).unwrap();
     assert!(said.contains("a terminal: "), "{said}");
 }
 
@@ -293,7 +308,7 @@ fn an_exit_that_cannot_be_stored_is_stored_once_it_can() {
     eventually("the program has ended", || !is_running(pid));
     std::thread::sleep(Duration::from_millis(500));
     assert!(!container.dir.join("exit").exists());
-    assert!(container.shim.try_wait().unwrap().is_none(), "only the shim knows the exit code");
+    assert!(is_running(container.shim.pid), "only the shim knows the exit code");
     fs::remove_dir(&obstacle).unwrap();
     assert_eq!(container.end(), ok("7", "Error"));
     fs::remove_file(&go).unwrap();
@@ -395,22 +410,21 @@ fn a_killed_shim_takes_its_container_along() {
     let mut container = Container::start("killed", "sleep 1000", &[]);
     container.word();
     let pid = pid_of(&container);
-    container.shim.kill().unwrap();
-    container.shim.wait().unwrap();
+    container.kill_shim();
     eventually("the container is gone", || !is_running(pid));
     assert!(!container.dir.join("exit").exists());
 }
 
-/// There is one for each container. Measured on the machine of the project's kind: 216 kB (debug), 228 kB (release).
+/// There is one for each container. The pages that it shares with the fork server exist only once.
 #[test]
 fn the_shim_takes_at_most_500_kb_of_its_own() {
     let mut container = Container::start("memory", "seq 1 50000; sleep 1000", &[]);
     container.word();
     eventually("its buffers are in use", || container.output().len() == 50_000);
-    let status = fs::read_to_string(format!("/proc/{}/status", container.shim.id())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
+    let status = fs::read_to_string(format!("/proc/{}/smaps_rollup", container.shim.pid)).unwrap();
+    let line = status.lines().find(|line| line.starts_with("Private_Dirty:")).unwrap();
     let kb: u64 = line.split_ascii_whitespace().nth(1).unwrap().parse().unwrap();
-    println!("RssAnon of a shim that holds a running container: {kb} kB");
+    println!("Private memory of a shim that holds a running container: {kb} kB");
     assert!(kb <= 500, "{line}");
     container.stop(0);
     container.end();

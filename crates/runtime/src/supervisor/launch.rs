@@ -1,14 +1,16 @@
-//! Has `raftsman-runtime create` make the container, up to its program, which waits at a gate. That program's source has the
+//! Has a fork of the shim make the container, up to its program, which waits at a gate. [`crate::create`] has the
 //! picture. A shim that dies before the gate is open leaves a process that reads its end and exits: without a durable start record
 //! no program ever runs, which is what lets an agent start a container again.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use shim::spec::Spec;
+
+use super::reaper;
+use crate::{create, forked};
 
 /// What is kept of the reason why there is no container.
 const ANSWER_BYTES_MAX: usize = 4096;
@@ -16,6 +18,7 @@ const ANSWER_BYTES_MAX: usize = 4096;
 /// A container that stands before the gate.
 pub struct Waiting {
     pub pid: i32,
+    pub init_pid: Option<i32>,
     gate: File,
     told: File,
     stdout: File,
@@ -36,23 +39,13 @@ pub fn input(dir: &Path) -> io::Result<Option<(File, File)>> {
 
 /// Makes the container in `dir`; the error says why there is none. Who makes it may still be at it then: a hook of a device's vendor
 /// may hang, or a server for files.
-pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting> {
+pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>, namespaces: &[RawFd]) -> io::Result<Waiting> {
     let (out_read, out_write) = pipe()?;
     let (err_read, err_write) = pipe()?;
     let (gate_read, gate_write) = pipe()?;
     let (told_read, told_write) = pipe()?;
-    let inherited = [gate_read.as_raw_fd(), told_write.as_raw_fd()];
-    let mut command = Command::new(&spec.runtime);
-    command.arg("create").arg(dir).args(inherited.map(|descriptor| descriptor.to_string())).env_clear();
-    command.stdin(stdin.map_or_else(Stdio::null, Stdio::from)).stdout(out_write).stderr(err_write);
-    for descriptor in inherited {
-        // The shim starts no other program, so only this one inherits them.
-        // SAFETY: no pointers.
-        check(unsafe { libc::fcntl(descriptor, libc::F_SETFD, 0) })?;
-    }
-    let mut child = command.spawn()?;
-    // With it go this process's ends of stdout and stderr, which would keep them open for ever.
-    drop((command, gate_read, told_write));
+    let stdin = stdin.map_or_else(|| File::open("/dev/null"), Ok)?;
+    let creator = fork_creator(dir, [stdin.into(), out_write, err_write], namespaces, [gate_read, told_write])?;
     let (mut told, within_ms) = (File::from(told_read), spec.begin_within_ms);
     if !is_told(&told, within_ms)? {
         return Err(io::Error::other(too_late("the container was not created", within_ms)));
@@ -60,11 +53,12 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting>
     // It comes in one piece. Its end may not come: a container that was given up half-way has this open, too.
     let mut answer = [0; ANSWER_BYTES_MAX];
     let length = told.read(&mut answer)?;
-    child.wait()?;
+    forget(creator);
     let answer = String::from_utf8_lossy(&answer[..length]).trim().to_owned();
-    if let Ok(pid) = answer.parse() {
+    if let Ok(pids) = answer.split(' ').map(str::parse).collect::<Result<Vec<i32>, _>>() {
+        let (pid, init_pid) = (pids[0], pids.get(1).copied());
         let (gate, stdout, stderr) = (gate_write.into(), out_read.into(), err_read.into());
-        return Ok(Waiting { pid, gate, told, stdout, stderr, within_ms });
+        return Ok(Waiting { pid, init_pid, gate, told, stdout, stderr, within_ms });
     }
     // A hook that has failed explains itself on stderr, and so does a runtime that could not respond.
     let (mut stderr, mut printed) = (File::from(err_read), [0; ANSWER_BYTES_MAX]);
@@ -74,13 +68,32 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>) -> io::Result<Waiting>
     Err(io::Error::other(parts.join(": ")))
 }
 
+/// Only this fork reads the container's variables and enters its user namespace. The shim closes its copies of `streams` and `pipes`.
+fn fork_creator(dir: &Path, streams: [OwnedFd; 3], namespaces: &[RawFd], pipes: [OwnedFd; 2]) -> io::Result<i32> {
+    // SAFETY: the shim has one thread, so the child may do anything.
+    let pid = unsafe { libc::fork() };
+    if pid != 0 {
+        return check(pid).map(|()| pid);
+    }
+    forked::set_title("raftsman-runtime", b"create");
+    let kept =
+        [&streams.each_ref().map(AsRawFd::as_raw_fd), namespaces, &pipes.each_ref().map(AsRawFd::as_raw_fd)].concat();
+    let gate = (streams.len() + namespaces.len()) as RawFd;
+    // SAFETY: the child exits without returning to the shim's code.
+    unsafe {
+        let created = forked::keep_only(&kept).and_then(|()| create::create(dir, gate, gate + 1));
+        libc::_exit(created.is_err().into())
+    }
+}
+
 impl Waiting {
     /// Ends the first process, which has not become the program.
     pub fn abandon(self) {
-        let pid = self.pid;
+        let (pid, init_pid) = (self.pid, self.init_pid);
         // Its read of the gate ends, and it leaves.
         drop(self);
         forget(pid);
+        init_pid.into_iter().for_each(reaper::end_namespace);
     }
 
     /// Lets the program run. Gives its stdout and stderr, or says why it can't be run.
@@ -99,6 +112,7 @@ impl Waiting {
             return Ok(Ok((self.stdout, self.stderr)));
         }
         forget(self.pid);
+        self.init_pid.into_iter().for_each(reaper::end_namespace);
         Ok(Err(told))
     }
 }
@@ -128,10 +142,5 @@ fn check(result: libc::c_int) -> io::Result<()> {
 
 /// A pipe that no program inherits.
 fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
-    let mut ends = [0; 2];
-    // SAFETY: `ends` takes the two descriptors, which are then owned by nobody else.
-    unsafe {
-        check(libc::pipe2(ends.as_mut_ptr(), libc::O_CLOEXEC))?;
-        Ok((OwnedFd::from_raw_fd(ends[0]), OwnedFd::from_raw_fd(ends[1])))
-    }
+    io::pipe().map(|(reader, writer)| (reader.into(), writer.into()))
 }

@@ -1,4 +1,4 @@
-//! The container's first process: signalled, and reaped when it ends. It is the first of a PID namespace, so the kernel kills all
+//! The container's first process: signalled, and reaped when it ends. If it is the first of a PID namespace, the kernel kills all
 //! other processes of the container with it, and lets it be reaped when none of them is left.
 
 /// How the container's first process ended.
@@ -37,6 +37,18 @@ fn ended(status: i32, usage: &libc::rusage) -> Ended {
     let ns = |time: libc::timeval| time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_usec.unsigned_abs() * 1000;
     let resident_bytes = usage.ru_maxrss.unsigned_abs() * 1024;
     Ended { code, signal, cpu_ns: ns(usage.ru_utime) + ns(usage.ru_stime), resident_bytes }
+}
+
+/// Kills the init process, and waits until the kernel has ended all others of its PID namespace. The first process must have been reaped.
+pub fn end_namespace(init_pid: i32) {
+    // SAFETY: a null status is allowed. The PID of a child that has not been reaped cannot be reused.
+    unsafe {
+        if libc::waitpid(init_pid, std::ptr::null_mut(), libc::WNOHANG) == 0 {
+            libc::kill(init_pid, libc::SIGKILL);
+            // With `CLONE_PARENT`, the program may have given the shim further children, and init ends only after they are reaped.
+            while ![init_pid, -1].contains(&libc::waitpid(-1, std::ptr::null_mut(), libc::__WALL)) {}
+        }
+    }
 }
 
 /// Signals the first process, which must not have been reaped.

@@ -17,9 +17,10 @@ use shim::clock;
 use shim::control::{self, Order};
 use shim::output::{Files, Stream, Timestamps};
 
-use crate::meter::Meter;
-use crate::reaper::{self, Ended};
-use crate::silence::Deadline;
+use super::meter::Meter;
+use super::oom_watch::OomWatch;
+use super::reaper::{self, Ended};
+use super::silence::Deadline;
 
 /// How long the streams may stay open when no process of the container is left (somebody outside
 /// it may hold them): their content until then is kept.
@@ -50,6 +51,7 @@ pub struct Rules<'a> {
     pub stop_signal: i32,
     /// As it was when the container began.
     pub deadline: Option<Deadline<'a>>,
+    pub oom: Option<OomWatch<'a>>,
 }
 
 /// How it went.
@@ -229,6 +231,9 @@ impl Loop<'_> {
 
     fn pass_time(&mut self, now_ns: u64) {
         self.fence(now_ns);
+        if self.rules.oom.take_if(|watch| watch.finds_kill(now_ns)).is_some() {
+            self.stop_by(now_ns, now_ns);
+        }
         if !self.killing && self.kill_at.is_some_and(|at| now_ns >= at) {
             self.killing = true;
             self.signal(libc::SIGKILL);
@@ -258,6 +263,7 @@ impl Loop<'_> {
             .iter()
             .filter_map(|pipe| pipe.file.as_ref().map(AsRawFd::as_raw_fd))
             .chain([control, signals])
+            .chain(self.rules.oom.iter().flat_map(|watch| &watch.notifications).map(AsRawFd::as_raw_fd))
             .map(|fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 })
             .collect();
         let timeout_ms = self.timeout_ms(clock::boot_ns(), sample_at);
@@ -275,7 +281,9 @@ impl Loop<'_> {
         const LONGEST_MS: u64 = 5_000;
         let kill_at = self.kill_at.filter(|_| !self.killing);
         let flush_at = self.streams.iter().map(|pipe| pipe.flush_at);
-        let due = [kill_at, self.silence_at, self.drained_by, sample_at].into_iter().chain(flush_at).flatten().min();
+        let oom_at = self.rules.oom.as_ref().map(|watch| watch.due_ns);
+        let due =
+            [kill_at, oom_at, self.silence_at, self.drained_by, sample_at].into_iter().chain(flush_at).flatten().min();
         match due {
             None => -1,
             Some(at) => {
