@@ -165,6 +165,7 @@ impl Engine {
         }
         let mut holders = Vec::from_iter(self.holders.iter().filter(|(_, holder)| !holder.is_stopping()));
         holders.sort_by_key(|(_, holder)| (holder.admitted.since, holder.admitted.order));
+        let mut all_leaving = None;
         for (id, Holder { admitted, .. }) in holders {
             let missing = admitted.count - nodes.pods(id) as i32;
             let Some(waiting) = admitted.next_pod().filter(|_| missing > 0) else { continue };
@@ -172,7 +173,15 @@ impl Engine {
             let ((flavors, preferred), time_limit) = (Default::default(), waiting.shape.time_limit);
             let rivals = nodes.reservers().into_iter().map(|id| (id, true)).collect();
             let ask = Ask { id: id.clone(), waiting, flavors, time_limit, since: admitted.since, rivals, preferred };
-            if let Some(placement) = nodes.fit(&ask, (1, missing), &[]) {
+            // A preemptor and its victims both count on their node, and so may cover the room that was kept there.
+            let placement = nodes.fit(&ask, (missing, missing), &[]).or_else(|| {
+                let leaving = || {
+                    Occupants::of(self, nodes).leaving(Balance::new(self, &admitted.cluster_queue, None), i64::MAX).pods
+                };
+                let leaving = all_leaving.get_or_insert_with(leaving);
+                nodes.fit(&ask, (1, missing), leaving)
+            });
+            if let Some(placement) = placement {
                 nodes.keep(&ask, &placement, false);
             }
         }

@@ -41,6 +41,18 @@ fn a_new_leader_keeps_the_nodes_of_a_gang_between_its_attempts() {
 }
 
 #[test]
+fn a_new_leader_keeps_the_room_of_a_job_beside_a_preemptor_and_its_victim() {
+    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+    lab.run("backing-off", job("owner", 4, FOREVER));
+    lab.run("victim", job("guest", 4, FOREVER));
+    lab.run("preemptor", job("owner", 4, FOREVER));
+    lab.jobs.get_mut("backing-off").unwrap().tasks.clear();
+    lab.change_leader();
+    lab.advance(40);
+    assert_eq!((lab.running("preemptor"), lab.world.cluster.stand_ins_of("backing-off").len()), (1, 1));
+}
+
+#[test]
 fn a_queue_loses_no_more_than_it_borrows_and_the_owner_reserves_instead() {
     let mut lab = lab(2, &[("owner", 8), ("guest", 8)]);
     (0..5).for_each(|number| {
