@@ -171,7 +171,9 @@ pub fn judge(claimant: &Claimant, history: History, seen: Observation) -> Verdic
             if is_stale { Verdict::Renew } else { Verdict::Refuse }
         }
         History::Unseen if claimant.succeeds(lease, age) => Verdict::Renew,
-        History::Foreign { renewed_at, .. } if renewed != renewed_at => Verdict::Refuse,
+        History::Foreign { renewed_at, .. } if renewed > renewed_at => Verdict::Refuse,
+        // A restore has brought back an earlier renewal, which does not show that its agent is alive.
+        History::Foreign { renewed_at, .. } if renewed < renewed_at => Verdict::Wait,
         History::Foreign { since, .. } if claimant.succeeds(lease, seen.boot.saturating_sub(since)) => Verdict::Renew,
         History::Foreign { since, .. } if has_expired(since) => Verdict::TakeOver,
         _ if seen.is_unreachable && age >= DURATION => Verdict::TakeOver,
@@ -236,6 +238,7 @@ mod tests {
             (watching, &unchanged, 15, Wait),
             (watching, &unchanged, 16, Renew),
             (watching, &renewed, 11, Refuse),
+            (watching, &lease(holder(), -10), 16, Wait),
         ] {
             assert_eq!(judge(&own, history, seen(Some(lease), now)), verdict, "{history:?} at {now}");
         }

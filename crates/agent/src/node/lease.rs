@@ -171,7 +171,8 @@ impl Kept {
                 (self.took_over_at, self.transitions) = (Some(seen.now), transitions.saturating_add(1));
             }
             (Verdict::Wait, history) => {
-                if history == History::Unseen {
+                let is_known = matches!(history, History::Foreign { renewed_at, .. } if seen.lease.is_none() || renewed_at == stored);
+                if !is_known {
                     self.history = History::Foreign { renewed_at: stored, since: seen.boot };
                 }
                 let (name, seconds) = (&self.name, DURATION.as_secs());
