@@ -51,10 +51,14 @@ pub fn check_minimal(trace: &Trace, findings: &mut Findings) {
 
 /// Whether another Job got room at the same time, which the state does not show yet.
 fn has_rival(trace: &Trace, victim: &Victim, state: &State, demand: &Demand) -> bool {
-    let mut others = trace.state_at(victim.at + LAG).all("Job").filter(|job| job.uid() != demand.job.uid());
+    let later = trace.state_at(victim.at + LAG);
+    let mut others = later.all("Job").filter(|job| job.uid() != demand.job.uid());
     others.any(|new| {
         let old = state.named("Job", new.name());
-        new.admitted_pods() > old.admitted_pods() || (!new.hold().is_null() && new.hold() != old.hold())
+        let is_newly_bound = |pod: &Value| !pod.node().is_empty() && state.named("Pod", pod.name()).node().is_empty();
+        (later.queue_of(new).is_null() && later.pods_of(new).any(is_newly_bound))
+            || new.admitted_pods() > old.admitted_pods()
+            || (!new.hold().is_null() && new.hold() != old.hold())
     })
 }
 
@@ -92,10 +96,15 @@ pub fn check_starts(trace: &Trace, findings: &mut Findings) {
         let mut bound =
             trace.pods.values().filter(|it| it.bound.is_some_and(|at| (victim.at..=deadline).contains(&at)));
         let has_started = bound.any(|it| waiting.contains(it.job.name()) || overtakes(it.job));
-        let has_stopped = |state: &State| {
-            waiting.iter().map(|name| state.named("Job", name)).any(|job| job.is_null() || job.is_stopping())
+        let backs_off =
+            |job: &Value| job.number("status.failed") > state.named("Job", job.name()).number("status.failed");
+        let has_stopped = |later: &State| {
+            waiting
+                .iter()
+                .map(|name| later.named("Job", name))
+                .any(|job| job.is_null() || job.is_stopping() || backs_off(job))
         };
-        // Its own time limit, or its own eviction, may have come first.
+        // Its own time limit, its own eviction or the failure of one of its Pods may have come first.
         let is_excused = trace.during(victim.at, deadline).iter().any(has_stopped);
         if !has_started
             && (is_excused || deadline > trace.branch.ended || trace.has_outside_change(victim.at, deadline))
