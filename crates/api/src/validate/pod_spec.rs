@@ -2,10 +2,11 @@
 //!
 //! Most fields that neither the scheduler nor any agent honours are taken as they are. [`crate::warnings`] tells of them.
 
-use proto::core_v1::{PodGang, PodSpec, PodTemplateSpec};
+use proto::core_v1::{DeadlineSignal, PodGang, PodSpec, PodTemplateSpec};
 
 use super::meta::{annotations, labels};
 use super::{affinity, complain, container, dns, files, one_of, resources, scheduling, security, volume};
+use crate::deadline_signal::SIGNALS;
 use crate::field::{Error, Errors, Path};
 use crate::{job_gang, names, node_features};
 
@@ -68,7 +69,7 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
     deadline(spec.active_deadline_seconds, &at.child("activeDeadlineSeconds"), errors);
     deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     deadline(spec.run_deadline_seconds, &at.child("runDeadlineSeconds"), errors);
-    crate::deadline_signal::validate(spec.deadline_signal.as_ref(), &at.child("deadlineSignal"), errors);
+    deadline_signal(spec.deadline_signal.as_ref(), &at.child("deadlineSignal"), errors);
     required_features(&spec.required_node_features, &at.child("requiredNodeFeatures"), errors);
     if let Some(gang) = &spec.gang {
         pod_gang(gang, &at.child("gang"), errors);
@@ -105,6 +106,12 @@ pub(crate) fn deadline(seconds: Option<i64>, at: &Path<'_>, errors: &mut Errors)
     if let Some(seconds) = seconds.filter(|seconds| !(1..=i64::from(i32::MAX)).contains(seconds)) {
         errors.push(Error::invalid(at, seconds, "must be between 1 and 2147483647, inclusive"));
     }
+}
+
+pub(crate) fn deadline_signal(signal: Option<&DeadlineSignal>, at: &Path<'_>, errors: &mut Errors) {
+    let Some(DeadlineSignal { signal, seconds_before }) = signal else { return };
+    one_of(signal, SIGNALS, &at.child("signal"), errors);
+    deadline(Some(*seconds_before), &at.child("secondsBefore"), errors);
 }
 
 /// What a spec is called, and what it names elsewhere.

@@ -105,7 +105,7 @@ pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     non_negative(spec.ttl_seconds_after_finished.map(i64::from), &at.child("ttlSecondsAfterFinished"), errors);
     non_negative(spec.backoff_limit_per_index.map(i64::from), &at.child("backoffLimitPerIndex"), errors);
     non_negative(spec.keep_failed_pods.map(i64::from), &at.child("keepFailedPods"), errors);
-    crate::deadline_signal::validate(spec.deadline_signal.as_ref(), &at.child("deadlineSignal"), errors);
+    pod_spec::deadline_signal(spec.deadline_signal.as_ref(), &at.child("deadlineSignal"), errors);
     files::job_spec(spec, at, errors);
     pod_spec::deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     if spec.max_failed_indexes.is_some() {
