@@ -14,7 +14,7 @@ impl Disk {
     fn mount(scene: &Scene) -> Disk {
         let disk = Disk { file: scene.data.join("disk"), mounted_at: scene.data.join("pods") };
         fs::create_dir(&disk.mounted_at).unwrap();
-        assert!(succeeds(Command::new("/sbin/mkfs.ext4").arg("-q").arg(&disk.file).arg("16M")));
+        assert!(disk.file.exists() || succeeds(Command::new("/sbin/mkfs.ext4").arg("-q").arg(&disk.file).arg("16M")));
         assert!(succeeds(Command::new("mount").args(["-o", "loop"]).args([&disk.file, &disk.mounted_at])));
         disk
     }
@@ -81,4 +81,25 @@ async fn what_a_container_wrote_into_a_volume_is_on_disk_at_its_end() {
     scene.launch(0, &launch).await.unwrap();
     assert_eq!(ended(&scene.agent(), 0).await.code, 0);
     assert!(disk.has("the-result"));
+}
+
+/// A copy of the disk's file has only what a power failure would leave.
+#[tokio::test]
+async fn a_power_failure_undoes_neither_a_start_nor_a_reported_exit() {
+    let scene = Scene::new("power-records");
+    let disk = Disk::mount(&scene);
+    let [running, reported] = ["power-running", "power-reported"].map(Scene::new);
+    scene.start(0, "trap 'exit 3' TERM; echo up; sleep 600 & wait").await;
+    fs::copy(&disk.file, running.data.join("disk")).unwrap();
+    while scene.lines(0).is_empty() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    scene.agent().stop(&id(0), PATIENCE).await;
+    ended(&scene.agent(), 0).await;
+    fs::copy(&disk.file, reported.data.join("disk")).unwrap();
+    for (after, code) in [(running, 137), (reported, 3)] {
+        let _disk = Disk::mount(&after);
+        let found = after.agent().recover(&after.pod).await.unwrap();
+        assert!(matches!(&found[..], [(_, Run::Exited(exit))] if exit.code == code), "{found:?}");
+    }
 }
