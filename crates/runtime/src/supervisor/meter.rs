@@ -203,7 +203,7 @@ mod tests {
         ];
         files.iter().for_each(|(name, text)| fs::write(dir.join(name), text).unwrap());
         let (memory_events, cpu_usage) = (Some(dir.join("memory.events")), Some(dir.join("cpu.stat")));
-        let spec = Spec { memory_events, cpu_usage, ..Spec::new("/r".into()) };
+        let spec = Spec { memory_events, cpu_usage, ..Spec::default() };
         let ended = Ended { code: 0, signal: 0, cpu_ns: 1, resident_bytes: 9007 };
         let usage = || Meter::new(&dir, &spec, 0).finish(&ended);
         assert_eq!(usage(), Usage { peak_memory_bytes: Some(20_500), cpu_milliseconds: Some(2), ..Usage::default() });
