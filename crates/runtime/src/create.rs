@@ -36,8 +36,8 @@ pub const RUN: &str = "run";
 /// Where libcontainer keeps what it knows of the container, in that part.
 pub const STATE: &str = "state";
 
-/// Makes the container whose `config.json` lies in `dir/run`. Tells the PIDs of its first process and, if it has one, of its
-/// init process, or why there is no container.
+/// Creates the container from `dir/run/config.json`. Writes the PIDs of its first process and of any init process to `told`, or
+/// an error message.
 pub fn create(dir: &Path, gate: RawFd, told: RawFd) -> io::Result<()> {
     // SAFETY: the shim opened it for this program alone.
     let mut answer = unsafe { File::from_raw_fd(told) };
