@@ -17,7 +17,7 @@ use crate::notice::{self, Notice, reason};
 use crate::pass::Pass;
 use crate::search::Start;
 use crate::spec::Ground;
-use crate::state::{Decision, Engine, Holder, Promise, Reserver};
+use crate::state::{Decision, Engine, Promise, Reserver};
 use crate::workload::{Admitted, Id};
 
 /// How often a promise is checked for victims that will not stop, and for lost nodes.
@@ -154,35 +154,6 @@ impl Engine {
                     self.promise(&ask, Promise::new(fit, flavors, placement, hold, now), nodes);
                     break;
                 }
-            }
-        }
-    }
-
-    /// Keeps room for the Pods that are admitted but on no node, such as those of a gang between two attempts.
-    pub(crate) fn restore_room(&mut self, nodes: &mut dyn Nodes) {
-        if std::mem::replace(&mut self.has_restored_room, true) {
-            return;
-        }
-        let mut holders = Vec::from_iter(self.holders.iter().filter(|(_, holder)| !holder.is_stopping()));
-        holders.sort_by_key(|(_, holder)| (holder.admitted.since, holder.admitted.order));
-        let mut all_leaving = None;
-        for (id, Holder { admitted, .. }) in holders {
-            let missing = admitted.count - nodes.pods(id) as i32;
-            let Some(waiting) = admitted.next_pod().filter(|_| missing > 0) else { continue };
-            // The shape has the node selector of its flavors already.
-            let ((flavors, preferred), time_limit) = (Default::default(), waiting.shape.time_limit);
-            let rivals = nodes.reservers().into_iter().map(|id| (id, true)).collect();
-            let ask = Ask { id: id.clone(), waiting, flavors, time_limit, since: admitted.since, rivals, preferred };
-            // A preemptor and its victims both count on their node, and so may cover the room that was kept there.
-            let placement = nodes.fit(&ask, (missing, missing), &[]).or_else(|| {
-                let leaving = || {
-                    Occupants::of(self, nodes).leaving(Balance::new(self, &admitted.cluster_queue, None), i64::MAX).pods
-                };
-                let leaving = all_leaving.get_or_insert_with(leaving);
-                nodes.fit(&ask, (1, missing), leaving)
-            });
-            if let Some(placement) = placement {
-                nodes.keep(&ask, &placement, false);
             }
         }
     }

@@ -29,6 +29,7 @@ mod report;
 mod reservation;
 mod reserve;
 mod resource_quota;
+mod restore;
 mod room;
 mod search;
 mod spec;

@@ -44,8 +44,27 @@ pub fn kept(pod: &SeenPod, role: Role, cluster: &Cluster) -> SeenPod {
 /// Whether each Pod fits in place of a stand-in. Reservations and preemptors have been planned around those, so they are
 /// ignored. Leaves the trial unchanged.
 pub fn fit_instead(trial: &mut Trial, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
-    let reservations = trial.holds().iter().filter(|hold| hold.kind == HoldKind::Reservation);
-    let mut ignored: Vec<_> = reservations.map(|hold| (Arc::clone(hold.pod.owner()), false)).collect();
+    fit_ignoring(&[HoldKind::Reservation], trial, pods, stand_ins)
+}
+
+/// A nominated Pod and its victims both count on their node, and so may cover the room of a stand-in. Returns whether the Pods fit
+/// there beside the victims, and later beside the nominated Pod.
+fn fit_during_preemption(round: &mut Round, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
+    let Round { trial, state, .. } = round;
+    let neighbors = stand_ins.iter().flat_map(|it| &trial.node(it.node).pods);
+    let (leaving, start) =
+        (Vec::from_iter(neighbors.filter(|it| state.is_leaving(&it.pod)).cloned()), trial.savepoint());
+    for placed in leaving {
+        trial.remove(&placed.pod.uid);
+    }
+    let fits_later = fit_instead(trial, pods, stand_ins);
+    trial.rollback(start);
+    fits_later && fit_ignoring(&[HoldKind::Reservation, HoldKind::Nomination], trial, pods, stand_ins)
+}
+
+fn fit_ignoring(kinds: &[HoldKind], trial: &mut Trial, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
+    let holds = trial.holds().iter().filter(|hold| kinds.contains(&hold.kind));
+    let mut ignored: Vec<_> = holds.map(|hold| (Arc::clone(hold.pod.owner()), false)).collect();
     ignored.dedup();
     let (start, overrides) = (trial.savepoint(), std::mem::replace(&mut trial.cluster.holds.overrides, ignored));
     for stand_in in stand_ins {
@@ -157,8 +176,10 @@ fn replace(round: &mut Round, queue: QueueId, pod: &WaitingPod, vacancies: &mut 
     // Topology spread held for the stand-ins in this order, so the later ones must not count yet.
     let is_ruled = quorum.pods.iter().any(WaitingPod::is_ruled);
     let taken = quorum.pods.len().min(vacancies.len());
+    let stand_ins = if is_ruled { &vacancies[..] } else { &vacancies[..taken] };
     let fits = taken >= quorum.count
-        && fit_instead(&mut round.trial, &quorum.pods, if is_ruled { vacancies } else { &vacancies[..taken] });
+        && (fit_instead(&mut round.trial, &quorum.pods, stand_ins)
+            || fit_during_preemption(round, &quorum.pods, stand_ins));
     let free = |placed: Arc<Placed>| -> NodeIndex {
         round.trial.discard(&placed.pod.uid);
         placed.node

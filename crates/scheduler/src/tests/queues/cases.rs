@@ -53,6 +53,36 @@ fn a_new_leader_keeps_the_room_of_a_job_beside_a_preemptor_and_its_victim() {
 }
 
 #[test]
+fn a_new_leader_does_not_spread_small_pods_over_the_room_of_a_large_one() {
+    let mut lab = lab(2, &[("q", 99)]);
+    lab.run("first", job("q", 8, 5));
+    lab.run("small", job("q", 4, FOREVER).gang(2));
+    lab.advance(20);
+    lab.run("large", job("q", 8, FOREVER));
+    ["small", "large"].iter().for_each(|name| lab.jobs.get_mut(*name).unwrap().tasks.clear());
+    lab.change_leader();
+    lab.advance(1);
+    assert_eq!(["small", "large"].map(|name| lab.world.cluster.stand_ins_of(name).len()), [2, 1]);
+}
+
+#[test]
+fn a_pod_takes_its_kept_room_beside_a_nominated_pod_and_its_victim() {
+    let mut lab = lab(1, &[("q", 99)]);
+    lab.run("backing-off", job("q", 4, FOREVER).class(9));
+    lab.run("victim", job("q", 4, FOREVER));
+    let (failed, _) = lab.jobs.get_mut("backing-off").unwrap().tasks.pop_first().unwrap();
+    lab.world.pod_gone(&failed);
+    let spec = json!({"priority": 9, "resolvedPriorityClass": {"value": 9}, "containers": [{"resources": {"requests": {GPU: "4"}}}]});
+    lab.world.see(api::proto::core_v1::Pod { spec: Some(object(&spec)), ..testing::pod("unqueued", &[]) });
+    lab.advance(1);
+    lab.reconcile(&"backing-off".into(), None);
+    lab.advance(1);
+    assert_eq!((lab.victims(), lab.running("backing-off")), (vec!["victim"], 1));
+    lab.advance(40);
+    assert!(lab.world.cluster.is_placed("unqueued"));
+}
+
+#[test]
 fn a_queue_loses_no_more_than_it_borrows_and_the_owner_reserves_instead() {
     let mut lab = lab(2, &[("owner", 8), ("guest", 8)]);
     (0..5).for_each(|number| {

@@ -258,7 +258,7 @@ impl Lab {
     }
 
     /// What the Job controller does.
-    fn reconcile(&mut self, id: &Id, grant: Option<&JobAdmission>) {
+    pub fn reconcile(&mut self, id: &Id, grant: Option<&JobAdmission>) {
         let (now, run) = (self.instant(), self.jobs.get_mut(id).unwrap());
         let (runnable, minimum) =
             (job_demand::of(&run.job).map_or(0, |it| it.count), job_demand::array_minimum(&run.job));
